@@ -4,6 +4,8 @@ import (
 	"math"
 	"testing"
 
+	"zodbrepl/internal/testkit"
+
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
@@ -80,7 +82,7 @@ func TestDataHeaderValidate(t *testing.T) {
 }
 
 func TestHeadersSurviveTheirBytes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 100, func(t *rapid.T) {
 		h := TxnHeader{
 			TID: TID(rapid.Uint64().Draw(t, "tid")), Length: rapid.Uint64().Draw(t, "len"),
 			Status: rapid.Byte().Draw(t, "status"), UserLen: rapid.Uint16().Draw(t, "u"),

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"zodbrepl/internal/testkit"
+
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
@@ -62,7 +64,7 @@ func TestParseOIDTakesWhatZODBPrints(t *testing.T) {
 }
 
 func TestIDsSurviveTextAndJSON(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 100, func(t *rapid.T) {
 		type both struct {
 			T TID
 			O OID
@@ -122,7 +124,7 @@ func TestTimes(t *testing.T) {
 func TestTimeAndTIDAgree(t *testing.T) {
 	first := time.Date(1900, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
 	last := time.Date(9000, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 100, func(t *rapid.T) {
 		seconds := rapid.Int64Range(first+1, last).Draw(t, "s")
 		at := time.Unix(seconds, rapid.Int64Range(0, 999999999).Draw(t, "ns")).UTC()
 		tid := TIDFromTime(at)

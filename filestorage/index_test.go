@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 
+	"zodbrepl/internal/testkit"
+
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
@@ -44,7 +46,7 @@ func requireSame(t require.TestingT, model map[OID]int64, x *Index) {
 }
 
 func TestIndexIsAMap(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 100, func(t *rapid.T) {
 		model, x := map[OID]int64{}, &Index{}
 		for range rapid.IntRange(0, 60).Draw(t, "runs") {
 			start := oids().Draw(t, "start")
@@ -138,7 +140,7 @@ func TestIndexTakesLittleMemory(t *testing.T) {
 }
 
 func TestAnIndexSurvivesItsFile(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 100, func(t *rapid.T) {
 		x := &Index{}
 		anywhere := rapid.OneOf(rapid.Int64Range(5, 1<<17), rapid.Int64Range(5, 1<<33), rapid.Int64Range(5, maxLength))
 		pos := anywhere.Draw(t, "pos")

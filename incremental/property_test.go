@@ -20,8 +20,7 @@ import (
 // promotions that leave something stale behind. After every step the repository verifies, and after every backup that
 // ends the newest chain is Data.fs.
 func TestAnyLifeOfARepository(t *testing.T) {
-	testkit.FewerChecks(t, "12") // every check makes the disk wait hundreds of times
-	rapid.Check(t, func(rt *rapid.T) {
+	testkit.Check(t, 12, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")
 		require.NoError(t, err)
 		w := newWorldIn(t, dir)

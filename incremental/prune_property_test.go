@@ -54,9 +54,8 @@ func (p *pruned) mustStay() (files []string) {
 // Any repository, with clocks that jump, standbys that are behind, and damage: what must stay can be recovered, also
 // after a prune that has died anywhere.
 func TestAPruneKeepsWhatItMust(t *testing.T) {
-	testkit.FewerChecks(t, "25")
 	removedSome, refused := 0, 0
-	rapid.Check(t, func(rt *rapid.T) {
+	testkit.Check(t, 25, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")
 		require.NoError(t, err)
 		p := &pruned{world: newWorldIn(t, dir)}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -26,20 +27,18 @@ import (
 // be. After each step every host is held to the promises of the design; at the end of a history the site is put in
 // order as the runbooks say, and all hosts must have the same Data.fs.
 //
-// The histories are the same ones each time, unless -rapid.seed says otherwise; make walk makes thousands of new ones.
+// The histories are the same ones each time, unless TEST_SEED says otherwise; make walk makes thousands of new ones.
 // With -v it prints the number of histories, of their steps, and of each outcome.
 func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 	base := ""
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	restoretest.LimitChecks(t, "12")
-	restoretest.UnlessGiven(t, "rapid.seed", "12")
 	warmJournals(t)
 	histories, steps := 0, 0
 	outcomes := map[string]int{}
 	test := t
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 12, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "site")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)

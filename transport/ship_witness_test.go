@@ -162,8 +162,7 @@ func TestWrongBytesAreNeverPublished(t *testing.T) {
 	}
 	states, faults := 0, 0
 	h := newOtherHost(t, sshtest.Options{})
-	testkit.FewerChecks(t, "30")
-	rapid.Check(t, func(rt *rapid.T) {
+	testkit.Check(t, 30, func(rt *rapid.T) {
 		emptied(t, h.Dir)
 		w := &witness{want: want, data: data, dir: h.Dir}
 		d := &disk{synced: make(map[string]int64)}

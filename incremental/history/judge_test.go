@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // The files of testdata/judge hold the cases of the judge. A case is a name, the view, "----", and what the judge
@@ -177,7 +178,7 @@ func ref(t *testing.T, s string) (r Ref) {
 // The judge answers every view, also one that no log shows, and a log that is not known allows nothing but a blind
 // promotion.
 func TestTheJudgeAnswersEveryView(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 100, func(t *rapid.T) {
 		refs := rapid.Custom(func(t *rapid.T) Ref {
 			return Ref{Name{rapid.IntRange(0, 4).Draw(t, "epoch"), rapid.Int64Range(0, 3).Draw(t, "number")},
 				Hash{rapid.ByteRange(0, 2).Draw(t, "hash")}}

@@ -1,5 +1,5 @@
-// Package testkit has what the tests of several packages share: bytes of known kinds, writers that fail, and a
-// comparison that does not print megabytes. No product code imports it.
+// Package testkit has what the tests of several packages share: the size and the seed of a tier, bytes of known
+// kinds, writers that fail, and a comparison that does not print megabytes. No product code imports it.
 package testkit
 
 import (
@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -60,15 +59,6 @@ func FreeAddress(t testing.TB) string {
 	name, err := unix.Getsockname(fd)
 	require.NoError(t, err)
 	return fmt.Sprintf("127.0.0.1:%d", name.(*unix.SockaddrInet4).Port)
-}
-
-// FewerChecks is for a property that takes long to check; -rapid.checks=1000 has the last word.
-func FewerChecks(t *testing.T, n string) {
-	f := flag.Lookup("rapid.checks")
-	if before := f.Value.String(); before == f.DefValue {
-		require.NoError(t, f.Value.Set(n))
-		t.Cleanup(func() { f.Value.Set(before) })
-	}
 }
 
 // Noise returns n bytes that do not compress. They are the same in every run.

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/restoretest"
@@ -21,12 +22,11 @@ import (
 )
 
 func TestDiffAgreesWithAnOracle(t *testing.T) {
-	restoretest.LimitChecks(t, "60")
 	base := ""
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 60, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "diff")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"
@@ -134,8 +135,7 @@ func TestAnyNumberOfFailoversAndRejoinsLosesNothing(t *testing.T) {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	restoretest.LimitChecks(t, "40")
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 40, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "rejoin")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -19,8 +20,7 @@ func TestAnyWalkEndsInAStandbyThatIsTheMasters(t *testing.T) {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	restoretest.LimitChecks(t, "25")
-	rapid.Check(t, func(t *rapid.T) {
+	testkit.Check(t, 25, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "walk")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)

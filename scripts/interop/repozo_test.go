@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/internal/testkit"
 )
 
 // later is after every moment: the real repozo does not see what lies in the future.
@@ -274,9 +275,7 @@ func TestInAnyTurn(t *testing.T) {
 	changes := [][]string{{"plain"}, {"undo"}, {"big"}, {"plain", "abort", "empty"}, {"delete", "plain"},
 		{"pack", "plain"}}
 	eachVersion(t, func(t *testing.T, p *peer) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := rand.New(rand.NewPCG(testkit.Seed(t), 0))
 		var turns []turn
 		for range 12 {
 			turns = append(turns, turn{tools[rng.IntN(len(tools))].tool, changes[rng.IntN(len(changes))]})

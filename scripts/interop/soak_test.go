@@ -20,12 +20,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/internal/testkit"
 )
 
-var (
-	soakRounds = flag.Int("soak.rounds", 6, "how often processes around a real ZEO server are killed")
-	soakSeed   = flag.Uint64("soak.seed", 0, "of the random numbers; 0: another one every time")
-)
+var soakRounds = flag.Int("soak.rounds", 6, "how often processes around a real ZEO server are killed")
 
 // soak is two hosts that take turns as the master: a real ZEO server with its clients and a live backup, and a watch
 // on the other one. All have one shared directory.
@@ -50,11 +48,7 @@ type soak struct {
 //	go test -tags interop ./scripts/interop -run TestARealServerIsKilledAtAnyMoment -v -timeout 0 -soak.rounds=1000
 func TestARealServerIsKilledAtAnyMoment(t *testing.T) {
 	t.Parallel()
-	if *soakSeed == 0 {
-		*soakSeed = rand.Uint64()
-	}
-	t.Logf("-soak.seed=%d", *soakSeed)
-	rng := rand.New(rand.NewPCG(*soakSeed, 0))
+	rng := rand.New(rand.NewPCG(testkit.Seed(t), 0))
 	for left := *soakRounds; left > 0 && !t.Failed(); left -= 24 {
 		t.Run("world", func(t *testing.T) {
 			s := newSoak(t, rng)

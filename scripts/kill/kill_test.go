@@ -9,6 +9,7 @@ package kill
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -19,14 +20,13 @@ import (
 	"testing"
 	"time"
 
+	"zodbrepl/internal/testkit"
+
 	"github.com/stretchr/testify/require"
 )
 
-var (
-	rounds = flag.Int("kill.rounds", 100, "how many rounds; in each, four processes and sometimes the writer are "+
-		"killed")
-	seed = flag.Uint64("kill.seed", 0, "of the random numbers; 0: another one every time")
-)
+var givenRounds = flag.Int("kill.rounds", 0, "how many rounds, by default 100, and 10 under -short; in each, four "+
+	"processes and sometimes the writer are killed")
 
 const (
 	worlds        = 2  // at the same time
@@ -37,10 +37,7 @@ const (
 var realRepozo func(w *world, dir string, settled bool)
 
 func TestKilledAnywhereNothingIsLost(t *testing.T) {
-	if *seed == 0 {
-		*seed = rand.Uint64()
-	}
-	t.Logf("-kill.seed=%d -kill.rounds=%d", *seed, *rounds)
+	seed, rounds := testkit.Seed(t), cmp.Or(*givenRounds, testkit.Size(10, 100))
 	bin := filepath.Join(t.TempDir(), "zodbrepl")
 	out, err := exec.Command("go", "build", "-buildvcs=false", "-o", bin, "zodbrepl/cmd/zodbrepl").CombinedOutput()
 	require.NoError(t, err, string(out))
@@ -51,8 +48,8 @@ func TestKilledAnywhereNothingIsLost(t *testing.T) {
 		for i := range worlds {
 			t.Run(fmt.Sprint(i), func(t *testing.T) {
 				t.Parallel()
-				rng := rand.New(rand.NewPCG(*seed, uint64(i)))
-				for left := (*rounds + worlds - 1) / worlds; left > 0; left -= roundsOfWorld {
+				rng := rand.New(rand.NewPCG(seed, uint64(i)))
+				for left := (rounds + worlds - 1) / worlds; left > 0; left -= roundsOfWorld {
 					t.Run("world", func(t *testing.T) {
 						w := newWorld(t, bin, rng, n)
 						for range min(left, roundsOfWorld) {

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/testkit"
 )
 
 // write starts the client.
@@ -239,10 +240,7 @@ ZODB.DB(ZODB.FileStorage.FileStorage("/srv/zeo/Data.fs")).close()'`)
 	return s
 }
 
-var (
-	rounds = flag.Int("cluster.rounds", 0, "play so many random faults in each layout, instead of a few chosen ones")
-	seed   = flag.Uint64("cluster.seed", 1, "of the random faults")
-)
+var rounds = flag.Int("cluster.rounds", 0, "play so many random faults in each layout, instead of a few chosen ones")
 
 // play lets a few chosen things fail, or random ones of all, and logs the client's gaps.
 func (s *site) play(chosen string, all []fault) {
@@ -254,7 +252,7 @@ func (s *site) play(chosen string, all []fault) {
 		}
 		return
 	}
-	random := mathrand.New(mathrand.NewPCG(*seed, uint64(len(all))))
+	random := mathrand.New(mathrand.NewPCG(testkit.Seed(t), uint64(len(all))))
 	for n := range *rounds {
 		one := all[random.IntN(len(all))]
 		s.t.Logf("round %d", n+1)
