@@ -124,6 +124,15 @@ func (f *filter) request(p packet) error {
 		case <-f.line.end:
 			return errCut
 		}
+	case deferred:
+		go func() {
+			select {
+			case <-v.until:
+				_ = f.pass(r, p) // fails only with the connection
+			case <-f.line.end:
+			}
+		}()
+		return nil
 	case hang:
 		f.line.silence()
 		<-f.line.end

@@ -24,6 +24,7 @@ type Verdict struct {
 	code  uint32
 	bytes int
 	time  time.Duration
+	until <-chan struct{}
 }
 
 type verdictKind int
@@ -39,6 +40,7 @@ const (
 	lie
 	hold
 	late
+	deferred
 	endless
 	empty
 	trickle
@@ -68,6 +70,9 @@ func Short(n int) Verdict { return Verdict{kind: short, bytes: n} }
 
 // Late executes the request after d. Later requests wait too.
 func Late(d time.Duration) Verdict { return Verdict{kind: late, time: d} }
+
+// After executes the request when the channel is closed. Later requests do not wait.
+func After(c <-chan struct{}) Verdict { return Verdict{kind: deferred, until: c} }
 
 // Lie writes only the first n bytes and answers Success.
 func Lie(n int) Verdict { return Verdict{kind: lie, bytes: n} }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
@@ -25,6 +26,9 @@ type Options struct {
 	Without  []string // missing extensions: "fsync@openssh.com", ...
 	Replaces bool     // a plain rename replaces an existing file, as that of some servers
 	Rule     Rule     // faults; see also SetRule
+	// OneAtATime serves a connection only after the previous one has ended. Otherwise the requests of a connection that
+	// was cut may be executed at any later moment.
+	OneAtATime bool
 
 	HostKeys    []ssh.Signer     // default: one ed25519 key
 	HostCert    *ssh.Certificate // for the first host key, optional
@@ -50,6 +54,7 @@ type Server struct {
 	closed   bool
 	written  atomic.Int64
 	wg       sync.WaitGroup
+	turn     sync.Mutex // held by the connection that is served, with OneAtATime
 }
 
 // Start starts a server on a free port of the loopback interface.
@@ -139,6 +144,19 @@ func (s *Server) Connections() int {
 	return len(s.conns)
 }
 
+// AwaitIdle waits until every connection has ended, and its requests are executed.
+func (s *Server) AwaitIdle(t testing.TB) {
+	t.Helper()
+	for end := time.Now().Add(Watchdog); s.Connections() > 0; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("a connection stays open")
+		}
+	}
+}
+
+// Watchdog is the timeout for steps that must succeed. It only turns a hang into a failure.
+const Watchdog = 2 * time.Minute
+
 // Stop cuts every connection, and each new one at once, as a dead server. It keeps its port: another process could get
 // it otherwise.
 func (s *Server) Stop() {
@@ -169,6 +187,10 @@ func (s *Server) accept(l net.Listener) {
 		s.wg.Go(func() {
 			defer s.track(line, false)
 			defer line.Close()
+			if s.OneAtATime {
+				s.turn.Lock()
+				defer s.turn.Unlock()
+			}
 			s.serve(line)
 		})
 	}
@@ -269,8 +291,13 @@ func (s *Server) session(c ssh.NewChannel, line *line) {
 	}
 }
 
-// ServeSFTP serves SFTP alone on a connection that has no SSH, such as an end of a net.Pipe.
-func (s *Server) ServeSFTP(c net.Conn) { s.subsystem(c, newLine(c)) }
+// ServeSFTP serves SFTP alone on a connection that has no SSH, such as an end of a net.Pipe. CutAll cuts it too.
+func (s *Server) ServeSFTP(c net.Conn) {
+	line := newLine(c)
+	s.track(line, true)
+	defer s.track(line, false)
+	s.subsystem(c, line)
+}
 
 func (s *Server) subsystem(ch io.ReadWriteCloser, line *line) {
 	client, inner := net.Pipe()

@@ -179,7 +179,7 @@ func TestReorderedWritesArriveInAnotherOrderButAreRecordedAsAsked(t *testing.T) 
 		return reordered(r)
 	}})
 	require.Error(t, put(c, "a", content(1<<20)))
-	require.Eventually(t, func() bool { return s.Connections() == 0 }, time.Minute, time.Millisecond)
+	s.AwaitIdle(t)
 	require.NotEmpty(t, s.Requests())
 	last := int64(-1)
 	for _, r := range s.Requests() {
@@ -202,6 +202,19 @@ func TestAHungServerIsSilentUntilItIsClosed(t *testing.T) {
 	require.Empty(t, failed)
 	s.CutAll()
 	require.Error(t, <-failed)
+}
+
+func TestADeferredRequestIsOvertaken(t *testing.T) {
+	release := make(chan struct{})
+	s, c := start(t, Options{Rule: When(After(release), "mkdir")})
+	made := make(chan error, 1)
+	go func() { made <- c.Mkdir("d") }()
+	require.Eventually(t, func() bool { return len(s.Requests()) == 2 }, Watchdog, time.Millisecond)
+	_, err := c.Stat("d")
+	require.ErrorIs(t, err, os.ErrNotExist)
+	close(release)
+	require.NoError(t, <-made)
+	require.True(t, exists(s, "d"))
 }
 
 func TestAServerStopsAndRestarts(t *testing.T) {
@@ -255,7 +268,7 @@ func TestAProxyCountsCutsAndFallsSilent(t *testing.T) {
 	before := p.Up()
 	require.Error(t, put(c, "a", content(1<<20)))
 	require.Equal(t, before+500_000, p.Up(), "to the byte")
-	require.Eventually(t, func() bool { return s.Connections() == 0 }, time.Minute, time.Millisecond)
+	s.AwaitIdle(t)
 
 	c, err = dial(t, p.Addr, s.Key.Signer)
 	require.NoError(t, err, "it is cut once only")
