@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,7 +15,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/transport/sftp"
-	"zodbrepl/transport/ssh"
 )
 
 // put puts a file under its temporary name.
@@ -68,7 +66,7 @@ func TestAConnectionThatBreaksAtAnyRequestChangesNoOutcome(t *testing.T) {
 				t.Run(fmt.Sprintf("%s, %s it was done, without %q", c.name, when, without), func(t *testing.T) {
 					n := 1
 					for ; ; n++ {
-						h := start(t, sshtest.Options{Without: []string{without}})
+						h := start(t, sshtest.Options{Without: []string{without}, OneAtATime: true})
 						p := creator(t, h, 0)
 						put(t, p, "put", "ours")
 						if c.there != "" {
@@ -143,25 +141,4 @@ func TestFindingNothingNewCostsFewRequests(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	// One lstat is for the directory, once for each connection.
 	require.Equal(t, map[string]int{"init": 1, "lstat": 3, "open": 2, "read": 1}, requests(h))
-}
-
-func TestAMissingNameCostsOneRoundTrip(t *testing.T) {
-	const way = 25 * time.Millisecond
-	h, home := sshtest.StartTrusted(t, sshtest.Options{})
-	require.NoError(t, os.Mkdir(filepath.Join(h.Dir, "log"), 0o755))
-	line := sshtest.NewProxy(t, h.Addr)
-	home.TrustAt(line.Addr, h)
-	p := sftp.New(remote(t, line.Addr, h.Dir), ssh.Options{Timing: hurried})
-	defer p.Close()
-	_, err := p.List(t.Context(), "")
-	require.NoError(t, err)
-	line.Delay(way)
-	took := time.Hour
-	for try := 0; try < 50 && took >= 4*way; try++ { // a busy machine takes longer
-		begun := time.Now()
-		_, err := p.Open(t.Context(), logEntry)
-		took = time.Since(begun)
-		require.ErrorIs(t, err, fs.ErrNotExist)
-	}
-	require.Less(t, took, 4*way)
 }

@@ -20,11 +20,12 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-// farAway is a connection on which every byte arrives a minute later. In a bubble of synctest a minute passes when
+// farAway is a connection on which every byte arrives after a delay. In a bubble of synctest the delay passes when
 // everybody waits, so that the time which a call takes is its number of round trips, on any machine.
 type farAway struct {
 	ssh.Conn
 	server   *sshtest.Server
+	oneWay   time.Duration
 	mu       sync.Mutex
 	channels []net.Conn
 }
@@ -38,8 +39,8 @@ func (c *farAway) OpenSubsystem(string) (io.Reader, io.WriteCloser, error) {
 	c.channels = append(c.channels, client)
 	c.mu.Unlock()
 	go c.server.ServeSFTP(server)
-	go delay(near, far)
-	go delay(far, near)
+	go delay(near, far, c.oneWay)
+	go delay(far, near, c.oneWay)
 	return client, client, nil
 }
 
@@ -52,7 +53,7 @@ func (c *farAway) Close() {
 }
 
 // delay carries bytes one way.
-func delay(from, to net.Conn) {
+func delay(from, to net.Conn, oneWay time.Duration) {
 	type piece struct {
 		b  []byte
 		at time.Time
@@ -76,17 +77,46 @@ func delay(from, to net.Conn) {
 	}
 }
 
+// patient has timeouts of many round trips.
+var patient = ssh.Timing{Stall: time.Hour, Flush: time.Hour, Grace: time.Hour}
+
+// simulated returns a target in a bubble of synctest. It has one connection, and does not retry.
+func simulated(t *testing.T, server *sshtest.Server, oneWay time.Duration, timing ssh.Timing) *Target {
+	t.Helper()
+	target := New(Remote{Host: "127.0.0.1", Port: server.Port(), Path: server.Dir},
+		ssh.Options{Timing: timing, Patience: time.Nanosecond})
+	target.known.Store(true)
+	target.live = newSession(&farAway{server: server, oneWay: oneWay}, target.options)
+	t.Cleanup(func() {
+		target.Close()
+		server.CutAll()
+		time.Sleep(time.Hour) // for the bytes under way: time stops when the test has ended
+	})
+	r, w, err := target.live.conn.OpenSubsystem(subsystem)
+	require.NoError(t, err)
+	require.NoError(t, target.live.start(r, w), "%v", target.live.dead())
+	return target
+}
+
+func TestAMissingNameCostsOneRoundTrip(t *testing.T) {
+	server := sshtest.Start(t, sshtest.Options{Dir: t.TempDir()})
+	require.NoError(t, os.Mkdir(filepath.Join(server.Dir, "log"), 0o755))
+	synctest.Test(t, func(t *testing.T) {
+		target := simulated(t, server, oneWay, patient)
+		_, err := target.List(t.Context(), "")
+		require.NoError(t, err)
+		begun := time.Now()
+		_, err = target.Open(t.Context(), "log/00001-0000000042")
+		require.ErrorIs(t, err, os.ErrNotExist)
+		require.Equal(t, 2*oneWay, time.Since(begun))
+	})
+}
+
 // A commit waits for its blobs, and then for its frame.
 func TestTheBlobsOfACommitTakeTwoRoundTripsAndItsFrameHalfAOne(t *testing.T) {
 	server, repository := sshtest.Start(t, sshtest.Options{Dir: t.TempDir()}), incremental.Dir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
-		patient := ssh.Timing{Stall: time.Hour, Flush: time.Hour, Grace: time.Hour}
-		target := New(Remote{Path: server.Dir}, ssh.Options{Timing: patient})
-		target.known.Store(true)
-		target.live = newSession(&farAway{server: server}, target.options)
-		client, w, err := target.live.conn.OpenSubsystem(subsystem)
-		require.NoError(t, err)
-		require.NoError(t, target.live.start(client, w))
+		target := simulated(t, server, oneWay, patient)
 		roundTrips := func(do func() error) float64 {
 			begun := time.Now()
 			require.NoError(t, do())
@@ -132,7 +162,7 @@ func TestTheBlobsOfACommitTakeTwoRoundTripsAndItsFrameHalfAOne(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		require.NoError(t, target.Close())
-		time.Sleep(time.Hour) // time ends with this function
+		time.Sleep(time.Hour)
 		left, err := filepath.Glob(filepath.Join(server.Dir, blob.Store.Temp(), "*"))
 		require.NoError(t, err)
 		require.Empty(t, left)

@@ -177,6 +177,7 @@ const packet = 32 << 10
 
 // start starts SFTP on the pipes.
 func (s *session) start(r io.Reader, w io.WriteCloser) error {
+	s.achieved.Store(time.Now().UnixNano())
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
 	go s.watchdog()
