@@ -24,7 +24,7 @@ const referenceHead = `# Settings of the configuration file
 
 Each row is a setting of '/etc/zodbrepl/zodbrepl.yaml', and the option of a command. Its environment variable is its
 name in capitals, with 'ZODBREPL_' before it: 'ZODBREPL_KEEP_LAST'. Settings whose names begin with the same word may
-be written together: 'keep: {last: 10, daily: 30}'. "The configuration" in [operations.md](operations.md) explains the
+be written together: 'keep: {last: 10, daily: 30}'. [The configuration](setup.md#the-configuration) explains the
 file, and 'zodbrepl config example' prints one with every setting.
 
 | setting | example | meaning | option |

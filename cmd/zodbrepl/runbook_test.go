@@ -11,7 +11,13 @@ import (
 // cmdRunbook runs the indented lines below a heading as they stand in the document, except for the names.
 func cmdRunbook(ts *testscript.TestScript, neg bool, args []string) {
 	want(ts, neg, len(args)%2 == 1, "runbook HEADING [OLD NEW]...")
-	_, section, found := strings.Cut(ts.ReadFile(filepath.Join(sources, "docs/operations.md")), "# "+args[0]+"\n")
+	pages, err := filepath.Glob(filepath.Join(sources, "docs/*.md"))
+	ts.Check(err)
+	manual := ""
+	for _, page := range pages {
+		manual += ts.ReadFile(page)
+	}
+	_, section, found := strings.Cut(manual, "# "+args[0]+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	commands := ""
 	for line := range strings.Lines(section) {
@@ -20,7 +26,7 @@ func cmdRunbook(ts *testscript.TestScript, neg bool, args []string) {
 		}
 	}
 	if !found || commands == "" {
-		ts.Fatalf("docs/operations.md has no commands below %q", args[0])
+		ts.Fatalf("no page in docs/ has commands below %q", args[0])
 	}
 	ts.Check(ts.Exec("/bin/sh", "-e", "-x", "-c", strings.NewReplacer(args[1:]...).Replace(commands)))
 }

@@ -164,12 +164,17 @@ func TestEveryMetricIsKnownEverywhere(t *testing.T) {
 	require.Subset(t, monitor.MetricNames(), names(all))
 	require.Subset(t, names(all), monitor.MetricNames(), "one is never written")
 
-	docs, err := os.ReadFile("../../docs/operations.md")
+	docs, err := os.ReadFile("../../docs/monitoring.md")
 	require.NoError(t, err)
 	require.Subset(t, names(string(docs)), monitor.MetricNames(), "one is not documented")
 	files, err := filepath.Glob("../../scripts/monitoring/*")
 	require.NoError(t, err)
-	for _, file := range append(files, "../../docs/operations.md") {
+	pages, err := filepath.Glob("../../docs/*.md")
+	require.NoError(t, err)
+	for _, file := range append(files, pages...) {
+		if filepath.Base(file) == "migration.md" { // its zodbrepl_repozo is a Python module
+			continue
+		}
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.Subset(t, monitor.MetricNames(), names(string(text)), file)

@@ -13,12 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// documentedKeys returns the keys of log lines, from the table in docs/operations.md. One thing has one key in every
+// documentedKeys returns the keys of log lines, from the table in docs/scripting.md. One thing has one key in every
 // package, so that a filter for it finds every line about it.
 func documentedKeys(t *testing.T) []string {
-	docs, err := os.ReadFile("../../docs/operations.md")
+	docs, err := os.ReadFile("../../docs/scripting.md")
 	require.NoError(t, err)
-	_, section, ok := strings.Cut(string(docs), "\n### Log lines\n")
+	_, section, ok := strings.Cut(string(docs), "\n## Log lines\n")
 	require.True(t, ok)
 	section, _, _ = strings.Cut(section, "\n#")
 	var keys []string
@@ -42,7 +42,7 @@ func TestLogLinesHaveTheSameKeysEverywhere(t *testing.T) {
 		for _, key := range keysOf(call) {
 			used[key] = true
 			if !slices.Contains(documented, key) {
-				t.Errorf("%s: log key %q is not in docs/operations.md", at, key)
+				t.Errorf("%s: log key %q is not in docs/scripting.md", at, key)
 			}
 		}
 	})

@@ -1,4 +1,4 @@
-# Alerts for Prometheus: add this file to rule_files. The limits are those of zodbrepl check; see docs/operations.md,
+# Alerts for Prometheus: add this file to rule_files. The limits are those of zodbrepl check; see docs/monitoring.md,
 # "Prometheus". Test it with: promtool test rules zodbrepl.test.yml
 groups:
   - name: zodbrepl

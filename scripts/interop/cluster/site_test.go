@@ -300,14 +300,14 @@ func (s *site) ok(h *host, script string) string {
 
 var publicKey = regexp.MustCompile(`ssh-ed25519 AAAA\.\.\. zope@bms(\d)`)
 
-// follow does what a section of docs/operations.md says, with other names.
+// follow does what a section of the manual says, with other names.
 func (s *site) follow(heading string, names ...string) {
 	s.t.Helper()
 	other := strings.NewReplacer(append(names, "10.0.0.5", address)...)
 	scripts := map[string]string{}
 	var order []string
 	// The steps of a block are one script.
-	for _, step := range runbook.Steps(s.t, root+"/docs/operations.md", heading) {
+	for _, step := range runbook.Steps(s.t, root+"/docs/*.md", heading) {
 		key := step.Host + " " + step.User
 		if len(order) == 0 || order[len(order)-1] != key {
 			s.run(order, scripts)

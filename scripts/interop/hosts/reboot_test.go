@@ -42,7 +42,7 @@ func TestAShutdownOfTheMasterOfKeepalivedLosesNoCommit(t *testing.T) {
 	for _, name := range []string{"notify.sh", "check.sh", "zodbrepl.conf"} {
 		m.Write("/scripts/keepalived/"+name, script(t, "keepalived/"+name), 0o644)
 	}
-	for _, step := range runbook.Steps(t, root+"/docs/operations.md", "keepalived") {
+	for _, step := range runbook.Steps(t, root+"/docs/*.md", "keepalived") {
 		sh(t, m, step.User, "cd /; "+step.Command)
 	}
 	m.Write("/etc/keepalived/keepalived.conf", `global_defs {
@@ -69,7 +69,7 @@ func TestAShutdownOfTheMasterOfPacemakerLosesNoCommit(t *testing.T) {
 	t.Parallel()
 	m, shared := backedUp(t)
 	commands := ""
-	for _, step := range runbook.Steps(t, root+"/docs/operations.md", "The resources") {
+	for _, step := range runbook.Steps(t, root+"/docs/*.md", "The resources") {
 		commands += step.Command + "\n"
 	}
 	command := regexp.MustCompile(`backup="([^"]+)"`).FindStringSubmatch(commands)

@@ -19,7 +19,7 @@ import (
 func (s *site) try(heading string, names ...string) {
 	s.t.Helper()
 	parts := strings.NewReplacer(names...)
-	for _, step := range runbook.Steps(s.t, root+"/docs/operations.md", heading) {
+	for _, step := range runbook.Steps(s.t, root+"/docs/*.md", heading) {
 		step.Host, step.Command = parts.Replace(step.Host), parts.Replace(step.Command)
 		for i := range step.Sees {
 			step.Sees[i] = parts.Replace(step.Sees[i])
@@ -58,8 +58,8 @@ func (s *site) follow(step runbook.Step) {
 		if looks && time.Now().Before(deadline) {
 			continue
 		}
-		require.Fail(s.t, "the runbook does not work", "docs/operations.md:%d, %s on %s: %s\nexit code %d, not %d; "+
-			"not seen: %q\n%s", step.Line, step.User, step.Host, command, r.code, code, missing, r.stdout)
+		require.Fail(s.t, "the runbook does not work", "%s:%d, %s on %s: %s\nexit code %d, not %d; not seen: %q\n%s",
+			step.Page, step.Line, step.User, step.Host, command, r.code, code, missing, r.stdout)
 	}
 }
 

@@ -21,7 +21,7 @@ func sh(t *testing.T, m *machine.Machine, user, command string) string {
 	return strings.TrimSpace(r.stdout)
 }
 
-// newUnits boots machines with the units as they are shipped, a unit for the real ZEO as docs/operations.md has it,
+// newUnits boots machines with the units as they are shipped, a unit for the real ZEO as docs/failover.md has it,
 // and one directory that all see as /mnt/zodb.
 func newUnits(t *testing.T, names ...string) (machines []*machine.Machine, shared string) {
 	t.Helper()
@@ -123,7 +123,7 @@ func TestTheUnitsAllowMailsAndGroups(t *testing.T) {
 	sh(t, m, "root", start+" || { journalctl -q -o cat -u 'zodbrepl-*'; false; }")
 }
 
-// The binary is replaced while watch runs, as "Upgrade" in docs/operations.md has it.
+// The binary is replaced while watch runs, as docs/upgrade.md has it.
 func TestTheBinaryIsReplacedUnderARunningWatch(t *testing.T) {
 	t.Parallel()
 	machines, shared := newUnits(t, "bms2")

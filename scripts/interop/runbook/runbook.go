@@ -1,4 +1,4 @@
-// Package runbook reads the commands of a page, such as docs/operations.md, so that tests run them word by word.
+// Package runbook reads the commands of the manual, so that tests run them word by word.
 //
 // A line before a code block says where its lines go:
 //
@@ -13,6 +13,7 @@ package runbook
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -24,13 +25,28 @@ import (
 type Step struct {
 	Host, User, Command string
 	Sees                []string
+	Page                string
 	Line                int // in the page
 }
 
 var marker = regexp.MustCompile(`^\s*<!-- (?:run|append to (\S+))( as root)? on (\w+) -->$`)
 
-// Steps returns the commands below a heading of a page.
-func Steps(t testing.TB, page, heading string) (steps []Step) {
+// Steps returns the commands below a heading. Exactly one of the pages that match the pattern must have them.
+func Steps(t testing.TB, pattern, heading string) []Step {
+	t.Helper()
+	pages, err := filepath.Glob(pattern)
+	require.NoError(t, err)
+	var found [][]Step
+	for _, page := range pages {
+		if steps := stepsOfPage(t, page, heading); len(steps) > 0 {
+			found = append(found, steps)
+		}
+	}
+	require.Len(t, found, 1, "one page of %s must have commands to run under %q", pattern, heading)
+	return found[0]
+}
+
+func stepsOfPage(t testing.TB, page, heading string) (steps []Step) {
 	t.Helper()
 	b, err := os.ReadFile(page)
 	require.NoError(t, err)
@@ -59,14 +75,13 @@ func Steps(t testing.TB, page, heading string) (steps []Step) {
 		case file == "" && strings.HasSuffix(text, "\\"):
 			before = strings.TrimSuffix(text, "\\")
 		default:
-			now.Command, now.Line = text, i+1
+			now.Command, now.Page, now.Line = text, page, i+1
 			if file != "" {
 				now.Command = fmt.Sprintf("cat >>%s <<'END'\n%s\nEND", file, strings.TrimPrefix(line, "    "))
 			}
 			steps = append(steps, now)
 		}
 	}
-	require.NotEmpty(t, steps, "%s has no commands to run under %q", page, heading)
 	return steps
 }
 

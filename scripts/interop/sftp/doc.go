@@ -1,5 +1,5 @@
 // Package sftp tests zodbrepl between two hosts with a real OpenSSH server between them, in every set-up that
-// docs/operations.md describes, and over a line that is long, thin, and breaks:
+// docs/sftp.md describes, and over a line that is long, thin, and breaks:
 //
 //	make interop
 //
