@@ -45,6 +45,7 @@ func serve(t *testing.T, o Options, change ...func(*http.Server)) *site {
 	var err error
 	s.Server, err = newServer(mux, o)
 	require.NoError(t, err)
+	s.ReadHeaderTimeout, s.ReadTimeout, s.WriteTimeout, s.IdleTimeout = 0, 0, 0, 0 // a client of a test may stall
 	for _, c := range change {
 		c(s.Server)
 	}
@@ -117,10 +118,10 @@ func TestOnlyReadingRequestsUnderANameOfTheServerAreAnswered(t *testing.T) {
 }
 
 func TestAClientThatSendsItsHeadersSlowlyIsLeft(t *testing.T) {
-	s := serve(t, Options{}, func(s *http.Server) {
-		require.Equal(t, 5*time.Second, s.ReadHeaderTimeout)
-		s.ReadHeaderTimeout = 50 * time.Millisecond
-	})
+	usual, err := newServer(nil, Options{Log: slog.Default()})
+	require.NoError(t, err)
+	require.Equal(t, 5*time.Second, usual.ReadHeaderTimeout)
+	s := serve(t, Options{}, func(s *http.Server) { s.ReadHeaderTimeout = 50 * time.Millisecond })
 	require.NotContains(t, s.send(t, "GET / HTTP/1.1\r\nHost: local"), "200")
 }
 

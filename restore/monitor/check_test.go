@@ -20,7 +20,7 @@ import (
 // checkMaster returns the verdict on the master of a pair, so long after its last transaction.
 func checkMaster(t *testing.T, p *restoretest.Pair, after time.Duration) (monitor.Status, monitor.Verdict) {
 	t.Helper()
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{
 		{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped, Local: string(p.Shipped)}}})
 	require.NoError(t, err)
 	return s, s.Check(monitor.Limits{Age: time.Hour, Lag: 2 * time.Hour}, s.LastTime.Add(after))
@@ -174,7 +174,7 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 	require.Contains(t, texts[0], "it has no backup yet")
 	require.Contains(t, v.Findings[0].Next, "check that it is mounted")
 
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path()})
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path()})
 	require.NoError(t, err)
 	require.Equal(t, monitor.Unknown, s.Check(monitor.Limits{}, p.Now()).Level, "no copy is known")
 }
@@ -194,7 +194,7 @@ func TestWhatIsCommittedWhileAPlaceIsReadIsNoLagOfAnother(t *testing.T) {
 	p := restoretest.Following(t)
 	commits := 0
 	places := []monitor.Place{{Source: p.Repo}, {Source: slow{p.Shipped, func() { commits++; p.Grow(1) }}}}
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: places})
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: places})
 	require.NoError(t, err)
 	require.Positive(t, commits)
 	require.Equal(t, "master", s.Role)
@@ -212,7 +212,7 @@ func TestAPackWhileAPlaceIsReadIsNoReplacement(t *testing.T) {
 			p.Step(1)
 		}
 	}}}}
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: places})
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: places})
 	require.NoError(t, err)
 	require.Positive(t, packs)
 	require.Empty(t, s.Copies[0].Problem)
@@ -238,7 +238,7 @@ func TestATargetOfTheSuccessorIsNoCopyOfAFormerMaster(t *testing.T) {
 	target := monitor.Place{Source: p.Shipped, Local: string(p.Shipped)}
 	requireUncounted := func(own incremental.Dir) {
 		t.Helper()
-		s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{
+		s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{
 			{Source: own, Local: string(own)}, target}})
 		require.NoError(t, err)
 		v := s.Check(monitor.Limits{Age: time.Hour}, s.LastTime)
@@ -270,7 +270,7 @@ func TestAnUndeliveredPromotionIsNotAnotherOnes(t *testing.T) {
 	p := restoretest.Following(t)
 	_, err := p.Promote()
 	require.NoError(t, err)
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.Data, Places: []monitor.Place{
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.Data, Places: []monitor.Place{
 		{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped, Local: string(p.Shipped)}}})
 	require.NoError(t, err)
 	level, texts := found(t, s.Check(monitor.Limits{Age: time.Hour}, s.LastTime))
@@ -366,7 +366,7 @@ func TestAClockThatWasAheadHidesNoLag(t *testing.T) {
 	p.Grow(1)
 	requireSince := func(data string, ago ...time.Duration) {
 		t.Helper()
-		s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: data, Places: []monitor.Place{
+		s, err := readStatus(t, monitor.StatusOptions{Data: data, Places: []monitor.Place{
 			{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped, Local: string(p.Shipped)}}})
 		require.NoError(t, err)
 		for i, since := range ago {
@@ -378,7 +378,7 @@ func TestAClockThatWasAheadHidesNoLag(t *testing.T) {
 	p.Backup()
 	p.Grow(1)
 	requireSince(p.G.Path(), time.Hour, 2*time.Hour, 2*time.Hour)
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Places: []monitor.Place{{Source: p.Repo},
+	s, err := readStatus(t, monitor.StatusOptions{Places: []monitor.Place{{Source: p.Repo},
 		{Source: p.Shipped}}})
 	require.NoError(t, err)
 	require.WithinDuration(t, now.Add(-2*time.Hour), s.Copies[1].Since, 5*time.Minute)
@@ -388,7 +388,9 @@ func TestAClockThatWasAheadHidesNoLag(t *testing.T) {
 	require.NoError(t, err)
 	p.SetClock(now.Add(24 * time.Hour))
 	p.Step(1)
-	require.WithinDuration(t, now, statusOf(t, p.Data, p.Shipped).BehindSince, 5*time.Minute)
+	arrived, err := os.Stat(p.Shipped.Path(p.Newest().Entry.Name.Path()))
+	require.NoError(t, err)
+	require.Equal(t, arrived.ModTime().UTC(), statusOf(t, p.Data, p.Shipped).BehindSince)
 }
 
 // Retention may remove an entry while the log is read, and a disk may damage one.
@@ -404,7 +406,7 @@ func TestAnEntryThatCannotBeReadEndsTheCount(t *testing.T) {
 	requireMissing := func(entries int64) {
 		t.Helper()
 		for _, data := range []string{p.G.Path(), ""} {
-			s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: data, Places: []monitor.Place{
+			s, err := readStatus(t, monitor.StatusOptions{Data: data, Places: []monitor.Place{
 				{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped, Local: string(p.Shipped)}}})
 			require.NoError(t, err)
 			if data == "" {
@@ -455,7 +457,7 @@ func TestABackupWhileATargetIsReadIsNoOlderMoment(t *testing.T) {
 			p.Step(1)
 		}
 	}}}}
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: places})
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: places})
 	require.NoError(t, err)
 	require.Positive(t, steps)
 	require.Empty(t, s.Copies[1].Problem)

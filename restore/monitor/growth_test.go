@@ -58,7 +58,7 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 func copyOf(t *testing.T, p *restoretest.Pair) (monitor.Copy, int64) {
 	t.Helper()
 	src := counting{p.Repo, new(atomic.Int64)}
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(),
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(),
 		Places: []monitor.Place{{Source: src, Local: string(p.Repo)}}})
 	require.NoError(t, err)
 	require.Empty(t, s.Copies[0].Problem)

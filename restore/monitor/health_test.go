@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -292,11 +293,15 @@ func TestHealthOverHTTP(t *testing.T) {
 // blocking is a source whose reads hang while the gate is locked.
 type blocking struct {
 	incremental.Place
-	gate *sync.RWMutex
+	gate    *sync.RWMutex
+	hanging *atomic.Bool // a read has found the gate locked
 }
 
 func (b blocking) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	b.gate.RLock()
+	if !b.gate.TryRLock() {
+		b.hanging.Store(true)
+		b.gate.RLock()
+	}
 	defer b.gate.RUnlock()
 	return b.Place.Open(ctx, name)
 }
@@ -305,8 +310,9 @@ func TestAHangingWatchMakesNoProgressAndAnIdleWatchReportsRest(t *testing.T) {
 	p := restoretest.Following(t)
 	h := &monitor.Health{}
 	var gate sync.RWMutex
+	var hanging atomic.Bool
 	w := p.Start(func(o *standby.WatchOptions) {
-		o.Source, o.Observer, o.Interval = blocking{p.Shipped, &gate}, h, 100*time.Millisecond
+		o.Source, o.Observer, o.Interval = blocking{p.Shipped, &gate, &hanging}, h, 100*time.Millisecond
 	})
 	<-h.Following()
 	eventually := func(what string, ok func(steps uint64, resting bool) bool) {
@@ -316,7 +322,7 @@ func TestAHangingWatchMakesNoProgressAndAnIdleWatchReportsRest(t *testing.T) {
 	eventually("between two polls", func(_ uint64, resting bool) bool { return resting })
 	gate.Lock()
 	p.Step(1) // the next poll hangs
-	eventually("polling", func(_ uint64, resting bool) bool { return !resting })
+	eventually("polling", func(_ uint64, resting bool) bool { return hanging.Load() && !resting })
 	var before uint64
 	eventually("hanging", func(now uint64, _ bool) bool {
 		same := now == before
@@ -326,7 +332,9 @@ func TestAHangingWatchMakesNoProgressAndAnIdleWatchReportsRest(t *testing.T) {
 	code, _, _ := get(t, h, "GET", "/", "")
 	require.Equal(t, 200, code, "the page needs no disk")
 	gate.Unlock()
-	eventually("at rest again", func(now uint64, resting bool) bool { return now > before && resting })
+	eventually("at rest again", func(now uint64, resting bool) bool {
+		return now > before && resting && h.Report().Position == p.G.Size()
+	})
 	require.NoError(t, w.Stop(t))
 	p.RequireCurrent()
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -149,15 +150,21 @@ func TestThePageShowsWhatTheNextPruneRemoves(t *testing.T) {
 }
 
 func TestAPlaceThatHangsKeepsNobodyFromThePage(t *testing.T) {
-	begun, free := make(chan bool, 9), make(chan bool)
-	r := &monitor.PastReader{Read: func() monitor.Past { begun <- true; <-free; return monitor.Past{Problem: "read"} }}
-	require.Nil(t, r.Last())
-	<-begun
-	require.Nil(t, r.Last())
-	require.Empty(t, begun, "one reads, however many look")
-	close(free)
-	require.Eventually(t, func() bool { return r.Last() != nil }, restoretest.WaitLimit, restoretest.WaitTick)
-	require.Equal(t, "read", r.Last().Problem)
+	synctest.Test(t, func(t *testing.T) {
+		begun, free := make(chan bool, 9), make(chan bool)
+		r := &monitor.PastReader{Read: func() monitor.Past {
+			begun <- true
+			<-free
+			return monitor.Past{Problem: "read"}
+		}}
+		require.Nil(t, r.Last())
+		<-begun
+		require.Nil(t, r.Last())
+		require.Empty(t, begun, "one reads, however many look")
+		close(free)
+		synctest.Wait()
+		require.Equal(t, "read", r.Last().Problem)
+	})
 	require.Nil(t, (*monitor.PastReader)(nil).Last())
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,9 +20,24 @@ import (
 	"zodbrepl/restore/standby"
 )
 
+// readStatus reads a status while the lock of the Data.fs is held, as a ZEO server holds it. The master of a Pair has
+// its Data.fs open without the lock, and ReadStatus takes a second to determine that. The lock file is empty, so the
+// status is the same: it reports no process.
+func readStatus(t *testing.T, o monitor.StatusOptions) (monitor.Status, error) {
+	t.Helper()
+	if o.Data != "" {
+		if lock, err := os.OpenFile(o.Data+".lock", os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600); err == nil {
+			defer lock.Close()
+			defer os.Remove(lock.Name())
+			require.NoError(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
+		}
+	}
+	return monitor.ReadStatus(t.Context(), o)
+}
+
 func statusOf(t *testing.T, data string, source incremental.Source) monitor.Status {
 	t.Helper()
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: data, Source: source})
+	s, err := readStatus(t, monitor.StatusOptions{Data: data, Source: source})
 	require.NoError(t, err)
 	if name := s.Condition.Name; name != "current" && name != "none" && name != "behind" && name != "promoted" {
 		require.NotEmpty(t, s.Condition.Message)
@@ -128,7 +144,7 @@ func TestAStatusNamesWhoIsTheMasterInstead(t *testing.T) {
 		require.Equal(t, []monitor.OtherMaster{{Host: p.State().Host, Epoch: 2, Relation: "superseded",
 			CommonTID: last.LastTID, CommonPosition: last.Position, OnlyHere: new(int64)}}, s.Others)
 		empty := restoretest.NewPair(t).Repo
-		s, err = monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Source: empty,
+		s, err = readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Source: empty,
 			Places: []monitor.Place{{Source: empty, Local: string(empty)}, {Source: p.Repo, Local: string(p.Repo)}}})
 		require.NoError(t, err)
 		require.Equal(t, "superseded", s.Condition.Name, "also when its own repository was lost")
@@ -285,7 +301,7 @@ func TestAStatusListsEachDirectoryOnce(t *testing.T) {
 	for name, data := range map[string]string{"a master": p.G.Path(), "a standby": p.Data, "a repository": ""} {
 		src := counted{p.Repo, map[string]int{}}
 		own := monitor.Place{Source: src, Local: string(p.Repo)}
-		s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: data, Source: own.Source,
+		s, err := readStatus(t, monitor.StatusOptions{Data: data, Source: own.Source,
 			Local: own.Local, Places: []monitor.Place{own}})
 		require.NoError(t, err)
 		require.NotZero(t, *s.Copies[0].Size)
@@ -301,10 +317,11 @@ func TestAStatusChangesNothing(t *testing.T) {
 	p.Step(1)
 	before := restoretest.Tree(t, p.Dir)
 	for _, data := range []string{p.Data, p.G.Path()} {
-		statusOf(t, data, p.Shipped)
+		_, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: data, Source: p.Shipped})
+		require.NoError(t, err)
 	}
 	require.Equal(t, before, restoretest.Tree(t, p.Dir))
-	_, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: p.Dir + "/none/Data.fs"})
+	_, err := readStatus(t, monitor.StatusOptions{Data: p.Dir + "/none/Data.fs"})
 	require.ErrorContains(t, err, "neither a Data.fs nor a state file")
 	require.Equal(t, node.ConditionCurrent, statusOf(t, p.Data, nil).Condition.Name)
 }

@@ -56,7 +56,7 @@ func TestACopyOfAnEmptyDataFsLacksWhatWasCommittedSince(t *testing.T) {
 	require.NoError(t, err)
 	_, err = g.CommitRandom(rand.New(rand.NewPCG(1, 2)), 3, 100)
 	require.NoError(t, err)
-	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: g.Path(),
+	s, err := readStatus(t, monitor.StatusOptions{Data: g.Path(),
 		Places: []monitor.Place{{Source: repo, Local: string(repo)}}})
 	require.NoError(t, err)
 	require.EqualValues(t, 1, s.Copies[0].Missing)
