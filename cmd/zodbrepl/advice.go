@@ -35,13 +35,16 @@ func advisorOf(c *cli.Context) advisor {
 	return a
 }
 
+// adviceLimit is how long the file system of a repository may delay a next step. Tests change it.
+var adviceLimit = time.Second
+
 // recovered finds out whether this host backs up into the repository that was read. Otherwise it is a copy, and a
 // backup into it would be another history. One that does not answer at once counts as a copy.
 func (a advisor) recovered() {
 	where := a["repository"]
 	dir := incremental.Dir(transport.LocalDir(where))
 	backsUp := make(chan bool, 1)
-	err := incremental.Await(context.Background(), dir, time.Second, func() error {
+	err := incremental.Await(context.Background(), dir, adviceLimit, func() error {
 		_, ok := incremental.Backups.LastSuccess(dir)
 		backsUp <- ok
 		return nil

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -58,24 +59,25 @@ func TestABackupAndARecoveryShowTheirBlobsAtATerminal(t *testing.T) {
 	t.Chdir(t.TempDir())
 	g, err := fixtures.Create("Data.fs", fixtures.Options{NoSync: true})
 	require.NoError(t, err)
-	oids := make([]filestorage.OID, 2000)
+	oids := make([]filestorage.OID, testkit.Size(50, 2000))
 	for i := range oids {
 		oids[i] = filestorage.OID(i + 1)
 	}
 	restoretest.CommitBlobs(t, g, "blobs", oids...)
 	require.NoError(t, g.Close())
 	require.NoError(t, os.Mkdir("repo", 0o755))
+	bar := fmt.Sprintf(`blobs +\d+ of %d, [0-9.]+ \S+ .*%%`, len(oids))
 	tty, shown := terminal(t)
 	code := run([]string{"zodbrepl", "backup", "-f", "Data.fs", "-r", "repo", "--blobs", "blobs"}, &bytes.Buffer{},
 		tty)
 	text := shown()
 	require.Zero(t, code, text)
-	require.Regexp(t, `blobs +\d+ of 2000, [0-9.]+ \S+ .*%`, text)
+	require.Regexp(t, bar, text)
 	tty, shown = terminal(t)
 	code = run([]string{"zodbrepl", "recover", "-r", "repo", "-o", "new.fs", "--blobs", "new"}, &bytes.Buffer{}, tty)
 	text = shown()
 	require.Zero(t, code, text)
-	require.Regexp(t, `blobs +\d+ of 2000, [0-9.]+ \S+ .*%`, text)
+	require.Regexp(t, bar, text)
 }
 
 func TestShipShowsABarForEachTargetAtATerminal(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -28,20 +27,17 @@ func TestLittleMemoryInUseGivesNoRoomForMuchGarbage(t *testing.T) {
 func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
 	was := percent()
 	defer debug.SetGCPercent(was)
+	runtime.GC() // so that no collection is under way
 	collectLater()
 	require.Equal(t, startPercent, percent())
-	until := func(what string, ok func(percent int) bool) {
-		for range 100 {
+	collected := func(ok func(percent int) bool) func() bool {
+		return func() bool {
 			runtime.GC()
-			time.Sleep(10 * time.Millisecond)
-			if ok(percent()) {
-				return
-			}
+			return ok(percent())
 		}
-		t.Fatalf("the collector ran 100 times, and its GOGC is %d: %s", percent(), what)
 	}
-	until("little is in use", func(p int) bool { return p != startPercent && p > gcPercent })
+	until(t, "little is in use", collected(func(p int) bool { return p != startPercent && p > gcPercent }))
 	much := make([]byte, roomyHeap)
-	until("much is in use", func(p int) bool { return p == gcPercent })
+	until(t, "much is in use", collected(func(p int) bool { return p == gcPercent }))
 	runtime.KeepAlive(much)
 }

@@ -1,15 +1,18 @@
 package main
 
 import (
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -88,11 +91,17 @@ func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
 	site(t, dir)
 	require.NoError(t, os.CopyFS(saved, os.DirFS(dir)))
 	t.Chdir(saved)
-	for name, fault := range faults {
+	// The stride is prime, so that each fault meets other commands and directories.
+	n, stride := 0, testkit.Size(7, 1)
+	for _, name := range slices.Sorted(maps.Keys(faults)) {
+		fault := faults[name]
 		for _, d := range []string{"master", "repo", "in", "standby", "out"} {
 			t.Run(name+" of "+d, func(t *testing.T) {
 				for _, c := range commands {
 					if !strings.Contains(c, d+"/") && !strings.Contains(c+" ", " "+d+" ") {
+						continue
+					}
+					if n++; n%stride != 0 {
 						continue
 					}
 					require.NoError(t, os.RemoveAll(dir)) // the same path: nothing looks like a clone

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -134,6 +135,9 @@ func TestAnOptionHelpIsWrappedBesideItsName(t *testing.T) {
 
 // The example of a help text names options that there are, and passes as a command line.
 func TestExamplesAreCommandLines(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer taken.Close()
 	for _, c := range commands() {
 		_, rest, _ := strings.Cut(c.Description, "Example:\n")
 		examples, _, _ := strings.Cut(rest, "\n\nExit codes:")
@@ -147,12 +151,15 @@ func TestExamplesAreCommandLines(t *testing.T) {
 						args[i] = "missing"
 					}
 				}
+				if strings.Contains(line, "sftp://") { // the host of an example is never contacted
+					args = slices.Insert(args, 2, "--ssh-command", "false")
+				}
 				switch c.Name { // what has no end of its own
 				case "watch":
 					args = append(args, "--once")
 				case "serve":
 					if !slices.Contains(args, "--at") { // else the repository is missing
-						args = append(args, "--data", "missing.fs", "--http", "192.0.2.1:1") // nobody's address
+						args = append(args, "--data", "missing.fs", "--http", taken.Addr().String())
 					}
 				}
 				code, _, stderr := runHere(t, args[1:]...)

@@ -25,16 +25,18 @@ import (
 // hookable are the commands that the operator may surround with commands of his own.
 var hookable = []string{"backup", "ship", "promote", "handover", "rejoin", "recover"}
 
-const (
+// Tests change these time limits.
+var (
 	// hookGrace is the time from SIGTERM to SIGKILL for a hook that does not end, and the time for which the output of
 	// a process that a hook has left behind is read.
 	hookGrace = 2 * time.Second
 	// hookFarewell is the time that a hook has after an operation that a signal has ended. Two of them, each with its
 	// hookGrace, end within signalGrace.
 	hookFarewell = 5 * time.Second
-	// hookOutput is the number of bytes that are kept of the end of a hook's output, and of each of its variables.
-	hookOutput = 4 << 10
 )
+
+// hookOutput is the number of bytes that are kept of the end of a hook's output, and of each of its variables.
+const hookOutput = 4 << 10
 
 // hookSettings gives each hook a setting of its own: before-backup is the option --before of backup.
 func hookSettings() (all []setting) {

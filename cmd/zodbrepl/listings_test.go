@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 )
 
 // listed counts how often the directories of a repository were read: its own, and that of its log.
@@ -108,7 +109,7 @@ func TestHowOftenACommandListsARepositoryDoesNotDependOnItsIncrements(t *testing
 	for _, s := range []string{"a.fs", "b.fs"} {
 		p.run(0, "watch", "--once", "--from", "early", "--data", s)
 	}
-	for range 200 {
+	for range testkit.Size(20, 200) {
 		p.backup()
 	}
 	count := func(name, dir string, code int, args ...string) {

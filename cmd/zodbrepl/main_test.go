@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -32,8 +33,26 @@ import (
 // of a promoted node open until that is removed, as a server has it; as fakessh, it is an ssh; as cron, it runs a
 // command line and prints the mail.
 func TestMain(m *testing.M) {
+	if os.Getenv("REAL_TIME_LIMITS") == "" {
+		liftTimeLimits()
+	}
+	// Scripts spend much of their time waiting for the polls of other processes. -parallel takes precedence.
+	if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
+		panic(err)
+	}
 	testscript.Main(m, map[string]func(){"zodbrepl": main, "repozo": main, "grow": growMain, "zeo": zeoMain,
 		"fakessh": fakeSSH, "peak": peakMain, "cron": cronMain})
+}
+
+// liftTimeLimits turns the timeouts that have no option into watchdogs, here and in the commands that the tests start:
+// on a busy machine a healthy step may take longer than any of them. A script that waits for one of them to expire
+// sets REAL_TIME_LIMITS.
+func liftTimeLimits() {
+	for _, limit := range []*time.Duration{&adviceLimit, &hookFarewell, &hookGrace, &postLimit, &reportedLimit,
+		&shortPatience} {
+		*limit = patience
+	}
+	postAgain = time.Millisecond
 }
 
 // cronMain runs a command line as cron does, and prints all output: cron sends a mail if there is any.
@@ -88,7 +107,7 @@ func zeoMain() {
 //	glob VAR PATTERN           sets VAR to the only match
 //	waitfor DIR REGEXP         waits until a standby status in DIR, or a file of the pattern DIR, matches
 //	code N COMMAND...          the command ends with the exit code N
-//	runbook HEADING [OLD NEW]  runs the commands below a heading of docs/operations.md, with other names in them
+//	runbook HEADING [OLD NEW]  runs the commands below a heading in docs/, with other names in them
 //	advised [OLD NEW]          runs the first command that the last output names as a next step, with other names
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
@@ -279,6 +298,8 @@ func cmdLock(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdVote(ts *testscript.TestScript, neg bool, args []string) {
 	want(ts, neg, len(args) == 1, "vote FILE")
+	syscall.ForkLock.RLock() // a child of another script would have the file open for writing until its exec
+	defer syscall.ForkLock.RUnlock()
 	g, err := fixtures.Open(ts.MkAbs(args[0]), fixtures.Options{})
 	ts.Check(err)
 	defer g.Close()

@@ -12,12 +12,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/internal/testkit"
 )
 
 // secret is the part of a URL that nobody may read in a log.
@@ -146,16 +146,16 @@ func TestANotificationThatFailsChangesNothing(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	defer close(free)
+	defer close(free) // so a backup that ends has not waited for the answer
+	refusing := "http://" + testkit.FreeAddress(t) + "/"
 	for name, c := range map[string]struct{ url, says string }{
 		"hangs":     {server.URL + "/hangs/", "it did not end within 300ms"},
 		"redirects": {server.URL + "/redirects/", "the server answers 302 Found"},
 		"fails":     {server.URL + "/fails/", "the server answers 500 Internal Server Error"},
-		"refuses":   {"http://127.0.0.1:1/", "connection refused"},
-		"is no URL": {"http://127.0.0.1:1/%zz", ""},
+		"refuses":   {refusing, "connection refused"},
+		"is no URL": {refusing + "%zz", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			begun := time.Now()
 			limit := "1m"
 			if name == "hangs" {
 				limit = "300ms"
@@ -170,7 +170,6 @@ func TestANotificationThatFailsChangesNothing(t *testing.T) {
 			require.Zero(t, code, stderr)
 			require.Contains(t, stderr, c.says)
 			require.Contains(t, stderr, `hook="webhook backup"`)
-			require.Less(t, time.Since(begun), patience)
 		})
 	}
 }
@@ -180,7 +179,7 @@ func TestANotificationThatWasNotSentIsSentByTheNextRun(t *testing.T) {
 	backup := func(url string) {
 		zodbreplHere("backup", "-f", data, "-r", data+"/none", "--webhook", url)
 	}
-	backup("http://127.0.0.1:1/")
+	backup("http://" + testkit.FreeAddress(t))
 	backup(r.URL)
 	require.Contains(t, r.notifications(t), "failure")
 	backup(r.URL)
@@ -197,9 +196,10 @@ func TestANewRoleOfWhichNobodyCouldBeNotifiedIsNewsForTheNextRun(t *testing.T) {
 	}
 	do(r.URL, "backup", "-f", data, "-r", dir, "--no-blobs")
 	do(r.URL, "watch", "--once", "--from", dir, "--data", dir+"/standby.fs")
-	do("http://127.0.0.1:1/", "promote", "--data", dir+"/standby.fs")
+	refusing := "http://" + testkit.FreeAddress(t)
+	do(refusing, "promote", "--data", dir+"/standby.fs")
 	backup := []string{"backup", "-f", dir + "/standby.fs", "-r", dir, "--no-blobs"}
-	do("http://127.0.0.1:1/", backup...)
+	do(refusing, backup...)
 	require.Empty(t, r.notifications(t))
 	do(r.URL, backup...)
 	role := r.notifications(t)["role"]
@@ -272,6 +272,7 @@ func TestARunningWatchNotifiesOfItsTroubles(t *testing.T) {
 			return strings.Contains(strings.Join(append(got, bodies...), "\n"), part)
 		}
 	}
+	until(t, "the standby", func() bool { return same(t, data, dir+"/standby.fs") })
 	until(t, "a ping", gets(check, "POST /"+secret))
 	require.NoError(t, os.Rename(repo, repo+".away"))
 	until(t, "a failure", gets(hook, "source-unreadable: "))

@@ -17,7 +17,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-const (
+// Tests change these times.
+var (
 	// postLimit is how long a notification may take, with a second attempt, if --hook-timeout is not shorter.
 	postLimit = 5 * time.Second
 	postAgain = time.Second / 2 // the pause before that

@@ -33,10 +33,12 @@ import (
 type reported map[string]time.Time
 
 const (
-	reportedExt   = ".zodbrepl-reported"
-	maxReported   = 1000            // troubles in a record
-	reportedLimit = 5 * time.Second // for a file system that may hang
+	reportedExt = ".zodbrepl-reported"
+	maxReported = 1000 // troubles in a record
 )
+
+// reportedLimit is the timeout for a file system that may hang. Tests change it.
+var reportedLimit = 5 * time.Second
 
 // readReported returns the record for the database of a command.
 func readReported(c *cli.Context) (r reported) {

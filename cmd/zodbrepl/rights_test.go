@@ -6,15 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testkit"
 )
 
 const zope = 12345 // the user that runs ZEO and, mostly, zodbrepl
@@ -38,7 +43,10 @@ func newAccounts(t *testing.T, umask int) *accounts {
 	if os.Link(self, a.binary) != nil {
 		b, err := os.ReadFile(self)
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(a.binary, b, 0o755))
+		syscall.ForkLock.RLock() // a child of a parallel test must not inherit it open for writing: ETXTBSY
+		err = os.WriteFile(a.binary, b, 0o755)
+		syscall.ForkLock.RUnlock()
+		require.NoError(t, err)
 	}
 	for _, dir := range []string{"one", "two", "one/repo", "two/repo"} {
 		require.NoError(t, os.Mkdir(a.path(dir), 0o755))
@@ -97,7 +105,7 @@ func (a *accounts) ok(uid int, line string) {
 // Cluster managers, cron and people run single commands as root, with any umask. zope goes on afterwards, and the
 // other way round; and a Data.fs that is secret stays secret.
 func TestRootAndTheUserOfZEOTakeTurns(t *testing.T) {
-	for _, umask := range []int{0o177, 0o077, 0o027, 0o022} {
+	for _, umask := range testkit.Size([]int{0o177}, []int{0o177, 0o077, 0o027, 0o022}) {
 		t.Run(fmt.Sprintf("%04o", umask), func(t *testing.T) {
 			t.Parallel()
 			a := newAccounts(t, umask)
@@ -130,7 +138,7 @@ func TestRootAndTheUserOfZEOTakeTurns(t *testing.T) {
 			require.Eventually(t, func() bool {
 				try := a.command(t.Context(), 0, "handover --dry-run --data two/Data.fs -r two/repo --to one/repo")
 				return try.Run() == nil
-			}, patience, patience/100)
+			}, patience, 50*time.Millisecond)
 			a.ok(0, "handover --data two/Data.fs -r two/repo --to one/repo")
 			require.NoError(t, watch.Wait())
 			require.Contains(t, said.String(), "the master has handed over")
@@ -174,7 +182,7 @@ func TestRootAndTheUserOfZEOTakeTurnsInALiveBackup(t *testing.T) {
 				var st unix.Stat_t
 				return err == nil && len(journals) == 1 && unix.Stat(journals[0], &st) == nil && st.Uid == zope &&
 					st.Mode&0o777 == 0o640
-			}, patience, patience/1000, repo)
+			}, patience, 10*time.Millisecond, repo)
 		}
 		require.NoError(t, backup.Process.Signal(os.Interrupt))
 		require.NoError(t, backup.Wait())
@@ -220,8 +228,9 @@ func TestRootIsNotLedByWhatIsInThePlaceOfAFile(t *testing.T) {
 		"index -f one/Data.fs":              "one/Data.fs.lock one/Data.fs.index.tmp one/Data.fs.index.index_tmp",
 		"backup -f one/Data.fs -r one/repo": "one/Data.fs one/repo/zodbrepl.lock one/repo/hints one/repo/log",
 	} {
-		for _, name := range strings.Fields(names) {
-			for kind, lay := range traps {
+		for i, name := range strings.Fields(names) {
+			kinds := slices.Sorted(maps.Keys(traps))
+			for _, kind := range testkit.Size([]string{kinds[i%len(kinds)]}, kinds) {
 				t.Run(line+", "+name+" is a "+kind, func(t *testing.T) {
 					for _, site := range []string{"one", "two"} {
 						require.NoError(t, os.RemoveAll(a.path(site)))
@@ -230,7 +239,7 @@ func TestRootIsNotLedByWhatIsInThePlaceOfAFile(t *testing.T) {
 					}
 					require.NoError(t, errors.Join(os.RemoveAll(a.path(name)), os.RemoveAll(precious)))
 					require.NoError(t, os.WriteFile(precious, []byte("precious"), 0o600))
-					require.NoError(t, lay(a.path(name)))
+					require.NoError(t, traps[kind](a.path(name)))
 					if kind != "hard link" {
 						require.NoError(t, os.Lchown(a.path(name), zope, zope))
 					}

@@ -5,17 +5,17 @@ import (
 	"encoding"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
@@ -224,26 +224,42 @@ func TestTheSchemasHaveTheKeysAndTypesOfTheResults(t *testing.T) {
 	require.Equal(t, want, bare(files), "docs/schema differs from the Go types")
 }
 
+// environment is that of the test process before a test has changed it: the go command finds its caches there.
+var environment = os.Environ()
+
+// isJSON builds scripts/isjson beside the commands of TestMain, which removes them all, and returns its path.
+var isJSON = sync.OnceValues(func() (string, error) {
+	command, err := exec.LookPath("zodbrepl")
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(filepath.Dir(command), "isjson")
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s", "-o", path, "./scripts/isjson")
+	build.Dir, build.Env = sources, append(environment, "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return path, nil
+})
+
 // checkJSON checks one or more values against the schema of a command.
 func checkJSON(command string, content []byte) error {
-	c := jsonschema.NewCompiler()
-	c.AssertFormat()
-	schema, err := c.Compile(filepath.Join(sources, "docs/schema", command+".json"))
+	program, err := isJSON()
 	if err != nil {
 		return err
 	}
-	d := json.NewDecoder(bytes.NewReader(content))
-	d.UseNumber()
-	for n := 0; ; n++ {
-		var v any
-		switch err := d.Decode(&v); {
-		case err == io.EOF && n > 0:
-			return nil
-		case err != nil:
-			return fmt.Errorf("value %d: %w", n, err)
-		}
-		if err := schema.Validate(v); err != nil {
-			return fmt.Errorf("value %d: %w", n, err)
-		}
+	check := exec.Command(program, filepath.Join(sources, "docs/schema", command+".json"))
+	check.Stdin = bytes.NewReader(content)
+	if out, err := check.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+func TestAResultThatDiffersFromItsSchemaIsFound(t *testing.T) {
+	const good = `{"last_tid": "0000000000000001", "standbys": []}`
+	require.NoError(t, checkJSON("wait", []byte(good+good)))
+	for _, bad := range []string{"", good + "{}", good + "done", strings.Replace(good, "[]", "1", 1)} {
+		require.Error(t, checkJSON("wait", []byte(bad)), bad)
 	}
 }

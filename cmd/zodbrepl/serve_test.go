@@ -13,8 +13,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/transport/ssh"
 )
 
 // addressOf returns where a process answers over HTTP.
@@ -54,6 +57,9 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 		"  main: {data: %s, repository: %s}\n  hung: {data: %s, repository: 'sftp://bms2/x', ssh-command: %s}\n"+
 		"  seen: {repository: %s}\n", data, repo, data, silent, repo), 0o644))
 
+	// SSH gives up on a silent host after its handshake timeout. A status that is read later has that error instead.
+	begun := time.Now()
+	stillHangs := func() bool { return time.Since(begun) < ssh.Options{}.WithDefaults().Timing.Handshake }
 	p := start(t, "serve", "--config", config)
 	url := "http://" + addressOf(t, p)
 	until(t, "the status", func() bool { _, body := httpGet(t, url+"/role?storage=main"); return body == "master\n" })
@@ -65,7 +71,9 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(body), &all))
 	require.Equal(t, "main", all.Databases[0].Storage)
-	require.Equal(t, "its status is being read for the first time", all.Databases[1].Summary)
+	if stillHangs() {
+		require.Equal(t, "its status is being read for the first time", all.Databases[1].Summary)
+	}
 
 	until(t, "the status of a repository alone", func() bool {
 		_, body := httpGet(t, url+"/healthz")
@@ -73,7 +81,10 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	})
 	code, body = httpGet(t, url+"/healthz")
 	require.Equal(t, 503, code)
-	require.Regexp(t, `^main OK - master, .*\nhung UNKNOWN - its status`, body)
+	require.Regexp(t, `^main OK - master, .*\nhung UNKNOWN - `, body)
+	if stillHangs() {
+		require.Contains(t, body, "\nhung UNKNOWN - its status")
+	}
 	_, body = httpGet(t, url+"/healthz?format=json")
 	require.NoError(t, checkJSON("serve", []byte(body)), body)
 	_, body = httpGet(t, url+"/metrics")

@@ -17,6 +17,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // patience bounds every wait for another process: far beyond what a busy machine takes.
@@ -58,8 +61,12 @@ func startWith(t *testing.T, env []string, args ...string) *process {
 	p := &process{Cmd: exec.Command("zodbrepl", args...), ended: make(chan error, 1)}
 	p.Stdout, p.Stderr, p.Env = io.Discard, &p.stderr, env
 	require.NoError(t, p.Start())
-	t.Cleanup(func() { _ = p.Process.Kill() })
-	go func() { p.ended <- p.Wait() }()
+	var waiting sync.WaitGroup
+	waiting.Go(func() { p.ended <- p.Wait() })
+	t.Cleanup(func() {
+		_ = p.Process.Kill()
+		waiting.Wait() // it must not write while its directory is removed
+	})
 	return p
 }
 
@@ -143,13 +150,24 @@ func TestASignalBeforeAServiceHasBegunIsNoFailure(t *testing.T) {
 	}
 }
 
-// A command that is interrupted in the middle leaves nothing half done under its name, and no temporary file.
 func TestSIGINTLeavesNothingBehind(t *testing.T) {
+	testkit.Long(t, "the signal must arrive before the command ends")
+	requireNothingLeft(t, 250_000, interrupted)
+}
+
+func TestACancelledCommandLeavesNothingBehind(t *testing.T) {
+	requireNothingLeft(t, 300, cancelled)
+}
+
+// requireNothingLeft verifies that a command that is interrupted in the middle leaves nothing half done under its name,
+// and no temporary file.
+func requireNothingLeft(t *testing.T, objectSize int,
+	interrupt func(t *testing.T, dir string, args []string) (code int, told string)) {
 	dir := t.TempDir()
 	data, repo, whole := filepath.Join(dir, "Data.fs"), filepath.Join(dir, "repo"), filepath.Join(dir, "whole")
 	require.NoError(t, os.Mkdir(repo, 0o755))
 	require.NoError(t, os.Mkdir(whole, 0o755))
-	require.NoError(t, grow(data, true, 30, 250_000, "", false))
+	require.NoError(t, grow(data, true, 30, objectSize, "", false))
 	zodbrepl(t, "backup", "-f", data, "-r", whole)
 	output := filepath.Join(dir, "out", "Data.fs")
 	require.NoError(t, os.Mkdir(filepath.Dir(output), 0o755))
@@ -163,7 +181,7 @@ func TestSIGINTLeavesNothingBehind(t *testing.T) {
 		{"recover", filepath.Dir(output), []string{"recover", "-r", whole, "-o", output}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			code, told := interrupted(t, c.dir, c.args)
+			code, told := interrupt(t, c.dir, c.args)
 			require.Equal(t, 1, code)
 			require.Regexp(t, `zodbrepl: stopped by a signal\n  .* (is|are) unchanged.*\n`, told)
 			require.Empty(t, temporary(t, c.dir))
@@ -173,6 +191,38 @@ func TestSIGINTLeavesNothingBehind(t *testing.T) {
 	}
 	zodbrepl(t, "verify", "-r", repo)
 	require.True(t, same(t, data, output))
+}
+
+// cancelled runs a command in this process, and cancels it when it first consults its context with a temporary file in
+// dir.
+func cancelled(t *testing.T, dir string, args []string) (code int, told string) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	check := func() {
+		if len(temporary(t, dir)) > 0 {
+			cancel()
+		}
+	}
+	var errs bytes.Buffer
+	err := execute(consulted{ctx, check}, append([]string{"zodbrepl"}, args...), io.Discard, &errs, "")
+	return fault.ExitCode(err), errs.String()
+}
+
+// consulted is a context that calls a function before it answers. Contexts that are derived from it pass Value on.
+type consulted struct {
+	context.Context
+	before func()
+}
+
+func (c consulted) Err() error {
+	c.before()
+	return c.Context.Err()
+}
+
+func (c consulted) Value(key any) any {
+	c.before()
+	return c.Context.Value(key)
 }
 
 // interrupted runs a command again and again, from an empty directory, until the signal comes before its end.

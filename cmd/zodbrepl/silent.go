@@ -16,8 +16,8 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-// shortPatience is the patience of a command for which a person waits.
-const shortPatience = 10 * time.Second
+// shortPatience is the patience of a command for which a person waits. Tests change it.
+var shortPatience = 10 * time.Second
 
 // openBriefly returns the place at where for such a command.
 func openBriefly(c *cli.Context, where string, o ssh.Options) (incremental.Place, error) {

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 func TestARunningWatchAnswersOverHTTP(t *testing.T) {
@@ -22,7 +24,9 @@ func TestARunningWatchAnswersOverHTTP(t *testing.T) {
 	require.NoError(t, grow(master, true, 5, 300, "", false))
 	zodbrepl(t, "backup", "-f", master, "-r", repo)
 
-	p := start(t, "watch", "--from", repo, "--data", standby, "--http", ":0")
+	_, port, err := net.SplitHostPort(testkit.FreeAddress(t)) // no other process takes it when the watch has ended
+	require.NoError(t, err)
+	p := start(t, "watch", "--from", repo, "--data", standby, "--http", ":"+port)
 	address := addressOf(t, p)
 	host, _, err := net.SplitHostPort(address)
 	require.NoError(t, err)
