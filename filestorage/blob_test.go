@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 func deflated(data []byte) []byte {
@@ -66,7 +68,7 @@ func TestIsBlob(t *testing.T) {
 
 func TestCompressedRecordsAreUnpackedAsFarAsNeeded(t *testing.T) {
 	record := []byte(blobRecords[0].data)
-	bomb := deflated(append(bytes.Clone(record), make([]byte, 64<<20)...))
+	bomb := deflated(append(bytes.Clone(record), make([]byte, testkit.Size(4, 64)<<20)...))
 	require.Less(t, len(bomb), 100<<10)
 	memory := allocated(func() { require.True(t, IsBlob(bomb)) })
 	require.Less(t, memory, uint64(256<<10))

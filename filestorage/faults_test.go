@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // everything reads f through every method, and returns the results and the first error.
@@ -72,7 +74,7 @@ func TestAnUnreadableByteIsAnErrorAndNothingElse(t *testing.T) {
 func TestAnUnreadableByteBehindDamageIsAnError(t *testing.T) {
 	b := sample()
 	bad := patched(b.b, b.ends[0]+16, 'x')
-	for n := b.ends[1]; n < int64(len(bad)); n++ {
+	for n := b.ends[1]; n < int64(len(bad)); n += testkit.Size[int64](3, 1) {
 		f := &File{r: failing{bad, n}, name: "Data.fs"}
 		_, err := f.Committed(context.Background(), MagicSize)
 		require.Error(t, err, "byte %d: neither a tail nor an end", n)
@@ -171,7 +173,7 @@ func TestFlippedBits(t *testing.T) {
 		}
 	}
 	for i := range raw {
-		for bit := range 8 {
+		for bit := testkit.Size(i%8, 0); bit < 8; bit += testkit.Size(8, 1) {
 			bad := patched(raw, int64(i), raw[i]^1<<bit)
 			got := check(bad, 0, 0, 0)
 			if opaque[int64(i)] {

@@ -67,7 +67,7 @@ func TestIndexIsAMap(t *testing.T) {
 }
 
 func TestIndexFilledInAnyOrder(t *testing.T) {
-	const n = 30000
+	n := testkit.Size(5000, 30000)
 	for name, oid := range map[string]func(i int) OID{
 		"upwards":   func(i int) OID { return OID(i) },
 		"downwards": func(i int) OID { return OID(n - i) },
@@ -109,20 +109,20 @@ func heap() uint64 {
 }
 
 func TestIndexTakesLittleMemory(t *testing.T) {
-	const million = 1_000_000
-	shuffled := rand.New(rand.NewPCG(1, 1)).Perm(million)
+	many := testkit.Size(200_000, 1_000_000)
+	shuffled := rand.New(rand.NewPCG(1, 1)).Perm(many)
 	for _, c := range []struct {
 		name string
 		n    int
 		most float64 // bytes an object; 24 are promised
 		oid  func(i int) OID
 	}{
-		{"oids one after the other", million, 13, func(i int) OID { return OID(i) }},
-		{"ten million of them", 10 * million, 13, func(i int) OID { return OID(i) }},
-		{"every 256th oid", million, 13, func(i int) OID { return OID(i << 8) }},
-		{"every 65536th oid", million, 13, func(i int) OID { return OID(i << 16) }},
-		{"oids in any order", million, 18, func(i int) OID { return OID(shuffled[i]) }},
-		{"every 1000th oid in any order", million, 18, func(i int) OID { return OID(shuffled[i] * 1000) }},
+		{"oids one after the other", many, 13, func(i int) OID { return OID(i) }},
+		{"ten times as many", 10 * many, 13, func(i int) OID { return OID(i) }},
+		{"every 256th oid", many, 13, func(i int) OID { return OID(i << 8) }},
+		{"every 65536th oid", many, 13, func(i int) OID { return OID(i << 16) }},
+		{"oids in any order", many, 18, func(i int) OID { return OID(shuffled[i]) }},
+		{"every 1000th oid in any order", many, 18, func(i int) OID { return OID(shuffled[i] * 1000) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := heap()

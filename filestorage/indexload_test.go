@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 func TestExtendIndex(t *testing.T) {
@@ -135,7 +137,7 @@ func TestTheLastTransactionIsCheckedRecordByRecord(t *testing.T) {
 	b := newBuilder()
 	b.txn(' ', "", objs...)
 	path := filepath.Join(t.TempDir(), "Data.fs.index")
-	for i := range objs[:len(objs)-1] {
+	for i := 0; i < len(objs)-1; i += testkit.Size(7, 1) {
 		x := &Index{}
 		for oid, pos := range b.index {
 			x.Set(oid, pos)

@@ -2,6 +2,7 @@ package filestorage
 
 import (
 	"context"
+	"iter"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // liveWriter writes to a file as FileStorage does: a vote appends with status 'c', in several writes, and flushes;
@@ -19,6 +22,8 @@ type liveWriter struct {
 	r   *rand.Rand
 	pos int64
 	tid TID
+
+	pause func() // called before each change of the file
 
 	mu   sync.Mutex
 	ends map[int64]bool // every commit boundary, noted before it can be seen
@@ -49,11 +54,13 @@ func (w *liveWriter) step() error {
 	}
 	for at := 0; at < stop; {
 		n := min(1+w.r.IntN(9000), stop-at)
+		w.pause()
 		if _, err := w.f.WriteAt(raw[at:at+n], w.pos+int64(at)); err != nil {
 			return err
 		}
 		at += n
 	}
+	w.pause()
 	if abort {
 		return w.f.Truncate(w.pos)
 	}
@@ -67,48 +74,33 @@ func (w *liveWriter) step() error {
 	return nil
 }
 
-func TestALiveFileIsNeverInErrorAndEndsOnACommitBoundary(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "Data.fs")
-	out, err := os.Create(path)
+func newLiveWriter(t *testing.T) *liveWriter {
+	out, err := os.Create(filepath.Join(t.TempDir(), "Data.fs"))
 	require.NoError(t, err)
-	defer out.Close()
+	t.Cleanup(func() { out.Close() })
 	_, err = out.WriteString("FS30")
 	require.NoError(t, err)
-	w := &liveWriter{f: out, r: rand.New(rand.NewPCG(1, 2)), pos: MagicSize, tid: 1 << 40,
+	return &liveWriter{f: out, r: rand.New(rand.NewPCG(1, 2)), pos: MagicSize, tid: 1 << 40, pause: func() {},
 		ends: map[int64]bool{MagicSize: true}}
+}
 
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	done := make(chan error, 1)
-	go func() {
-		for ctx.Err() == nil {
-			if err := w.step(); err != nil {
-				done <- err
-				return
-			}
-		}
-		done <- nil
-	}()
-	isBoundary := func(pos int64) bool {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		return w.ends[pos]
-	}
-	f, closer, err := Open(path)
-	require.NoError(t, err)
-	defer closer.Close()
+func (w *liveWriter) isBoundary(pos int64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.ends[pos]
+}
+
+// follow scans f while w writes to it, until isEnough.
+func (w *liveWriter) follow(t *testing.T, f *File, isEnough func(scans, inFlight int) bool) {
 	last, scans, inFlight := int64(MagicSize), 0, 0
-	isEnough := func(passed time.Duration) bool { // a busy machine has no time for as much in a second
-		return passed > time.Minute || passed > time.Second && scans > 100 && inFlight > 5
-	}
-	for begun := time.Now(); !isEnough(time.Since(begun)); scans++ {
+	for ; !isEnough(scans, inFlight); scans++ {
 		from := last
 		if scans%50 == 0 {
 			from = MagicSize
 		}
 		e, err := f.Committed(context.Background(), from)
 		require.NoError(t, err)
-		require.True(t, isBoundary(e.End), "%d is no commit boundary", e.End)
+		require.True(t, w.isBoundary(e.End), "%d is no commit boundary", e.End)
 		require.GreaterOrEqual(t, e.End, last, "what was committed stays")
 		if e.Tail != TailClean {
 			inFlight++
@@ -122,14 +114,86 @@ func TestALiveFileIsNeverInErrorAndEndsOnACommitBoundary(t *testing.T) {
 		}
 		last = e.End
 	}
-	cancel()
-	require.NoError(t, <-done)
-	t.Logf("%d scans of %d transactions, %d of them with something in flight", scans, len(w.ends)-1, inFlight)
+	t.Logf("%d scans, %d of them with something in flight", scans, inFlight)
 	require.Greater(t, scans, 100)
 	require.Greater(t, inFlight, 5)
+}
+
+// requireAllFound checks that f has every transaction that w committed. The writer must have stopped.
+func (w *liveWriter) requireAllFound(t *testing.T, f *File) {
 	e := committed(t, f, MagicSize)
 	require.Equal(t, w.pos, e.End)
 	require.EqualValues(t, len(w.ends)-1, e.Transactions)
+}
+
+// interleaved is a Reader that calls before ahead of each of its system calls.
+type interleaved struct {
+	Reader
+	before func()
+}
+
+func (r interleaved) ReadAt(p []byte, off int64) (int, error) {
+	r.before()
+	return r.Reader.ReadAt(p, off)
+}
+
+func (r interleaved) Size() (int64, error) {
+	r.before()
+	return r.Reader.Size()
+}
+
+// The writer is a coroutine, so the order of reads and writes is the same in every run.
+func TestAFileThatChangesBetweenAnyTwoReadsEndsOnACommitBoundary(t *testing.T) {
+	w := newLiveWriter(t)
+	write, stop := iter.Pull(func(yield func(error) bool) {
+		more := true
+		w.pause = func() { more = more && yield(nil) }
+		for more {
+			if err := w.step(); err != nil {
+				more = more && yield(err)
+			}
+		}
+	})
+	defer stop()
+	rng := rand.New(rand.NewPCG(3, 4))
+	f := &File{name: "Data.fs", first: MagicSize, r: interleaved{OSFile{w.f}, func() {
+		for rng.IntN(3) == 0 {
+			err, _ := write()
+			require.NoError(t, err)
+		}
+	}}}
+	w.follow(t, f, func(scans, _ int) bool { return scans == testkit.Size(400, 1000) })
+	stop()
+	require.Greater(t, len(w.ends), 50)
+	w.requireAllFound(t, f)
+}
+
+func TestALiveFileIsNeverInErrorAndEndsOnACommitBoundary(t *testing.T) {
+	testkit.Long(t, "the scheduler decides what the reader sees of the writer")
+	w := newLiveWriter(t)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() {
+		for ctx.Err() == nil {
+			if err := w.step(); err != nil {
+				done <- err
+				return
+			}
+		}
+		done <- nil
+	}()
+	f, closer, err := Open(w.f.Name())
+	require.NoError(t, err)
+	defer closer.Close()
+	begun := time.Now()
+	w.follow(t, f, func(scans, inFlight int) bool {
+		passed := time.Since(begun) // a busy machine has no time for as much in a second
+		return passed > time.Minute || passed > time.Second && scans > 100 && inFlight > 5
+	})
+	cancel()
+	require.NoError(t, <-done)
+	w.requireAllFound(t, f)
 }
 
 // switching is a Reader whose file changes after its size was asked for the first time.

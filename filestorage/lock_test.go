@@ -14,12 +14,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 const lockHolderEnv = "FILESTORAGE_TEST_HOLD_LOCK"
@@ -117,7 +119,7 @@ func TestALockWhoseFileIsRemovedIsStillHeldOnce(t *testing.T) {
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			for range 500 {
+			for range testkit.Size(50, 500) {
 				release, err := HoldLock(path)
 				if err != nil {
 					continue
@@ -199,49 +201,55 @@ func TestChildrenDoNotInheritALock(t *testing.T) {
 
 // Monitoring asks often, and must not keep a standby or a promotion from its Data.fs.
 func TestWhoAsksForTheHolderKeepsNobodyAway(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "Data.fs")
-	l, err := AcquireLock(path)
-	require.NoError(t, err)
-	require.NoError(t, l.Release())
-	f, err := os.Open(path + lockExt)
-	require.NoError(t, err)
-	defer f.Close()
-	require.NoError(t, flock(f, unix.LOCK_SH)) // as LockHolder does
-	free := make(chan error)
-	time.AfterFunc(time.Millisecond, func() { free <- flock(f, unix.LOCK_UN) })
-	l, err = AcquireLock(path)
-	require.NoError(t, <-free)
-	require.NoError(t, err)
-	require.NoError(t, l.Release())
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "Data.fs")
+		l, err := AcquireLock(path)
+		require.NoError(t, err)
+		require.NoError(t, l.Release())
+		f, err := os.Open(path + lockExt)
+		require.NoError(t, err)
+		defer f.Close()
+		require.NoError(t, flock(f, unix.LOCK_SH)) // as LockHolder does
+		free := make(chan error)
+		time.AfterFunc(time.Millisecond, func() { free <- flock(f, unix.LOCK_UN) })
+		l, err = AcquireLock(path)
+		require.NoError(t, <-free)
+		require.NoError(t, err)
+		require.NoError(t, l.Release())
+	})
 }
 
 // A server that is restarted takes the lock while somebody looks whether another process has the file open.
 func TestWhoLooksForAWriterDoesNotHoldTheLock(t *testing.T) {
-	path := dataPath(t)
-	l, err := AcquireLock(path)
-	require.NoError(t, err)
-	require.NoError(t, l.Release())
-	writer, err := os.Create(path)
-	require.NoError(t, err)
-	defer writer.Close()
-	f, err := os.Open(path + lockExt)
-	require.NoError(t, err)
-	defer f.Close()
-	ended := make(chan bool)
-	go func() {
-		defer close(ended)
-		_, held, err := LockHolder(path)
-		if !held || err != nil {
-			t.Errorf("held: %t, %v", held, err)
+	synctest.Test(t, func(t *testing.T) {
+		path := dataPath(t)
+		l, err := AcquireLock(path)
+		require.NoError(t, err)
+		require.NoError(t, l.Release())
+		writer, err := os.Create(path)
+		require.NoError(t, err)
+		defer writer.Close()
+		f, err := os.Open(path + lockExt)
+		require.NoError(t, err)
+		defer f.Close()
+		ended := make(chan bool)
+		go func() {
+			defer close(ended)
+			_, held, err := LockHolder(path)
+			if !held || err != nil {
+				t.Errorf("held: %t, %v", held, err)
+			}
+		}()
+		defer func() { <-ended }()
+		synctest.Wait() // LockHolder sleeps between two checks for a writer
+		select {
+		case <-ended:
+			require.Fail(t, "LockHolder did not wait for the writer")
+		default:
 		}
-	}()
-	defer func() { <-ended }()
-	time.Sleep(100 * time.Millisecond) // it looks for a second
-	for tries := 0; flock(f, unix.LOCK_EX|unix.LOCK_NB) != nil; tries++ {
-		require.Less(t, tries, 100, "it holds the lock meanwhile")
-		time.Sleep(time.Millisecond)
-	}
-	require.NoError(t, flock(f, unix.LOCK_UN))
+		require.NoError(t, flock(f, unix.LOCK_EX|unix.LOCK_NB), "it holds the lock meanwhile")
+		require.NoError(t, flock(f, unix.LOCK_UN))
+	})
 }
 
 func TestLockHolderChangesNothing(t *testing.T) {
@@ -284,30 +292,32 @@ func TestThePIDOfALockIsReadWithCare(t *testing.T) {
 }
 
 func TestAServerThatKnowsTheFileByAnotherNameIsNoticed(t *testing.T) {
-	path := dataPath(t)
-	link := path + ".link"
-	require.NoError(t, os.WriteFile(path, []byte("FS30"), 0o600))
-	require.NoError(t, os.Symlink(path, link))
-	reader, err := os.Open(path)
-	require.NoError(t, err)
-	defer reader.Close()
-	l, err := AcquireLock(link)
-	require.NoError(t, err, "a reader does not matter")
-	require.NoError(t, l.Release())
+	synctest.Test(t, func(t *testing.T) {
+		path := dataPath(t)
+		link := path + ".link"
+		require.NoError(t, os.WriteFile(path, []byte("FS30"), 0o600))
+		require.NoError(t, os.Symlink(path, link))
+		reader, err := os.Open(path)
+		require.NoError(t, err)
+		defer reader.Close()
+		l, err := AcquireLock(link)
+		require.NoError(t, err, "a reader does not matter")
+		require.NoError(t, l.Release())
 
-	l, err = AcquireLock(path) // as the server does
-	require.NoError(t, err)
-	server, err := os.OpenFile(path, os.O_RDWR, 0)
-	require.NoError(t, err)
-	_, err = AcquireLock(link)
-	require.ErrorIs(t, err, fault.Busy)
-	require.ErrorContains(t, err, link+" is open for writing in another process")
-	_, held, err := LockHolder(link)
-	require.NoError(t, err)
-	require.True(t, held)
-	require.NoError(t, server.Close())
-	require.NoError(t, l.Release())
-	l, err = AcquireLock(link)
-	require.NoError(t, err)
-	require.NoError(t, l.Release())
+		l, err = AcquireLock(path) // as the server does
+		require.NoError(t, err)
+		server, err := os.OpenFile(path, os.O_RDWR, 0)
+		require.NoError(t, err)
+		_, err = AcquireLock(link)
+		require.ErrorIs(t, err, fault.Busy)
+		require.ErrorContains(t, err, link+" is open for writing in another process")
+		_, held, err := LockHolder(link)
+		require.NoError(t, err)
+		require.True(t, held)
+		require.NoError(t, server.Close())
+		require.NoError(t, l.Release())
+		l, err = AcquireLock(link)
+		require.NoError(t, err)
+		require.NoError(t, l.Release())
+	})
 }

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
-	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -76,7 +76,7 @@ func TestAFileIsCheckedInAStreamAsTransactionByTransaction(t *testing.T) {
 	require.EqualValues(t, 500, h.Transactions)
 	compare(sample().file(t), "sample")
 	rng := rand.New(rand.NewPCG(7, 8))
-	for range 40 {
+	for range testkit.Size(5, 40) {
 		compare(b.of(t, b.b[:MagicSize+rng.IntN(len(b.b)-MagicSize)]), "cut")
 		at := b.ends[rng.IntN(len(b.ends))] + rng.Int64N(80) - 20
 		if at < int64(len(b.b)) {
@@ -84,7 +84,7 @@ func TestAFileIsCheckedInAStreamAsTransactionByTransaction(t *testing.T) {
 		}
 	}
 	small := randomFile(3, 12)
-	for i := MagicSize; i < len(small.b); i++ {
+	for i := MagicSize; i < len(small.b); i += testkit.Size(7, 1) {
 		compare(small.of(t, patched(small.b, int64(i), small.b[i]^0x15)), "byte %d", i)
 	}
 }
@@ -118,35 +118,35 @@ func TestSwapReturnsTheFormerPosition(t *testing.T) {
 }
 
 func TestBlocksAreReadAheadAndLeaveNoGoroutine(t *testing.T) {
-	before := runtime.NumGoroutine()
-	raw := make([]byte, 5*blockSize+17)
-	rand.NewChaCha8([32]byte{}).Read(raw)
-	copy(raw, "FS30")
-	f, err := NewFile(memory(raw), "Data.fs")
-	require.NoError(t, err)
-	for _, from := range []int64{0, 1, blockSize, int64(len(raw))} {
-		var got []byte
-		for b, err := range f.blocks(t.Context(), from, int64(len(raw))) {
-			require.NoError(t, err)
-			got = append(got, b...)
+	synctest.Test(t, func(t *testing.T) {
+		raw := make([]byte, 5*blockSize+17)
+		rand.NewChaCha8([32]byte{}).Read(raw)
+		copy(raw, "FS30")
+		f, err := NewFile(memory(raw), "Data.fs")
+		require.NoError(t, err)
+		for _, from := range []int64{0, 1, blockSize, int64(len(raw))} {
+			var got []byte
+			for b, err := range f.blocks(t.Context(), from, int64(len(raw))) {
+				require.NoError(t, err)
+				got = append(got, b...)
+			}
+			require.True(t, bytes.Equal(raw[from:], got))
 		}
-		require.True(t, bytes.Equal(raw[from:], got))
-	}
-	for range f.blocks(t.Context(), 0, int64(len(raw))) {
-		break // before the end
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var failed error
-	for _, err := range f.blocks(ctx, 0, int64(len(raw))) {
-		cancel()
-		failed = err
-	}
-	require.ErrorIs(t, failed, context.Canceled)
-	for _, err := range f.blocks(t.Context(), 0, int64(len(raw))+1) {
-		failed = err
-	}
-	var shrunk *ShrunkError
-	require.ErrorAs(t, failed, &shrunk)
-	testkit.NoneLeft(t, before)
+		for range f.blocks(t.Context(), 0, int64(len(raw))) {
+			break // before the end
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var failed error
+		for _, err := range f.blocks(ctx, 0, int64(len(raw))) {
+			cancel()
+			failed = err
+		}
+		require.ErrorIs(t, failed, context.Canceled)
+		for _, err := range f.blocks(t.Context(), 0, int64(len(raw))+1) {
+			failed = err
+		}
+		var shrunk *ShrunkError
+		require.ErrorAs(t, failed, &shrunk)
+	})
 }
