@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -41,27 +42,30 @@ func TestBlobsThatAPowerFailureHasTakenFromTheMasterAreNamed(t *testing.T) {
 		"missing": os.Remove,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newBlobWorld(t)
-			kept := w.commit(5)
-			id := blob.ID{OID: 7, TID: w.commit(7)}
-			require.Empty(t, w.logged())
-			require.NoError(t, lose(w.file(id)))
-			w.reboot()
-			log := w.logged()
-			require.Contains(t, log, "the blob directory lacks blobs that Data.fs names")
-			require.Contains(t, log, "blobs=1 file="+w.file(id))
-			require.Contains(t, log, "zodbrepl recover -r "+w.repo.String()+" --blobs "+w.dir+" --skip-missing-blobs")
-			require.EqualValues(t, 1, w.lacking())
-			w.commit(8)
-			require.Empty(t, w.logged(), "the warning comes once")
-			require.EqualValues(t, 1, w.lacking(), "it still is so")
+			synctest.Test(t, func(t *testing.T) { // in which lookLimit does not pass
+				w := newBlobWorld(t)
+				kept := w.commit(5)
+				id := blob.ID{OID: 7, TID: w.commit(7)}
+				require.Empty(t, w.logged())
+				require.NoError(t, lose(w.file(id)))
+				w.reboot()
+				log := w.logged()
+				require.Contains(t, log, "the blob directory lacks blobs that Data.fs names")
+				require.Contains(t, log, "blobs=1 file="+w.file(id))
+				require.Contains(t, log, "zodbrepl recover -r "+w.repo.String()+" --blobs "+w.dir+
+					" --skip-missing-blobs")
+				require.EqualValues(t, 1, w.lacking())
+				w.commit(8)
+				require.Empty(t, w.logged(), "the warning comes once")
+				require.EqualValues(t, 1, w.lacking(), "it still is so")
 
-			w.write(id)
-			require.Empty(t, w.logged())
-			require.Zero(t, w.lacking())
+				w.write(id)
+				require.Empty(t, w.logged())
+				require.Zero(t, w.lacking())
 
-			require.NoError(t, lose(w.file(blob.ID{OID: 5, TID: kept})))
-			require.Contains(t, w.logged(full), "the blob directory lacks", "a full looks, too")
+				require.NoError(t, lose(w.file(blob.ID{OID: 5, TID: kept})))
+				require.Contains(t, w.logged(full), "the blob directory lacks", "a full looks, too")
+			})
 		})
 	}
 }

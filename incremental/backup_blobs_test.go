@@ -23,6 +23,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // blobWorld is a world with a blob directory.
@@ -274,7 +275,7 @@ func TestBlobsOfBeforeAPackAreBroughtAsLongAsTheOldDirectoryHasThem(t *testing.T
 }
 
 func TestARepositoryWithoutBlobsGetsThemWithTheNextIncrement(t *testing.T) {
-	for _, c := range []struct {
+	for i, c := range []struct {
 		name   string
 		before func(*blobWorld)
 	}{
@@ -284,7 +285,7 @@ func TestARepositoryWithoutBlobsGetsThemWithTheNextIncrement(t *testing.T) {
 			require.NoError(w.t, os.RemoveAll(w.repo.Path(hintsDir)))
 		}},
 	} {
-		for _, idle := range []bool{false, true} {
+		for _, idle := range testkit.Size([]bool{i != 1}, []bool{false, true}) {
 			t.Run(fmt.Sprintf("%s, idle %v", c.name, idle), func(t *testing.T) {
 				w := newBlobWorld(t)
 				w.commit(5, 6)
@@ -319,8 +320,11 @@ func TestARepositoryWithoutBlobsGetsThemWithTheNextIncrement(t *testing.T) {
 
 // A delta without transactions has no file but its list.
 func TestABackupOfBlobsAloneThatDiesLosesNothing(t *testing.T) {
-	for _, point := range []string{"stored", "named", "published"} {
-		for _, next := range []string{"idle", "grown", "adopted", "pruned"} {
+	for i, point := range []string{"stored", "named", "published"} {
+		for k, next := range []string{"idle", "grown", "adopted", "pruned"} {
+			if testing.Short() && i != k%3 {
+				continue
+			}
 			t.Run(fmt.Sprintf("when %s, then %s", point, next), func(t *testing.T) {
 				w := newBlobWorld(t)
 				w.grow(2)
@@ -393,7 +397,7 @@ func TestABlobThatTheRepositoryHasLostIsBroughtAgain(t *testing.T) {
 		for name, with := range map[string][]func(*BackupOptions){
 			"full": {full}, "deep": {deep}, "both": {full, deep},
 		} {
-			if damage.deep && name == "full" {
+			if damage.deep && name == "full" || testing.Short() && name == "both" {
 				continue
 			}
 			t.Run(damage.name+", "+name, func(t *testing.T) {
@@ -519,7 +523,7 @@ func (w *blobWorld) listedBy(res BackupResult) map[blob.ID]blob.State {
 
 // A backup that only lists the blobs of earlier transactions is completed by the next, wherever it dies.
 func TestABackupOfBlobsAloneMayDieAnywhere(t *testing.T) {
-	for nth := 1; ; nth++ {
+	for nth := 1; ; nth += testkit.Size(5, 1) {
 		w := newBlobWorld(t)
 		w.commit(5, 6)
 		w.backup()
@@ -544,7 +548,7 @@ func TestABackupOfBlobsAloneMayDieAnywhere(t *testing.T) {
 
 // A backup that dies at any point is completed by the next, which copies no blob again that was whole.
 func TestABackupWithBlobsMayDieAnywhere(t *testing.T) {
-	for nth := 1; ; nth++ {
+	for nth := 1; ; nth += testkit.Size(2, 1) {
 		w := newBlobWorld(t)
 		w.commit(5, 6)
 		w.backup(w.blobs)

@@ -79,7 +79,7 @@ func TestWhatAPackRemovesIsBackedUpFromDataFsOld(t *testing.T) {
 		require.Equal(t, 2, files)
 	})
 	t.Run("the run dies", func(t *testing.T) {
-		for nth := 1; ; nth++ {
+		for nth := 1; ; nth += testkit.Size(5, 1) {
 			w, before := packed(t)
 			if !w.dieAtNth(nth) {
 				require.Greater(t, nth, 10)
@@ -129,7 +129,7 @@ func TestWhatPacksRemoveIsBackedUpFromTheJournal(t *testing.T) {
 		w.saved(w.backup(w.blobs), before)
 		w.complete()
 	}
-	for nth := 1; ; nth++ { // the point at which a run dies
+	for nth := 1; ; nth += testkit.Size(7, 1) { // the point at which a run dies
 		w, before := packedTwice(t, false)
 		if !w.dieAtNth(nth, w.blobs) {
 			require.Greater(t, nth, 10)

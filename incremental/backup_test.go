@@ -93,7 +93,7 @@ func TestTheLifeOfARepository(t *testing.T) {
 
 func TestWhenNothingChangedNothingIsWritten(t *testing.T) {
 	var costs []int64
-	for _, size := range []int{200 << 10, 20 << 20} {
+	for _, size := range []int{200 << 10, testkit.Size(2, 20) << 20} {
 		w := newWorld(t)
 		w.grow(3)
 		w.growBy(size)
@@ -201,7 +201,7 @@ func TestKillOldRemovesTheChainsBeforeTheFull(t *testing.T) {
 
 // pruned/ names what is removed before it goes, so nobody takes it for lost.
 func TestARunThatDiesWhileItRemovesOldChainsLeavesACleanRepository(t *testing.T) {
-	for n := 1; ; n++ {
+	for n := testkit.Size(3, 1); ; n += testkit.Size(4, 1) {
 		w := newWorld(t)
 		for range 2 {
 			w.grow(2)

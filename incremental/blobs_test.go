@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // listOf is an increment that names n blobs.
@@ -30,7 +31,7 @@ func listOf(t *testing.T, dir Dir, n int) Increment {
 }
 
 func TestManyBlobsDoNotStayInMemory(t *testing.T) {
-	const many = 200_000
+	many := testkit.Size(50_000, 200_000)
 	dir := Dir(t.TempDir())
 	inc := listOf(t, dir, many)
 	heap := func() uint64 {

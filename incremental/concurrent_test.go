@@ -12,13 +12,14 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // A file system on which a lock of one host is none for another, as NFS may be mounted: while one host backs up, the
 // other does so from its beginning to its end, at each point. One entry gets the number, and the host of the other is
 // told; nobody's increment is replaced or lost.
 func TestTwoHostsThatWriteAtOnceNeverWriteTheSameEntry(t *testing.T) {
-	for _, tt := range []struct {
+	for i, tt := range []struct {
 		name  string
 		first bool // nobody has written before
 		other func(w *world) (*world, func(*BackupOptions))
@@ -33,7 +34,7 @@ func TestTwoHostsThatWriteAtOnceNeverWriteTheSameEntry(t *testing.T) {
 			return w.withData(w.committed()), adopt
 		}},
 	} {
-		for n := 1; ; n++ {
+		for n := testkit.Size(1+i, 1); ; n += testkit.Size(3, 1) {
 			w := newWorld(t)
 			w.grow(3)
 			if !tt.first {

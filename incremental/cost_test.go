@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/testkit"
 )
 
 // opened returns the names of the files and directories of a repository that are opened while do runs, in their order.
@@ -72,7 +73,7 @@ func TestTheCostOfABackupDoesNotFollowTheHistory(t *testing.T) {
 	w := newWorld(t)
 	w.growBy(4 * EndHashSpan) // less has a shorter end to hash
 	made := 0
-	for _, increments := range []int{10, 2000} {
+	for _, increments := range []int{10, testkit.Size(150, 2000)} {
 		for ; made < increments; made++ {
 			w.grow(1)
 			w.backup()
@@ -101,8 +102,11 @@ func TestTheCostOfABackupDoesNotFollowTheHistory(t *testing.T) {
 	t.Logf("%+v", costs)
 	require.Equal(t, costs[0].quiet, costs[1].quiet)
 	require.Equal(t, costs[0].delta, costs[1].delta)
-	require.InDelta(t, costs[0].bytes, costs[1].bytes, 10_000) // the .dat has 140,000
-	require.InDelta(t, costs[0].calls, costs[1].calls, 10)
+	require.InDelta(t, costs[0].bytes, costs[1].bytes, testkit.Size(5000.0, 10_000)) // the .dat has 70 for each
+	if !testing.Short() {
+		// The calls include those with which the runtime wakes its poller, and their number follows the load.
+		require.InDelta(t, costs[0].calls, costs[1].calls, 10)
+	}
 	w.whole()
 }
 

@@ -17,7 +17,7 @@ var crashPoints = []string{"stored", "named", "listed", "published"}
 // A run that dies at any point, and the next one that dies too, leave what both tools read correctly, and what the
 // run after them brings in order without a person.
 func TestARunThatDiesAtAnyPointLosesAndDoublesNothing(t *testing.T) {
-	for _, scenario := range []struct {
+	for s, scenario := range []struct {
 		name  string
 		setup func(*world)
 		with  []func(*BackupOptions)
@@ -36,9 +36,14 @@ func TestARunThatDiesAtAnyPointLosesAndDoublesNothing(t *testing.T) {
 		{"a delta with zstd", func(w *world) { w.backup() }, nil, true, true},
 		{"a full after a pack with zstd", func(w *world) { w.backup(); w.grow(1); w.pack() }, nil, false, true},
 	} {
-		for _, first := range crashPoints {
-			for i, second := range append([]string{""}, crashPoints...) {
-				if i > 1 && !scenario.twice {
+		seconds := append([]string{""}, crashPoints...)
+		if !scenario.twice {
+			seconds = seconds[:2]
+		}
+		for k, first := range crashPoints {
+			for i, second := range seconds {
+				// Under -short each scenario dies first at each point once, and the second points take turns.
+				if testing.Short() && i != (s+k)%len(seconds) {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s dies when %s, then when %q", scenario.name, first, second), func(t *testing.T) {
@@ -96,7 +101,7 @@ func TestARunThatDiesAtAnyPointLosesAndDoublesNothing(t *testing.T) {
 // A power failure may leave any part of the line that a backup appends to the .dat. repozo recovers all the same.
 func TestALineThatIsCutIsWrittenAnew(t *testing.T) {
 	for _, dies := range []string{"listed", "published"} {
-		for cut := range 70 {
+		for cut := testkit.Size(1, 0); cut < 70; cut += testkit.Size(17, 1) {
 			w := newWorld(t)
 			w.grow(4)
 			w.backup()

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"io"
-	"runtime"
+	"os"
+	"os/exec"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -48,44 +50,60 @@ func changed(inc Increment, change func(*history.Data)) Increment {
 	return inc
 }
 
+// aloneEnv marks a process that runs one test only.
+const aloneEnv = "INCREMENTAL_TEST_ALONE"
+
+// runAlone runs the test again in a process of its own, and fails unless it passes there.
+func runAlone(t *testing.T) {
+	t.Helper()
+	cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", fmt.Sprint("-test.short=", testing.Short()))
+	cmd.Env = append(os.Environ(), aloneEnv+"=1")
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "--- PASS: "+t.Name())
+}
+
 // A bubble of synctest fails when a goroutine is left in it for ever.
 func TestDecodingLeavesNoGoroutine(t *testing.T) {
 	testkit.Cores(t, 3)
-	raw := testkit.Text(4*codec.MemberSize + 100)
+	raw := testkit.Text(testkit.Size(2, 4)*codec.MemberSize + 100)
 	for _, c := range []struct {
-		name  string
-		codec codec.Codec
-		file  []byte
+		name    string
+		codec   codec.Codec
+		foreign bool
 	}{
-		{"gzip", codec.Gzip{}, encoded(t, codec.Gzip{}, raw)},
-		{"none", codec.None{}, raw},
-		{"zstd", codec.Zstd{}, encoded(t, codec.Zstd{}, raw)},
-		{"repozo's", codec.Gzip{}, testkit.ForeignGzip(raw, gzip.Header{Name: "x"})},
+		{"gzip", codec.Gzip{}, false},
+		{"none", codec.None{}, false},
+		{"zstd", codec.Zstd{}, false},
+		{"repozo's", codec.Gzip{}, true},
 	} {
-		name, file, inc := c.name, c.file, increment(raw, c.file, c.codec)
-		try := func(t *testing.T, ctx context.Context, inc Increment, r io.Reader, w io.Writer) (err error) {
+		try := func(t *testing.T, ctx context.Context, inc Increment, r io.Reader, w io.Writer) error {
 			open := 0
 			inc.codec = opening{inc.codec, &open}
-			decode := func(*testing.T) { err = inc.decode(ctx, "repository", r, w, 0, true) }
-			if c.name != "zstd" {
-				synctest.Test(t, decode)
-			} else { // decoders are used again and have channels, which must not cross bubbles
-				before := runtime.NumGoroutine()
-				decode(t)
-				testkit.NoneLeft(t, before)
-			}
+			err := inc.decode(ctx, "repository", r, w, 0, true)
 			require.Zero(t, open, "its reader was closed")
 			return err
 		}
-		t.Run(name, func(t *testing.T) {
+		check := func(t *testing.T) {
+			encode := func(raw []byte) []byte {
+				if c.foreign {
+					return testkit.ForeignGzip(raw, gzip.Header{Name: "x"})
+				}
+				return encoded(t, c.codec, raw)
+			}
+			file := encode(raw)
+			inc := increment(raw, file, c.codec)
+			fullAt := testkit.Size([]int{0, codec.MemberSize},
+				[]int{0, 1, codec.MemberSize, 2*codec.MemberSize + 5, len(raw) - 1})
+			cuts := testkit.Size([]int{1, len(file) / 3}, []int{0, 1, len(file) / 3, len(file) - 1, len(file)})
 			var out bytes.Buffer
 			require.NoError(t, try(t, t.Context(), inc, bytes.NewReader(file), &out))
 			testkit.RequireSame(t, raw, out.Bytes())
-			for _, n := range []int{0, 1, codec.MemberSize, 2*codec.MemberSize + 5, len(raw) - 1} {
+			for _, n := range fullAt {
 				require.ErrorIs(t, try(t, t.Context(), inc, bytes.NewReader(file), &testkit.FullAfter{N: n}),
 					testkit.ErrFull, "a disk that is full after %d bytes", n)
 			}
-			for _, n := range []int{0, 1, len(file) / 3, len(file) - 1, len(file)} {
+			for _, n := range cuts {
 				r := io.MultiReader(bytes.NewReader(file[:n]), iotest.ErrReader(testkit.ErrBroken))
 				err := try(t, t.Context(), inc, r, io.Discard)
 				require.ErrorIs(t, err, testkit.ErrBroken, "unreadable from %d on", n)
@@ -105,15 +123,22 @@ func TestDecodingLeavesNoGoroutine(t *testing.T) {
 				}}, io.Discard), context.Canceled)
 				cancel()
 			}
+			if testing.Short() { // each of the following reads to the end
+				raw := raw[:1000]
+				file = encode(raw)
+				inc = increment(raw, file, c.codec)
+			}
 			longer, shorter, repozos := inc, inc, inc
 			longer.End++
 			shorter.End--
 			repozos.Entry, repozos.MD5 = nil, "0123456789abcdef0123456789abcdef"
-			for want, inc := range map[string]Increment{"should be 8388709": longer, "holds more than": shorter,
-				"have md5":      repozos,
-				"have the tree": changed(inc, func(d *history.Data) { d.RawTreeSHA256[0]++ }),
-				"has SHA-256":   changed(inc, func(d *history.Data) { d.StoredSHA256[0]++ }),
-				"bytes long":    changed(inc, func(d *history.Data) { d.StoredSize++ })} {
+			for want, inc := range map[string]Increment{
+				fmt.Sprint("should be ", longer.End): longer,
+				"holds more than":                    shorter,
+				"have md5":                           repozos,
+				"have the tree":                      changed(inc, func(d *history.Data) { d.RawTreeSHA256[0]++ }),
+				"has SHA-256":                        changed(inc, func(d *history.Data) { d.StoredSHA256[0]++ }),
+				"bytes long":                         changed(inc, func(d *history.Data) { d.StoredSize++ })} {
 				err := try(t, t.Context(), inc, bytes.NewReader(file), io.Discard)
 				if want == "has SHA-256" && inc.Codec() == "none" {
 					require.NoError(t, err, "the tree hash proves the same bytes")
@@ -122,6 +147,14 @@ func TestDecodingLeavesNoGoroutine(t *testing.T) {
 				require.ErrorIs(t, err, fault.Corrupt)
 				require.ErrorContains(t, err, want)
 			}
+		}
+		t.Run(c.name, func(t *testing.T) {
+			// The process reuses its zstd decoders, whose channels must not leave the bubble that made them.
+			if c.name == "zstd" && os.Getenv(aloneEnv) == "" {
+				runAlone(t)
+				return
+			}
+			synctest.Test(t, check)
 		})
 	}
 }

@@ -74,7 +74,7 @@ func TestADataFsThatCannotBeReadAtOneByte(t *testing.T) {
 	w.grow(3)
 	before := contents(t, w.repo)
 	delta := incrementsOf(t, w.repo)[0].End
-	for n := int64(0); n < w.g.Size(); n += 97 {
+	for n := int64(0); n < w.g.Size(); n += testkit.Size[int64](5*97, 97) {
 		_, err := w.tryIn(through(func(r filestorage.Reader) filestorage.Reader { return failing{r, n} }), deep)
 		require.ErrorIs(t, err, testkit.ErrBroken, "byte %d", n)
 		require.Equal(t, 1, fault.ExitCode(err), "a disk that fails is no damage")
@@ -89,7 +89,7 @@ func TestADataFsThatCannotBeReadAtOneByte(t *testing.T) {
 }
 
 func TestShortReadsOfDataFsAreFinished(t *testing.T) {
-	for _, n := range []int{1, 7, 100} {
+	for _, n := range testkit.Size([]int{100}, []int{1, 7, 100}) {
 		w := newWorld(t)
 		w.grow(3)
 		stingy := through(func(r filestorage.Reader) filestorage.Reader { return short{r, n} })
@@ -107,8 +107,8 @@ func TestADataFsThatShrinksWhileItIsRead(t *testing.T) {
 	w.backup()
 	w.grow(6)
 	before := contents(t, copyDir(t, w.repo)) // the copies have the modes of the umask
-	seen := 0
-	for reads := 2; reads < 20; reads++ {
+	seen, step := 0, testkit.Size(4, 1)
+	for reads := 2; reads < 20; reads += step {
 		for _, size := range []int64{0, 3, 300, w.g.Size() - 1} {
 			left := reads
 			dir := copyDir(t, w.repo)
@@ -127,7 +127,7 @@ func TestADataFsThatShrinksWhileItIsRead(t *testing.T) {
 			require.Equal(t, before, contents(t, dir), "after %d reads: %v", reads, err)
 		}
 	}
-	require.Greater(t, seen, 20)
+	require.Greater(t, seen, 20/step)
 }
 
 func TestDamageInTheMiddleOfDataFs(t *testing.T) {
@@ -269,7 +269,7 @@ func TestAFullDisk(t *testing.T) {
 				before := contents(t, copyDir(t, w.repo))
 				was := repozoRecovers(t, w.repo)
 				failed := map[string]int{}
-				for limit := uint64(10); limit < 2000; limit += 90 {
+				for limit := uint64(10); limit < 2000; limit += testkit.Size[uint64](360, 90) {
 					dir := copyDir(t, w.repo)
 					o := w.options(with)
 					o.Repository = dir

@@ -213,7 +213,7 @@ func (w *world) whole() {
 
 func (w *world) verifies() {
 	w.t.Helper()
-	for _, quick := range []bool{true, false} {
+	for _, quick := range testkit.Size([]bool{false}, []bool{true, false}) {
 		res, err := Verify(context.Background(), w.repo, VerifyOptions{Quick: quick})
 		require.NoError(w.t, err)
 		require.True(w.t, res.OK)

@@ -318,7 +318,7 @@ func TestAMasterThatHandsOverIsNotBackedUp(t *testing.T) {
 // was backed up at every moment.
 func TestADeliveryThatDiesIsCompletedByTheNextRun(t *testing.T) {
 	for _, deltas := range []bool{true, false} {
-		for n := 1; ; n++ {
+		for n := 1; ; n += testkit.Size(5, 1) {
 			w := newWorld(t)
 			w.grow(3)
 			w.backup()

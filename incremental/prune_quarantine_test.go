@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // elsewhere is a place on another host: nobody knows there since when a file has its name.
@@ -115,7 +117,7 @@ func TestADirectoryInQuarantineStaysWhileItMayBeOfUse(t *testing.T) {
 // It may die at any point. The next run removes the rest, although the directory has changed since.
 func TestAPruneThatDiesInADirectoryOfQuarantineIsContinued(t *testing.T) {
 	w, dir, _ := begunAnew(t)
-	for nth := 1; ; nth++ {
+	for nth := 1; ; nth += testkit.Size(2, 1) {
 		n, died := nth, false
 		dies(func(string) bool { n--; died = died || n == 0; return n == 0 }, func(ctx context.Context) {
 			_, err := Prune(ctx, w.repo, PruneOptions{Local: w.repo, Quarantine: Age{Days: 90},

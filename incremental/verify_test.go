@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +18,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/testkit"
 )
 
 func TestALargeIncrementTakesAllJobsAndASmallOneOne(t *testing.T) {
@@ -28,10 +30,10 @@ func TestALargeIncrementTakesAllJobsAndASmallOneOne(t *testing.T) {
 	}
 }
 
-// countingDir counts the increments that are being read. The first ones wait until there are that many.
+// countingDir counts the increments that are being read. It needs a synctest bubble, where the sleep
+// in Open ends only when every job that can open an increment has done so.
 type countingDir struct {
 	Dir
-	want       int64
 	open, most *atomic.Int64
 }
 
@@ -42,9 +44,7 @@ func (d countingDir) Open(ctx context.Context, name string) (io.ReadCloser, erro
 	}
 	for n, most := d.open.Add(1), d.most.Load(); n > most && !d.most.CompareAndSwap(most, n); most = d.most.Load() {
 	}
-	for begun := time.Now(); d.most.Load() < d.want && time.Since(begun) < 5*time.Second; {
-		time.Sleep(time.Millisecond)
-	}
+	time.Sleep(time.Second)
 	return struct {
 		io.Reader
 		io.Closer
@@ -52,18 +52,20 @@ func (d countingDir) Open(ctx context.Context, name string) (io.ReadCloser, erro
 }
 
 func TestAVerificationReadsNoMoreAtOnceThanItHasJobs(t *testing.T) {
-	w := newWorld(t)
-	for range 12 {
-		w.grow(1)
-		w.backup()
-	}
-	for _, n := range []int{1, 2, 3} {
-		d := countingDir{w.repo, int64(n), new(atomic.Int64), new(atomic.Int64)}
-		_, err := Verify(t.Context(), d, VerifyOptions{Jobs: n})
-		require.NoError(t, err)
-		require.EqualValues(t, n, d.most.Load(), "increments at once")
-		require.Zero(t, d.open.Load())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		for range 12 {
+			w.grow(1)
+			w.backup()
+		}
+		for _, n := range []int{1, 2, 3} {
+			d := countingDir{w.repo, new(atomic.Int64), new(atomic.Int64)}
+			_, err := Verify(t.Context(), d, VerifyOptions{Jobs: n})
+			require.NoError(t, err)
+			require.EqualValues(t, n, d.most.Load(), "increments at once")
+			require.Zero(t, d.open.Load())
+		}
+	})
 }
 
 // With any number of jobs the same is found, in the same order.
@@ -75,12 +77,12 @@ func TestVerificationFindsTheSameWithAnyNumberOfJobs(t *testing.T) {
 			w.grow(1)
 			w.backup()
 		}
-		w.growBy(3 * codec.MemberSize)
+		w.growBy(testkit.Size(1, 3) * codec.MemberSize)
 		w.backup()
 		w.grow(1)
 		w.backup()
 		var good VerifyResult
-		for _, n := range []int{1, 2, 3, 8, 0} {
+		for _, n := range testkit.Size([]int{1, 3}, []int{1, 2, 3, 8, 0}) {
 			res, err := Verify(t.Context(), w.repo, VerifyOptions{Jobs: n})
 			require.NoError(t, err)
 			if n == 1 {
@@ -100,7 +102,7 @@ func TestVerificationFindsTheSameWithAnyNumberOfJobs(t *testing.T) {
 		require.NoError(t, os.Remove(w.repo.Path(incs[5].File)))
 		var bad VerifyResult
 		var first string
-		for _, n := range []int{1, 2, 8} {
+		for _, n := range testkit.Size([]int{1, 8}, []int{1, 2, 8}) {
 			told := int64(0)
 			res, err := Verify(t.Context(), w.repo, VerifyOptions{Jobs: n, Progress: func(done, _ int64) {
 				require.GreaterOrEqual(t, done, told)
@@ -144,7 +146,7 @@ func smallIncrements(t *testing.T) (Dir, []Increment) {
 // Increments that do not come from one Data.fs have good entries and good hashes of their own.
 func TestEveryByteOfAChainIsUnderAnEndHashThatIsVerified(t *testing.T) {
 	repo, incs := smallIncrements(t)
-	for i := range incs {
+	for i := len(incs) - 1; i >= 0; i -= testkit.Size(7, 1) {
 		dir := copyDir(t, repo)
 		incs := incrementsOf(t, dir)
 		inc := incs[i]

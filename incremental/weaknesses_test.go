@@ -137,7 +137,7 @@ func (r onRead) ReadAt(p []byte, off int64) (int, error) {
 
 func TestWeakness_PackRacingABackup(t *testing.T) {
 	for _, kind := range []string{"full", "delta"} {
-		for n := 1; n <= 12; n++ {
+		for n := 1; n <= 12; n += testkit.Size(3, 1) {
 			t.Run(fmt.Sprintf("a %s, the pack comes before read %d", kind, n), func(t *testing.T) {
 				w := newWorld(t)
 				w.grow(10)

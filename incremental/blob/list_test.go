@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/testkit"
 )
 
 // some returns blobs with the oids, all of one transaction.
@@ -128,7 +129,7 @@ func TestOnlyTheFormOfTheWriterIsRead(t *testing.T) {
 }
 
 func TestManyBlobsAreNotHeldInMemory(t *testing.T) {
-	const many = 300_000
+	many := testkit.Size(100_000, 300_000)
 	all := func(yield func(Blob, error) bool) {
 		for i := range many {
 			if !yield(Blob{ID: ID{filestorage.OID(i), 1}, Size: 1}, nil) {

@@ -94,7 +94,7 @@ func TestGzipThatIsTruncatedOrDamagedReadsAsWithThePlainReader(t *testing.T) {
 		whole = append(whole, ours(testkit.Text(n))...)
 	}
 	with := func(b []byte) func() io.Reader { return func() io.Reader { return bytes.NewReader(b) } }
-	for n := range whole {
+	for n := 0; n < len(whole); n += testkit.Size(3, 1) {
 		sameAsPlain(t, with(whole[:n]), noLimit, "cut at %d", n)
 		sameAsPlain(t, with(append(bytes.Clone(whole[:n]), whole[n+1:]...)), noLimit, "without byte %d", n)
 		sameAsPlain(t, func() io.Reader {
@@ -111,15 +111,15 @@ func TestGzipThatIsTruncatedOrDamagedReadsAsWithThePlainReader(t *testing.T) {
 		sameAsPlain(t, func() io.Reader { return iotest.OneByteReader(bytes.NewReader(whole[:n])) }, noLimit,
 			"byte for byte up to %d", n)
 	}
-	wrong := 0
-	for bit := range 8 * len(whole) {
+	wrong, step := 0, testkit.Size(7, 1)
+	for bit := 0; bit < 8*len(whole); bit += step {
 		bad := bytes.Clone(whole)
 		bad[bit/8] ^= 1 << (bit % 8)
 		if got := sameAsPlain(t, with(bad), noLimit, "bit %d", bit); got.err != nil {
 			wrong++
 		}
 	}
-	require.Greater(t, wrong, 4*len(whole))
+	require.Greater(t, wrong, 4*len(whole)/step)
 }
 
 func TestGzipOfEveryKindReadsAsWithThePlainReader(t *testing.T) {
@@ -222,7 +222,7 @@ func TestTheLargestMembersAreNotReadTheSlowWay(t *testing.T) {
 
 func TestAForgedGzipMemberIsNotUnpackedBeyondItsBound(t *testing.T) {
 	testkit.Cores(t, 1)
-	bomb := ours(make([]byte, 60*MemberSize))
+	bomb := ours(make([]byte, testkit.Size(3, 60)*MemberSize))
 	require.LessOrEqual(t, len(bomb), maxStored)
 	r, err := Gzip{}.NewReader(bytes.NewReader(slices.Concat(bomb, bomb, bomb)), 0)
 	require.NoError(t, err)
@@ -245,7 +245,7 @@ func TestAForgedGzipMemberIsNotUnpackedBeyondItsBound(t *testing.T) {
 
 func TestAGzipReaderThatIsClosedHasNothingUnderWay(t *testing.T) {
 	testkit.Cores(t, 4)
-	raw := testkit.Text(6 * MemberSize)
+	raw := compressible(6 * MemberSize)
 	b := stored(t, Gzip{}, raw, len(raw))
 	broken := bytes.Clone(b)
 	broken[len(b)/2] ^= 1

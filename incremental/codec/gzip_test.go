@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,9 +33,16 @@ func stored(t testing.TB, c Codec, raw []byte, piece int) []byte {
 	return b.Bytes()
 }
 
+// compressible returns n bytes for a test that needs many pieces, whatever they hold. Under -short one stretch of text
+// is repeated, which encodes and decodes many times faster.
+func compressible(n int) []byte {
+	stretch := testkit.Text(testkit.Size(min(n, 1001), n))
+	return bytes.Repeat(stretch, (n+len(stretch)-1)/len(stretch))[:n]
+}
+
 func TestGzipMembers(t *testing.T) {
-	for _, size := range []int{0, 1, 100, MemberSize - 1, MemberSize, MemberSize + 1, 5 * MemberSize,
-		5*MemberSize + 17} {
+	sizes := []int{0, 1, 100, MemberSize, MemberSize + 1}
+	for _, size := range testkit.Size(sizes, append(sizes, MemberSize-1, 5*MemberSize, 5*MemberSize+17)) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			raw := testkit.Text(size)
 			b := stored(t, Gzip{}, raw, 1<<20)
@@ -70,11 +78,11 @@ func TestGzipMembers(t *testing.T) {
 }
 
 func TestGzipIsTheSameOnEveryHost(t *testing.T) {
-	raw := testkit.Text(3*MemberSize + 5)
+	raw := testkit.Text(testkit.Size(1, 3)*MemberSize + 5)
 	want := stored(t, Gzip{}, raw, len(raw))
 	for _, cores := range []int{1, 2, 7} {
 		was := runtime.GOMAXPROCS(cores)
-		for _, piece := range []int{1 << 20, 333333, MemberSize} {
+		for _, piece := range testkit.Size([]int{333333}, []int{1 << 20, 333333, MemberSize}) {
 			testkit.RequireSame(t, want, stored(t, Gzip{}, raw, piece))
 		}
 		runtime.GOMAXPROCS(was)
@@ -82,23 +90,24 @@ func TestGzipIsTheSameOnEveryHost(t *testing.T) {
 }
 
 func TestGzipToAFullDisk(t *testing.T) {
-	raw := testkit.Text(MemberSize)
-	before := runtime.NumGoroutine()
-	for _, room := range []int{0, 1, 100, MemberSize / 4, MemberSize} {
-		w := Gzip{}.NewWriter(&testkit.FullAfter{N: room}, Effort{})
-		var failed error
-		for i := 0; i < 100 && failed == nil; i++ { // far more than is ever under way: it must not continue for ever
-			_, failed = w.Write(raw[:MemberSize])
-		}
-		require.ErrorIs(t, failed, testkit.ErrFull)
-		require.ErrorIs(t, w.Close(), testkit.ErrFull)
+	synctest.Test(t, func(t *testing.T) {
+		raw := testkit.Text(MemberSize)
+		for _, room := range testkit.Size([]int{0, 100}, []int{0, 1, 100, MemberSize / 4, MemberSize}) {
+			w := Gzip{}.NewWriter(&testkit.FullAfter{N: room}, Effort{})
+			var failed error
+			// Far more than is ever under way: it must not continue for ever.
+			for i := 0; i < 100 && failed == nil; i++ {
+				_, failed = w.Write(raw[:MemberSize])
+			}
+			require.ErrorIs(t, failed, testkit.ErrFull)
+			require.ErrorIs(t, w.Close(), testkit.ErrFull)
 
-		w = Gzip{}.NewWriter(&testkit.FullAfter{N: 0}, Effort{})
-		_, err := w.Write([]byte("little"))
-		require.NoError(t, err, "nothing was written out yet")
-		require.ErrorIs(t, w.Close(), testkit.ErrFull, "so Close tells it")
-	}
-	testkit.NoneLeft(t, before)
+			w = Gzip{}.NewWriter(&testkit.FullAfter{N: 0}, Effort{})
+			_, err := w.Write([]byte("little"))
+			require.NoError(t, err, "nothing was written out yet")
+			require.ErrorIs(t, w.Close(), testkit.ErrFull, "so Close tells it")
+		}
+	})
 }
 
 func TestGzipThatIsDamaged(t *testing.T) {
@@ -128,7 +137,7 @@ func TestGzipThatIsDamaged(t *testing.T) {
 
 // The memory of writing does not depend on the size.
 func TestGzipInBoundedMemory(t *testing.T) {
-	raw := testkit.Text(MemberSize)
+	raw := compressible(MemberSize)
 	heap := func() uint64 {
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)

@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"runtime"
 	"slices"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
@@ -36,7 +36,8 @@ func sized(f []byte) []byte {
 func ended(frames ...[]byte) []byte { return append(slices.Concat(frames...), frame(nil)...) }
 
 func TestZstdFrames(t *testing.T) {
-	for _, size := range []int{0, 1, 300, frameSize, 3*frameSize + 17} {
+	sizes := testkit.Size([]int{0, 1, 300, frameSize + 17}, []int{0, 1, 300, frameSize, 3*frameSize + 17})
+	for _, size := range sizes {
 		for _, n := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%d bytes with %d jobs", size, n), func(t *testing.T) {
 				raw := testkit.Text(size)
@@ -98,7 +99,7 @@ func TestZstdThatIsTruncatedOrDamagedIsAnError(t *testing.T) {
 	got := read(whole)
 	require.NoError(t, got.err)
 	testkit.RequireSame(t, raw, got.raw)
-	for n := range whole {
+	for n := len(whole) - 1; n >= 0; n -= testkit.Size(3, 1) {
 		got := read(whole[:n])
 		require.ErrorIs(t, got.err, io.ErrUnexpectedEOF, "cut at %d", n)
 		require.True(t, bytes.HasPrefix(raw, got.raw))
@@ -109,7 +110,7 @@ func TestZstdThatIsTruncatedOrDamagedIsAnError(t *testing.T) {
 		got = readWith(ourZstd, iotest.OneByteReader(bytes.NewReader(whole[:n])), noLimit)
 		require.ErrorIs(t, got.err, io.ErrUnexpectedEOF)
 	}
-	for bit := range 8 * len(whole) {
+	for bit := 0; bit < 8*len(whole); bit += testkit.Size(7, 1) {
 		bad := bytes.Clone(whole)
 		bad[bit/8] ^= 1 << (bit % 8)
 		if got := read(bad); got.err == nil { // a bit without a meaning
@@ -174,26 +175,30 @@ func TestAForgedZstdFrameIsNotDecodedBeyondItsBound(t *testing.T) {
 }
 
 func TestZstdToAFullDisk(t *testing.T) {
-	raw := testkit.Noise(frameSize)
-	before := runtime.NumGoroutine()
-	for _, room := range []int{0, 1, frameSize / 2, frameSize} {
-		w := Zstd{}.NewWriter(&testkit.FullAfter{N: room}, Effort{})
-		var failed error
-		for i := 0; i < 100 && failed == nil; i++ {
-			_, failed = w.Write(raw)
+	synctest.Test(t, func(t *testing.T) {
+		raw := testkit.Noise(frameSize)
+		t.Cleanup(func() { // an encoder has a channel, which must not be used outside the bubble that made it
+			for frameEncoders[zstdLevel].Get() != nil {
+			}
+		})
+		for _, room := range testkit.Size([]int{0, frameSize / 2}, []int{0, 1, frameSize / 2, frameSize}) {
+			w := Zstd{}.NewWriter(&testkit.FullAfter{N: room}, Effort{})
+			var failed error
+			for i := 0; i < 100 && failed == nil; i++ {
+				_, failed = w.Write(raw)
+			}
+			require.ErrorIs(t, failed, testkit.ErrFull)
+			require.ErrorIs(t, w.Close(), testkit.ErrFull)
 		}
-		require.ErrorIs(t, failed, testkit.ErrFull)
-		require.ErrorIs(t, w.Close(), testkit.ErrFull)
-	}
-	w := Zstd{}.NewWriter(&testkit.FullAfter{N: len(frame(testkit.Text(9)))}, Effort{})
-	_, err := w.Write(testkit.Text(9))
-	require.NoError(t, err)
-	require.ErrorIs(t, w.Close(), testkit.ErrFull, "the end does not fit")
-	testkit.NoneLeft(t, before)
+		w := Zstd{}.NewWriter(&testkit.FullAfter{N: len(frame(testkit.Text(9)))}, Effort{})
+		_, err := w.Write(testkit.Text(9))
+		require.NoError(t, err)
+		require.ErrorIs(t, w.Close(), testkit.ErrFull, "the end does not fit")
+	})
 }
 
 func TestAZstdReaderThatIsClosedHasNothingUnderWay(t *testing.T) {
-	raw := testkit.Text(6 * frameSize)
+	raw := compressible(6 * frameSize)
 	b := stored(t, Zstd{}, raw, len(raw))
 	for _, n := range []int64{0, 1, frameSize, 3*frameSize + 1, 7 * frameSize} {
 		r, err := Zstd{}.NewReader(bytes.NewReader(b), 4)

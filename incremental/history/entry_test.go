@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files again")
@@ -312,11 +313,11 @@ func TestAUsualIncrementIsDecodedTheQuickWay(t *testing.T) {
 	plain, blobs := good(Delta), good(Delta)
 	plain.Data.Source = nil
 	blobs.Data.Blobs = &BlobList{"2024-03-01-10-30-00.blobs", someHash(5), 3, 4096}
-	for _, e := range []*Entry{good(Delta), plain, blobs} {
+	for n, e := range []*Entry{good(Delta), plain, blobs} {
 		b, err := e.Encode()
 		require.NoError(t, err)
 		require.True(t, requireScannedAsDecoded(t, b))
-		for i := range b {
+		for i := testkit.Size(n, 0); i < len(b); i += testkit.Size(9, 1) {
 			for _, c := range []byte("0a A\"\\,\n{}+-_.\xff") {
 				bad := bytes.Clone(b)
 				bad[i] = c

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // The protocol is explored as a graph of states. A state is what is durable: the logs, and each node's state and
@@ -835,7 +837,7 @@ func (m *model) show(st *mState) string {
 	return b.String()
 }
 
-// small is what every run of the tests explores, whole.
+// small is what every run of the tests explores: whole, or under -short the first shortLimit states of each scope.
 var small = []scope{
 	{"two nodes, one repository, a handover", 2, 1, 1, 1, 1, 0, false},
 	{"three nodes, one repository", 3, 1, 1, 1, 0, 0, false},
@@ -846,6 +848,9 @@ var small = []scope{
 	{"two nodes, two repositories, a handover", 2, 2, 0, 1, 1, 0, false},
 	{"two nodes, two repositories, a new target", 2, 2, 2, 1, 0, 0, true},
 }
+
+// shortLimit holds half of the small scopes whole.
+const shortLimit = 10_000
 
 // large is what EXPLORE=1 explores. EXPLORE_LIMIT bounds the states of each scope.
 var large = []scope{
@@ -870,6 +875,7 @@ func TestTheProtocolHoldsInEveryInterleaving(t *testing.T) {
 	for _, s := range scopes() {
 		t.Run(s.name, func(t *testing.T) {
 			start := time.Now()
+			s.limit = testkit.Size(shortLimit, s.limit)
 			if n, err := strconv.Atoi(os.Getenv("EXPLORE_LIMIT")); err == nil {
 				s.limit = n
 			}

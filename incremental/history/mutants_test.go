@@ -155,7 +155,13 @@ func TestEveryBrokenJudgeIsFound(t *testing.T) {
 	require.GreaterOrEqual(t, len(mutants), 10)
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
-			found, states := explored(m.judge, 90_000)
+			found, states := "", 0
+			// Most are found early in one of the scopes, so all scopes get a shallow search first.
+			for _, limit := range []int{1000, 6000, 90_000} {
+				if found == "" {
+					found, states = explored(m.judge, limit)
+				}
+			}
 			require.NotEmpty(t, found, "not found in %d states", states)
 			t.Logf("%d states: %.120s", states, found)
 		})
