@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testkit"
 )
 
 // onDisk makes a file on a disk, not on a tmpfs, with no page in the cache.
@@ -120,22 +122,26 @@ func TestReadsReturnTheFilesBytesAndErrors(t *testing.T) {
 }
 
 func TestWrittenPagesDoNotStayInTheCache(t *testing.T) {
+	kept := testkit.Size(1<<20, keepWritten)
 	disk, _ := onDisk(t, 1)
 	for name, old := range ways {
 		t.Run(name, func(t *testing.T) {
-			raw := make([]byte, 64<<20)
+			raw := make([]byte, 4*kept)
 			rand.NewChaCha8([32]byte{1}).Read(raw)
 			f, err := os.Create(filepath.Join(filepath.Dir(disk.Name()), "written"))
 			require.NoError(t, err)
 			defer f.Close()
 			g := Open(f)
 			g.unable.Store(old)
-			n, err := io.CopyBuffer(g.Writer(), struct{ io.Reader }{bytes.NewReader(raw)}, make([]byte, 300<<10))
+			w := g.Writer()
+			require.EqualValues(t, keepWritten, w.keep)
+			w.keep = int64(kept)
+			n, err := io.CopyBuffer(w, struct{ io.Reader }{bytes.NewReader(raw)}, make([]byte, 300<<10))
 			require.NoError(t, err)
 			require.EqualValues(t, len(raw), n)
 			require.NoError(t, f.Sync())
 			if !g.unable.Load() {
-				require.Less(t, cached(t, f, keepWritten, len(raw)-keepWritten), len(raw)/2/int(pageSize))
+				require.Less(t, cached(t, f, int64(kept), len(raw)-kept), len(raw)/2/int(pageSize))
 			}
 			got, err := os.ReadFile(f.Name())
 			require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -80,34 +81,32 @@ func TestAFailedFsyncIsReportedByEveryLaterCall(t *testing.T) {
 	broken := errors.New("input/output error")
 	for name, end := range map[string]func(*Writer) error{
 		"the next write": func(w *Writer) error {
-			for range 1000000 {
-				if _, err := w.Write(nil); err != nil {
-					return err
-				}
-				runtime.Gosched()
-			}
-			return nil
+			synctest.Wait() // for the fsync in the background
+			_, err := w.Write(nil)
+			return err
 		},
 		"the last sync": (*Writer).Sync,
 		"close":         (*Writer).Close,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := Open(created(t)).Writer()
-			w.every = 10
-			first := true
-			w.sync = func() error {
-				defer func() { first = false }()
-				if first {
-					return broken
+			synctest.Test(t, func(t *testing.T) {
+				w := Open(created(t)).Writer()
+				w.every = 10
+				first := true
+				w.sync = func() error {
+					defer func() { first = false }()
+					if first {
+						return broken
+					}
+					return nil
 				}
-				return nil
-			}
-			_, err := w.Write(make([]byte, 10))
-			require.NoError(t, err)
-			require.ErrorIs(t, end(w), broken)
-			require.ErrorIs(t, w.Sync(), broken, "and again")
-			_, err = w.Write([]byte("more"))
-			require.ErrorIs(t, err, broken)
+				_, err := w.Write(make([]byte, 10))
+				require.NoError(t, err)
+				require.ErrorIs(t, end(w), broken)
+				require.ErrorIs(t, w.Sync(), broken, "and again")
+				_, err = w.Write([]byte("more"))
+				require.ErrorIs(t, err, broken)
+			})
 		})
 	}
 }

@@ -110,7 +110,8 @@ func randomBlock(rng *rand.Rand) []byte {
 func TestStreamsWithRandomCodesDecodeAsWithFlate(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	d, good := new(Decoder), 0
-	for range 3000 {
+	streams := testkit.Size(300, 3000)
+	for range streams {
 		b := behindText(randomBlock(rng))
 		raw := sameAsFlate(t, d, b, 1<<18, "random")
 		if raw == nil {
@@ -120,7 +121,7 @@ func TestStreamsWithRandomCodesDecodeAsWithFlate(t *testing.T) {
 		sameAsFlate(t, d, b, len(raw), "just enough room")
 		require.Nil(t, sameAsFlate(t, d, b, len(raw)-1, "a byte too little room"))
 	}
-	require.Greater(t, good, 500)
+	require.Greater(t, good, streams/6)
 }
 
 // encoded calls do with what many encoders make of many kinds of bytes.
@@ -131,8 +132,10 @@ func encoded(t testing.TB, size int, do func(what string, raw, stored []byte)) {
 	for far := 2; far < 12; far++ {
 		kinds[fmt.Sprintf("the same %d bytes", far)] = bytes.Repeat(noise[:far], size/far)
 	}
+	levels := testkit.Size([]int{flate.HuffmanOnly, flate.NoCompression, flate.BestSpeed, 6},
+		[]int{flate.HuffmanOnly, flate.DefaultCompression, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9})
 	for kind, raw := range kinds {
-		for level := flate.HuffmanOnly; level <= flate.BestCompression; level++ {
+		for _, level := range levels {
 			for _, open := range []func(io.Writer) (io.WriteCloser, error){
 				func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, level) },
 				func(w io.Writer) (io.WriteCloser, error) { return other.NewWriter(w, level) },
@@ -184,10 +187,10 @@ func TestWhatRepozoWroteDecodes(t *testing.T) {
 func TestATruncatedOrDamagedStreamDecodesAsWithFlate(t *testing.T) {
 	d := new(Decoder)
 	encoded(t, 300, func(what string, raw, stored []byte) {
-		for n := range stored {
+		for n := len(stored) - 1; n >= 0; n -= testkit.Size(7, 1) {
 			require.Nil(t, sameAsFlate(t, d, stored[:n], len(raw), "%s, cut at %d", what, n))
 		}
-		for bit := range min(8*len(stored), 400) {
+		for bit := 0; bit < min(8*len(stored), 400); bit += testkit.Size(7, 1) {
 			bad := bytes.Clone(stored)
 			bad[bit/8] ^= 1 << (bit % 8)
 			sameAsFlate(t, d, bad, 2*len(raw), "%s, bit %d", what, bit)

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"runtime"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -16,7 +16,7 @@ import (
 
 func TestEveryWriterGetsAllThatIsReadInOrder(t *testing.T) {
 	for _, size := range []int{0, 1, slabSize - 1, slabSize, slabSize + 1, 5*slabSize + 7} {
-		for _, slabs := range []int{1, 2, 3, 20} {
+		for _, slabs := range testkit.Size([]int{1, 3}, []int{1, 2, 3, 20}) {
 			raw := text(size)
 			var a, b, c bytes.Buffer
 			n, err := FanOut(iotest.HalfReader(bytes.NewReader(raw)), slabs, &a, &b, &c)
@@ -30,31 +30,31 @@ func TestEveryWriterGetsAllThatIsReadInOrder(t *testing.T) {
 }
 
 func TestAFailureOfAnyoneEndsTheFan(t *testing.T) {
-	before := runtime.NumGoroutine()
-	raw := text(6*slabSize + 5)
-	var good bytes.Buffer
-	endless := io.MultiReader(bytes.NewReader(raw), zeros{})
-	_, err := FanOut(endless, 4, &good, &fullAfter{2*slabSize + 3})
-	require.ErrorIs(t, err, errFull)
-	require.LessOrEqual(t, good.Len(), 2*slabSize+3+5*slabSize, "not much more is read")
-
-	// Of several it is the first writer's, whichever came first.
-	for range 20 {
-		_, err = FanOut(bytes.NewReader(raw), 8, &fullAfter{0}, refusing{})
+	synctest.Test(t, func(t *testing.T) {
+		raw := text(6*slabSize + 5)
+		var good bytes.Buffer
+		endless := io.MultiReader(bytes.NewReader(raw), zeros{})
+		_, err := FanOut(endless, 4, &good, &fullAfter{2*slabSize + 3})
 		require.ErrorIs(t, err, errFull)
-		_, err = FanOut(bytes.NewReader(raw), 8, refusing{}, &fullAfter{0})
-		require.ErrorIs(t, err, errRefusing)
-	}
+		require.LessOrEqual(t, good.Len(), 2*slabSize+3+5*slabSize, "not much more is read")
 
-	// The reader's comes with what was read before; io.ErrUnexpectedEOF is one.
-	for _, bad := range []error{errors.New("unreadable"), io.ErrUnexpectedEOF} {
-		var got bytes.Buffer
-		n, err := FanOut(io.MultiReader(bytes.NewReader(raw), iotest.ErrReader(bad)), 4, &got)
-		require.ErrorIs(t, err, bad)
-		require.EqualValues(t, len(raw), n)
-		require.True(t, bytes.Equal(raw, got.Bytes()))
-	}
-	testkit.NoneLeft(t, before)
+		// Of several it is the first writer's, whichever came first.
+		for range testkit.Size(4, 20) {
+			_, err = FanOut(bytes.NewReader(raw), 8, &fullAfter{0}, refusing{})
+			require.ErrorIs(t, err, errFull)
+			_, err = FanOut(bytes.NewReader(raw), 8, refusing{}, &fullAfter{0})
+			require.ErrorIs(t, err, errRefusing)
+		}
+
+		// The reader's comes with what was read before; io.ErrUnexpectedEOF is one.
+		for _, bad := range []error{errors.New("unreadable"), io.ErrUnexpectedEOF} {
+			var got bytes.Buffer
+			n, err := FanOut(io.MultiReader(bytes.NewReader(raw), iotest.ErrReader(bad)), 4, &got)
+			require.ErrorIs(t, err, bad)
+			require.EqualValues(t, len(raw), n)
+			require.True(t, bytes.Equal(raw, got.Bytes()))
+		}
+	})
 }
 
 type zeros struct{}

@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/stretchr/testify/require"
@@ -35,15 +34,6 @@ func ForeignGzip(raw []byte, header gzip.Header) []byte {
 func Cores(t testing.TB, n int) {
 	was := runtime.GOMAXPROCS(n)
 	t.Cleanup(func() { runtime.GOMAXPROCS(was) })
-}
-
-// NoneLeft waits until there are no more goroutines than before.
-func NoneLeft(t testing.TB, before int) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); runtime.NumGoroutine() > before; time.Sleep(time.Millisecond) {
-		require.True(t, time.Now().Before(end), "%d goroutines are left, %d were there before", runtime.NumGoroutine(),
-			before)
-	}
 }
 
 // FreeAddress returns an address on loopback at which nobody listens. It is the test's until that ends: no other
