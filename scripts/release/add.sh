@@ -1,0 +1,42 @@
+#!/usr/bin/env bash
+# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, and its interface.
+# scripts/lint/api.sh finds the release by that directory. Commit the directory, and never make it again.
+#
+# Usage: scripts/release/add.sh COMMIT        (or: make release-guard COMMIT=...)
+set -euo pipefail
+shopt -s nullglob
+
+fail() {
+	echo "add.sh: $1" >&2
+	exit "${2:-1}"
+}
+
+[[ $# -eq 1 && -n $1 ]] || fail 'usage: scripts/release/add.sh COMMIT' 2
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+export CGO_ENABLED=0
+
+commit=$(git rev-parse --quiet --verify --end-of-options "$1^{commit}") || fail "$1 is not a commit of this clone"
+# The length of an abbreviation grows with the repository, so an existing release may have a shorter one.
+for directory in fixtures/released/*/; do
+	[[ $commit != "$(basename "$directory")"* ]] || fail "${directory%/} exists; a release is never recorded again"
+done
+release=$(git rev-parse --short=7 "$commit")
+target=fixtures/released/$release
+
+work=$(mktemp -d)
+partial=
+trap 'rm -rf "$work" ${partial:+"$partial"}' EXIT
+mkdir "$work/tree"
+git archive "$commit" | tar -x -C "$work/tree"
+go build -C "$work/tree" -trimpath -buildvcs=false -tags urfave_cli_no_docs \
+	-ldflags "-s -w -X main.version=$release -X main.commit=$commit" -o "$work/zodbrepl" ./cmd/zodbrepl
+
+go run ./scripts/release/sample "$work/zodbrepl" "$work/$release"
+go run ./scripts/release/surface "$work/tree" "$work/zodbrepl" >"$work/$release/interface.txt"
+
+# The temporary directory may be on another file system, and only a rename is atomic.
+mkdir -p fixtures/released
+partial=$(mktemp -d fixtures/.release.XXXXXX)
+cp -R "$work/$release" "$partial"
+mv "$partial/$release" fixtures/released/
+echo "added $target; next: git add $target"
