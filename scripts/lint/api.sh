@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compares the exported Go API, outside internal/ and scripts/, with that of each release in fixtures/released. Fails on
-# an incompatible change. A release's API is read from its commit, so the clone must have that commit.
+# Compares the exported Go API, outside internal/ and scripts/, with that of each release in fixtures/released. Fails
+# on an incompatible change. A release's API is read from its commit, so the clone must have that commit.
 #
 # Usage: scripts/lint/api.sh
 set -euo pipefail

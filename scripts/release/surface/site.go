@@ -108,7 +108,7 @@ func (e *extractor) backups(ctx context.Context) error {
 	e.exits(ctx, "with a missing Data.fs", on("first", "backup", "--data", "missing.fs")...)
 	e.exits(ctx, "with an unknown option", "backup", "--no-such-option")
 	e.exits(ctx, "with an unknown option", "check", "--no-such-option")
-	e.exits(ctx, "with too little free space", on("first", "check", "--min-free", "1000000000G")...)
+	e.exits(ctx, "with too little free space", on("first", "check", "--min-free", "1000000G")...)
 	err := e.steps(ctx, on("first", "backup"), on("first", "ship"), on("first", "verify", "--max-time", "1h"),
 		on("first", "drill", "--scratch", "."), on("first", "recover", "--output", "recovered.fs"),
 		[]string{"ZODBREPL_CONFIG=site.yaml", "ZODBREPL_STORAGE=first", "ZODBREPL_KEEP_LAST=10", "prune"})
