@@ -51,7 +51,8 @@ func (s *site) handoverOptions(from, to *siteHost) handover.Options {
 			)
 			return err
 		},
-		Wait: time.Millisecond, Now: s.now(from), Poll: time.Millisecond, WaitForReport: time.Millisecond}
+		// The timeouts are over after the first check, however fast the machine is.
+		Wait: time.Nanosecond, Now: s.now(from), Poll: time.Nanosecond, WaitForReport: time.Nanosecond}
 }
 
 // tryHandOver hands over. The standby reads the moment at which the offer is published.

@@ -34,7 +34,6 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	warmJournals(t)
 	histories, steps := 0, 0
 	outcomes := map[string]int{}
 	test := t

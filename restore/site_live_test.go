@@ -23,6 +23,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport"
 	"zodbrepl/transport/live"
 )
@@ -66,7 +67,7 @@ func (s *site) live(t *rapid.T) {
 	s.startZEO(h)
 	var l *liveRun
 	var failed any // a panic must not end in the bubble: rapid waits for it
-	synctest.Test(s.test, func(*testing.T) {
+	restoretest.Simulate(s.test, func(*testing.T) {
 		defer func() { failed = recover() }()
 		l = s.startLive(h)
 		defer l.kill()
@@ -318,21 +319,4 @@ func (s *site) journaled(h *siteHost) map[filestorage.TID]bool {
 		}
 	}
 	return tids
-}
-
-// warmJournals lets package journal make its encoder and its decoder: those of a bubble are of no use outside.
-func warmJournals(t *testing.T) {
-	enc, b, err := journal.Begin(journal.Header{
-		Entry:    history.Ref{Name: history.Name{Epoch: 1}, SHA256: history.Hash{1}},
-		Boundary: history.Boundary{Position: filestorage.MagicSize, EndHash: history.Hash{1}},
-	})
-	require.NoError(t, err)
-	b = enc.Append(b, journal.Frame{Start: filestorage.MagicSize, End: 4096 + filestorage.MagicSize,
-		Raw: make([]byte, 4096)})
-	var dec journal.Decoder
-	for len(b) > 0 {
-		_, n, err := dec.Next(b)
-		require.NoError(t, err)
-		b = b[n:]
-	}
 }

@@ -204,8 +204,7 @@ func answers(call string, lost bool) func(string) (before, after error) {
 
 func TestTheMasterGetsNoAnswerWhenItWithdrawsTheOffer(t *testing.T) {
 	for name, lost := range map[string]bool{"it was withdrawn": true, "it was not": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, restoretest.Simulated(func(t *testing.T) {
 			w := newTwin(t, t.TempDir(), false)
 			w.write(1)
 			w.willing()
@@ -219,14 +218,13 @@ func TestTheMasterGetsNoAnswerWhenItWithdrawsTheOffer(t *testing.T) {
 			_, err = w.handOver()
 			require.NoError(t, err)
 			w.taken(run)
-		})
+		}))
 	}
 }
 
 func TestTheStandbyGetsNoAnswerWhenItTakesTheOffer(t *testing.T) {
 	for name, lost := range map[string]bool{"it was taken": true, "it was not": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, restoretest.Simulated(func(t *testing.T) {
 			w := newTwin(t, t.TempDir(), false)
 			w.write(1)
 			s := w.standby()
@@ -245,7 +243,7 @@ func TestTheStandbyGetsNoAnswerWhenItTakesTheOffer(t *testing.T) {
 			require.Equal(t, node.Standby, s.State().Role)
 			require.Equal(t, 1, w.masters())
 			w.exchange()
-		})
+		}))
 	}
 }
 
@@ -297,30 +295,32 @@ func head(t *testing.T, dir incremental.Dir) history.Record {
 }
 
 func TestThePlaceIsOutOfReachWhileTheStandbyTakesTheRole(t *testing.T) {
-	w := newTwin(t, t.TempDir(), false)
-	w.write(1)
-	run := w.accepting()
-	place := &faulty{w.standby().Shipped, func(string) (error, error) {
-		if head(t, w.master.Shipped).Kind == history.Offered {
-			return errLine, nil
-		}
-		return nil, nil
-	}}
-	_, err := w.handOver(waiting(20*time.Millisecond), func(o *handover.Options) { o.Place = place })
-	require.ErrorIs(t, err, errLine)
-	require.ErrorContains(t, err, "is under way")
-	require.Zero(t, w.masters())
-	_, err = w.handOver(waiting(time.Millisecond), func(o *handover.Options) { o.Place = place })
-	require.ErrorContains(t, err, "is under way")
+	restoretest.Simulate(t, func(t *testing.T) {
+		w := newTwin(t, t.TempDir(), false)
+		w.write(1)
+		run := w.accepting()
+		place := &faulty{w.standby().Shipped, func(string) (error, error) {
+			if head(t, w.master.Shipped).Kind == history.Offered {
+				return errLine, nil
+			}
+			return nil, nil
+		}}
+		_, err := w.handOver(waiting(20*time.Millisecond), func(o *handover.Options) { o.Place = place })
+		require.ErrorIs(t, err, errLine)
+		require.ErrorContains(t, err, "is under way")
+		require.Zero(t, w.masters())
+		_, err = w.handOver(waiting(time.Millisecond), func(o *handover.Options) { o.Place = place })
+		require.ErrorContains(t, err, "is under way")
 
-	_ = w.options().Ship(t.Context()) // by cron; it may meet the new master already
-	w.standby().Until("taken", func(st node.State) bool { return st.Role == node.Promoted })
-	_, err = handover.Cancel(context.Background(), w.options())
-	require.ErrorIs(t, err, fault.Refused)
-	require.ErrorContains(t, err, "has taken over already")
-	_, err = w.handOver()
-	require.NoError(t, err)
-	w.taken(run)
+		_ = w.options().Ship(t.Context()) // by cron; it may meet the new master already
+		w.standby().Until("taken", func(st node.State) bool { return st.Role == node.Promoted })
+		_, err = handover.Cancel(context.Background(), w.options())
+		require.ErrorIs(t, err, fault.Refused)
+		require.ErrorContains(t, err, "has taken over already")
+		_, err = w.handOver()
+		require.NoError(t, err)
+		w.taken(run)
+	})
 }
 
 func TestAnotherDirectoryInItsPlaceIsNotTakenForThePlace(t *testing.T) {

@@ -56,7 +56,6 @@ func newTwin(t require.TestingT, dir string, shared bool) *twin {
 func bothWays(t *testing.T, test func(t *testing.T, w *twin)) {
 	for name, shared := range map[string]bool{"two repositories": false, "one directory": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			test(t, newTwin(t, t.TempDir(), shared))
 		})
 	}
@@ -360,47 +359,51 @@ func (p *atThePlace) Create(ctx context.Context, name string, content []byte) er
 }
 
 func TestTheStandbyTakesTheRoleWhileTheMasterWithdrawsIt(t *testing.T) {
-	w := newTwin(t, t.TempDir(), false)
-	w.write(1)
-	place := &atThePlace{Dir: w.standby().Shipped, kind: history.Withdrawn}
-	var run *restoretest.Running
-	release := make(chan struct{})
-	run = w.acceptingIn(crashpoint.With(t.Context(), func(point string) {
-		if point == "promoting" {
-			<-release
+	restoretest.Simulate(t, func(t *testing.T) {
+		w := newTwin(t, t.TempDir(), false)
+		w.write(1)
+		place := &atThePlace{Dir: w.standby().Shipped, kind: history.Withdrawn}
+		var run *restoretest.Running
+		release := make(chan struct{})
+		run = w.acceptingIn(crashpoint.With(t.Context(), func(point string) {
+			if point == "promoting" {
+				<-release
+			}
+		}))
+		place.do = func() {
+			close(release)
+			w.standby().Until("taken", func(st node.State) bool { return st.Role == node.Promoted })
 		}
-	}))
-	place.do = func() {
-		close(release)
-		w.standby().Until("taken", func(st node.State) bool { return st.Role == node.Promoted })
-	}
-	res, err := w.handOver(waiting(20*time.Millisecond), func(o *handover.Options) { o.Place = place })
-	require.NoError(t, err)
-	require.Equal(t, "handed-over", res.State)
-	w.taken(run)
+		res, err := w.handOver(waiting(20*time.Millisecond), func(o *handover.Options) { o.Place = place })
+		require.NoError(t, err)
+		require.Equal(t, "handed-over", res.State)
+		w.taken(run)
+	})
 }
 
 func TestTheMasterWithdrawsTheOfferWhileTheStandbyTakesIt(t *testing.T) {
-	w := newTwin(t, t.TempDir(), false)
-	w.write(1)
-	place := &atThePlace{Dir: w.standby().Shipped, kind: history.Taken}
-	withdrawn := make(chan error, 1)
-	place.do = func() {
-		_, err := handover.Cancel(context.Background(), w.options())
-		withdrawn <- err
-	}
-	run := w.accepting(func(o *standby.WatchOptions) { o.Source = place })
-	_, err := w.handOver()
-	require.ErrorContains(t, err, "the offer was withdrawn")
-	require.Contains(t, fault.Kept(err), "the master as before")
-	require.NoError(t, <-withdrawn)
-	w.standby().Until("it knows", func(st node.State) bool { return st.Promoting == nil })
-	require.NoError(t, run.Stop(t))
-	require.Equal(t, node.Standby, w.standby().State().Role)
-	require.Equal(t, 1, w.masters())
-	w.write(1)
-	w.sync()
-	w.exchange()
+	restoretest.Simulate(t, func(t *testing.T) {
+		w := newTwin(t, t.TempDir(), false)
+		w.write(1)
+		place := &atThePlace{Dir: w.standby().Shipped, kind: history.Taken}
+		withdrawn := make(chan error, 1)
+		place.do = func() {
+			_, err := handover.Cancel(context.Background(), w.options())
+			withdrawn <- err
+		}
+		run := w.accepting(func(o *standby.WatchOptions) { o.Source = place })
+		_, err := w.handOver()
+		require.ErrorContains(t, err, "the offer was withdrawn")
+		require.Contains(t, fault.Kept(err), "the master as before")
+		require.NoError(t, <-withdrawn)
+		w.standby().Until("it knows", func(st node.State) bool { return st.Promoting == nil })
+		require.NoError(t, run.Stop(t))
+		require.Equal(t, node.Standby, w.standby().State().Role)
+		require.Equal(t, 1, w.masters())
+		w.write(1)
+		w.sync()
+		w.exchange()
+	})
 }
 
 func TestTheRoleIsOfferedAnewAfterAServerWasStarted(t *testing.T) {

@@ -122,7 +122,7 @@ func (h *handover) await(ctx context.Context) error {
 			return h.settle(ctx, r, h.notTaken("the offer was withdrawn"))
 		case ctx.Err() != nil:
 			return h.withdraw(ctx, h.notTaken("stopped before the standby has taken over"))
-		case time.Now().After(deadline):
+		case !time.Now().Before(deadline):
 			return h.withdraw(ctx, h.notTaken(fmt.Sprintf("the standby has not taken over within %v", h.Wait)))
 		case err != nil && err.Error() != trouble:
 			trouble = err.Error()

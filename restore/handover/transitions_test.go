@@ -75,7 +75,6 @@ func TestEachCommandInEachRole(t *testing.T) {
 	} {
 		for i, command := range commands {
 			t.Run(command.name+" on "+c.role, func(t *testing.T) {
-				t.Parallel()
 				w := newTwin(t, t.TempDir(), false)
 				w.willing()
 				w.write(1)

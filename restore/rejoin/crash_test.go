@@ -27,7 +27,6 @@ func TestARejoinThatIsKilledAnywhereLosesNothingAndCanBeRepeated(t *testing.T) {
 		}
 		for i, point := range points {
 			t.Run(fmt.Sprintf("at %s, packed %v", point, packed), func(t *testing.T) {
-				t.Parallel()
 				f := restoretest.Following(t).FailOver(4)
 				f.Continue(3)
 				if packed {

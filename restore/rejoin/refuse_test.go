@@ -109,7 +109,6 @@ func TestRejoinRefuses(t *testing.T) {
 	} {
 		for _, dryRun := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, dry run %v", c.name, dryRun), func(t *testing.T) {
-				t.Parallel()
 				f := restoretest.Following(t).FailOver(2)
 				f.Continue(2)
 				c.do(t, f)

@@ -96,6 +96,9 @@ func (p *Pair) HoldLock(t *testing.T) (pid int, release func()) {
 }
 
 // Child is a second process, which a test runs to kill it or to limit it. See BeChild.
+//
+// Such a test does not call t.Parallel: until its exec, a child holds the files that other tests have open for
+// writing, and the product takes a Data.fs that is open for writing to be in use.
 type Child struct {
 	Do         string // "watch", "promote", "rejoin", "lock", "accept", "handover", "drill"
 	Data       string // for "drill" the scratch directory

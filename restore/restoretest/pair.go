@@ -190,7 +190,7 @@ func (p *Pair) WatchIn(ctx context.Context, change ...func(*standby.WatchOptions
 
 // Promote promotes the standby.
 func (p *Pair) Promote(change ...func(*standby.PromoteOptions)) (standby.PromoteResult, error) {
-	o := standby.PromoteOptions{Data: p.Data, Source: p.Shipped, Now: p.Now}
+	o := standby.PromoteOptions{Data: p.Data, Source: p.Shipped, Now: p.Now, Wait: WaitLimit, BlobLimit: WaitLimit}
 	for _, c := range change {
 		c(&o)
 	}

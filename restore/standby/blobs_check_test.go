@@ -201,47 +201,53 @@ func (s silent) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 }
 
 func TestBlobsThatDoNotArriveInTimeDelayNoPromotion(t *testing.T) {
-	p := followingBlobs(t)
-	p.StepBlobs(5004)
-	p.Step(3)
-	start := time.Now()
-	res, err := p.Promote(func(o *standby.PromoteOptions) {
-		o.Source, o.DrainLimit, o.BlobLimit = silent{p.Shipped, "blobs/*/*"}, time.Second, 100*time.Millisecond
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := followingBlobs(t)
+		p.StepBlobs(5004)
+		p.Step(3)
+		start := time.Now()
+		res, err := p.Promote(func(o *standby.PromoteOptions) {
+			o.Source, o.DrainLimit, o.BlobLimit = silent{p.Shipped, "blobs/*/*"}, time.Second, 100*time.Millisecond
+		})
+		require.NoError(t, err)
+		require.Less(t, time.Since(start), time.Second)
+		require.Equal(t, p.Newest().Boundary, res.Boundary.Boundary, "all transactions are there")
+		require.EqualValues(t, 1, res.LackingBlobs)
+		require.EqualValues(t, 1, res.BlobCheck.Lacking)
 	})
-	require.NoError(t, err)
-	require.Less(t, time.Since(start), 20*time.Second)
-	require.Equal(t, p.Newest().Boundary, res.Boundary.Boundary, "all transactions are there")
-	require.EqualValues(t, 1, res.LackingBlobs)
-	require.EqualValues(t, 1, res.BlobCheck.Lacking)
 }
 
 func TestTheLookForBlobsEndsInTime(t *testing.T) {
-	p := followingBlobs(t)
-	res, err := p.Promote(func(o *standby.PromoteOptions) {
-		o.Source, o.BlobLimit = silent{p.Shipped, "*.blobs"}, 100*time.Millisecond
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := followingBlobs(t)
+		res, err := p.Promote(func(o *standby.PromoteOptions) {
+			o.Source, o.BlobLimit = silent{p.Shipped, "*.blobs"}, 100*time.Millisecond
+		})
+		require.NoError(t, err)
+		require.Contains(t, res.BlobCheck.Problem, "100ms")
+		require.Contains(t, res.BlobCheck.Next, p.Blobs())
 	})
-	require.NoError(t, err)
-	require.Contains(t, res.BlobCheck.Problem, "100ms")
-	require.Contains(t, res.BlobCheck.Next, p.Blobs())
 }
 
 func TestAWatchWaitsForItsBlobDirectory(t *testing.T) {
-	p := followingBlobs(t)
-	away := p.Blobs() + ".away"
-	require.NoError(t, os.Rename(p.Blobs(), away))
-	require.NoError(t, filestorage.MakeBlobDir(p.Blobs(), filestorage.Bushy)) // a server does so in a mount point
-	w := p.Start(p.WithBlobs)
-	good := p.Step(1)
-	p.StepBlobs(5004)
-	p.Until("reported", func(st node.State) bool {
-		return st.Condition.Name == "blobs-unmounted" && st.Applied.Boundary.Boundary == good.Boundary.Boundary
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := followingBlobs(t)
+		away := p.Blobs() + ".away"
+		require.NoError(t, os.Rename(p.Blobs(), away))
+		require.NoError(t, filestorage.MakeBlobDir(p.Blobs(), filestorage.Bushy)) // a server does so in a mount point
+		w := p.Start(p.WithBlobs)
+		good := p.Step(1)
+		p.StepBlobs(5004)
+		p.Until("reported", func(st node.State) bool {
+			return st.Condition.Name == "blobs-unmounted" && st.Applied.Boundary.Boundary == good.Boundary.Boundary
+		})
+		require.Equal(t, []string{".layout", "tmp"}, restoretest.FileNames(t, p.Blobs()))
+		require.NoError(t, os.RemoveAll(p.Blobs()))
+		require.NoError(t, os.Rename(away, p.Blobs()))
+		p.UntilApplied(p.Newest())
+		require.NoError(t, w.Stop(t))
+		p.RequireBlobs()
 	})
-	require.Equal(t, []string{".layout", "tmp"}, restoretest.FileNames(t, p.Blobs()))
-	require.NoError(t, os.RemoveAll(p.Blobs()))
-	require.NoError(t, os.Rename(away, p.Blobs()))
-	p.UntilApplied(p.Newest())
-	require.NoError(t, w.Stop(t))
-	p.RequireBlobs()
 }
 
 // The first run is the longest: it may be interrupted, and the directory not be mounted when it goes on.

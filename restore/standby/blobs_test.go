@@ -85,7 +85,6 @@ func TestAWatchThatIsKilledLeavesNoRecordWithoutItsBlob(t *testing.T) {
 	} {
 		for _, point := range c.points {
 			t.Run(c.name+" at "+point, func(t *testing.T) {
-				t.Parallel()
 				p := restoretest.NewPair(t)
 				if !c.fresh {
 					p = followingBlobs(t)

@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -81,7 +82,7 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 			require.NoError(p.T, os.Mkdir(string(p.Shipped), 0o755))
 		}, "gap", 6, "has no entry"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.name, restoretest.Simulated(func(t *testing.T) {
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
 			bad := p.Step(2).Boundary
@@ -102,10 +103,10 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 			w := p.Start()
 			require.Eventually(t, func() bool { return w.Log.Count("not following") == 1 }, restoretest.WaitLimit,
 				restoretest.WaitTick)
-			for range 10 { // the log has it once, not for every poll
-				require.Eventually(t, func() bool { return p.State().Condition.Name == c.condition },
-					restoretest.WaitLimit, restoretest.WaitTick)
-			}
+			time.Sleep(20 * time.Millisecond) // some polls
+			synctest.Wait()
+			require.Equal(t, c.condition, p.State().Condition.Name)
+			require.Equal(t, 1, w.Log.Count("not following"), "once, not for every poll")
 			restoretest.RequireSame(t, old, p.StandbyBytes())
 
 			healthy := p.Node("healthy", incremental.Dir(p.Dir+"/healthy"))
@@ -119,7 +120,7 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 			require.NoError(t, w.Stop(t))
 			p.RequireCurrent()
 			p.RequireFreshIndex()
-		})
+		}))
 	}
 }
 

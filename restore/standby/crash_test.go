@@ -53,7 +53,6 @@ func TestAWatchThatIsKilledAnywhereLosesNothing(t *testing.T) {
 	} {
 		for _, point := range c.points {
 			t.Run(c.name+" at "+point, func(t *testing.T) {
-				t.Parallel()
 				p := restoretest.NewPair(t)
 				if !c.fresh {
 					p = restoretest.FollowingWith(t, c.codec)
@@ -117,7 +116,6 @@ func clone(b []byte) []byte { return append([]byte{}, b...) }
 func TestBytesThatAPowerFailureLeavesAreCutOffAndAppliedAgain(t *testing.T) {
 	for name, left := range afterPowerFailure {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
 			several(p)
@@ -142,7 +140,6 @@ func TestBytesThatAPowerFailureLeavesAreCutOffAndAppliedAgain(t *testing.T) {
 			p.RequireFreshIndex()
 		})
 		t.Run(name+", with the source there", func(t *testing.T) {
-			t.Parallel()
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
 			several(p)
@@ -226,7 +223,6 @@ func TestAPromotionThatIsKilledAnywhereIsContinued(t *testing.T) {
 		"entry kept", "begun", "promoted"} {
 		for _, by := range []string{"promote", "watch"} {
 			t.Run(point+", by "+by, func(t *testing.T) {
-				t.Parallel()
 				p := restoretest.Following(t)
 				p.Step(3)
 				p.Kill("promote", point, 1)

@@ -164,7 +164,7 @@ func TestAStateThatCannotBeWrittenIsNoDivergenceAndTheWatchContinues(t *testing.
 					continue
 				}
 			}
-			t.Run(name, func(t *testing.T) {
+			t.Run(name, restoretest.Simulated(func(t *testing.T) {
 				p := restoretest.NewPair(t)
 				if !fresh {
 					p = restoretest.Following(t)
@@ -204,7 +204,7 @@ func TestAStateThatCannotBeWrittenIsNoDivergenceAndTheWatchContinues(t *testing.
 				require.Zero(t, w.Log.Count("divergence"))
 				p.RequireCurrent()
 				p.RequireFreshIndex()
-			})
+			}))
 		}
 	}
 }

@@ -178,32 +178,39 @@ func TestANewEntryInALocalDirectoryEndsThePause(t *testing.T) {
 	w := p.Start(func(o *standby.WatchOptions) { o.Hint, o.Interval = string(p.Shipped), 1<<40 })
 	require.Eventually(t, func() bool { return w.Log.Count("current") > 0 }, restoretest.WaitLimit,
 		restoretest.WaitTick)
-	p.Step(1)
+	// A watch waits only briefly for its subscription to events, so the first entries may come before it.
+	for before, end := p.Newest(), time.Now().Add(restoretest.WaitLimit); p.State().Applied.Boundary == before; {
+		require.True(t, time.Now().Before(end), "no entry has ended the pause")
+		p.Step(1)
+		time.Sleep(50 * time.Millisecond)
+	}
 	p.UntilApplied(p.Newest())
 	require.NoError(t, w.Stop(t))
 }
 
 func TestTheStandbyStatusIsSentAgainUntilItArrives(t *testing.T) {
-	p := restoretest.Following(t)
-	sent := make(chan incremental.StandbyStatus, 100)
-	fails := 3
-	w := p.Start(func(o *standby.WatchOptions) {
-		o.Source = &restoretest.StatusRecorder{Place: p.Shipped, Sent: func(a incremental.StandbyStatus) error {
-			if fails--; fails >= 0 {
-				return io.ErrClosedPipe
-			}
-			sent <- a
-			return nil
-		}}
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		sent := make(chan incremental.StandbyStatus, 100)
+		fails := 3
+		w := p.Start(func(o *standby.WatchOptions) {
+			o.Source = &restoretest.StatusRecorder{Place: p.Shipped, Sent: func(a incremental.StandbyStatus) error {
+				if fails--; fails >= 0 {
+					return io.ErrClosedPipe
+				}
+				sent <- a
+				return nil
+			}}
+		})
+		a := <-sent
+		require.Equal(t, p.Newest(), a.Boundary)
+		require.Equal(t, "current", a.Condition)
+		p.Step(1)
+		b := <-sent
+		require.Equal(t, p.Newest(), b.Boundary, "sent once for each change")
+		require.NoError(t, w.Stop(t))
+		require.Equal(t, 1, w.Log.Count("its status cannot be written"), "not at each poll")
 	})
-	a := <-sent
-	require.Equal(t, p.Newest(), a.Boundary)
-	require.Equal(t, "current", a.Condition)
-	p.Step(1)
-	b := <-sent
-	require.Equal(t, p.Newest(), b.Boundary, "sent once for each change")
-	require.NoError(t, w.Stop(t))
-	require.Equal(t, 1, w.Log.Count("its status cannot be written"), "not at each poll")
 }
 
 // A copy of a standby begins with its state, and must not speak for it.
@@ -225,38 +232,40 @@ func TestACloneGetsAnIDOfItsOwn(t *testing.T) {
 
 // A clone with the same host name and path has the id of the original. Neither may hide the lag of the other.
 func TestTwoHostsOfOneNameAreReported(t *testing.T) {
-	p := restoretest.Following(t)
-	id := p.State().Node
-	status := func() incremental.StandbyStatus {
-		a, err := incremental.ReadStandbyStatus(t.Context(), p.Shipped, id)
-		require.NoError(t, err)
-		return a
-	}
-	// What is there when a watch begins may be its own, and so may be what is older: the place was put back.
-	clone := status()
-	clone.Updated = time.Now().Add(time.Hour)
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, clone))
-	w := p.Start()
-	for _, since := range []time.Duration{-time.Hour, time.Hour} {
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		id := p.State().Node
+		status := func() incremental.StandbyStatus {
+			a, err := incremental.ReadStandbyStatus(t.Context(), p.Shipped, id)
+			require.NoError(t, err)
+			return a
+		}
+		// What is there when a watch begins may be its own, and so may be what is older: the place was put back.
+		clone := status()
+		clone.Updated = time.Now().Add(time.Hour)
+		require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, clone))
+		w := p.Start()
+		for _, since := range []time.Duration{-time.Hour, time.Hour} {
+			p.Step(1)
+			require.Eventually(t, func() bool { return status().Entry == p.Newest().Entry }, restoretest.WaitLimit,
+				time.Millisecond)
+			require.Equal(t, node.ConditionCurrent, status().Condition)
+			clone.Updated = time.Now().Add(since)
+			require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, clone))
+		}
 		p.Step(1)
 		require.Eventually(t, func() bool { return status().Entry == p.Newest().Entry }, restoretest.WaitLimit,
 			time.Millisecond)
-		require.Equal(t, node.ConditionCurrent, status().Condition)
-		clone.Updated = time.Now().Add(since)
-		require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, clone))
-	}
-	p.Step(1)
-	require.Eventually(t, func() bool { return status().Entry == p.Newest().Entry }, restoretest.WaitLimit,
-		time.Millisecond)
-	require.Equal(t, node.ConditionSameName, status().Condition)
-	require.Equal(t, p.Newest(), p.State().Applied.Boundary, "it follows all the same")
-	require.NoError(t, w.Stop(t))
-	require.Equal(t, 1, w.Log.Count("cannot distinguish two standbys"))
+		require.Equal(t, node.ConditionSameName, status().Condition)
+		require.Equal(t, p.Newest(), p.State().Applied.Boundary, "it follows all the same")
+		require.NoError(t, w.Stop(t))
+		require.Equal(t, 1, w.Log.Count("cannot distinguish two standbys"))
 
-	w = p.Start()
-	require.Eventually(t, func() bool { return status().Condition == node.ConditionCurrent }, restoretest.WaitLimit,
-		time.Millisecond)
-	require.NoError(t, w.Stop(t))
+		w = p.Start()
+		require.Eventually(t, func() bool { return status().Condition == node.ConditionCurrent }, restoretest.WaitLimit,
+			time.Millisecond)
+		require.NoError(t, w.Stop(t))
+	})
 }
 
 // Nobody followed for a while: the standby is current only since it has caught up.

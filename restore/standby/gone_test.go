@@ -6,9 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -32,7 +32,10 @@ type hanging struct {
 
 func newHanging(t *testing.T, dir incremental.Dir, from string) *hanging {
 	h := &hanging{Dir: dir, from: from, end: make(chan struct{})}
-	t.Cleanup(sync.OnceFunc(func() { close(h.end) }))
+	t.Cleanup(func() {
+		close(h.end)
+		synctest.Wait() // the operations that hung end before their directory is removed
+	})
 	return h
 }
 
@@ -63,8 +66,7 @@ func (h *hanging) Put(ctx context.Context, name string, r io.ReaderAt, size int6
 
 func TestAPlaceThatHangsKeepsNeitherTheLockNorAPromotion(t *testing.T) {
 	for name, from := range map[string]string{"at once": "log/", "while an increment is read": ".deltafs"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, restoretest.Simulated(func(t *testing.T) {
 			p := restoretest.Following(t)
 			at := p.Newest()
 			p.Step(1)
@@ -76,7 +78,7 @@ func TestAPlaceThatHangsKeepsNeitherTheLockNorAPromotion(t *testing.T) {
 				o.Source, o.DrainLimit = place, 200*time.Millisecond
 			})
 			require.NoError(t, err)
-			require.Less(t, time.Since(begun), restoretest.WaitLimit)
+			require.Less(t, time.Since(begun), 2*time.Second)
 			require.NoError(t, w.End(t), "the watch steps aside")
 			require.NotEmpty(t, res.Undelivered)
 			require.NotEmpty(t, res.Missing)
@@ -89,7 +91,7 @@ func TestAPlaceThatHangsKeepsNeitherTheLockNorAPromotion(t *testing.T) {
 			b := p.MustBackupInto(p.Shipped)
 			require.Equal(t, "delta", b.Action)
 			require.ErrorIs(t, restoretest.Carry(p.Repo, p.Shipped), fault.Refused)
-		})
+		}))
 	}
 }
 

@@ -18,7 +18,6 @@ func TestAJournalBringsBlobsBeforeTheirRecords(t *testing.T) {
 	for _, point := range []string{"", "blobs copied", "blobs durable", "blob named", "verified", "intended",
 		"writing", "appended"} {
 		t.Run("killed at "+point, func(t *testing.T) {
-			t.Parallel()
 			p := followingBlobs(t)
 			j := p.Journal()
 			j.CommitBlobs(5001, 5004)
@@ -70,20 +69,22 @@ func TestABlobThatAJournalCannotBringComesWithTheIncrement(t *testing.T) {
 
 // What a journal brings while the blob directory cannot be written is not skipped when it can be again.
 func TestAWatchThatCouldNotApplyAFrameAppliesItBeforeTheNext(t *testing.T) {
-	p := followingBlobs(t)
-	w := p.Start()
-	j := p.Journal()
-	temp := filepath.Join(p.Blobs(), "tmp")
-	require.NoError(t, os.RemoveAll(temp))
-	require.NoError(t, os.WriteFile(temp, nil, 0o600)) // no file can be made there
-	j.CommitBlobs(5004)
-	p.Until("cannot write blobs", func(st node.State) bool { return st.Condition.Name == "failed" })
-	require.NoError(t, os.Remove(temp))
-	j.Commit(1)
-	p.Until("applied both", func(st node.State) bool { return st.Applied.Boundary.Boundary == j.End() })
-	require.NoError(t, w.Stop(t))
-	p.RequireTrue()
-	p.RequireBlobs()
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := followingBlobs(t)
+		w := p.Start()
+		j := p.Journal()
+		temp := filepath.Join(p.Blobs(), "tmp")
+		require.NoError(t, os.RemoveAll(temp))
+		require.NoError(t, os.WriteFile(temp, nil, 0o600)) // no file can be made there
+		j.CommitBlobs(5004)
+		p.Until("cannot write blobs", func(st node.State) bool { return st.Condition.Name == "failed" })
+		require.NoError(t, os.Remove(temp))
+		j.Commit(1)
+		p.Until("applied both", func(st node.State) bool { return st.Applied.Boundary.Boundary == j.End() })
+		require.NoError(t, w.Stop(t))
+		p.RequireTrue()
+		p.RequireBlobs()
+	})
 }
 
 func TestAPromotionWithTheJournalHasItsBlobs(t *testing.T) {

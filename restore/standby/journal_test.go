@@ -53,7 +53,6 @@ func TestAJournalBringsCommitsBeforeTheNextIncrement(t *testing.T) {
 func TestAJournalThatIsKilledAnywhereLosesNothing(t *testing.T) {
 	for _, point := range []string{"verified", "intended", "writing", "appended", "reached"} {
 		t.Run(point, func(t *testing.T) {
-			t.Parallel()
 			p := restoretest.Following(t)
 			j := p.Journal()
 			j.Commit(2)
@@ -79,7 +78,6 @@ func TestAJournalThatIsKilledAnywhereLosesNothing(t *testing.T) {
 func TestBytesOfAJournalThatAPowerFailureLeavesAreCutOff(t *testing.T) {
 	for name, left := range afterPowerFailure {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
 			j := p.Journal()
@@ -107,8 +105,7 @@ func TestAJournalThatCannotBeUsedChangesNothing(t *testing.T) {
 		"something else":        func([]byte) []byte { return []byte("journals are not this\n") },
 		"a frame without begin": func(b []byte) []byte { return b[len(b)/2:] },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, restoretest.Simulated(func(t *testing.T) {
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
 			j := p.Journal()
@@ -125,7 +122,7 @@ func TestAJournalThatCannotBeUsedChangesNothing(t *testing.T) {
 			_, err = p.Watch()
 			require.NoError(t, err)
 			p.RequireCurrent()
-		})
+		}))
 	}
 }
 
@@ -151,21 +148,23 @@ func TestATransactionIsFoundInTheIncrementsAndInTheJournal(t *testing.T) {
 
 // Some servers write the pieces of a file in any order.
 func TestAFrameMayHaveAHoleForAMoment(t *testing.T) {
-	p := restoretest.Following(t)
-	j := p.Journal()
-	j.Commit(1)
-	whole, err := os.ReadFile(p.Shipped.Path(j.Name))
-	require.NoError(t, err)
-	torn := bytes.Clone(whole)
-	clear(torn[len(torn)-300 : len(torn)-100])
-	require.NoError(t, os.WriteFile(p.Shipped.Path(j.Name), torn, 0o644))
-	now := time.Now()
-	w := p.Start(func(o *standby.WatchOptions) { o.Now = func() time.Time { return now } })
-	time.Sleep(100 * time.Millisecond) // many looks
-	require.NoError(t, os.WriteFile(p.Shipped.Path(j.Name), whole, 0o644))
-	p.Until("applied it", func(st node.State) bool { return st.Applied.Boundary.Boundary == j.End() })
-	require.Zero(t, w.Log.Count("cannot be used"))
-	require.NoError(t, w.Stop(t))
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		j := p.Journal()
+		j.Commit(1)
+		whole, err := os.ReadFile(p.Shipped.Path(j.Name))
+		require.NoError(t, err)
+		torn := bytes.Clone(whole)
+		clear(torn[len(torn)-300 : len(torn)-100])
+		require.NoError(t, os.WriteFile(p.Shipped.Path(j.Name), torn, 0o644))
+		now := time.Now()
+		w := p.Start(func(o *standby.WatchOptions) { o.Now = func() time.Time { return now } })
+		time.Sleep(100 * time.Millisecond) // many looks
+		require.NoError(t, os.WriteFile(p.Shipped.Path(j.Name), whole, 0o644))
+		p.Until("applied it", func(st node.State) bool { return st.Applied.Boundary.Boundary == j.End() })
+		require.Zero(t, w.Log.Count("cannot be used"))
+		require.NoError(t, w.Stop(t))
+	})
 }
 
 func TestAPromotionTakesTheJournalAlong(t *testing.T) {
@@ -277,25 +276,27 @@ func TestAStandbyThatWasAwayGetsTheJournalOfThePromotedOne(t *testing.T) {
 
 // The watch looks at the log only once in an hour, and at the journal all the time.
 func TestWhatAMasterWritesAfterAPromotionReachesNoOtherStandby(t *testing.T) {
-	p := restoretest.Following(t)
-	other := p.Node("other", p.Shipped)
-	j := p.Journal() // the watch finds it at its first look
-	w := other.Start(func(o *standby.WatchOptions) { o.Interval, o.LiveInterval = time.Hour, time.Millisecond })
-	j.Commit(2)
-	other.Until("it has the journal", func(st node.State) bool { return st.Applied.Boundary.Boundary == j.End() })
-	followLive(t, p, j)
-	promoted := j.End()
-	before := *p
-	_, err := p.Promote()
-	require.NoError(t, err)
-	for range 3 {
-		before.Grow(1)
-		_, _, ok := restoretest.WriteJournal(t, p.Repo, p.G.Path(), p.MasterBlobs(), p.Shipped)
-		require.True(t, ok)
-	}
-	other.Until("it follows the promotion", func(st node.State) bool { return st.Epoch() == 2 })
-	require.Equal(t, promoted, other.State().Applied.Boundary.Boundary)
-	require.NoError(t, w.Stop(t))
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		other := p.Node("other", p.Shipped)
+		j := p.Journal() // the watch finds it at its first look
+		w := other.Start(func(o *standby.WatchOptions) { o.Interval, o.LiveInterval = time.Hour, time.Millisecond })
+		j.Commit(2)
+		other.Until("it has the journal", func(st node.State) bool { return st.Applied.Boundary.Boundary == j.End() })
+		followLive(t, p, j)
+		promoted := j.End()
+		before := *p
+		_, err := p.Promote()
+		require.NoError(t, err)
+		for range 3 {
+			before.Grow(1)
+			_, _, ok := restoretest.WriteJournal(t, p.Repo, p.G.Path(), p.MasterBlobs(), p.Shipped)
+			require.True(t, ok)
+		}
+		other.Until("it follows the promotion", func(st node.State) bool { return st.Epoch() == 2 })
+		require.Equal(t, promoted, other.State().Applied.Boundary.Boundary)
+		require.NoError(t, w.Stop(t))
+	})
 }
 
 func TestAPromotionNamesWhatOnlyTheLastMasterHad(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 
@@ -162,26 +161,28 @@ func TestAPromotionNamesTheTransactionsThatAreMissing(t *testing.T) {
 }
 
 func TestAPromotionRunsTheCommandAndStandsWhenItFails(t *testing.T) {
-	p := restoretest.Following(t)
-	out := filepath.Join(p.Dir, "out")
-	cmd := func(o *standby.PromoteOptions) {
-		o.Exec = `test ! -e "$ZODBREPL_DATA.none" && echo "$ZODBREPL_DATA" >> ` + out + "; " + server
-	}
-	_, err := p.Promote(cmd)
-	require.NoError(t, err)
-	_, err = p.Promote(cmd)
-	require.NoError(t, err)
-	b, err := os.ReadFile(out)
-	require.NoError(t, err)
-	require.Equal(t, p.Data+"\n"+p.Data+"\n", string(b), "it runs again")
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		out := filepath.Join(p.Dir, "out")
+		cmd := func(o *standby.PromoteOptions) {
+			o.Exec = `test ! -e "$ZODBREPL_DATA.none" && echo "$ZODBREPL_DATA" >> ` + out + "; " + server
+		}
+		_, err := p.Promote(cmd)
+		require.NoError(t, err)
+		_, err = p.Promote(cmd)
+		require.NoError(t, err)
+		b, err := os.ReadFile(out)
+		require.NoError(t, err)
+		require.Equal(t, p.Data+"\n"+p.Data+"\n", string(b), "it runs again")
 
-	p = restoretest.Following(t)
-	res, err := p.Promote(func(o *standby.PromoteOptions) { o.Exec = "exit 7" })
-	require.ErrorContains(t, err, "exit status 7")
-	require.Equal(t, 1, fault.ExitCode(err))
-	require.Contains(t, fault.Kept(err), "the promotion stands")
-	require.Equal(t, 2, res.Epoch)
-	require.Equal(t, node.Promoted, p.State().Role)
+		p = restoretest.Following(t)
+		res, err := p.Promote(func(o *standby.PromoteOptions) { o.Exec = "exit 7" })
+		require.ErrorContains(t, err, "exit status 7")
+		require.Equal(t, 1, fault.ExitCode(err))
+		require.Contains(t, fault.Kept(err), "the promotion stands")
+		require.Equal(t, 2, res.Epoch)
+		require.Equal(t, node.Promoted, p.State().Role)
+	})
 }
 
 func TestAPromotionIsRefused(t *testing.T) {
@@ -245,7 +246,7 @@ func TestAPromotionWaitsByTheRealClock(t *testing.T) {
 		o.Source = status
 		go func() {
 			for !node.PromotionUnderWay(p.Data) {
-				runtime.Gosched()
+				time.Sleep(restoretest.WaitTick)
 			}
 			release()
 		}()
@@ -255,44 +256,48 @@ func TestAPromotionWaitsByTheRealClock(t *testing.T) {
 }
 
 func TestARunningWatchStepsAsideForAPromotion(t *testing.T) {
-	p := restoretest.NewPair(t)
-	p.Step(2)
-	w := p.Start()
-	p.UntilApplied(p.Newest())
-	p.G.LastTID()
-	res, err := p.Promote(func(o *standby.PromoteOptions) { o.Now = nil })
-	require.NoError(t, err)
-	require.Equal(t, 2, res.Epoch)
-	require.NoError(t, w.End(t), "it has done its work")
-	p.RequireTrue()
-	_, err = p.Watch()
-	require.ErrorIs(t, err, fault.Refused)
-	require.ErrorContains(t, err, "was promoted")
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.NewPair(t)
+		p.Step(2)
+		w := p.Start()
+		p.UntilApplied(p.Newest())
+		p.G.LastTID()
+		res, err := p.Promote(func(o *standby.PromoteOptions) { o.Now = nil })
+		require.NoError(t, err)
+		require.Equal(t, 2, res.Epoch)
+		require.NoError(t, w.End(t), "it has done its work")
+		p.RequireTrue()
+		_, err = p.Watch()
+		require.ErrorIs(t, err, fault.Refused)
+		require.ErrorContains(t, err, "was promoted")
+	})
 }
 
 func TestTwoPromotionsAtOnceAreOne(t *testing.T) {
-	p := restoretest.Following(t)
-	type result struct {
-		res standby.PromoteResult
-		err error
-	}
-	done := make(chan result, 4)
-	for range cap(done) {
-		go func() {
-			res, err := standby.Promote(context.Background(), standby.PromoteOptions{Data: p.Data, Source: p.Shipped})
-			done <- result{res, err}
-		}()
-	}
-	first := 0
-	for range cap(done) {
-		r := <-done
-		require.NoError(t, r.err)
-		require.Equal(t, 2, r.res.Epoch)
-		if !r.res.Already {
-			first++
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		type result struct {
+			res standby.PromoteResult
+			err error
 		}
-	}
-	require.Equal(t, 1, first)
+		done := make(chan result, 4)
+		for range cap(done) {
+			go func() {
+				res, err := standby.Promote(context.Background(), standby.PromoteOptions{Data: p.Data, Source: p.Shipped})
+				done <- result{res, err}
+			}()
+		}
+		first := 0
+		for range cap(done) {
+			r := <-done
+			require.NoError(t, r.err)
+			require.Equal(t, 2, r.res.Epoch)
+			if !r.res.Already {
+				first++
+			}
+		}
+		require.Equal(t, 1, first)
+	})
 }
 
 func TestAnotherStandbyFollowsThePromotedNodeWithoutAFull(t *testing.T) {

@@ -49,37 +49,39 @@ func (r *readers) End() {
 }
 
 func TestReadersSeeWhatIsAppliedAndEndBeforeTheLockIsFree(t *testing.T) {
-	p := restoretest.Following(t)
-	o := p.Options()
-	r := &readers{data: p.Data}
-	o.Once, o.Interval, o.Readers = false, 5*time.Millisecond, r
-	ended := make(chan error, 1)
-	go func() {
-		_, err := standby.Watch(context.Background(), o)
-		ended <- err
-	}()
-	see := func(files int, what string) {
-		t.Helper()
-		require.Eventually(t, func() bool {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return r.files == files && r.end == p.G.Size()
-		}, time.Minute, time.Millisecond, what)
-	}
-	see(1, "what is there")
-	p.Step(2)
-	see(1, "an increment")
-	j := p.Journal()
-	j.Commit(1)
-	see(1, "a frame")
-	require.NoError(t, p.G.Pack(p.G.LastTID()))
-	p.Step(1)
-	see(2, "a full")
-	p.Step(1)
-	see(2, "an increment after it")
-	_, err := p.Promote()
-	require.NoError(t, err)
-	require.NoError(t, <-ended)
-	require.True(t, r.held)
-	p.RequireFreshIndex()
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		o := p.Options()
+		r := &readers{data: p.Data}
+		o.Once, o.Interval, o.Readers = false, 5*time.Millisecond, r
+		ended := make(chan error, 1)
+		go func() {
+			_, err := standby.Watch(context.Background(), o)
+			ended <- err
+		}()
+		see := func(files int, what string) {
+			t.Helper()
+			require.Eventually(t, func() bool {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				return r.files == files && r.end == p.G.Size()
+			}, time.Minute, time.Millisecond, what)
+		}
+		see(1, "what is there")
+		p.Step(2)
+		see(1, "an increment")
+		j := p.Journal()
+		j.Commit(1)
+		see(1, "a frame")
+		require.NoError(t, p.G.Pack(p.G.LastTID()))
+		p.Step(1)
+		see(2, "a full")
+		p.Step(1)
+		see(2, "an increment after it")
+		_, err := p.Promote()
+		require.NoError(t, err)
+		require.NoError(t, <-ended)
+		require.True(t, r.held)
+		p.RequireFreshIndex()
+	})
 }

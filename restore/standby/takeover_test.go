@@ -45,26 +45,28 @@ func acceptanceOf(p *restoretest.Pair) *history.Offer {
 }
 
 func TestAnOfferIsTakenOnce(t *testing.T) {
-	p := restoretest.Following(t)
-	out := p.Dir + "/out"
-	w, offer := accepting(p, func(o *standby.WatchOptions) {
-		o.Exec = `echo "$ZODBREPL_DATA" >> ` + out + "; " + server
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		out := p.Dir + "/out"
+		w, offer := accepting(p, func(o *standby.WatchOptions) {
+			o.Exec = `echo "$ZODBREPL_DATA" >> ` + out + "; " + server
+		})
+		made, _ := reply(p, history.Offered, offer)
+		require.NoError(t, w.End(t))
+		require.Equal(t, 1, w.Log.Count("the master has handed over"))
+		require.True(t, w.Res.TookOver)
+		st := p.State()
+		require.Equal(t, node.Promoted, st.Role)
+		require.Equal(t, 2, st.Epoch())
+		require.True(t, st.Promotion.Handover)
+		require.True(t, st.Promotion.Drained)
+		p.RequireTrue()
+		p.RequireFreshIndex()
+		require.Equal(t, p.Data+"\n", string(restoretest.Read(t, out)))
+		taken, err := incremental.ReadLog(p.Shipped).Read(t.Context(), made.Next())
+		require.NoError(t, err)
+		require.Equal(t, history.Taken, taken.Kind)
 	})
-	made, _ := reply(p, history.Offered, offer)
-	require.NoError(t, w.End(t))
-	require.Equal(t, 1, w.Log.Count("the master has handed over"))
-	require.True(t, w.Res.TookOver)
-	st := p.State()
-	require.Equal(t, node.Promoted, st.Role)
-	require.Equal(t, 2, st.Epoch())
-	require.True(t, st.Promotion.Handover)
-	require.True(t, st.Promotion.Drained)
-	p.RequireTrue()
-	p.RequireFreshIndex()
-	require.Equal(t, p.Data+"\n", string(restoretest.Read(t, out)))
-	taken, err := incremental.ReadLog(p.Shipped).Read(t.Context(), made.Next())
-	require.NoError(t, err)
-	require.Equal(t, history.Taken, taken.Kind)
 }
 
 // The former master waits for nobody any more, so the server must run on one of the two hosts.
@@ -83,8 +85,14 @@ func TestAWatchThatDiesBeforeItStartsTheServerStartsItWithTheNextRun(t *testing.
 		again := func(o *standby.WatchOptions) {
 			o.AcceptHandover, o.Exec = true, "echo started >> "+out+"; "+server
 		}
-		w := p.Start(again)
-		err := w.End(t)
+		var w *restoretest.Running
+		var err error
+		restoretest.Simulate(t, func(t *testing.T) {
+			in := *p
+			in.T = t
+			w = in.Start(again)
+			err = w.End(t)
+		})
 		if superseded {
 			require.ErrorIs(t, err, fault.Refused)
 			require.ErrorContains(t, err, "the master no more")
@@ -129,7 +137,6 @@ func TestAnOfferIsTakenOrWithdrawn(t *testing.T) {
 			}
 			for _, by := range []string{"watch", "promote"} {
 				t.Run(point+", then "+by, func(t *testing.T) {
-					t.Parallel()
 					p := restoretest.Following(t)
 					cmd := restoretest.Child{Do: "accept", Data: p.Data, Source: string(p.Shipped), Kill: point,
 						Nth: 1}.Command(t)

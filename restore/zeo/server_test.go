@@ -3,6 +3,7 @@ package zeo
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -22,7 +23,15 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
+)
+
+const (
+	// waitLimit turns a hang into a failure.
+	waitLimit = 2 * time.Minute
+	// never is a timeout that no test reaches, so that it ends neither a slow client nor one that must be refused.
+	never = time.Hour
 )
 
 // site is a Data.fs that grows, and a server of it.
@@ -54,6 +63,7 @@ func (b *lockedBuffer) String() string {
 
 func serve(t *testing.T, l limits) *site {
 	s := &site{t: t}
+	l = cmp.Or(l, limits{clients: usual.clients, waiting: usual.waiting, step: never})
 	var err error
 	s.g, err = fixtures.Create(filepath.Join(t.TempDir(), "Data.fs"), fixtures.Options{NoSync: true})
 	require.NoError(t, err)
@@ -89,11 +99,16 @@ type peer struct {
 	t  *testing.T
 }
 
-func (s *site) dial() *peer {
+// open connects, and does not wait for the greeting.
+func (s *site) open() *peer {
 	conn, err := net.Dial("tcp", s.address)
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { conn.Close() })
-	p := &peer{conn, bufio.NewReader(conn), s.t}
+	return &peer{conn, bufio.NewReader(conn), s.t}
+}
+
+func (s *site) dial() *peer {
+	p := s.open()
 	hello, err := frame(p.in, nil, 16)
 	require.NoError(s.t, err)
 	require.Equal(s.t, protocol, string(hello))
@@ -141,7 +156,7 @@ func (p *peer) reply() any {
 }
 
 func (p *peer) ended() bool {
-	_ = p.SetReadDeadline(time.Now().Add(20 * time.Second))
+	_ = p.SetReadDeadline(time.Now().Add(waitLimit))
 	for {
 		if _, err := frame(p.in, nil, 1<<30); err != nil {
 			var late net.Error
@@ -195,7 +210,7 @@ func TestEachReaderSeesWholeTransactionsInTheirOrder(t *testing.T) {
 			}
 		})
 	}
-	for n := 0; answers.Load() < 5000; n++ {
+	for n := 0; answers.Load() < testkit.Size[int64](1000, 5000); n++ {
 		s.commit(n + 2)
 		if n%3 == 0 {
 			s.extend()
@@ -247,7 +262,7 @@ func TestClientsThatKnowALostTransactionAreDisconnected(t *testing.T) {
 	require.NoError(t, s.storage.Show(t.Context(), s.g.Path(), "", &before, end))
 	require.True(t, p.ended())
 	require.Eventually(t, func() bool { return bytes.Contains([]byte(s.log.String()), []byte("lost transactions")) },
-		10*time.Second, time.Millisecond)
+		waitLimit, time.Millisecond)
 }
 
 func TestWhoeverWritesIsRefused(t *testing.T) {
@@ -299,19 +314,25 @@ func TestMessagesThatAreNoneEndTheConnection(t *testing.T) {
 }
 
 func TestAClientCannotTakeTheServerFromOthers(t *testing.T) {
-	silent := serve(t, limits{clients: 1, waiting: 1 << 20, step: time.Second}).dial()
+	silent := serve(t, limits{clients: 1, waiting: 1 << 20, step: 20 * time.Millisecond}).open()
 	require.True(t, silent.ended(), "it never registers")
 
-	s := serve(t, limits{clients: 3, waiting: 1 << 20, step: usual.step})
+	s := serve(t, limits{clients: 3, waiting: 1 << 20, step: never})
 	slow, other := s.connect(), s.connect()
-	data := make([]byte, 900_000)
+	_, err := s.g.Commit("", "", fixtures.Record{OID: 9, Data: make([]byte, 900_000)})
+	require.NoError(t, err)
+	s.extend()
+	request := appendMessage(nil, 1, 0, "loadBefore", tuple{filestorage.OID(9), ^filestorage.TID(0) >> 1})
+	_, err = slow.Write(bytes.Repeat(request, 40))
+	require.NoError(t, err)
+	// Once the answers have filled the socket, the invalidations wait until they exceed the limit.
+	many := make([]fixtures.Record, 10_000)
+	for i := range many {
+		many[i] = fixtures.Record{OID: filestorage.OID(10 + i), Data: []byte("x")}
+	}
 	for s.log.String() == "" {
-		_, err := s.g.Commit("", "", fixtures.Record{OID: 9, Data: data})
+		_, err := s.g.Commit("", "", many...)
 		require.NoError(t, err)
-		request := appendMessage(nil, 1, 0, "loadBefore", tuple{filestorage.OID(9), ^filestorage.TID(0) >> 1})
-		for range 20 {
-			_, _ = slow.Write(request)
-		}
 		s.extend()
 		other.send(1, "ping")
 		other.reply()
@@ -320,11 +341,9 @@ func TestAClientCannotTakeTheServerFromOthers(t *testing.T) {
 
 	s.connect()
 	s.connect()
-	refused, err := net.Dial("tcp", s.address)
-	require.NoError(t, err)
-	defer refused.Close()
+	s.open()
 	require.Eventually(t, func() bool { return bytes.Contains([]byte(s.log.String()), []byte("too many")) },
-		10*time.Second, time.Millisecond)
+		waitLimit, time.Millisecond)
 }
 
 func TestClientsAreListedByLabelAndAddress(t *testing.T) {
@@ -336,7 +355,7 @@ func TestClientsAreListedByLabelAndAddress(t *testing.T) {
 	require.Equal(t, []node.Client{{Label: strings.Repeat("é", maxLabel/2), Address: p.LocalAddr().String()}},
 		s.server.Clients())
 	p.Close()
-	require.Eventually(t, func() bool { return len(s.server.Clients()) == 0 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return len(s.server.Clients()) == 0 }, waitLimit, time.Millisecond)
 }
 
 func TestAThousandClients(t *testing.T) {

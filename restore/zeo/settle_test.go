@@ -13,7 +13,8 @@ import (
 // TestAServerThatEndsFinishesGreetings of clients that have connected.
 func TestAServerThatEndsFinishesGreetings(t *testing.T) {
 	s := serve(t, limits{})
-	server := &Server{Storages: s.server.Storages, Log: s.server.Log, Settle: time.Minute}
+	server := &Server{Storages: s.server.Storages, Log: s.server.Log, Settle: never,
+		limits: limits{clients: 1, waiting: usual.waiting, step: never}}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
@@ -22,7 +23,7 @@ func TestAServerThatEndsFinishesGreetings(t *testing.T) {
 	conn, err := net.Dial("tcp", listener.Addr().String())
 	require.NoError(t, err)
 	defer conn.Close()
-	require.Eventually(t, server.isMet, time.Minute, time.Millisecond)
+	require.Eventually(t, server.isMet, waitLimit, time.Millisecond)
 	require.NoError(t, conn.SetReadDeadline(time.Now().Add(50*time.Millisecond)))
 	_, err = conn.Read(make([]byte, 1))
 	require.Error(t, err, "it is not greeted yet")
