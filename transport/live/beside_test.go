@@ -16,76 +16,81 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/standby"
 )
 
 // An increment of a large database, or a slow line, takes long. The standby gets each commit all the same.
 func TestCommitsArriveWhileAnIncrementIsMadeAndSent(t *testing.T) {
-	s := newSite(t)
-	s.o.Every = 100 * time.Millisecond
-	var making, sending atomic.Bool // they take for ever
-	var held sync.WaitGroup
-	hold := func(ctx context.Context, while *atomic.Bool) {
-		for while.Load() && ctx.Err() == nil {
-			time.Sleep(time.Millisecond)
+	onSite(t, func(t *testing.T, s *site) {
+		s.o.Every = 100 * time.Millisecond
+		var making, sending atomic.Bool // they take for ever
+		var held sync.WaitGroup
+		hold := func(ctx context.Context, while *atomic.Bool) {
+			for while.Load() && ctx.Err() == nil {
+				time.Sleep(10 * time.Millisecond)
+			}
 		}
-	}
-	backup, ship := s.o.Backup, s.o.Targets[0].Ship
-	s.o.Backup = func(ctx context.Context, had history.Boundary) error {
-		hold(ctx, &making)
-		return backup(ctx, had)
-	}
-	s.o.Targets[0].Ship = func(ctx context.Context, known bool) error {
-		hold(ctx, &sending)
-		return ship(ctx, known)
-	}
-	s.run()
-	s.until(s.target, "the first increment")
-	data := filepath.Join(t.TempDir(), "Data.fs")
-	ctx, cancel := context.WithCancel(t.Context())
-	defer held.Wait()
-	defer cancel()
-	held.Go(func() {
-		o := standby.WatchOptions{Source: s.target, Data: data, Hint: string(s.target), Interval: s.o.Every}
-		if _, err := standby.Watch(ctx, o); err != nil {
-			t.Error(err)
+		backup, ship := s.o.Backup, s.o.Targets[0].Ship
+		s.o.Backup = func(ctx context.Context, had history.Boundary) error {
+			hold(ctx, &making)
+			return backup(ctx, had)
 		}
-	})
-	arrives := func(what string) {
-		t.Helper()
-		s.commit(2)
+		s.o.Targets[0].Ship = func(ctx context.Context, known bool) error {
+			hold(ctx, &sending)
+			return ship(ctx, known)
+		}
+		s.run()
+		s.until(s.target, "the first increment")
+		data := filepath.Join(t.TempDir(), "Data.fs")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer held.Wait()
+		defer cancel()
+		held.Go(func() {
+			o := standby.WatchOptions{Source: s.target, Data: data, Interval: s.o.Every}
+			if !s.o.Deaf {
+				o.Hint = string(s.target)
+			}
+			if _, err := standby.Watch(ctx, o); err != nil {
+				t.Error(err)
+			}
+		})
+		arrives := func(what string) {
+			t.Helper()
+			s.commit(2)
+			want, err := os.ReadFile(s.g.Path())
+			require.NoError(t, err)
+			require.Eventually(t, func() bool {
+				got, err := os.ReadFile(data)
+				return err == nil && string(got) == string(want)
+			}, time.Minute, 10*time.Millisecond, what)
+		}
+		arrives("the journal")
+		making.Store(true)
+		time.Sleep(2 * s.o.Every)
+		arrives("an increment is made")
+		sending.Store(true)
+		making.Store(false)
+		before := s.backups.Load()
+		for s.backups.Load() < before+3 {
+			arrives("increments are sent")
+		}
+		out := filepath.Join(t.TempDir(), "recovered.fs")
+		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: s.target, Output: out})
+		require.NoError(t, err)
+		got, err := os.ReadFile(out)
+		require.NoError(t, err)
 		want, err := os.ReadFile(s.g.Path())
 		require.NoError(t, err)
-		require.Eventually(t, func() bool {
-			got, err := os.ReadFile(data)
-			return err == nil && string(got) == string(want)
-		}, time.Minute, time.Millisecond, what)
-	}
-	arrives("the journal")
-	making.Store(true)
-	time.Sleep(2 * s.o.Every)
-	arrives("an increment is made")
-	sending.Store(true)
-	making.Store(false)
-	before := s.backups.Load()
-	for s.backups.Load() < before+3 {
-		arrives("increments are sent")
-	}
-	out := filepath.Join(t.TempDir(), "recovered.fs")
-	_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: s.target, Output: out})
-	require.NoError(t, err)
-	got, err := os.ReadFile(out)
-	require.NoError(t, err)
-	want, err := os.ReadFile(s.g.Path())
-	require.NoError(t, err)
-	require.Equal(t, want, got, "the target has all, although not in increments")
-	sending.Store(false)
-	arrives("all were sent")
-	require.NoError(t, s.end())
-	left, err := os.ReadDir(s.target.Path(journal.Dir))
-	require.NoError(t, err)
-	require.Empty(t, left)
+		require.Equal(t, want, got, "the target has all, although not in increments")
+		sending.Store(false)
+		arrives("all were sent")
+		require.NoError(t, s.end())
+		left, err := os.ReadDir(s.target.Path(journal.Dir))
+		require.NoError(t, err)
+		require.Empty(t, left)
+	})
 }
 
 // read returns how many files of some directories are opened while do runs.
@@ -108,8 +113,7 @@ func read(t *testing.T, do func(), dirs ...string) (files int) {
 }
 
 func TestALongHistoryCostsALiveBackupNothing(t *testing.T) {
-	cost := func(increments int64) int {
-		s := newSite(t)
+	cost := func(t *testing.T, s *site, increments int64) int {
 		for range increments {
 			s.commit(1)
 			require.NoError(t, s.o.Backup(t.Context(), history.Boundary{}))
@@ -126,12 +130,17 @@ func TestALongHistoryCostsALiveBackupNothing(t *testing.T) {
 				_, err := os.Stat(s.target.Path(next.Path()))
 				_, jerr := os.Stat(s.target.Path(journal.Name(next)))
 				return err == nil && jerr == nil
-			}, time.Minute, time.Millisecond)
+			}, time.Minute, 10*time.Millisecond)
 		}, s.o.Repository.Path(history.Dir), s.target.Path(history.Dir), string(s.o.Repository), string(s.target))
 		require.NoError(t, s.end())
 		return files
 	}
-	few, many := cost(3), cost(120)
-	t.Logf("%d files are opened with 3 increments, %d with 120", few, many)
-	require.Less(t, many, few+60, "some more looks at the newest ones do not count")
+	few := make(map[bool]int) // in simulated time, and in real time
+	onSite(t, func(t *testing.T, s *site) { few[s.o.Deaf] = cost(t, s, 3) })
+	onSite(t, func(t *testing.T, s *site) {
+		increments := testkit.Size[int64](40, 120)
+		few, many := few[s.o.Deaf], cost(t, s, increments)
+		t.Logf("%d files are opened with 3 increments, %d with %d", few, many, increments)
+		require.Less(t, many, few+int(increments)/2, "some more looks at the newest ones do not count")
+	})
 }

@@ -57,29 +57,30 @@ func (d strict) check(ctx context.Context, name string, at int64, content []byte
 }
 
 func TestBlobsTravelWithTheJournal(t *testing.T) {
-	s := newSite(t)
-	blobs := filepath.Join(t.TempDir(), "blobs")
-	s.o.Blobs.Directory = blobs
-	s.o.Targets[0].Place = strict{s.target, s}
-	restoretest.CommitBlobs(t, s.g, blobs, 9001)
-	s.run()
-	s.until(s.target, "the first increment")
-	before := s.backups.Load()
-	for i := range 5 {
-		restoretest.CommitBlobs(t, s.g, blobs, 9001, filestorage.OID(9002+i))
-		s.commit(1)
-		s.until(s.target, "a commit with blobs")
-	}
-	require.Equal(t, before, s.backups.Load(), "no increment was needed")
-	require.GreaterOrEqual(t, s.brought.Load(), int64(10))
-	require.Zero(t, s.early.Load(), "a frame came before its blobs")
-	require.NoError(t, s.end())
-	for _, d := range []incremental.Dir{s.o.Repository, s.target} {
-		res, err := incremental.Verify(t.Context(), d, incremental.VerifyOptions{})
-		require.NoError(t, err)
-		require.EqualValues(t, 11, res.Blobs)
-		require.Empty(t, res.Warnings)
-	}
+	onSite(t, func(t *testing.T, s *site) {
+		blobs := filepath.Join(t.TempDir(), "blobs")
+		s.o.Blobs.Directory = blobs
+		s.o.Targets[0].Place = strict{s.target, s}
+		restoretest.CommitBlobs(t, s.g, blobs, 9001)
+		s.run()
+		s.until(s.target, "the first increment")
+		before := s.backups.Load()
+		for i := range 5 {
+			restoretest.CommitBlobs(t, s.g, blobs, 9001, filestorage.OID(9002+i))
+			s.commit(1)
+			s.until(s.target, "a commit with blobs")
+		}
+		require.Equal(t, before, s.backups.Load(), "no increment was needed")
+		require.GreaterOrEqual(t, s.brought.Load(), int64(10))
+		require.Zero(t, s.early.Load(), "a frame came before its blobs")
+		require.NoError(t, s.end())
+		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+			res, err := incremental.Verify(t.Context(), d, incremental.VerifyOptions{})
+			require.NoError(t, err)
+			require.EqualValues(t, 11, res.Blobs)
+			require.Empty(t, res.Warnings)
+		}
+	})
 }
 
 // apart is a target that must not get blobs from a shipment and beside it at once: both would write the same file.
@@ -95,25 +96,26 @@ func (a *apart) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error],
 }
 
 func TestBlobsWaitForAShipment(t *testing.T) {
-	s := newSite(t)
-	s.o.Every = 100 * time.Millisecond
-	s.o.Blobs.Directory = filepath.Join(t.TempDir(), "blobs")
-	place, ship := &apart{Dir: s.target}, s.o.Targets[0].Ship
-	s.o.Targets[0] = live.Target{Place: place, Ship: func(ctx context.Context, known bool) error {
-		place.sending.Add(1)
-		defer place.sending.Add(-1)
-		time.Sleep(300 * time.Millisecond)
-		return ship(ctx, known)
-	}}
-	restoretest.CommitBlobs(t, s.g, s.o.Blobs.Directory, 9001)
-	s.run()
-	s.until(s.target, "the first increment")
-	for before := s.backups.Load(); s.backups.Load() < before+2; {
+	onSite(t, func(t *testing.T, s *site) {
+		s.o.Every = 100 * time.Millisecond
+		s.o.Blobs.Directory = filepath.Join(t.TempDir(), "blobs")
+		place, ship := &apart{Dir: s.target}, s.o.Targets[0].Ship
+		s.o.Targets[0] = live.Target{Place: place, Ship: func(ctx context.Context, known bool) error {
+			place.sending.Add(1)
+			defer place.sending.Add(-1)
+			time.Sleep(300 * time.Millisecond)
+			return ship(ctx, known)
+		}}
 		restoretest.CommitBlobs(t, s.g, s.o.Blobs.Directory, 9001)
-		s.commit(1)
-		time.Sleep(20 * time.Millisecond)
-	}
-	s.until(s.target, "blobs and increments")
-	require.Zero(t, place.both.Load())
-	require.NoError(t, s.end())
+		s.run()
+		s.until(s.target, "the first increment")
+		for before := s.backups.Load(); s.backups.Load() < before+2; {
+			restoretest.CommitBlobs(t, s.g, s.o.Blobs.Directory, 9001)
+			s.commit(1)
+			time.Sleep(20 * time.Millisecond)
+		}
+		s.until(s.target, "blobs and increments")
+		require.Zero(t, place.both.Load())
+		require.NoError(t, s.end())
+	})
 }

@@ -70,6 +70,25 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
+// simulated runs a test on a new site in a bubble of synctest. The pauses of a live backup cost nothing there, and no
+// machine is too slow for its timeouts, such as that of the last increment. Data.fs is polled: a goroutine that waits
+// for file system events would stop the time.
+func simulated(t *testing.T, test func(t *testing.T, s *site)) {
+	restoretest.Simulate(t, func(t *testing.T) {
+		s := newSite(t)
+		s.o.Deaf = true
+		test(t, s)
+	})
+}
+
+// onSite runs a test in simulated time, and without -short also in real time, with file system events.
+func onSite(t *testing.T, test func(t *testing.T, s *site)) {
+	t.Run("simulated", func(t *testing.T) { simulated(t, test) })
+	if !testing.Short() {
+		t.Run("real", func(t *testing.T) { test(t, newSite(t)) })
+	}
+}
+
 func (s *site) commit(n int) {
 	for range n {
 		_, err := s.g.CommitRandom(s.rng, 3, 400)
@@ -135,61 +154,64 @@ func (s *site) until(d incremental.Dir, what string) {
 	require.NoError(s.t, err)
 	want = want[:s.g.Size()]
 	require.Eventually(s.t, func() bool { return string(s.has(d)) == string(want) }, time.Minute,
-		5*time.Millisecond, what)
+		20*time.Millisecond, what)
 }
 
 func TestEachCommitIsInTheRepositoryAndOnTheTargetAtOnce(t *testing.T) {
-	s := newSite(t)
-	s.run()
-	s.until(s.target, "the first increment")
-	before := s.backups.Load()
-	for range 5 {
-		s.commit(2)
-		s.until(s.o.Repository, "the repository")
-		s.until(s.target, "the target")
-	}
-	require.Equal(t, before, s.backups.Load(), "no increment was needed")
-	for _, d := range []incremental.Dir{s.o.Repository, s.target} {
-		require.Eventually(t, func() bool {
-			behind := history.Name{Epoch: 1, Number: 1}
-			return incremental.Delivered(t.Context(), s.o.Repository, behind, d.String()) == s.g.LastTID()
-		}, time.Minute, 10*time.Millisecond, "status knows what was delivered")
-	}
-	require.NoError(t, s.end())
-	for _, d := range []incremental.Dir{s.o.Repository, s.target} {
-		left, err := os.ReadDir(d.Path(journal.Dir))
-		require.NoError(t, err)
-		require.Empty(t, left, "the last increment has everything")
-	}
-	s.until(s.target, "the last increment")
+	onSite(t, func(t *testing.T, s *site) {
+		s.run()
+		s.until(s.target, "the first increment")
+		before := s.backups.Load()
+		for range 5 {
+			s.commit(2)
+			s.until(s.o.Repository, "the repository")
+			s.until(s.target, "the target")
+		}
+		require.Equal(t, before, s.backups.Load(), "no increment was needed")
+		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+			require.Eventually(t, func() bool {
+				behind := history.Name{Epoch: 1, Number: 1}
+				return incremental.Delivered(t.Context(), s.o.Repository, behind, d.String()) == s.g.LastTID()
+			}, time.Minute, 10*time.Millisecond, "status knows what was delivered")
+		}
+		require.NoError(t, s.end())
+		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+			left, err := os.ReadDir(d.Path(journal.Dir))
+			require.NoError(t, err)
+			require.Empty(t, left, "the last increment has everything")
+		}
+		s.until(s.target, "the last increment")
+	})
 }
 
 func TestAnEndWithoutTimeForALastIncrementIsNoFailure(t *testing.T) {
-	s := newSite(t)
-	backup, late := s.o.Backup, atomic.Bool{}
-	s.o.Backup = func(ctx context.Context, had history.Boundary) error {
-		if late.Load() {
-			return fault.New(nil, "read Data.fs").Because(context.DeadlineExceeded)
+	onSite(t, func(t *testing.T, s *site) {
+		backup, late := s.o.Backup, atomic.Bool{}
+		s.o.Backup = func(ctx context.Context, had history.Boundary) error {
+			if late.Load() {
+				return fault.New(nil, "read Data.fs").Because(context.DeadlineExceeded)
+			}
+			return backup(ctx, had)
 		}
-		return backup(ctx, had)
-	}
-	s.run()
-	s.until(s.target, "the first increment")
-	late.Store(true)
-	require.NoError(t, s.end())
+		s.run()
+		s.until(s.target, "the first increment")
+		late.Store(true)
+		require.NoError(t, s.end())
+	})
 }
 
 func TestATransactionThatIsNotCommittedGoesNowhere(t *testing.T) {
-	s := newSite(t)
-	s.run()
-	s.until(s.target, "the first increment")
-	had := len(s.has(s.target))
-	txn := s.g.BeginRandom(s.rng, 3, 400)
-	require.NoError(t, txn.Vote())
-	require.Never(t, func() bool { return len(s.has(s.target)) > had }, 200*time.Millisecond, 10*time.Millisecond)
-	_, err := txn.Finish()
-	require.NoError(t, err)
-	s.until(s.target, "after the commit")
+	onSite(t, func(t *testing.T, s *site) {
+		s.run()
+		s.until(s.target, "the first increment")
+		had := len(s.has(s.target))
+		txn := s.g.BeginRandom(s.rng, 3, 400)
+		require.NoError(t, txn.Vote())
+		require.Never(t, func() bool { return len(s.has(s.target)) > had }, 200*time.Millisecond, 10*time.Millisecond)
+		_, err := txn.Finish()
+		require.NoError(t, err)
+		s.until(s.target, "after the commit")
+	})
 }
 
 func TestWhatAJournalCannotBringComesWithAnIncrement(t *testing.T) {
@@ -210,43 +232,46 @@ func TestWhatAJournalCannotBringComesWithAnIncrement(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t)
-			s.run()
-			s.until(s.target, "the first increment")
-			before := s.backups.Load()
-			do(s)
-			s.until(s.target, name)
-			require.Greater(t, s.backups.Load(), before)
-			s.commit(1)
-			s.until(s.target, "and the next commit")
+			onSite(t, func(t *testing.T, s *site) {
+				s.run()
+				s.until(s.target, "the first increment")
+				before := s.backups.Load()
+				do(s)
+				s.until(s.target, name)
+				require.Greater(t, s.backups.Load(), before)
+				s.commit(1)
+				s.until(s.target, "and the next commit")
+			})
 		})
 	}
 }
 
 func TestATargetThatIsAwayHoldsBackNobody(t *testing.T) {
-	s := newSite(t)
-	s.run()
-	s.until(s.target, "the first increment")
-	away := string(s.target) + "-away"
-	require.NoError(t, os.Rename(string(s.target), away))
-	s.commit(2)
-	s.until(s.o.Repository, "the repository")
-	require.NoError(t, os.Rename(away, string(s.target)))
-	s.until(s.target, "the target is back")
+	onSite(t, func(t *testing.T, s *site) {
+		s.run()
+		s.until(s.target, "the first increment")
+		away := string(s.target) + "-away"
+		require.NoError(t, os.Rename(string(s.target), away))
+		s.commit(2)
+		s.until(s.o.Repository, "the repository")
+		require.NoError(t, os.Rename(away, string(s.target)))
+		s.until(s.target, "the target is back")
+	})
 }
 
 func TestItEndsWhenAnotherHostWasPromoted(t *testing.T) {
-	s := newSite(t)
-	s.o.Every = 50 * time.Millisecond
-	s.run()
-	s.until(s.target, "the first increment")
-	s.refused.Store(true)
-	select {
-	case err := <-s.ended:
-		require.ErrorIs(t, err, fault.Refused)
-	case <-time.After(time.Minute):
-		t.Fatal("it goes on")
-	}
+	onSite(t, func(t *testing.T, s *site) {
+		s.o.Every = 50 * time.Millisecond
+		s.run()
+		s.until(s.target, "the first increment")
+		s.refused.Store(true)
+		select {
+		case err := <-s.ended:
+			require.ErrorIs(t, err, fault.Refused)
+		case <-time.After(time.Minute):
+			t.Fatal("it goes on")
+		}
+	})
 }
 
 // The next increment would find it out, too, after five minutes.
@@ -254,57 +279,63 @@ func TestAPromotionEndsItAtTheNextCommit(t *testing.T) {
 	for _, where := range []string{"the repository", "the target"} {
 		t.Run(where, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t)
-			s.run()
-			s.until(s.target, "the first increment")
-			place := map[string]incremental.Dir{"the repository": s.o.Repository, "the target": s.target}[where]
-			data := filepath.Join(t.TempDir(), "Data.fs")
-			_, err := standby.Watch(t.Context(), standby.WatchOptions{Source: place, Data: data, Once: true})
-			require.NoError(t, err)
-			_, err = standby.Promote(t.Context(), standby.PromoteOptions{Source: place, Data: data})
-			require.NoError(t, err)
-			for begun := time.Now(); time.Since(begun) < time.Minute; {
-				s.commit(1)
-				select {
-				case err := <-s.ended:
-					require.ErrorIs(t, err, fault.Refused)
-					return
-				case <-time.After(100 * time.Millisecond):
+			onSite(t, func(t *testing.T, s *site) {
+				s.run()
+				s.until(s.target, "the first increment")
+				place := map[string]incremental.Dir{"the repository": s.o.Repository, "the target": s.target}[where]
+				data := filepath.Join(t.TempDir(), "Data.fs")
+				_, err := standby.Watch(t.Context(), standby.WatchOptions{Source: place, Data: data, Once: true})
+				require.NoError(t, err)
+				_, err = standby.Promote(t.Context(), standby.PromoteOptions{Source: place, Data: data})
+				require.NoError(t, err)
+				for begun := time.Now(); time.Since(begun) < time.Minute; {
+					s.commit(1)
+					select {
+					case err := <-s.ended:
+						require.ErrorIs(t, err, fault.Refused)
+						return
+					case <-time.After(100 * time.Millisecond):
+					}
 				}
-			}
-			t.Fatal("it goes on")
+				t.Fatal("it goes on")
+			})
 		})
 	}
 }
 
 func TestOnlyOneLiveBackupOfARepository(t *testing.T) {
-	s := newSite(t)
-	s.run()
-	s.until(s.target, "the first increment")
-	_, err := live.Lock(s.o.Repository)
-	require.ErrorIs(t, err, fault.Busy)
-	require.ErrorIs(t, live.Run(context.Background(), s.o), fault.Busy)
-	require.NoError(t, s.end())
-	lock, err := live.Lock(s.o.Repository)
-	require.NoError(t, err)
-	lock.Close()
+	onSite(t, func(t *testing.T, s *site) {
+		s.run()
+		s.until(s.target, "the first increment")
+		_, err := live.Lock(s.o.Repository)
+		require.ErrorIs(t, err, fault.Busy)
+		require.ErrorIs(t, live.Run(context.Background(), s.o), fault.Busy)
+		require.NoError(t, s.end())
+		lock, err := live.Lock(s.o.Repository)
+		require.NoError(t, err)
+		lock.Close()
+	})
 }
 
 func TestTheNextRunGoesOnFromWhatAKilledOneLeft(t *testing.T) {
-	s := newSite(t)
-	old := journal.Name(history.Name{Epoch: 1, Number: 0})
-	later := journal.Name(history.Name{Epoch: 2, Number: 0}) // of a host that was promoted since
-	for _, d := range []incremental.Dir{s.o.Repository, s.target} {
-		require.NoError(t, os.Mkdir(d.Path(journal.Dir), 0o755))
-		require.NoError(t, os.WriteFile(d.Path(old), []byte("a part"), 0o644))
-		require.NoError(t, os.WriteFile(d.Path(later), []byte("a part"), 0o644))
-	}
-	s.run()
-	s.until(s.target, "the first increment")
-	s.commit(1)
-	s.until(s.target, "a commit")
-	require.NoFileExists(t, s.target.Path(old))
-	require.FileExists(t, s.target.Path(later))
+	onSite(t, func(t *testing.T, s *site) {
+		old := journal.Name(history.Name{Epoch: 1, Number: 0})
+		later := journal.Name(history.Name{Epoch: 2, Number: 0}) // of a host that was promoted since
+		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+			require.NoError(t, os.Mkdir(d.Path(journal.Dir), 0o755))
+			require.NoError(t, os.WriteFile(d.Path(old), []byte("a part"), 0o644))
+			require.NoError(t, os.WriteFile(d.Path(later), []byte("a part"), 0o644))
+		}
+		s.run()
+		s.until(s.target, "the first increment")
+		s.commit(1)
+		s.until(s.target, "a commit")
+		require.Eventually(t, func() bool { // the commit may have come first
+			_, err := os.Lstat(s.target.Path(old))
+			return errors.Is(err, fs.ErrNotExist)
+		}, time.Minute, 10*time.Millisecond)
+		require.FileExists(t, s.target.Path(later))
+	})
 }
 
 func TestADataFSThatWentBackBehindAJournalIsRefused(t *testing.T) {
@@ -367,35 +398,36 @@ func TestAPromotedMasterKeepsWhatOnlyTheOldOneHad(t *testing.T) {
 func TestAPackOfWhatOnlyAJournalHasBroughtNeedsAFull(t *testing.T) {
 	commit := func(s *site, oid filestorage.OID, data string) {
 		_, err := s.g.Commit("", "", fixtures.Record{OID: oid, Data: []byte(data)})
-		require.NoError(t, err)
+		require.NoError(s.t, err)
 	}
-	packed := func() *site {
-		s := newSite(t)
+	pack := func(s *site) {
 		commit(s, 9000, "removed") // a pack that frees nothing changes nothing
 		commit(s, 9000, "kept")
-		require.NoError(t, s.g.Pack(s.g.LastTID()))
-		return s
+		require.NoError(s.t, s.g.Pack(s.g.LastTID()))
 	}
 	full := func(s *site) bool {
 		log := incremental.ReadLog(s.o.Repository)
-		head := log.Sight(t.Context(), history.Line{}, history.Hint{}).Line().At
-		r, ok, err := log.NewestIncrement(t.Context(), head)
+		head := log.Sight(s.t.Context(), history.Line{}, history.Hint{}).Line().At
+		r, ok, err := log.NewestIncrement(s.t.Context(), head)
 		return err == nil && ok && r.Kind == history.Full && r.Data.LastTID == s.g.LastTID()
 	}
 	t.Run("while it runs", func(t *testing.T) {
-		s := packed()
-		s.run()
-		s.until(s.target, "the first increment")
-		commit(s, 9001, "one")
-		commit(s, 9001, "two")
-		s.until(s.target, "the journal")
-		require.False(t, full(s))
-		require.NoError(t, os.RemoveAll(s.o.Repository.Path(journal.Dir))) // the target has it
-		require.NoError(t, s.g.Pack(s.g.LastTID()))
-		require.Eventually(t, func() bool { return full(s) }, time.Minute, 10*time.Millisecond)
+		onSite(t, func(t *testing.T, s *site) {
+			pack(s)
+			s.run()
+			s.until(s.target, "the first increment")
+			commit(s, 9001, "one")
+			commit(s, 9001, "two")
+			s.until(s.target, "the journal")
+			require.False(t, full(s))
+			require.NoError(t, os.RemoveAll(s.o.Repository.Path(journal.Dir))) // the target has it
+			require.NoError(t, s.g.Pack(s.g.LastTID()))
+			require.Eventually(t, func() bool { return full(s) }, time.Minute, 10*time.Millisecond)
+		})
 	})
 	t.Run("after a run that was killed", func(t *testing.T) {
-		s := packed()
+		s := newSite(t)
+		pack(s)
 		require.NoError(t, s.o.Backup(t.Context(), history.Boundary{}))
 		commit(s, 9001, "one")
 		commit(s, 9001, "two")

@@ -72,9 +72,10 @@ func TestATargetOnAnotherHostHasEverythingAfterEachTrouble(t *testing.T) {
 		t.Helper()
 		isOver := func() bool { return failed.over.Load() == failed.began.Load() }
 		require.Eventually(t, isOver, time.Minute, time.Millisecond, "the trouble before")
+		before := failed.began.Load()
 		trouble()
 		s.commit(2)
-		require.Eventually(t, func() bool { return !isOver() }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { return failed.began.Load() > before }, time.Minute, time.Millisecond)
 		s.commit(1)
 		end()
 		s.until(s.target, "after the trouble")
@@ -96,13 +97,13 @@ func TestATargetOnAnotherHostHasEverythingAfterEachTrouble(t *testing.T) {
 	_, err = incremental.Backup(t.Context(), incremental.BackupOptions{Data: g.Path(),
 		Repository: incremental.Dir(other)})
 	require.NoError(t, err)
-	had, _, _ := left(t, other)
+	had := sizes(t, other)
 	during(func() {
 		require.NoError(t, errors.Join(os.Rename(string(s.target), away), os.Rename(other, string(s.target))))
 	}, func() {
 		require.NoError(t, errors.Join(os.Rename(string(s.target), other), os.Rename(away, string(s.target))))
 	})
-	has, _, _ := left(t, other)
+	has := sizes(t, other)
 	require.Equal(t, had, has, "nothing was written into the other one")
 	require.NoError(t, s.end())
 }
