@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // lose begins a new, empty repository.
@@ -214,7 +215,7 @@ func TestANewMasterIsBackedUpWhateverHappensToItsOldChain(t *testing.T) {
 		requireGoesOn(m, o)
 	}
 	for _, how := range []moment{beforeEffect, afterEffect, inTheMiddle} {
-		for nth, died := 1, true; died; nth++ {
+		for nth, died := testkit.Size(1+3*int(how), 1), true; died; nth += testkit.Size(10, 1) {
 			m, o := begin()
 			f := &faulty{at: nth, how: how, then: errDead}
 			_, _ = Continue(f.under(t.Context()), o)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/internal/testkit"
 )
 
 // counting counts what a run costs on the line to a target.
@@ -105,7 +106,7 @@ func TestTheCostFollowsTheChange(t *testing.T) {
 	m, dir := newMaster(t), t.TempDir()
 	const overhead = 8 << 10
 	calls, made := int64(0), 0
-	for _, n := range []int{2, 20, 300} {
+	for _, n := range []int{2, 20, testkit.Size(40, 300)} {
 		for ; made < n; made++ {
 			m.backup()
 		}

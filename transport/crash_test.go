@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // Every call to the target is once the last one of a run, and the next run must complete what it left.
@@ -25,8 +26,8 @@ func TestShipKilledAtEveryCallIsCompletedByTheNext(t *testing.T) {
 	for _, how := range []moment{beforeEffect, afterEffect, inTheMiddle} {
 		t.Run(fmt.Sprint("killed ", how, " the call"), func(t *testing.T) {
 			m.t = t
-			n := 1
-			for ; ; n++ {
+			n := testkit.Size(1+2*int(how), 1)
+			for ; ; n += testkit.Size(6, 1) {
 				dir := t.TempDir()
 				f := &faulty{at: n, how: how, then: errDead}
 				first, err := m.through(t.Context(), dir, f)
@@ -83,7 +84,7 @@ func TestTheWholeHistoryHasTheChainsOfRepozo(t *testing.T) {
 	}
 	m.backup()
 	total := stored(older) + stored(m.increments())
-	for nth, died := 1, true; died; nth += 3 {
+	for nth, died := 1, true; died; nth += testkit.Size(7, 3) {
 		dir := t.TempDir()
 		f := &faulty{at: nth, how: inTheMiddle, then: errDead}
 		first, _ := m.through(t.Context(), dir, f)

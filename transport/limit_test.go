@@ -17,7 +17,7 @@ func TestARateIsNotExceeded(t *testing.T) {
 	dir := t.TempDir()
 	h, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	for _, where := range []string{dir, h.URL(h.Dir)} {
-		target, err := Open(where, ssh.Options{LimitRate: rate})
+		target, err := Open(where, ssh.Options{LimitRate: rate, Timing: hurried})
 		require.NoError(t, err)
 		start := time.Now()
 		_, err = target.Put(t.Context(), "file", bytes.NewReader(make([]byte, size)), size, nil)

@@ -13,12 +13,13 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 // Two hosts that both believe to be the master ship different increments of one name to one target, at the same time.
 // At no moment is there a file that is neither the one nor the other; one of them wins, and the other is told.
 func TestTwoHostsNeverMixTheBytesOfOneName(t *testing.T) {
-	for lead := range 12 { // calls by which the one is ahead of the other
+	for lead := 0; lead < 12; lead += testkit.Size(2, 1) { // calls by which the one is ahead of the other
 		a, dir := newMaster(t), incremental.Dir(t.TempDir())
 		a.backup()
 		a.ship(string(dir))
@@ -37,13 +38,14 @@ func TestTwoHostsNeverMixTheBytesOfOneName(t *testing.T) {
 				t.Errorf("at %q: neither", call)
 			}
 		}
-		// The calls of the two alternate.
-		turn := make(chan struct{}, 1)
+		// The calls of the two alternate, until one has ended.
+		turn, ended := make(chan struct{}), [2]chan struct{}{make(chan struct{}), make(chan struct{})}
 		var errs [2]error
 		var wg sync.WaitGroup
 		ahead := 0
 		for i, m := range []*master{a, b} {
 			wg.Go(func() {
+				defer close(ended[i])
 				_, errs[i] = m.through(context.Background(), string(dir), &faulty{before: func(call string) {
 					check(call)
 					switch {
@@ -52,12 +54,12 @@ func TestTwoHostsNeverMixTheBytesOfOneName(t *testing.T) {
 					case i == 0:
 						select {
 						case turn <- struct{}{}:
-						case <-time.After(time.Millisecond):
+						case <-ended[1]:
 						}
 					default:
 						select {
 						case <-turn:
-						case <-time.After(5 * time.Millisecond):
+						case <-ended[0]:
 						}
 					}
 				}})

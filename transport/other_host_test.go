@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -20,19 +21,20 @@ type otherHost struct {
 
 func newOtherHost(t *testing.T, o sshtest.Options) *otherHost {
 	t.Helper()
+	o.OneAtATime = true
 	s, home := sshtest.StartTrusted(t, o)
 	return &otherHost{s, home}
 }
 
-// hurried has short pauses between attempts, and limits that a busy machine does not reach.
-var hurried = ssh.Timing{Dial: 20 * time.Second, Handshake: 20 * time.Second, Stall: 20 * time.Second,
-	Flush: 20 * time.Second, Alive: 20 * time.Second, Grace: time.Second, Pause: time.Millisecond,
-	MaxPause: 5 * time.Millisecond}
+// hurried has short pauses between attempts, and timeouts that only end a hang.
+var hurried = ssh.Timing{Dial: sshtest.Watchdog, Handshake: sshtest.Watchdog, Stall: sshtest.Watchdog,
+	Flush: sshtest.Watchdog, Sync: sshtest.Watchdog, Alive: sshtest.Watchdog, Grace: sshtest.Watchdog,
+	Pause: time.Millisecond, MaxPause: 5 * time.Millisecond}
 
 // noPatience lets no call try again, as if the process was killed when the connection broke.
 const noPatience = time.Nanosecond
 
-// shipTo ships once to the other host. patience 0 is the default.
+// shipTo ships once to the other host. patience 0 lets it retry until it succeeds.
 func (m *master) shipTo(h *otherHost, patience time.Duration) (TargetResult, error) {
 	return m.shipVia(h, h.Addr, patience)
 }
@@ -42,8 +44,9 @@ func (m *master) shipVia(h *otherHost, addr string, patience time.Duration) (Tar
 	m.t.Helper()
 	where := "sftp://" + sshtest.User + "@" + addr + h.Dir
 	o := m.to(where)
-	o.Options = ssh.Options{Timing: hurried, Patience: patience}
+	o.Options = ssh.Options{Timing: hurried, Patience: cmp.Or(patience, sshtest.Watchdog)}
 	res, err := Ship(m.t.Context(), o)
+	h.AwaitIdle(m.t)
 	if len(res) == 0 {
 		return TargetResult{}, err
 	}
@@ -91,7 +94,8 @@ func TestAServerThatCannotMakeFilesDurableIsAWarningOnce(t *testing.T) {
 	for run := range 3 {
 		m.backup()
 		log, said := logged()
-		_, err := Ship(t.Context(), ShipOptions{Repository: m.repo, Targets: []string{h.URL(h.Dir)}, Log: log})
+		_, err := Ship(t.Context(), ShipOptions{Repository: m.repo, Targets: []string{h.URL(h.Dir)}, Log: log,
+			Options: ssh.Options{Timing: hurried}})
 		require.NoError(t, err)
 		require.Contains(t, said.String(), "no fsync@openssh.com")
 		require.Equal(t, run == 0, strings.Contains(said.String(), "level=WARN"), "%s", said)

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 )
 
 // inFlight is the number of bytes of a file that a target sends at most before they are acknowledged.
@@ -33,7 +34,8 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 	total := stored(m.increments())
 	all := sshtest.Options{}
 	none := sshtest.Options{Without: []string{"posix-rename@openssh.com", "fsync@openssh.com"}}
-	for _, c := range []struct {
+	step := testkit.Size(5, 1)
+	for i, c := range []struct {
 		name     string
 		o        sshtest.Options
 		verdict  sshtest.Verdict
@@ -48,8 +50,8 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 			m.t = t
 			h := newOtherHost(t, c.o)
 			twice := int64(0)
-			n := 1
-			for ; ; n++ {
+			n := 1 + i%step
+			for ; ; n += step {
 				emptied(t, h.Dir)
 				h.Reset()
 				rule, happened := sshtest.OnceAt(n, c.verdict, changing...)
@@ -69,13 +71,26 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 				}
 				m.arrived(h)
 				require.GreaterOrEqual(t, sent, total)
+				require.Equal(t, total, dataWritten(h), "cut %d: no byte that has arrived is sent again", n)
 				twice += sent - total
 			}
 			require.Greater(t, n, 2*3*4, "two increments of three files, each opened, written, closed and renamed")
-			t.Logf("%d cuts; %d bytes travelled twice, of %d each time", n-1, twice, total)
-			require.LessOrEqual(t, twice, 8*total, "at most while the files were opened and written")
+			t.Logf("%d cuts; %d bytes travelled twice, of %d each time", (n-1)/step, twice, total)
+			if !testing.Short() { // what is under way at a cut depends on the order of concurrent requests
+				require.LessOrEqual(t, twice, 8*total, "at most while the files were opened and written")
+			}
 		})
 	}
+}
+
+// dataWritten returns the number of bytes that the server has written to data files.
+func dataWritten(h *otherHost) (n int64) {
+	for _, r := range h.Requests() {
+		if r.Op == "write" && r.Verdict != sshtest.CutBefore && strings.Contains(r.Path, "fsz.") {
+			n += int64(r.Length)
+		}
+	}
+	return n
 }
 
 // onFilesOf limits the rule to a file and the temporary files of that name.
@@ -96,17 +111,17 @@ func emptied(t *testing.T, dir string) {
 	}
 }
 
-// The connection breaks every two megabytes, in the middle of a packet.
+// The connection breaks again and again, in the middle of a packet.
 func TestALargeFileOverAConnectionThatBreaksAgainAndAgain(t *testing.T) {
 	m := newMaster(t)
-	inc := m.backupMuch(12 << 20)
+	inc := m.backupMuch(testkit.Size(3<<20, 12<<20))
 	for _, patience := range []bool{true, false} {
 		t.Run(fmt.Sprint("the run continues: ", patience), func(t *testing.T) {
 			m.t = t
 			h := newOtherHost(t, sshtest.Options{})
 			p := sshtest.NewProxy(t, h.Addr)
 			h.home.TrustAt(p.Addr, h.Server)
-			const every = 2<<20 + 12345
+			every := testkit.Size[int64](512<<10, 2<<20) + 12345
 			cuts, sent := 0, int64(0)
 			h.SetRule(func(r sshtest.Request) sshtest.Verdict {
 				if r.Op == "open" && strings.Contains(r.Path, inc.File+".") && cuts < 5 { // a new beginning
@@ -142,14 +157,14 @@ func TestALargeFileOverAConnectionThatBreaksAgainAndAgain(t *testing.T) {
 
 func TestShipResumesWhenTheServerHasRestarted(t *testing.T) {
 	m := newMaster(t)
-	inc := m.backupMuch(6 << 20)
+	inc := m.backupMuch(testkit.Size(1<<20, 6<<20))
 	first := inc.Entry.Name.String()
 	m.backup()
 	for _, at := range []struct {
 		name string
 		rule sshtest.Rule
 	}{
-		{"in the middle of a data file", sshtest.AfterBytes(3<<20, sshtest.CutBefore)},
+		{"in the middle of a data file", sshtest.AfterBytes(inc.Entry.Data.StoredSize/2, sshtest.CutBefore)},
 		{"in the middle of an entry", onFilesOf(first, sshtest.When(sshtest.CutBefore, "write"))},
 		{"while a data file gets its name", onFilesOf(inc.File, sshtest.When(sshtest.CutAfter, "hardlink"))},
 		{"while an entry gets its name", onFilesOf(first, sshtest.When(sshtest.CutAfter, "hardlink"))},

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -405,7 +406,10 @@ func TestTargetsThatCannotBeShippedTo(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			good, bad := t.TempDir(), c.where(t)
 			before := tree(t, string(m.repo))
-			res, err := Ship(t.Context(), m.to(bad, good))
+			var res []TargetResult
+			var err error
+			// Ship gives a directory one second to show that it is the repository itself.
+			synctest.Test(t, func(t *testing.T) { res, err = Ship(t.Context(), m.to(bad, good)) })
 			require.ErrorContains(t, err, c.says)
 			require.ErrorContains(t, err, bad)
 			require.Equal(t, c.code, fault.ExitCode(err))

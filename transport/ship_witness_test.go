@@ -208,9 +208,6 @@ func TestWrongBytesAreNeverPublished(t *testing.T) {
 			if runs > 30 {
 				rt.Fatalf("no progress: %v", err)
 			}
-			h.CutAll()
-			for h.Connections() > 0 { // what is still under way there has ended
-			}
 			if power {
 				d.mu.Lock()
 				spoil(rt, h.Dir, d.synced)
@@ -231,8 +228,8 @@ func TestWrongBytesAreNeverPublished(t *testing.T) {
 		}
 	})
 	t.Logf("%d faults; %d states were looked at, none with a wrong byte under a final name", faults, states)
-	require.Greater(t, faults, 20)
-	require.Greater(t, states, 500)
+	require.Greater(t, faults, testkit.Size(4, 20))
+	require.Greater(t, states, testkit.Size(100, 500))
 }
 
 // The witness is worth something: it sees what it should.

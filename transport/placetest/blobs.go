@@ -41,7 +41,7 @@ func (p Place) hasBlobs(t *testing.T, blobs []blob.Blob) {
 }
 
 func contractBlobs(t *testing.T, p Place) {
-	from, blobs := repositoryOf(t, 0, 1, 500, 40<<10, 64<<10, 64<<10+1, 3<<20, 7, 8, 9)
+	from, blobs := repositoryOf(t, 0, 1, 500, 40<<10, 64<<10, 64<<10+1, large(), 7, 8, 9)
 	total := int64(0)
 	for _, b := range blobs {
 		total += b.Size

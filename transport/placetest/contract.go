@@ -17,6 +17,7 @@ package placetest
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -26,11 +27,13 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/testkit"
 )
 
 // Place is an empty place and the local directory behind it, which the suite reads and changes.
@@ -116,13 +119,15 @@ func Contract(t *testing.T, fresh func(t *testing.T) Place) {
 
 const file = "2024-03-01-10-00-00.fsz"
 
+// large is the size of a file that takes many requests.
+func large() int { return testkit.Size(384<<10, 3<<20) }
+
 // text returns n random bytes.
 func text(seed uint64, n int) []byte {
 	b := make([]byte, n)
-	rng := rand.New(rand.NewPCG(seed, 1))
-	for i := range b {
-		b[i] = byte(rng.Uint32())
-	}
+	var key [32]byte
+	binary.LittleEndian.PutUint64(key[:], seed)
+	_, _ = rand.NewChaCha8(key).Read(b) // never fails
 	return b
 }
 
@@ -215,8 +220,8 @@ func halve(t *testing.T, p Place, content []byte, n int64) {
 }
 
 func contractResume(t *testing.T, p Place) {
-	content := text(2, 2<<20+3)
-	for i, half := range []int64{1, 70_000, 1<<20 + 5, int64(len(content)) - 1} {
+	content := text(2, large()*2/3+3)
+	for i, half := range []int64{1, 70_000, int64(large()/3) + 5, int64(len(content)) - 1} {
 		require.NoError(t, p.Remove(t.Context(), file))
 		halve(t, p, content, half)
 		require.EqualValues(t, int64(len(content))-half, mustPut(t, p, file, content), "round %d", i)
@@ -266,14 +271,14 @@ func contractShort(t *testing.T, p Place) {
 
 func contractFails(t *testing.T, p Place) {
 	mustWrite(t, p, file, []byte("old"))
-	content := text(6, 3<<20)
-	halve(t, p, content, 2<<20+1)
+	content := text(6, large())
+	halve(t, p, content, int64(large()*2/3)+1)
 	// Now the failure meets the comparison.
 	sent, err := p.Put(t.Context(), file, cutAt{content, 100_000}, int64(len(content)), nil)
 	require.ErrorIs(t, err, errCut)
 	require.Zero(t, sent)
 	sameBytes(t, []byte("old"), get(t, p, file))
-	require.Less(t, mustPut(t, p, file, content), int64(1<<20), "a failed comparison lost the file")
+	require.Less(t, mustPut(t, p, file, content), int64(large()/3), "a failed comparison lost the file")
 }
 
 func contractCancelled(t *testing.T, p Place) {
@@ -302,9 +307,18 @@ func contractCancelled(t *testing.T, p Place) {
 
 func contractCancelledPut(t *testing.T, p Place) {
 	content := text(7, 6<<20)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	sent, err := p.Put(ctx, file, bytes.NewReader(content), int64(len(content)), func(int64, int64) { cancel() })
+	var sent int64
+	var err error
+	put := func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		sent, err = p.Put(ctx, file, bytes.NewReader(content), int64(len(content)), func(int64, int64) { cancel() })
+	}
+	if filepath.IsAbs(p.String()) { // a directory has only a moment to report what it has written
+		synctest.Test(t, put)
+	} else {
+		put(t)
+	}
 	require.ErrorIs(t, err, context.Canceled)
 	require.Positive(t, sent)
 	require.Less(t, sent, int64(len(content)))
@@ -342,11 +356,12 @@ func contractRemove(t *testing.T, p Place) {
 
 func contractConcurrent(t *testing.T, p Place) {
 	const n = 8
+	size := testkit.Size(70_000, 400_000)
 	var wg sync.WaitGroup
 	errs := make([]error, n)
 	for i := range n {
 		wg.Go(func() {
-			name, content := fmt.Sprintf("file-%d", i), text(uint64(i), 400_000+i)
+			name, content := fmt.Sprintf("file-%d", i), text(uint64(i), size+i)
 			for range 3 {
 				if _, err := p.Put(t.Context(), name, bytes.NewReader(content), int64(len(content)), nil); err != nil {
 					errs[i] = err
@@ -361,13 +376,13 @@ func contractConcurrent(t *testing.T, p Place) {
 	wg.Wait()
 	require.NoError(t, errors.Join(errs...))
 	for i := range n {
-		sameBytes(t, text(uint64(i), 400_000+i), get(t, p, fmt.Sprintf("file-%d", i)))
+		sameBytes(t, text(uint64(i), size+i), get(t, p, fmt.Sprintf("file-%d", i)))
 	}
 	require.Len(t, names(t, p), n)
 }
 
 func contractProgress(t *testing.T, p Place) {
-	content := text(8, 3<<20+1)
+	content := text(8, large()+1)
 	var last int64
 	_, err := p.Put(t.Context(), file, bytes.NewReader(content), int64(len(content)), func(done, total int64) {
 		if total != int64(len(content)) || done <= last {

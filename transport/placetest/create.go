@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental"
+	"zodbrepl/internal/testkit"
 )
 
 const entry = "log/00001-0000000042"
@@ -110,7 +112,8 @@ func racers(t *testing.T, p Place, n int) (places []incremental.Place) {
 
 func contractCreateOnce(t *testing.T, p Place) {
 	places := racers(t, p, 8)
-	for round := range 20 {
+	rounds := testkit.Size(5, 20)
+	for round := range rounds {
 		name := fmt.Sprintf("log/00001-%010d", round)
 		errs := make([]error, len(places))
 		content := func(i int) []byte { return fmt.Appendf(nil, "entry %d of racer %d", round, i) }
@@ -122,12 +125,13 @@ func contractCreateOnce(t *testing.T, p Place) {
 		won := winner(t, errs, incremental.ErrExists)
 		sameBytes(t, content(won), get(t, p, name))
 	}
-	require.Len(t, files(t, p), 1+20, "temporary files were left")
+	require.Len(t, files(t, p), 1+rounds, "temporary files were left")
 }
 
 func contractCreateSame(t *testing.T, p Place) {
 	places := racers(t, p, 8)
-	for round := range 10 {
+	rounds := testkit.Size(3, 10)
+	for round := range rounds {
 		errs := make([]error, len(places))
 		var wg sync.WaitGroup
 		for i, place := range places {
@@ -136,12 +140,12 @@ func contractCreateSame(t *testing.T, p Place) {
 		wg.Wait()
 		require.NoError(t, errors.Join(errs...))
 	}
-	require.Len(t, files(t, p), 1+10, "temporary files were left")
+	require.Len(t, files(t, p), 1+rounds, "temporary files were left")
 }
 
 func contractCreateWhole(t *testing.T, p Place) {
 	content := text(12, incremental.MaxCreate)
-	for i := range 5 {
+	for i := range testkit.Size(2, 5) {
 		name := p.path(fmt.Sprintf("whole-%d", i))
 		stop := make(chan struct{})
 		var seen [][]byte
@@ -155,6 +159,7 @@ func contractCreateWhole(t *testing.T, p Place) {
 				case <-stop:
 					return
 				default:
+					runtime.Gosched()
 				}
 			}
 		})

@@ -11,10 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/internal/testkit"
 )
 
 func contractPublish(t *testing.T, p Place) {
-	content := text(1, 3<<20+17)
+	content := text(1, large()+17)
 	for _, name := range []string{file, "another-name", "directory/name"} {
 		before := names(t, p)
 		require.EqualValues(t, len(content), mustPut(t, p, file, content))
@@ -66,7 +67,8 @@ func contractPublishNothing(t *testing.T, p Place) {
 
 func contractPublishOnce(t *testing.T, p Place) {
 	places := racers(t, p, 8)
-	for round := range 10 {
+	rounds := testkit.Size(3, 10)
+	for round := range rounds {
 		name := fmt.Sprintf("file-%d", round)
 		content := func(i int) []byte { return fmt.Appendf(nil, "file %d of racer %d", round, i) }
 		temp := func(i int) string { return fmt.Sprintf("%s.%d", name, i) }
@@ -87,7 +89,7 @@ func contractPublishOnce(t *testing.T, p Place) {
 			require.NoError(t, p.Remove(t.Context(), temp(i)))
 		}
 	}
-	require.Len(t, files(t, p), 10)
+	require.Len(t, files(t, p), rounds)
 }
 
 // winner returns who succeeded of all that tried at once. The others must have failed with lost.

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 func contractRename(t *testing.T, p Place) {
@@ -28,7 +30,7 @@ func contractRenameNothing(t *testing.T, p Place) {
 }
 
 func contractRenameOnce(t *testing.T, p Place) {
-	for range 20 {
+	for range testkit.Size(5, 20) {
 		mustWrite(t, p, file, []byte("the file"))
 		const n = 6
 		errs := make([]error, n)

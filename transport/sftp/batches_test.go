@@ -15,13 +15,14 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/ssh"
 )
 
 // An account with a shell makes many blobs durable at once. With and without it, each has its own fsync.
 func TestManyBlobsShareASyncfs(t *testing.T) {
-	const count = 700
-	from, blobs := smallBlobs(t, 2000)
+	count, many := testkit.Size(100, 700), testkit.Size(600, 2000)
+	from, blobs := smallBlobs(t, many)
 	hurriedSync := hurried
 	hurriedSync.Sync = 20 * time.Millisecond
 	for _, c := range []struct {
@@ -31,7 +32,7 @@ func TestManyBlobsShareASyncfs(t *testing.T) {
 		blobs    int
 		min, max int64 // commands
 	}{
-		{"a second command does the other batches", sh, hurried, 2000, 1, 2},
+		{"a second command does the other batches", sh, hurried, many, 1, 2},
 		{"a few blobs ask for none", sh, hurried, 60, 0, 0},
 		{"the account runs something else", func(*testing.T, string, io.ReadWriter) {}, hurried, count, 1, 1},
 		{"the shell refuses the command", func(_ *testing.T, command string, line io.ReadWriter) {
@@ -46,8 +47,17 @@ func TestManyBlobsShareASyncfs(t *testing.T) {
 			var commands atomic.Int64
 			o := sshtest.Options{Dir: filepath.Join(t.TempDir(), "it's here")}
 			require.NoError(t, os.Mkdir(o.Dir, 0o755))
+			asked := make(chan struct{})
 			if c.shell != nil {
-				o.Shell = func(command string, line io.ReadWriter) { commands.Add(1); c.shell(t, command, line) }
+				o.Shell = func(command string, line io.ReadWriter) {
+					if commands.Add(1) == 1 {
+						close(asked)
+					}
+					c.shell(t, command, line)
+				}
+			}
+			if c.min > 0 {
+				o.Rule = piledUp(asked)
 			}
 			s, _ := sshtest.StartTrusted(t, o)
 			target := open(t, s, ssh.Options{Timing: c.timing})
@@ -56,6 +66,21 @@ func TestManyBlobsShareASyncfs(t *testing.T) {
 			require.LessOrEqual(t, commands.Load(), c.max)
 			require.GreaterOrEqual(t, requests(s)["fsync"], c.blobs)
 		})
+	}
+}
+
+// piledUp defers the creation of blobs until a channel is closed. So enough of them for a syncfs are under way at once,
+// however the goroutines are scheduled.
+func piledUp(until <-chan struct{}) sshtest.Rule {
+	return func(r sshtest.Request) sshtest.Verdict {
+		select {
+		case <-until:
+		default:
+			if r.Op == "open" && strings.HasSuffix(r.Path, ".tmp") {
+				return sshtest.After(until)
+			}
+		}
+		return sshtest.Pass
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -18,6 +19,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/ssh"
 )
 
@@ -60,10 +62,20 @@ func arrived(t *testing.T, s *sshtest.Server, blobs []blob.Blob) {
 // The first copy of a small blob costs the five requests without which it would not be whole, durable and in its
 // place. What else there is to ask is asked once for each directory.
 func TestASmallBlobCostsFiveRequests(t *testing.T) {
-	const count, directories = 3000, 256
+	const directories = 256
+	count := testkit.Size(800, 3000)
 	from, blobs := smallBlobs(t, count)
-	s, _ := sshtest.StartTrusted(t, sshtest.Options{})
-	target := open(t, s, ssh.Options{})
+	// A blob on the session's own channel costs one request more. Four fit there: they wait for the other channels.
+	more := make(chan struct{})
+	var opens atomic.Int64
+	s, _ := sshtest.StartTrusted(t, sshtest.Options{Rule: func(r sshtest.Request) sshtest.Verdict {
+		v := piledUp(more)(r)
+		if v != sshtest.Pass && opens.Add(1) == 5 {
+			close(more)
+		}
+		return v
+	}})
+	target := open(t, s, ssh.Options{Timing: hurried})
 	require.NoError(t, target.PutBlobs(t.Context(), blob.Each(blobs), from, nil))
 	arrived(t, s, blobs)
 	for _, op := range []string{"open", "write", "fsync", "close", "posix-rename"} {
@@ -78,7 +90,8 @@ func TestASmallBlobCostsFiveRequests(t *testing.T) {
 
 	s.Reset()
 	one, _ := sshtest.StartTrusted(t, sshtest.Options{})
-	require.NoError(t, open(t, one, ssh.Options{}).PutBlobs(t.Context(), blob.Each(blobs[:3]), from, nil))
+	target = open(t, one, ssh.Options{Timing: hurried})
+	require.NoError(t, target.PutBlobs(t.Context(), blob.Each(blobs[:3]), from, nil))
 	require.Equal(t, 1, connections(one), "a few blobs are not worth another channel")
 }
 
@@ -133,7 +146,7 @@ func (d *disk) durablyNamed(t *testing.T, blobs []blob.Blob, rule sshtest.Rule) 
 
 // A blob has its name only when all of its bytes are durable, whatever fails, and the next run completes the rest.
 func TestASmallBlobHasItsNameOnlyWhenItIsDurable(t *testing.T) {
-	const count = 600
+	count, nth, free := testkit.Size(100, 600), testkit.Size(70, 400), testkit.Size[int64](15_000, 500_000)
 	from, blobs := smallBlobs(t, count)
 	withShell := sshtest.Options{Shell: func(command string, line io.ReadWriter) { sh(t, command, line) }}
 	for _, c := range []struct {
@@ -146,22 +159,23 @@ func TestASmallBlobHasItsNameOnlyWhenItIsDurable(t *testing.T) {
 		{"to a server that allows one session", sshtest.Options{MaxSessions: 1}, sshtest.When(sshtest.Pass), false},
 		{"to a server that allows three", sshtest.Options{MaxSessions: 3}, sshtest.When(sshtest.Pass), false},
 		{"a write is refused once", sshtest.Options{},
-			sshtest.Once(400, sshtest.Refuse(sshtest.Failure, "write")), false},
+			sshtest.Once(nth, sshtest.Refuse(sshtest.Failure, "write")), false},
 		{"an fsync is refused once", sshtest.Options{},
-			sshtest.Once(400, sshtest.Refuse(sshtest.Failure, "fsync")), false},
+			sshtest.Once(nth, sshtest.Refuse(sshtest.Failure, "fsync")), false},
 		{"every fsync is refused", sshtest.Options{}, sshtest.Refuse(sshtest.Failure, "fsync"), true},
-		{"the disk is full", sshtest.Options{}, sshtest.Full(500_000), true},
+		{"the disk is full", sshtest.Options{}, sshtest.Full(free), true},
 		{"the line is cut before an fsync", sshtest.Options{},
-			sshtest.Once(400, sshtest.When(sshtest.CutBefore, "fsync")), false},
+			sshtest.Once(nth, sshtest.When(sshtest.CutBefore, "fsync")), false},
 		{"the answer to a renaming is lost", sshtest.Options{},
-			sshtest.Once(400, sshtest.When(sshtest.CutAfter, "posix-rename")), false},
-		{"an fsync is refused after a syncfs", withShell, sshtest.Once(400, sshtest.Refuse(sshtest.Failure, "fsync")),
+			sshtest.Once(nth, sshtest.When(sshtest.CutAfter, "posix-rename")), false},
+		{"an fsync is refused after a syncfs", withShell, sshtest.Once(nth, sshtest.Refuse(sshtest.Failure, "fsync")),
 			false},
 		{"every fsync is refused after a syncfs", withShell, sshtest.Refuse(sshtest.Failure, "fsync"), true},
 		{"the line is cut after a syncfs", withShell,
-			sshtest.Once(400, sshtest.When(sshtest.CutBefore, "fsync")), false},
+			sshtest.Once(nth, sshtest.When(sshtest.CutBefore, "fsync")), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			c.o.OneAtATime = true // a late open would leave a temporary file
 			s, _ := sshtest.StartTrusted(t, c.o)
 			s.SetRule(durablyNamed(t, blobs, c.rule))
 			target := open(t, s, ssh.Options{Timing: hurried})
@@ -179,14 +193,15 @@ func TestASmallBlobHasItsNameOnlyWhenItIsDurable(t *testing.T) {
 // A server may carry out a renaming after its connection broke, while the next attempt writes the same temporary file.
 // Whenever it does so, the name is that of a whole blob.
 func TestALateRenamingPublishesNoHalfBlob(t *testing.T) {
-	const moments = 14
-	from, blobs := smallBlobs(t, 2*moments+1)
+	const moments = 14 // each on a new session, and then on that of a live backup, which is costly to set up
+	from, blobs := smallBlobs(t, moments+testkit.Size(4, moments)+1)
 	s, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	target := open(t, s, ssh.Options{Timing: hurried})
 	for n, b := range blobs[1:] { // the first is empty
-		moment := n % moments
+		moment := n
 		s.SetRule(nil)
 		if n >= moments {
+			moment = (n - moments) * testkit.Size(4, 1)
 			goLive(t, s, target, from, blobs[0])
 		}
 		var mu sync.Mutex
@@ -217,9 +232,9 @@ func TestALateRenamingPublishesNoHalfBlob(t *testing.T) {
 
 // The mode of a blob does not depend on the umask of the server.
 func TestASmallBlobHasTheModeOfARepository(t *testing.T) {
-	from, blobs := smallBlobs(t, 300)
+	from, blobs := smallBlobs(t, testkit.Size(100, 300))
 	s, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	defer syscall.Umask(syscall.Umask(0o077))
-	require.NoError(t, open(t, s, ssh.Options{}).PutBlobs(t.Context(), blob.Each(blobs), from, nil))
+	require.NoError(t, open(t, s, ssh.Options{Timing: hurried}).PutBlobs(t.Context(), blob.Each(blobs), from, nil))
 	arrived(t, s, blobs)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
@@ -21,7 +22,7 @@ const channels = 3
 // Where a round trip takes long, a large file goes through several channels, if the server allows it. The order of the
 // writes and a broken connection do not change the file that arrives.
 func TestALargeFileWhereARoundTripTakesLong(t *testing.T) {
-	content := make([]byte, 14<<20)
+	content := make([]byte, testkit.Size(8<<20, 14<<20)) // no smaller file gets several channels
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
 	for _, c := range []struct {
 		name     string
@@ -38,13 +39,16 @@ func TestALargeFileWhereARoundTripTakesLong(t *testing.T) {
 		{"with a limit of its own", sshtest.Options{}, 64 << 20, false, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if c.o.Rule == nil && c.channels == channels || c.o.MaxSessions == 1 {
+				testkit.Long(t, "each case sends megabytes, and another one has several channels or a refused one")
+			}
 			h, home := sshtest.StartTrusted(t, c.o)
 			p := sshtest.NewProxy(t, h.Addr)
 			home.TrustAt(p.Addr, h)
 			p.Delay(4 * time.Millisecond)
 			target := sftp.New(remote(t, p.Addr, h.Dir), ssh.Options{Timing: hurried, LimitRate: c.limit})
 			if c.cut {
-				p.CutAfter(9 << 20)
+				p.CutAfter(testkit.Size[int64](5<<20, 9<<20))
 			}
 			_, err := target.Put(t.Context(), "file", bytes.NewReader(content), int64(len(content)), nil)
 			require.NoError(t, err)
@@ -58,7 +62,7 @@ func TestALargeFileWhereARoundTripTakesLong(t *testing.T) {
 			}
 			require.LessOrEqual(t, connections(h), c.channels)
 			require.NoError(t, target.Close())
-			require.Eventually(t, func() bool { return h.Connections() == 0 }, time.Minute, time.Millisecond)
+			h.AwaitIdle(t)
 		})
 	}
 }

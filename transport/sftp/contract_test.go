@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/placetest"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
@@ -17,8 +18,9 @@ var _ incremental.Place = (*sftp.Target)(nil)
 // place is the served directory.
 func place(t *testing.T, s *sshtest.Server) placetest.Place {
 	t.Helper()
-	return placetest.Place{Place: open(t, s, ssh.Options{}), Dir: s.Dir, Sub: func(name string) incremental.Place {
-		return open(t, s, ssh.Options{}, name)
+	o := ssh.Options{Timing: hurried}
+	return placetest.Place{Place: open(t, s, o), Dir: s.Dir, Sub: func(name string) incremental.Place {
+		return open(t, s, o, name)
 	}}
 }
 
@@ -36,6 +38,9 @@ func TestContract(t *testing.T) {
 				Rule: sshtest.Reordered(7)}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if len(c.o.Without) == 1 {
+				testkit.Long(t, "the server without any extension has no hard links either")
+			}
 			placetest.Contract(t, func(t *testing.T) placetest.Place {
 				s, _ := sshtest.StartTrusted(t, c.o)
 				return place(t, s)

@@ -31,7 +31,7 @@ func start(t *testing.T, o sshtest.Options) *sshtest.Server {
 	return s
 }
 
-// creator returns the target of the served directory. patience 0 is the default.
+// creator returns the target of the served directory. patience 0 lets a call retry until it succeeds.
 func creator(t *testing.T, h *sshtest.Server, patience time.Duration) *sftp.Target {
 	t.Helper()
 	return open(t, h, ssh.Options{Timing: hurried, Patience: patience})
@@ -71,8 +71,11 @@ func TestACreateWhoseConnectionBreaksAtAnyRequestHappensOnceOrNotAtAll(t *testin
 			for _, patience := range []time.Duration{0, noPatience} {
 				t.Run(fmt.Sprintf("%s it was done, without %q, with patience: %t", v.name, without, patience == 0),
 					func(t *testing.T) {
-						n := 1
-						for ; ; n++ {
+						n, step := 1, 1
+						if testing.Short() && without != "" { // most requests are the same as with hard links
+							step = 3
+						}
+						for ; ; n += step {
 							h := start(t, sshtest.Options{Without: []string{without}})
 							rule, happened := sshtest.OnceAt(n, v.verdict, requests...)
 							h.SetRule(rule)
@@ -185,7 +188,9 @@ func TestACreateThatIsCancelledWhileTheServerIsSilentIsUnknown(t *testing.T) {
 		}
 		return sshtest.Pass
 	})
-	err := creator(t, h, 0).Create(ctx, logEntry, []byte("ours"))
+	timing := hurried
+	timing.Grace = time.Millisecond // no answer will come
+	err := open(t, h, ssh.Options{Timing: timing}).Create(ctx, logEntry, []byte("ours"))
 	require.ErrorIs(t, err, incremental.ErrUnknown)
 	require.ErrorIs(t, err, context.Canceled)
 	require.NotErrorIs(t, err, fs.ErrExist)

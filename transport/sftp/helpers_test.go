@@ -1,6 +1,7 @@
 package sftp_test
 
 import (
+	"cmp"
 	"net"
 	"path"
 	"testing"
@@ -13,10 +14,10 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-// hurried has short pauses between attempts, and limits that a busy machine does not reach.
-var hurried = ssh.Timing{Dial: 20 * time.Second, Handshake: 20 * time.Second, Stall: 20 * time.Second,
-	Flush: 20 * time.Second, Alive: 20 * time.Second, Grace: time.Second, Pause: time.Millisecond,
-	MaxPause: 5 * time.Millisecond}
+// hurried has short pauses between attempts, and timeouts that only end a hang.
+var hurried = ssh.Timing{Dial: sshtest.Watchdog, Handshake: sshtest.Watchdog, Stall: sshtest.Watchdog,
+	Flush: sshtest.Watchdog, Sync: sshtest.Watchdog, Alive: sshtest.Watchdog, Grace: sshtest.Watchdog,
+	Pause: time.Millisecond, MaxPause: 5 * time.Millisecond}
 
 // noPatience lets no call try again.
 const noPatience = time.Nanosecond
@@ -36,6 +37,7 @@ func open(t *testing.T, s *sshtest.Server, o ssh.Options, sub ...string) *sftp.T
 	if s.Chroot {
 		dir = "/"
 	}
+	o.Patience = cmp.Or(o.Patience, sshtest.Watchdog)
 	target := sftp.New(remote(t, s.Addr, path.Join(append([]string{dir}, sub...)...)), o)
 	t.Cleanup(func() { target.Close() })
 	return target

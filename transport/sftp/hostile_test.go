@@ -13,6 +13,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
@@ -46,15 +47,15 @@ func TestAServerThatIsBusyInVainEndsInAnError(t *testing.T) {
 			[]string{"/file", "4611686018427387904 bytes", "ends at 7"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, _ := sshtest.StartTrusted(t, sshtest.Options{Rule: c.rule})
-			require.NoError(t, os.WriteFile(filepath.Join(s.Dir, "file"), []byte("content"), 0o644))
 			timing := hurried
-			timing.Flush = time.Minute // 48 MiB of names take long under the race detector
 			if strings.Contains(c.says[len(c.says)-1], "within 1s") {
+				testkit.Long(t, "it waits in real time for what TestEachTimeoutEndsACallOnTime simulates")
 				timing.Flush = time.Second
 			}
+			s, _ := sshtest.StartTrusted(t, sshtest.Options{Rule: c.rule})
+			require.NoError(t, os.WriteFile(filepath.Join(s.Dir, "file"), []byte("content"), 0o644))
 			target := open(t, s, ssh.Options{Timing: timing, Patience: noPatience})
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), sshtest.Watchdog)
 			defer cancel()
 			err := c.call(ctx, target)
 			require.Error(t, err)

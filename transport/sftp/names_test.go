@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 )
 
@@ -64,6 +66,9 @@ func TestAConnectionThatBreaksAtAnyRequestChangesNoOutcome(t *testing.T) {
 		for _, without := range []string{"", hardlink} {
 			for when, verdict := range cuts {
 				t.Run(fmt.Sprintf("%s, %s it was done, without %q", c.name, when, without), func(t *testing.T) {
+					if without != "" && strings.HasPrefix(c.name, "extend") {
+						testkit.Long(t, "extending a file makes no hard link")
+					}
 					n := 1
 					for ; ; n++ {
 						h := start(t, sshtest.Options{Without: []string{without}, OneAtATime: true})

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/ssh"
 )
 
@@ -50,8 +51,8 @@ func TestAPutDoesNotTrustWhatAServerMayHaveLost(t *testing.T) {
 		{"bytes that were read back, from a server that cannot make them durable", []string{"fsync@openssh.com"}, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h, _ := sshtest.StartTrusted(t, sshtest.Options{Without: c.without})
-			content := bytes.Repeat([]byte("not zeros "), 300_000)
+			h, _ := sshtest.StartTrusted(t, sshtest.Options{Without: c.without, OneAtATime: true})
+			content := bytes.Repeat([]byte("not zeros "), testkit.Size(200_000, 300_000))
 			path := filepath.Join(h.Dir, "file.tmp")
 			attempts, writes, connected, lost := 0, 0, true, false
 			h.SetRule(func(r sshtest.Request) sshtest.Verdict {

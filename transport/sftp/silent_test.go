@@ -16,12 +16,13 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
 
-// short ends a call to a silent peer after a moment. A busy machine is silent for as long, so a call that must succeed
-// needs the default patience.
+// short ends a call to a silent peer after a moment. A busy machine is silent for as long, so it is only for calls
+// that must fail.
 var short = ssh.Timing{Dial: 20 * time.Second, Handshake: 20 * time.Second, Stall: 250 * time.Millisecond,
 	Flush: 250 * time.Millisecond, Alive: 125 * time.Millisecond, Grace: 50 * time.Millisecond,
 	Pause: time.Millisecond, MaxPause: time.Millisecond}
@@ -101,7 +102,7 @@ func TestASilentPeerEndsInAnError(t *testing.T) {
 		_, err := target.Put(ctx, "file", bytes.NewReader(content), int64(len(content)), nil)
 		return err
 	}
-	for _, c := range []struct {
+	for i, c := range []struct {
 		op   string
 		call func(ctx context.Context, target *sftp.Target) error
 	}{
@@ -127,6 +128,9 @@ func TestASilentPeerEndsInAnError(t *testing.T) {
 				name, verdict = "that request alone is never answered", sshtest.Drop
 			}
 			t.Run("at "+c.op+", "+name, func(t *testing.T) {
+				if drop == (i%2 == 0) {
+					testkit.Long(t, "each case waits for a timeout, and this request has another one")
+				}
 				h, _ := sshtest.StartTrusted(t, sshtest.Options{})
 				for _, name := range []string{"there", "there.tmp"} {
 					require.NoError(t, os.WriteFile(filepath.Join(h.Dir, name), make([]byte, 1<<20), 0o644))
@@ -143,6 +147,7 @@ func TestASilentPeerEndsInAnError(t *testing.T) {
 
 // A server that takes long to make a file durable, but answers keep-alives, is waited for.
 func TestAServerThatIsSlowToMakeFilesDurableIsWaitedFor(t *testing.T) {
+	testkit.Long(t, "every other request must be answered within two seconds of real time")
 	slow := hurried
 	slow.Stall, slow.Alive = 2*time.Second, time.Second
 	h, _ := sshtest.StartTrusted(t, sshtest.Options{Rule: sshtest.Once(1, func(r sshtest.Request) sshtest.Verdict {

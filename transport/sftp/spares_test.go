@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
@@ -47,8 +48,9 @@ func TestABlobOfACommitHasItsNameOnlyWhenItIsDurable(t *testing.T) {
 	from, blobs := smallBlobs(t, 20*each)
 	s, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	n := 0
-	for _, op := range []string{"open", "write", "fsync", "close", "lstat", "posix-rename"} {
-		for _, v := range []sshtest.Verdict{sshtest.Fail(sshtest.Failure), sshtest.CutBefore, sshtest.CutAfter} {
+	verdicts := []sshtest.Verdict{sshtest.Fail(sshtest.Failure), sshtest.CutBefore, sshtest.CutAfter}
+	for i, op := range []string{"open", "write", "fsync", "close", "lstat", "posix-rename"} {
+		for _, v := range testkit.Size(verdicts[i%3:][:1], verdicts) {
 			few := blobs[n : n+each]
 			n += each
 			s.SetRule(nil)

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/kernel"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
@@ -22,19 +23,22 @@ import (
 // Where zodbrepl makes the syncfs, blobs need no fsync of their own. After one that fails they are sent again, and get
 // theirs.
 func TestASyncfsOfZodbreplProvesBlobsDurable(t *testing.T) {
-	const count, directories = 900, 256
-	from, blobs := smallBlobs(t, count)
+	const first = 80                // blobs that start the command: after them, the target knows that it is zodbrepl
+	count := testkit.Size(300, 900) // more than their directories
+	from, blobs := smallBlobs(t, first+count)
 	for _, c := range []struct {
 		name  string
-		good  int // calls that succeed
+		good  int64 // calls of PutBlobs during which it succeeds
 		fsync func(requests int) bool
 	}{
-		{"it succeeds", count, func(n int) bool { return n < count }},
+		{"it succeeds", 2, func(n int) bool { return n < count }},
+		{"it fails later", 1, func(n int) bool { return n >= count }},
 		{"it fails", 0, func(n int) bool { return n >= count }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDisk()
 			opened := make(chan struct{})
+			var calls atomic.Int64
 			s, _ := sshtest.StartTrusted(t, sshtest.Options{Shell: func(command string, line io.ReadWriter) {
 				if !strings.Contains(command, "zodbrepl syncfs") {
 					sh(t, command, line)
@@ -42,21 +46,18 @@ func TestASyncfsOfZodbreplProvesBlobsDurable(t *testing.T) {
 				}
 				fmt.Fprintln(line, "opened")
 				close(opened)
-				for n, lines := 0, bufio.NewScanner(line); lines.Scan() && n < c.good; n++ {
+				for lines := bufio.NewScanner(line); lines.Scan() && calls.Load() < c.good; {
 					d.sync()
 					fmt.Fprintln(line, "synced")
 				}
 				fmt.Fprintln(line, "started") // the shell continues with sync -f
 			}})
-			var files atomic.Int64
-			s.SetRule(d.durablyNamed(t, blobs, func(r sshtest.Request) sshtest.Verdict {
-				if strings.HasSuffix(r.Path, ".tmp") && r.Op == "open" && files.Add(1) > directories+64 {
-					<-opened // or else all may be written before
-				}
-				return sshtest.Pass
-			}))
+			s.SetRule(d.durablyNamed(t, blobs, piledUp(opened)))
 			target := open(t, s, ssh.Options{Timing: hurried})
-			require.NoError(t, target.PutBlobs(t.Context(), blob.Each(blobs), from, nil))
+			require.NoError(t, target.PutBlobs(t.Context(), blob.Each(blobs[:first]), from, nil))
+			calls.Add(1)
+			s.Reset()
+			require.NoError(t, target.PutBlobs(t.Context(), blob.Each(blobs[first:]), from, nil))
 			arrived(t, s, blobs)
 			require.True(t, c.fsync(requests(s)["fsync"]), requests(s))
 		})
@@ -65,20 +66,22 @@ func TestASyncfsOfZodbreplProvesBlobsDurable(t *testing.T) {
 
 // A host that answers too late is not waited for again, and no blob is sent twice for it.
 func TestAZodbreplThatBeginsTooLateIsNotUsed(t *testing.T) {
-	const count = 1400
+	count := testkit.Size(200, 1400)
 	from, blobs := smallBlobs(t, count)
-	late, heard := make(chan struct{}), make(chan struct{})
+	asked, late, heard := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	s, _ := sshtest.StartTrusted(t, sshtest.Options{Shell: func(command string, line io.ReadWriter) {
 		if !strings.Contains(command, "zodbrepl syncfs") {
 			sh(t, command, line)
 			return
 		}
+		close(asked)
 		<-late
 		fmt.Fprintln(line, "opened")
 		_, _ = line.Read(make([]byte, 1)) // it is asked for the first syncfs
 		close(heard)
 		<-t.Context().Done()
 	}})
+	s.SetRule(piledUp(asked))
 	timing := hurried
 	timing.Sync = 20 * time.Millisecond
 	target := open(t, s, ssh.Options{Timing: timing})

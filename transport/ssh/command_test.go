@@ -45,7 +45,8 @@ func TestAClosedConnectionStartsNoCommand(t *testing.T) {
 }
 
 func TestACommandThatCannotBeRunIsNamed(t *testing.T) {
-	conn, err := Dial(t.Context(), Host{Name: "bms2"}, Options{Command: "/nowhere/ssh"})
+	conn, err := Dial(t.Context(), Host{Name: "bms2"}, Options{Command: "/nowhere/ssh",
+		Timing: Timing{Grace: time.Minute}}) // Explain waits that long for the exit code
 	require.NoError(t, err)
 	defer conn.Close()
 	r, _, err := conn.OpenSubsystem("sftp")

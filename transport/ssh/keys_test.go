@@ -19,8 +19,8 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-// hurried has limits that a busy machine does not reach.
-var hurried = ssh.Timing{Dial: 20 * time.Second, Handshake: 20 * time.Second, Alive: 20 * time.Second}
+// hurried has timeouts that only end a hang.
+var hurried = ssh.Timing{Dial: sshtest.Watchdog, Handshake: sshtest.Watchdog, Alive: sshtest.Watchdog}
 
 // reach connects to a server, starts SFTP, and closes the connection again.
 func reach(t *testing.T, s *sshtest.Server, o ssh.Options) error {
@@ -379,7 +379,8 @@ func TestASubsystemThatTheServerLacksIsNamed(t *testing.T) {
 	s, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	host, port, err := net.SplitHostPort(s.Addr)
 	require.NoError(t, err)
-	conn, err := ssh.Dial(t.Context(), ssh.Host{User: sshtest.User, Name: host, Port: port}, ssh.Options{})
+	conn, err := ssh.Dial(t.Context(), ssh.Host{User: sshtest.User, Name: host, Port: port},
+		ssh.Options{Timing: hurried})
 	require.NoError(t, err)
 	defer conn.Close()
 	_, _, err = conn.OpenSubsystem("nothing")
