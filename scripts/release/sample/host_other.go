@@ -1,0 +1,12 @@
+//go:build !linux
+
+package main
+
+import (
+	"errors"
+	"os/exec"
+)
+
+func onHost(cmd *exec.Cmd, _, _ string) { cmd.Err = errors.ErrUnsupported }
+
+func enterHost() {}

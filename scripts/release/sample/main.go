@@ -1,0 +1,123 @@
+// Sample lets the binary of a release write one sample of everything that zodbrepl stores:
+//
+//	go run ./scripts/release/sample BINARY fixtures/released/COMMIT
+//
+// The tests of this package open the samples of every release with the current code. A sample is made once: it stands
+// for the data that users of that release have, so a test that fails on it has found a fault of the code.
+//
+// The directory sample/ of the release gets, for each scenario, NAME.tar.gz with the files of its hosts and NAME.json
+// with the expected results, and SHA256SUMS for all of them. The commands run in Linux namespaces, as the hosts bms1,
+// bms2 and so on below /srv/sample, so that the files contain no name or path of the machine that made them.
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	sampleDir   = "sample"
+	sumsName    = "SHA256SUMS"
+	archiveExt  = ".tar.gz"
+	expectedExt = ".json"
+)
+
+func main() {
+	enterHost()
+	if len(os.Args) != 3 {
+		fmt.Fprintln(os.Stderr, "usage: sample BINARY OUTDIR")
+		os.Exit(2)
+	}
+	if err := makeSample(os.Args[1], os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, "sample:", err)
+		os.Exit(1)
+	}
+}
+
+// makeSample writes the sample of a binary into the directory of its release, completely or not at all.
+func makeSample(binary, release string) error {
+	out := filepath.Join(release, sampleDir)
+	if _, err := os.Lstat(out); err == nil {
+		return fmt.Errorf("%s exists: the sample of a release is never made again", out)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	binary, err := filepath.Abs(binary)
+	if err != nil {
+		return err
+	}
+	if err := probeNamespaces(binary); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(release, 0o755); err != nil {
+		return err
+	}
+	staged, err := os.MkdirTemp(release, sampleDir+".")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(staged)
+	for _, name := range slices.Sorted(maps.Keys(scenarios)) {
+		if err := makeScenario(binary, name, staged); err != nil {
+			return fmt.Errorf("scenario %s: %w", name, err)
+		}
+	}
+	sums, err := checksums(staged)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(os.WriteFile(filepath.Join(staged, sumsName), []byte(sums), 0o644), os.Chmod(staged, 0o755))
+	if err != nil {
+		return err
+	}
+	return os.Rename(staged, out)
+}
+
+func makeScenario(binary, name, out string) (err error) {
+	parent, err := os.MkdirTemp("", "sample")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(parent)
+	t := &failures{}
+	defer func() {
+		if p := recover(); p == t {
+			err = errors.New(t.String())
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	s := newSite(t, binary, parent, true)
+	scenarios[name](s)
+	s.MadeAt = time.Now().UTC()
+	require.NoError(t, writeArchive(filepath.Join(out, name+archiveExt), s.dir))
+	doc, err := json.MarshalIndent(s.expected, "", "  ")
+	require.NoError(t, err)
+	return os.WriteFile(filepath.Join(out, name+expectedExt), append(doc, '\n'), 0o644)
+}
+
+// failures stands in for a testing.T, so that the maker and the tests can share a site.
+type failures struct{ strings.Builder }
+
+func (f *failures) Errorf(format string, args ...any) { fmt.Fprintf(f, format, args...) }
+func (f *failures) FailNow()                          { panic(f) }
+
+// checksums returns the content of SHA256SUMS for a directory, in the format of sha256sum.
+func checksums(dir string) (string, error) {
+	sums, err := hashFiles(dir, func(name string) bool { return name != sumsName })
+	var list strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(sums)) {
+		fmt.Fprintf(&list, "%s  %s\n", sums[name], name)
+	}
+	return list.String(), err
+}

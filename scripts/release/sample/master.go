@@ -1,0 +1,96 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/fixtures"
+)
+
+// moment describes the files of a master after a commit. It is computed from those files, without zodbrepl.
+type moment struct {
+	TID string `json:"tid"`
+	files
+}
+
+// files has the hashes of a Data.fs, and of its blobs by their paths in the blob directory.
+type files struct {
+	Size   int               `json:"size"`
+	SHA256 string            `json:"sha256"`
+	Blobs  map[string]string `json:"blobs"`
+}
+
+// Each commit writes both objects, so a pack keeps the last transaction alone.
+const (
+	pageOID filestorage.OID = 1
+	blobOID filestorage.OID = 2
+
+	revisionsDir = "/blobs/0x00/0x00/0x00/0x00/0x00/0x00/0x00/0x02/"
+	blobRecord   = "\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."
+)
+
+// Sizes of a page.
+const (
+	small = 20       // does not compress
+	large = 70 << 10 // more than an end hash covers
+	huge  = 9 << 19  // more than a gzip member, a zstd frame, and a leaf of raw_tree_sha256
+)
+
+// files hashes the Data.fs and the blobs in a directory.
+func (s *site) files(dir string) files {
+	data := s.read(dir + "/Data.fs")
+	blobs, err := hashFiles(s.path(dir+"/blobs"), func(name string) bool { return strings.HasSuffix(name, ".blob") })
+	require.NoError(s.t, err)
+	return files{len(data), hash(data), blobs}
+}
+
+// create makes the empty database and the empty repository of a master.
+func (s *site) create(host string) {
+	s.mkdir(host+"/repo", host+"/blobs/tmp")
+	require.NoError(s.t, os.WriteFile(s.path(host+"/blobs/.layout"), []byte("bushy"), 0o644))
+	require.NoError(s.t, os.WriteFile(s.path(host+"/Data.fs"), []byte("FS30"), 0o644))
+}
+
+func (s *site) open(host string) *fixtures.Grower {
+	g, err := fixtures.Open(s.path(host+"/Data.fs"), fixtures.Options{Now: s.now, NoSync: true})
+	require.NoError(s.t, err)
+	return g
+}
+
+// commit commits a page of that size and a blob on a host, and records the moment under a label.
+func (s *site) commit(host, label string, size int) moment {
+	g := s.open(host)
+	defer g.Close()
+	txn := g.Begin("admin", label, nil)
+	tid := txn.TID().String()
+	txn.Store(pageOID, bytes.Repeat([]byte(tid), size/len(tid)+1)[:size])
+	txn.Store(blobOID, []byte(blobRecord))
+	s.mkdir(host + revisionsDir)
+	require.NoError(s.t, os.WriteFile(s.path(host+revisionsDir+blobName(tid)), []byte("blob of "+tid), 0o440))
+	require.NoError(s.t, txn.Vote())
+	_, err := txn.Finish()
+	require.NoError(s.t, err)
+	m := moment{tid, s.files(host)}
+	s.Moments[label] = append(s.Moments[label], m)
+	return m
+}
+
+// pack packs the database of a host up to its last transaction.
+func (s *site) pack(host string) {
+	g := s.open(host)
+	defer g.Close()
+	require.NoError(s.t, g.Pack(g.LastTID()))
+	for _, name := range s.glob(host + revisionsDir + "*.blob") {
+		if filepath.Base(name) != blobName(g.LastTID().String()) {
+			require.NoError(s.t, os.Remove(s.path(name)))
+		}
+	}
+}
+
+func blobName(tid string) string { return fmt.Sprintf("0x%s.blob", tid) }

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
+	"zodbrepl/scripts/interop/built"
+)
+
+const (
+	checkout = "../../.."
+	released = checkout + "/fixtures/released"
+)
+
+var binary string
+
+func TestMain(m *testing.M) {
+	enterHost()
+	built.Main(m, checkout, &binary)
+}
+
+// forEachRelease runs a subtest with the sample directory of each release.
+func forEachRelease(t *testing.T, test func(t *testing.T, dir string)) {
+	t.Parallel()
+	releases, err := os.ReadDir(released)
+	require.NoError(t, err)
+	releases = slices.DeleteFunc(releases, func(e os.DirEntry) bool { return !e.IsDir() })
+	require.NotEmpty(t, releases, "%s has no release", released)
+	for _, release := range releases {
+		t.Run(release.Name(), func(t *testing.T) { test(t, filepath.Join(released, release.Name(), sampleDir)) })
+	}
+}
+
+// forEachSample runs a subtest with a copy of each scenario that a release has, if pick finds a check for it.
+func forEachSample(t *testing.T, inPlace bool, pick func(check) func(*site)) {
+	forEachRelease(t, func(t *testing.T, dir string) {
+		archives, err := filepath.Glob(filepath.Join(dir, "*"+archiveExt))
+		require.NoError(t, err)
+		require.NotEmpty(t, archives, "%s has no sample", dir)
+		for _, archive := range archives {
+			name := strings.TrimSuffix(filepath.Base(archive), archiveExt)
+			require.Contains(t, checks, name, "nothing opens %s", archive)
+			test := pick(checks[name])
+			if test == nil {
+				continue
+			}
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				s := newSite(t, binary, t.TempDir(), inPlace)
+				extract(t, archive, s.dir)
+				doc, err := os.ReadFile(filepath.Join(dir, name+expectedExt))
+				require.NoError(t, err)
+				require.NoError(t, json.Unmarshal(doc, &s.expected))
+				s.clock = s.MadeAt.Add(time.Hour)
+				test(s)
+			})
+		}
+	})
+}
+
+func extract(t *testing.T, path, dir string) {
+	f, err := os.Open(path)
+	require.NoError(t, err)
+	defer f.Close()
+	compressed, err := gzip.NewReader(f)
+	require.NoError(t, err)
+	for archive := tar.NewReader(compressed); ; {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		require.NoError(t, err)
+		name, info := filepath.Join(dir, header.Name), header.FileInfo()
+		if info.IsDir() {
+			require.NoError(t, os.Mkdir(name, info.Mode()))
+			continue
+		}
+		content, err := io.ReadAll(archive)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(name, content, info.Mode()))
+		require.NoError(t, os.Chtimes(name, header.ModTime, header.ModTime))
+	}
+}
+
+func TestSamplesAreAsTheirReleasesWroteThem(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, dir string) {
+		want, err := os.ReadFile(filepath.Join(dir, sumsName))
+		require.NoError(t, err)
+		got, err := checksums(dir)
+		require.NoError(t, err)
+		require.Equal(t, string(want), got, "a sample never changes: restore it from git")
+	})
+}
+
+func TestASampleIsNotMadeAgain(t *testing.T) {
+	release := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(release, sampleDir), 0o755))
+	require.ErrorContains(t, makeSample(binary, release), "never made again")
+}
+
+func TestEveryScenarioHasACheck(t *testing.T) {
+	require.Equal(t, slices.Sorted(maps.Keys(scenarios)), slices.Sorted(maps.Keys(checks)))
+}
+
+func TestReleasedDataIsReadAndLeftUnchanged(t *testing.T) {
+	forEachSample(t, false, func(c check) func(*site) {
+		if c.read == nil {
+			return nil
+		}
+		return func(s *site) { s.unchanged(".", func() { c.read(s) }) }
+	})
+}
+
+// This is an upgrade: each node has its host name and its paths, and finds its own state and hints.
+func TestReleasedNodesContinueInPlace(t *testing.T) {
+	if err := probeNamespaces(binary); err != nil {
+		require.Empty(t, os.Getenv("TEST_NAMESPACES"), "TEST_NAMESPACES is set: %v", err)
+		t.Skip(err)
+	}
+	forEachSample(t, true, func(c check) func(*site) { return c.resume })
+}
+
+// The files were moved to another host and path, where a master needs --adopt. This works without namespaces.
+func TestReleasedNodesContinueAfterAMove(t *testing.T) {
+	if probeNamespaces(binary) == nil {
+		testkit.Long(t, "the same checks run in place")
+	}
+	forEachSample(t, false, func(c check) func(*site) { return c.resume })
+}

@@ -1,0 +1,164 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The commands that make a sample see the directory of the site at siteRoot.
+const (
+	mountPoint = "/srv"
+	siteName   = "sample"
+	siteRoot   = mountPoint + "/" + siteName
+)
+
+// site is a directory that several hosts share. Host bms1 has bms1/Data.fs, bms1/blobs and the repository bms1/repo;
+// share is a target. Paths are relative to the directory.
+type site struct {
+	expected
+	t      require.TestingT
+	binary string
+	dir    string
+	// inPlace is true if commands have the host names and paths of the sample, and not those of this machine.
+	inPlace bool
+	// clock replaces the real one, unless it is zero. Each commit and each command advances it by a minute.
+	clock time.Time
+}
+
+// expected is the content of NAME.json. Add keys, but never change one: the files of earlier releases stay.
+type expected struct {
+	MadeAt time.Time `json:"made_at"`
+	// Moments has the master's files after each commit, under labels that the scenario chooses.
+	Moments map[string][]moment `json:"moments,omitempty"`
+	// Settings has the values in the configuration file.
+	Settings map[string][]string `json:"settings,omitempty"`
+}
+
+// newSite makes an empty site, which must be alone in the directory parent.
+func newSite(t require.TestingT, binary, parent string, inPlace bool) *site {
+	s := &site{t: t, binary: binary, dir: filepath.Join(parent, siteName), inPlace: inPlace}
+	s.Moments = map[string][]moment{}
+	s.mkdir(".")
+	return s
+}
+
+// probeNamespaces returns an error if this machine cannot run commands in place.
+func probeNamespaces(binary string) error {
+	parent, err := os.MkdirTemp("", "probe")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(parent)
+	if err := os.Mkdir(filepath.Join(parent, siteName), 0o755); err != nil {
+		return err
+	}
+	cmd := exec.Command(binary, "--version")
+	onHost(cmd, "bms1", parent)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot run %s in user, mount and UTS namespaces: %w\n%s", binary, err, out)
+	}
+	return nil
+}
+
+func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+
+func (s *site) mkdir(names ...string) {
+	for _, name := range names {
+		require.NoError(s.t, os.MkdirAll(s.path(name), 0o755))
+	}
+}
+
+func (s *site) read(name string) []byte {
+	content, err := os.ReadFile(s.path(name))
+	require.NoError(s.t, err)
+	return content
+}
+
+func (s *site) glob(pattern string) []string {
+	names, err := fs.Glob(os.DirFS(s.dir), pattern)
+	require.NoError(s.t, err)
+	return names
+}
+
+// only requires that one file matches a pattern, and returns its name.
+func (s *site) only(pattern string) string {
+	names := s.glob(pattern)
+	require.Len(s.t, names, 1, pattern)
+	return names[0]
+}
+
+func (s *site) now() time.Time {
+	if s.clock.IsZero() {
+		return time.Now()
+	}
+	s.clock = s.clock.Add(time.Minute)
+	return s.clock
+}
+
+// process is a run of zodbrepl.
+type process struct {
+	*exec.Cmd
+	stdout, stderr bytes.Buffer
+}
+
+// start starts zodbrepl on a host. line has arguments that are separated by spaces, and more has further ones.
+func (s *site) start(host, line string, more ...string) *process {
+	p := &process{Cmd: exec.Command(s.binary, append(strings.Fields(line), more...)...)}
+	p.Dir, p.Stdout, p.Stderr = s.dir, &p.stdout, &p.stderr
+	// Neither the environment nor the configuration file of this machine may add a setting.
+	p.Env = []string{"PATH=/usr/bin:/bin", "TZ=UTC", "ZODBREPL_CONFIG=" + os.DevNull}
+	if !s.clock.IsZero() {
+		p.Env = append(p.Env, "ZODBREPL_NOW="+s.now().Format(time.RFC3339))
+	}
+	if s.inPlace {
+		onHost(p.Cmd, host, filepath.Dir(s.dir))
+	}
+	require.NoError(s.t, p.Start())
+	return p
+}
+
+// kill ends a process that may still be running.
+func (p *process) kill() {
+	_ = p.Process.Kill()
+	_ = p.Wait()
+}
+
+// wait waits for a process, which must exit with that code.
+func (s *site) wait(p *process, code int) *process {
+	err := p.Wait()
+	require.Equal(s.t, code, p.ProcessState.ExitCode(), "%s: %v\n%s%s", p.Args, err, &p.stdout, &p.stderr)
+	return p
+}
+
+// run runs a command that must succeed, and returns its standard output.
+func (s *site) run(host, line string, more ...string) string {
+	return s.wait(s.start(host, line, more...), 0).stdout.String()
+}
+
+// fail runs a command that must exit with that code, and returns its standard error.
+func (s *site) fail(code int, host, line string, more ...string) string {
+	return s.wait(s.start(host, line, more...), code).stderr.String()
+}
+
+// nodeFiles returns the options that name the Data.fs and the blob directory of a host.
+func nodeFiles(host string) string {
+	return fmt.Sprintf(" --data %s/Data.fs --blobs %[1]s/blobs ", host)
+}
+
+// backup backs a host up into its repository, and returns the output.
+func (s *site) backup(host, options string) string {
+	return s.run(host, "backup -r "+host+"/repo"+nodeFiles(host)+options)
+}
+
+// watch lets a host apply everything that a repository has.
+func (s *site) watch(host, from string, options ...string) {
+	s.run(host, "watch --once --from "+from+nodeFiles(host), options...)
+}
