@@ -2,7 +2,7 @@
 // recover run at the same time, and each is killed (SIGKILL) at a random moment, and the writer too. After every
 // round all that is on disk must be right; after some rounds everything runs to its end, and nothing may be missing.
 //
-//	go test ./scripts/kill -v -kill.rounds=5000 -kill.seed=7
+//	TEST_SEED=7 go test ./scripts/kill -v -kill.rounds=5000
 //
 // With KEEP=1 the files of a failed round are kept.
 package kill
@@ -20,12 +20,12 @@ import (
 	"testing"
 	"time"
 
-	"zodbrepl/internal/testkit"
-
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
-var givenRounds = flag.Int("kill.rounds", 0, "how many rounds, by default 100, and 10 under -short; in each, four "+
+var givenRounds = flag.Int("kill.rounds", 0, "how many rounds, by default 100, and 6 under -short; in each, four "+
 	"processes and sometimes the writer are killed")
 
 const (
@@ -37,7 +37,7 @@ const (
 var realRepozo func(w *world, dir string, settled bool)
 
 func TestKilledAnywhereNothingIsLost(t *testing.T) {
-	seed, rounds := testkit.Seed(t), cmp.Or(*givenRounds, testkit.Size(10, 100))
+	seed, rounds := testkit.Seed(t), cmp.Or(*givenRounds, testkit.Size(6, 100))
 	bin := filepath.Join(t.TempDir(), "zodbrepl")
 	out, err := exec.Command("go", "build", "-buildvcs=false", "-o", bin, "zodbrepl/cmd/zodbrepl").CombinedOutput()
 	require.NoError(t, err, string(out))

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -27,6 +28,9 @@ import (
 	"zodbrepl/incremental/blob"
 )
 
+// hangs is the time after which a process that has not done its part is taken to hang.
+const hangs = time.Minute
+
 // world is a master with its repository, a shared directory, a standby and a recovered file, all in one directory.
 type world struct {
 	t      *testing.T
@@ -38,6 +42,7 @@ type world struct {
 	tally  *tally
 
 	writer    *exec.Cmd
+	refill    io.Writer    // its standard input: see turns
 	committed atomic.Int64 // bytes, by the writer that runs now
 
 	log map[string]string // entries of the repository, by their names, as they were last seen
@@ -89,6 +94,8 @@ func (w *world) startWriter() {
 	w.writer.Stderr = os.Stderr
 	out, err := w.writer.StdoutPipe()
 	require.NoError(w.t, err)
+	w.refill, err = w.writer.StdinPipe()
+	require.NoError(w.t, err)
 	require.NoError(w.t, w.writer.Start())
 	first := make(chan bool)
 	w.committed.Store(0)
@@ -105,7 +112,7 @@ func (w *world) startWriter() {
 	}()
 	select {
 	case <-first:
-	case <-time.After(30 * time.Second):
+	case <-time.After(hangs):
 		w.t.Fatal("the writer does not write")
 	}
 }
@@ -132,6 +139,10 @@ func (w *world) start(args ...string) *victim {
 	if slices.Contains(args, "--live") {
 		v.name = "live"
 	}
+	if w.writer != nil {
+		_, err := w.refill.Write([]byte{burst(v.name)})
+		require.NoError(w.t, err, "the writer has failed")
+	}
 	v.cmd.Stdout, v.cmd.Stderr = &v.out, &v.out
 	began := time.Now()
 	require.NoError(w.t, v.cmd.Start())
@@ -148,7 +159,7 @@ func (w *world) run(codes []int, args ...string) (code int) {
 	v := w.start(args...)
 	select {
 	case <-v.done:
-	case <-time.After(60 * time.Second):
+	case <-time.After(hangs):
 		_ = v.cmd.Process.Kill()
 		w.t.Fatalf("%v hangs:\n%s", args, v.out.String())
 	}

@@ -1,9 +1,11 @@
 package kill
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -44,7 +46,7 @@ func write(data, history string, seed uint64) error {
 	}
 	rng := rand.New(rand.NewPCG(seed, 1))
 	var recent []filestorage.TID
-	for {
+	for range turns() {
 		t := g.BeginRandom(rng, 1+rng.IntN(4), 400)
 		if rng.IntN(3) == 0 {
 			if err := addBlobs(t, rng, filepath.Join(filepath.Dir(data), "blobs")); err != nil {
@@ -78,6 +80,32 @@ func write(data, history string, seed uint64) error {
 		}
 		pause(rng, 8*time.Millisecond)
 	}
+	return errors.New("the test has ended")
+}
+
+// burst is the number of transactions that the writer may make beside a command: about as many as it makes on an idle
+// machine. Without a limit, a slow machine would get a larger database, and so become slower still.
+func burst(command string) byte {
+	if command == "live" {
+		return 200
+	}
+	return 30
+}
+
+// turns has a value for each transaction that the writer may make. A byte on standard input refills it to that number,
+// and the end of the input closes it.
+func turns() <-chan struct{} {
+	left := make(chan struct{}, math.MaxUint8)
+	go func() {
+		defer close(left)
+		in := bufio.NewReader(os.Stdin)
+		for n, err := burst(""), error(nil); err == nil; n, err = in.ReadByte() {
+			for range int(n) - len(left) {
+				left <- struct{}{}
+			}
+		}
+	}()
+	return left
 }
 
 // addBlobs adds revisions of some blobs to a transaction, as ZODB does: their files have their names before the vote.
