@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // bench is make bench on a small file, in a directory that it makes.
@@ -33,6 +35,7 @@ func bench(t *testing.T, arguments ...string) (cmd *exec.Cmd, dir string, out *b
 }
 
 func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
+	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
 	cmd, dir, out := bench(t, "--size", "4", "--long", "10,20",
 		"--tables", "commands,growth,history,latency,cache,blobs,zeo") // live takes minutes at any size
@@ -53,6 +56,7 @@ func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
 }
 
 func TestABenchThatIsInterruptedLeavesNothing(t *testing.T) {
+	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
 	for name, signal := range map[string]syscall.Signal{"by the keyboard": syscall.SIGINT,
 		"by a signal to end": syscall.SIGTERM} {
@@ -95,6 +99,7 @@ bench.main()
 `
 
 func TestABenchThatIsInterruptedAsAProcessStartsLeavesNone(t *testing.T) {
+	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
 	cmd, dir, out := bench(t, "--size", "8", "--tables", "commands")
 	cmd.Args = append([]string{cmd.Args[0], "-c", endsAsItStarts}, cmd.Args[2:]...)
@@ -106,6 +111,7 @@ func TestABenchThatIsInterruptedAsAProcessStartsLeavesNone(t *testing.T) {
 }
 
 func TestABenchWithoutRoomIsRefused(t *testing.T) {
+	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
 	cmd, dir, out := bench(t, "--size", "1000000000", "--tables", "commands")
 	require.Error(t, cmd.Run())

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/testkit"
 )
 
 // TestAnIncrementListsTheBlobs that is_blob_record of ZODB finds, through zc.zlibstorage too, and no others.
@@ -86,24 +87,26 @@ func TestBlobsAreBackedUpBesideZODB(t *testing.T) {
 				zodbrepl(t, "watch", "--once", "--from", string(there), "--data", standby, "--blobs", standbyBlobs)
 				zodbrepl(t, "verify", "--quick", "-r", string(there), "--blobs", standbyBlobs)
 			}
-			done := make(chan answer)
-			go func() {
-				done <- p.do("write blobs", call{"data": data, "directory": blobs, "seconds": 6, "keep_old": keep})
-			}()
-			until(t, "there is a blob directory", func() bool {
-				found, _ := filepath.Glob(blobs + "/.layout")
-				return len(found) > 0
-			})
-			var written map[string]string
-			for backups := 0; written == nil; backups++ {
-				backup()
-				follow()
-				select {
-				case a := <-done:
-					written = a.Blobs
-					require.Greater(t, backups, 2)
-				default:
+			written := make(map[string]string)
+			for beside := 0; beside < 3 || stored(t, repo, written)[blob.Stored] <= 20; {
+				done := make(chan answer, 1)
+				go func() {
+					var a answer
+					defer func() { done <- a }() // also when the call fails
+					a = p.do("write blobs", call{"data": data, "directory": blobs, "keep_old": keep,
+						"seconds": testkit.Size(1, 6)})
+				}()
+				until(t, "there is a blob directory", func() bool {
+					found, _ := filepath.Glob(blobs + "/.layout")
+					return len(found) > 0
+				})
+				for ; len(done) == 0; beside++ {
+					backup()
+					follow()
 				}
+				a := <-done
+				require.NotEmpty(t, a.Blobs)
+				maps.Copy(written, a.Blobs)
 			}
 			backup()
 			for _, dir := range []incremental.Dir{repo, there} {

@@ -2,5 +2,5 @@
 //
 //	make interop
 //
-// It needs the Python environments .venv and .venv58, which scripts/venv.sh makes.
+// It needs the Python environment .venv, and without -short also .venv58, which scripts/venv.sh makes.
 package interop

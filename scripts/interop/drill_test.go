@@ -17,7 +17,7 @@ func TestADrillOpensTheDataFsWithZODB(t *testing.T) {
 	for _, file := range []string{"undo.fs", "blobs-zlib.fs", "nothing.fs"} {
 		data, repo := fixturetest.Copy(t, file), t.TempDir()
 		zodbrepl(t, "backup", "-f", data, "-r", repo, "--no-blobs")
-		for name, venv := range versions {
+		for name, venv := range versions() {
 			var d incremental.Drill
 			out := zodbrepl(t, "drill", "-r", repo, "--scratch", t.TempDir(), "--no-blobs", "--python",
 				python(t, venv), "--json")

@@ -176,8 +176,9 @@ func TestFailoverOfARealZEOAndBack(t *testing.T) {
 			now, ok := statusOf(t, standby.data)
 			return ok && now.LastTID > st.LastTID && now.Condition.Name == "current"
 		})
-		shipped := writers[0].count()
-		until(t, "clients go on", func() bool { return writers[0].count() > shipped+5 })
+		// The backups stop wherever they are, a moment before the rest, so that some commits are surely not shipped.
+		require.NoError(t, syscall.Kill(-master.backups.Process.Pid, syscall.SIGSTOP))
+		writers[0].commitsAgain(t)
 		master.kill()
 		tids := acked(writers)
 		w := standby.watch

@@ -21,10 +21,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/testkit"
 )
-
-// liveTime is how long a live master is followed.
-const liveTime = 20 * time.Second
 
 // server starts a real ZEO server on a Data.fs. The socket's path must be short, so it has a directory of its own.
 func server(t *testing.T, data, socket string) *exec.Cmd {
@@ -97,6 +95,17 @@ func (w *writer) count() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.acked)
+}
+
+// commitsAgain waits for five acknowledged commits that began after the call.
+func (w *writer) commitsAgain(t *testing.T) {
+	t.Helper()
+	now := filestorage.TIDFromTime(time.Now())
+	until(t, "the client commits again", func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return len(w.acked) >= 5 && w.acked[len(w.acked)-5] > now
+	})
 }
 
 // stop lets it finish its commit.
@@ -238,10 +247,11 @@ func TestALiveMaster(t *testing.T) {
 	w := watch(t, share, standby)
 
 	// Followed while they write. The repository's stamps are a second apart, so a second a backup is enough.
+	liveTime := testkit.Size(3*time.Second, 20*time.Second) // at least
 	states, packs := 0, 0
 	start := time.Now()
 	for n := 0; time.Since(start) < liveTime || packs < 2 || states < 10; n++ {
-		require.Less(t, time.Since(start), liveTime+patience, "%d packs, %d states", packs, states)
+		require.Less(t, n, 10_000, "%d packs, %d states", packs, states)
 		history.look(t)
 		if time.Since(start) > liveTime/3*time.Duration(packs+1) && packs < 2 {
 			client(t, "pack", socket)
@@ -262,8 +272,8 @@ func TestALiveMaster(t *testing.T) {
 	require.Greater(t, len(history.files), 1, "packs made new files")
 	var acked []filestorage.TID
 	for _, wr := range writers {
+		until(t, "each writer has made many commits", func() bool { return wr.count() > 20 })
 		wr.stop(t)
-		require.Greater(t, len(wr.acked), 20)
 		acked = append(acked, wr.acked...)
 	}
 	t.Logf("%d commits, %d states of the standby checked", len(acked), states)
@@ -296,8 +306,7 @@ func TestALiveMaster(t *testing.T) {
 	writers = []*writer{newWriter(t, socket, "one"), newWriter(t, socket, "two")}
 	until(t, "both writers commit again", func() bool { return writers[0].count() > 5 && writers[1].count() > 5 })
 	zodbrepl(t, "backup", "-f", data, "-r", repo, "--ship", share)
-	shipped := writers[0].count()
-	until(t, "commits that are never shipped", func() bool { return writers[0].count() > shipped+5 })
+	writers[0].commitsAgain(t) // these are never shipped
 	require.NoError(t, zeo.Process.Kill())
 	acked = nil
 	for _, wr := range writers {

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -19,11 +20,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/built"
 )
 
-// versions are the ZODBs that we must get on with, by their environment.
-var versions = map[string]string{"ZODB 6.4": ".venv", "ZODB 5.8": ".venv58"}
+// versions returns the ZODBs that we must get on with, by their environment; under -short only the newest.
+func versions() map[string]string {
+	return testkit.Size(map[string]string{"ZODB 6.4": ".venv"},
+		map[string]string{"ZODB 6.4": ".venv", "ZODB 5.8": ".venv58"})
+}
 
 // binary is the real command, built once.
 var binary string
@@ -38,7 +43,8 @@ func TestMain(m *testing.M) { built.Main(m, root, &binary, environments) }
 
 // environments fails when a ZODB is not installed.
 func environments() error {
-	for name, venv := range versions {
+	flag.Parse() // for -short
+	for name, venv := range versions() {
 		if _, err := os.Stat(filepath.Join(root, venv, "bin", "repozo")); err != nil {
 			return fmt.Errorf("%s is needed and %s is not there: run scripts/venv.sh first, or make interop (%w)",
 				name, venv, err)
@@ -50,7 +56,7 @@ func environments() error {
 // eachVersion runs a test with either ZODB.
 func eachVersion(t *testing.T, test func(t *testing.T, p *peer)) {
 	t.Helper()
-	for name, venv := range versions {
+	for name, venv := range versions() {
 		t.Run("with "+name, func(t *testing.T) {
 			t.Parallel()
 			test(t, newPeer(t, venv))

@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/testkit"
 )
 
 // Every command stays under 100 MiB on a host of many cores, where most is under way at once.
@@ -29,7 +30,7 @@ func TestEveryCommandTakesLittleMemory(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, g.Close())
-	for _, codec := range []string{"gzip", "zstd", "none"} {
+	for _, codec := range testkit.Size([]string{"gzip"}, []string{"gzip", "zstd", "none"}) {
 		t.Run(codec, func(t *testing.T) { takeLittleMemory(t, data, codec) })
 	}
 	run(t, "check-fs", "-f", data)
@@ -38,6 +39,7 @@ func TestEveryCommandTakesLittleMemory(t *testing.T) {
 
 // An increment names a million blobs.
 func TestManyBlobsTakeLittleMemory(t *testing.T) {
+	testkit.Long(t, "fewer blobs would not exceed the limit")
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "Data.fs")
 	g, err := fixtures.Create(data, fixtures.Options{NoSync: true})

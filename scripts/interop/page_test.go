@@ -15,12 +15,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/monitor"
 )
 
 // The page has the role, each problem that check finds and its remedy, in every state of a site. It does not scroll to
 // the side on a phone, needs no other server and no script, and is live with one. With PAGES=DIR, pictures are there.
 func TestThePageInABrowser(t *testing.T) {
+	testkit.Long(t, "it needs a browser")
 	out, err := exec.Command("../debian.sh", "chromium-headless-shell").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	all := states(t)

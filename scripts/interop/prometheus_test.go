@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // promtool runs the tool of Prometheus, which must find nothing to complain about.
@@ -32,6 +34,7 @@ func promtool(t *testing.T, in []byte, args ...string) {
 }
 
 func TestTheAlertsOfPrometheusFireWhenTheyShould(t *testing.T) {
+	testkit.Long(t, "it needs Prometheus")
 	promtool(t, nil, "check", "rules", "--lint=all", "--lint-fatal", "../monitoring/zodbrepl.rules.yml")
 	promtool(t, nil, "test", "rules", "../monitoring/zodbrepl.test.yml")
 }
@@ -69,6 +72,7 @@ func get(t *testing.T, url string) string {
 // node_exporter reads the file of check, Prometheus reads that and a watch, and each panel of the dashboard shows
 // something.
 func TestPrometheusReadsTheMetrics(t *testing.T) {
+	testkit.Long(t, "it needs Prometheus")
 	out, err := exec.Command("../debian.sh", "prometheus-node-exporter").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	dir := t.TempDir()

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testkit"
 )
 
 // xfs makes a file system in a file and mounts it.
@@ -22,6 +24,7 @@ func xfs(t *testing.T) string {
 
 // TestAPlainFullSharesItsBlocksWithDataFs on a file system that can do that, and is a copy all the same.
 func TestAPlainFullSharesItsBlocksWithDataFs(t *testing.T) {
+	testkit.Long(t, "it needs XFS")
 	t.Parallel()
 	dir := xfs(t)
 	used := func() int64 {
@@ -33,7 +36,7 @@ func TestAPlainFullSharesItsBlocksWithDataFs(t *testing.T) {
 		require.NoError(t, unix.Statfs(dir, &st))
 		return int64(st.Blocks-st.Bfree) * st.Bsize
 	}
-	p := newPeer(t, versions["ZODB 6.4"])
+	p := newPeer(t, ".venv")
 	data, repo, out := filepath.Join(dir, "Data.fs"), mkdir(t, dir, "repo"), filepath.Join(dir, "out.fs")
 	var want []byte
 	for len(want) < 8<<20 {

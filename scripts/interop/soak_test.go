@@ -47,6 +47,7 @@ type soak struct {
 //
 //	go test -tags interop ./scripts/interop -run TestARealServerIsKilledAtAnyMoment -v -timeout 0 -soak.rounds=1000
 func TestARealServerIsKilledAtAnyMoment(t *testing.T) {
+	testkit.Long(t, "it takes minutes")
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(testkit.Seed(t), 0))
 	for left := *soakRounds; left > 0 && !t.Failed(); left -= 24 {

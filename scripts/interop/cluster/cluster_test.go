@@ -252,7 +252,7 @@ func (s *site) play(chosen string, all []fault) {
 		}
 		return
 	}
-	random := mathrand.New(mathrand.NewPCG(testkit.Seed(t), uint64(len(all))))
+	random := mathrand.New(mathrand.NewPCG(testkit.Seed(s.t), uint64(len(all))))
 	for n := range *rounds {
 		one := all[random.IntN(len(all))]
 		s.t.Logf("round %d", n+1)

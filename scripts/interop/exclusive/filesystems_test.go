@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/userspace"
 	"zodbrepl/transport/placetest"
 )
@@ -145,6 +146,7 @@ func (f fileSystem) repository(t *testing.T) (dir, behind string) {
 }
 
 func TestEachFileSystemCreatesExclusively(t *testing.T) {
+	testkit.Long(t, "it races on seven file systems")
 	require.Zero(t, os.Geteuid(), "file systems are mounted by root")
 	for _, c := range []struct {
 		name string

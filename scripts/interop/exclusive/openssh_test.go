@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/userspace"
 )
 
@@ -31,8 +32,8 @@ func url(dir string) string { return "sftp://localhost" + dir }
 func TestOpenSSHCreatesExclusively(t *testing.T) {
 	for _, without := range []string{"", "hardlink"} {
 		t.Run("without "+without, func(t *testing.T) {
-			dir, _ := kernels(ext4)(t).repository(t)
-			race(t, url(dir), openSSH(t, without), dir, rounds)
+			dir, _ := kernels(testkit.Size(tmpfs, ext4))(t).repository(t)
+			race(t, url(dir), openSSH(t, without), dir, testkit.Size(shortRounds, rounds))
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -42,6 +43,7 @@ type racer struct {
 	Server string // how a process that serves SFTP is started; "": the repository is a directory
 	Shared string // the counter, then the outcomes of each racer
 	ID, Of int    // of so many
+	First  int    // the number of the entry of the first round
 	Rounds int
 }
 
@@ -92,7 +94,7 @@ func (r racer) run() error {
 				return errors.New("another racer has died")
 			}
 		}
-		switch err := place.Create(context.Background(), entryName(round), entryOf(round, r.ID)); {
+		switch err := place.Create(context.Background(), entryName(r.First+round), entryOf(round, r.ID)); {
 		case err == nil:
 			outcomes[round] = byte(won)
 		case errors.Is(err, incremental.ErrExists):
@@ -122,15 +124,28 @@ func TestMain(m *testing.M) {
 }
 
 // race lets processes race for the names of the rounds in a repository. In each round exactly one wins, it knows, and
-// the file is its own. dir is where the repository can be looked at.
+// the file is its own. dir is where the repository can be looked at. The rounds are repeated until each racer has won,
+// which shows that there was a race.
 func race(t *testing.T, where, server, dir string, rounds int) {
 	t.Helper()
+	wins := make([]int, racers)
+	for heats := 0; slices.Contains(wins, 0); heats++ {
+		require.Less(t, heats, 100, "a racer never wins, so there is no race: %v", wins)
+		heat(t, racer{Where: where, Server: server, Of: racers, First: heats * rounds, Rounds: rounds}, dir, wins)
+	}
+	t.Logf("wins %v", wins)
+}
+
+// heat runs the rounds of a racer once with all racers, and adds to their wins.
+func heat(t *testing.T, r racer, dir string, wins []int) {
+	t.Helper()
+	rounds := r.Rounds
 	shared := filepath.Join(t.TempDir(), "shared")
 	require.NoError(t, os.WriteFile(shared, make([]byte, counterSize+racers*rounds), 0o600))
-	began := time.Now()
 	var running []*exec.Cmd
 	for id := range racers {
-		role, err := json.Marshal(racer{where, server, shared, id, racers, rounds})
+		r.Shared, r.ID = shared, id
+		role, err := json.Marshal(r)
 		require.NoError(t, err)
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), raceRole+"="+string(role), "GOMAXPROCS=1")
@@ -145,7 +160,6 @@ func race(t *testing.T, where, server, dir string, rounds int) {
 	require.False(t, failed, "a racer failed")
 	all, err := os.ReadFile(shared)
 	require.NoError(t, err)
-	wins := make([]int, racers)
 	for round := range rounds {
 		winner := -1
 		for id := range racers {
@@ -160,17 +174,13 @@ func race(t *testing.T, where, server, dir string, rounds int) {
 		}
 		require.GreaterOrEqual(t, winner, 0, "round %d: nobody won", round)
 		wins[winner]++
-		got, err := os.ReadFile(filepath.Join(dir, entryName(round)))
+		got, err := os.ReadFile(filepath.Join(dir, entryName(r.First+round)))
 		require.NoError(t, err)
 		require.Equal(t, string(entryOf(round, winner)), string(got), "round %d", round)
 	}
 	entries, err := os.ReadDir(filepath.Join(dir, "log"))
 	require.NoError(t, err)
-	require.Len(t, entries, rounds, "temporary files were left")
-	for id, n := range wins {
-		require.Positive(t, n, "racer %d never won: there was no race", id)
-	}
-	t.Logf("%d rounds in %s; wins %v", rounds, time.Since(began).Round(time.Millisecond), wins)
+	require.Len(t, entries, r.First+rounds, "temporary files were left")
 }
 
 func TestOfEightProcessesThatRaceExactlyOneWinsAndKnows(t *testing.T) {

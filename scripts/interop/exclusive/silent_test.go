@@ -27,6 +27,7 @@ import (
 // A file system whose server answers no request: not even SIGKILL ends a process that waits for it. The commands end
 // all the same, name it, and leave no lock; the other targets get everything.
 func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
+	testkit.Long(t, "it waits for real timeouts, and measures them")
 	binary := filepath.Join(t.TempDir(), "zodbrepl")
 	run(t, "go", "build", "-o", binary, "../../../cmd/zodbrepl")
 	served, server := serve(t, userspace.NoHardLinks)
@@ -132,6 +133,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 // A watch that waits for such a file system cannot end, but SIGTERM makes it free Data.fs, however long it has run and
 // whichever of its threads waits.
 func TestAWatchOfASilentFileSystemFreesItsData(t *testing.T) {
+	testkit.Long(t, "it waits for real timeouts, and measures them")
 	binary := filepath.Join(t.TempDir(), "zodbrepl")
 	run(t, "go", "build", "-o", binary, "../../../cmd/zodbrepl")
 	served, server := serve(t, userspace.Usual)

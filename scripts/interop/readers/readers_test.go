@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/built"
 )
 
@@ -35,7 +36,11 @@ func python(t *testing.T, file string, args ...string) {
 	t.Logf("%s", out)
 }
 
-func TestTheTestsOfZODBAndZEO(t *testing.T) { python(t, "suites.py") }
+// Under -short, those that have neither threads nor timeouts of their own, one of each kind.
+func TestTheTestsOfZODBAndZEO(t *testing.T) {
+	python(t, "suites.py", testkit.Size([]string{"testStoreTwoObjects", "testLoadBeforeUndo", "testSimpleHistory",
+		"testSimpleIteration", "testSimpleTransactionalUndo", "testReadMethods", "testWriteMethods"}, nil)...)
+}
 
 func TestTheAnswersAreThoseOfTheRealServer(t *testing.T) {
 	var files []string
@@ -48,9 +53,13 @@ func TestTheAnswersAreThoseOfTheRealServer(t *testing.T) {
 }
 
 func TestTLSBlobsAndTheToolsOfZODB(t *testing.T) {
+	testkit.Long(t, "it needs zodbtools")
 	zodbtools, err := filepath.Abs(filepath.Join(root, ".venv58", "bin", "python"))
 	require.NoError(t, err)
 	python(t, "tools.py", zodbtools)
 }
 
-func TestReadersUnderLoadAndAPromotion(t *testing.T) { python(t, "load.py") }
+func TestReadersUnderLoadAndAPromotion(t *testing.T) {
+	testkit.Long(t, "its 21 clients need the whole machine")
+	python(t, "load.py")
+}

@@ -52,7 +52,8 @@ func underWay(t *testing.T, dir, pattern string, n int64) {
 const inFlight = 128 * 32 << 10
 
 // Whatever breaks off a large file in its middle, the same run or the next one gets everything there, and not much
-// more is sent twice than was under way. The line carries 8 MiB a second, so that there is a middle.
+// more is sent twice than was under way. The line carries 8 MiB a second, so that there is a middle. Under -short it
+// stops in the middle, so that the test cannot come too late.
 func TestALargeFileThatIsBrokenOff(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -95,7 +96,11 @@ func TestALargeFileThatIsBrokenOff(t *testing.T) {
 			m.backup(16, 250_000)
 			m.backup(1, 500)
 			size := m.stored()
-			p.Rate(8 << 20)
+			if testing.Short() {
+				p.SilentAfter(size / 2)
+			} else {
+				p.Rate(8 << 20)
+			}
 			to := []string{"ship", "-r", m.repo, "--to", s.URLAt(p.Addr), "--json"}
 			ship := start(t, command(h, to...))
 			underWay(t, s.Dir, "*.fs.*.tmp", size/3)

@@ -190,7 +190,7 @@ func TestSeveralTargets(t *testing.T) {
 	fine, full := startSSHD(t, sshdOptions{chroot: true}), startSSHD(t, sshdOptions{small: "256k"})
 	readOnly, slow := startSSHD(t, sshdOptions{internal: "-R"}), startSSHD(t, sshdOptions{chroot: true})
 	p := sshtest.NewProxy(t, slow.Addr)
-	p.Rate(1 << 20)
+	p.SilentAfter(1 << 20)
 	h := fine.home()
 	all := []*sshd{full, readOnly, slow}
 	for _, s := range all {
@@ -208,7 +208,8 @@ func TestSeveralTargets(t *testing.T) {
 	ship := start(t, command(h, args...))
 	until(t, "the good one has all", func() bool { return entries(fine.Dir) == 2 })
 	require.Less(t, entries(slow.Dir), 2, "the slow one was not waited for")
-	p.Rate(0)
+	until(t, "the slow one is stuck", func() bool { return p.Up() >= 1<<20 })
+	p.Cut()
 	r := ship.wait()
 	require.Equal(t, 1, r.code, r.stderr)
 	results := readShipped(t, r.stdout)
@@ -231,6 +232,7 @@ func TestSeveralTargets(t *testing.T) {
 // The peer is stopped, with its connections open, and never continues: an error within a minute, with the usual
 // time-outs.
 func TestAHostThatHangsEndsInAnErrorWithinAMinute(t *testing.T) {
+	testkit.Long(t, "it waits for real timeouts, and measures them")
 	t.Parallel()
 	s := startSSHD(t, sshdOptions{chroot: true})
 	p := sshtest.NewProxy(t, s.Addr)
