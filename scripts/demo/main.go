@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"zodbrepl/fixtures"
 )
@@ -78,7 +77,7 @@ func (d *demo) master() {
 }
 
 func (d *demo) serve() {
-	d.server = d.start("grow -f bms1/Data.fs -interval 15ms -abort 0.2 -pack 0 -duration 2m -v")
+	d.server = d.start("grow -f bms1/Data.fs -interval 15ms -abort 0.2 -pack 0 -duration 1h -seed 1 -v")
 }
 
 // commit is a commit as grow prints it.
@@ -97,6 +96,11 @@ func (d *demo) commits() (cs []commit) {
 	return cs
 }
 
+func (d *demo) moreCommits() {
+	n := len(d.commits())
+	d.until("more commits", func() bool { return len(d.commits()) > n+20 })
+}
+
 func (d *demo) cron() {
 	d.title("Backups, as cron makes them")
 	d.tell("The first backup is a full. The ones after it are deltas, each as small as the changes since the last " +
@@ -104,7 +108,7 @@ func (d *demo) cron() {
 		"prints the result, which cron would not see.")
 	line := backup + " --ship shared"
 	d.check(strings.Contains(d.run(0, line+" -v"), "full"), "the first one is a full")
-	d.pause(time.Second)
+	d.moreCommits()
 	d.check(strings.Contains(d.run(0, line+" -v"), "delta"), "the second one is a delta")
 	d.tell("\nNow a loop runs backups in place of cron:")
 	d.loop = d.start("while sleep 1; do " + line + "; done")
@@ -190,7 +194,7 @@ func (d *demo) pack() {
 		"own file and then replaces that file, so that readers never see half of it.")
 	before, size := d.inode("bms2/Data.fs"), len(d.read("bms1/Data.fs"))
 	d.server.end(syscall.SIGTERM)
-	d.run(0, "grow -f bms1/Data.fs -count 1 -abort 0 -pack 1 -v")
+	d.run(0, "grow -f bms1/Data.fs -count 1 -abort 0 -pack 1 -seed 2 -v")
 	d.check(len(d.read("bms1/Data.fs")) < size, "the pack made the master's Data.fs shorter, from %d bytes to %d",
 		size, len(d.read("bms1/Data.fs")))
 	d.check(strings.Contains(d.run(0, backup+" --ship shared"), "packed"),
@@ -244,8 +248,7 @@ func (d *demo) staleMaster() {
 	d.tell("bms1 was not lost: its server still writes, and its cron job still runs. From now on its commits exist " +
 		"on no other host. They must not win, and bms1 must be notified. The promotion has ended the epoch of bms1 " +
 		"in the shared directory: nothing can follow there.")
-	n := len(d.commits())
-	d.until("more commits", func() bool { return len(d.commits()) > n+20 })
+	d.moreCommits()
 	d.run(3, backup+" --ship shared")
 	d.see("the target has the promotion: nothing was shipped")
 	d.run(3, backup)
@@ -266,7 +269,7 @@ func (d *demo) newHistory() {
 	backups, entries := d.files("bms1/backups/*fsz"), d.files("bms1/backups/log/00001-*")
 	stale := entries[len(entries)-2] // behind it is the end of the epoch
 	d.run(0, "cp "+backups[len(backups)-1]+" shared/ && cp "+stale+" shared/log/")
-	d.run(0, "grow -f bms2/Data.fs -count 30 -interval 5ms -abort 0.2 -pack 0")
+	d.run(0, "grow -f bms2/Data.fs -count 30 -interval 5ms -abort 0.2 -pack 0 -seed 3")
 	out := d.run(0, "zodbrepl backup -f bms2/Data.fs -r shared")
 	d.check(strings.Contains(out, "quarantine"), "the backup reports, unasked, that it has renamed the stale one")
 	d.tell("\nA third host, bms3, follows the new master. It builds its Data.fs from the last full of bms1 and the " +

@@ -216,12 +216,15 @@ func (a *actor) end(sig syscall.Signal) int {
 	return a.cmd.ProcessState.ExitCode()
 }
 
+// hangs is the time after which the demo gives up waiting.
+const hangs = time.Minute
+
 // wait waits for the process to end by itself.
 func (s *stage) wait(a *actor) int {
 	select {
 	case <-a.done:
 		return a.cmd.ProcessState.ExitCode()
-	case <-time.After(20 * time.Second):
+	case <-time.After(hangs):
 		s.failf("%s did not end:\n%s", a.cmd, a.said())
 	}
 	return -1
@@ -229,7 +232,7 @@ func (s *stage) wait(a *actor) int {
 
 // until waits for something to become true.
 func (s *stage) until(what string, ok func() bool) {
-	for end := time.Now().Add(20 * time.Second); !ok(); {
+	for end := time.Now().Add(hangs); !ok(); {
 		if s.ctx.Err() != nil || time.Now().After(end) {
 			s.failf("waited in vain: %s", what)
 		}
