@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Makes the Python environments with the real ZODB for the tests and for fixtures/make.py:
+# Makes the Python environments for the tests, for fixtures/make.py and for make lint:
 #
 #   .venv     today's ZODB, ZEO and zc.zlibstorage                    (requirements.txt)
 #   .venv58   ZODB 5.8.1, which many sites still use, and zodbtools,
 #             whose last version does not run with ZODB 6             (requirements-5.8.txt)
+#   .tools    ruff and mypy, for make lint                            (requirements-lint.txt)
 #
-# Usage: scripts/venv.sh [.venv|.venv58]...        (both by default)
+# Usage: scripts/venv.sh [.venv|.venv58|.tools]...        (the first two by default)
 #
 # PYTHON names the interpreter (python3 by default). A complete environment has a stamp with the hash of its
 # requirements, so that a second run costs nothing. An incomplete environment is made again.
@@ -71,7 +72,9 @@ make() {
 		fail "installing $2 failed, see above; $1 is incomplete and will be made again by the next run"
 	"${pip[@]}" check || fail "the versions in $2 contradict each other"
 	"$dir/bin/python" -c "$check" || fail "$1 does not work, see above"
-	"$dir/bin/repozo" --help >/dev/null || fail "$1: repozo does not work, see above"
+	if grep -q '^ZODB==' "$requirements"; then
+		"$dir/bin/repozo" --help >/dev/null || fail "$1: repozo does not work, see above"
+	fi
 	echo "$want" >"$dir/.stamp"
 }
 
@@ -84,8 +87,9 @@ for name; do
 	.venv58) make "$name" requirements-5.8.txt \
 		'import ZODB.FileStorage, ZODB.DB, ZODB.scripts.repozo, zc.zlibstorage, zodbtools.zodbdump
 ZODB.DB(None).close()' ;;
+	.tools) make "$name" requirements-lint.txt 'import mypy.main, ruff' ;;
 	*)
-		echo "usage: $0 [.venv|.venv58]..." >&2
+		echo "usage: $0 [.venv|.venv58|.tools]..." >&2
 		exit 2
 		;;
 	esac
