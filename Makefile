@@ -34,6 +34,15 @@ BENCH_DIR   ?= bench-data
 BENCHFLAGS ?=
 CLUSTER_NEEDS := sshd:openssh-server ip:iproute2 corosync pacemakerd:pacemaker crm_mon:pacemaker-cli-utils pcs \
 	ocf-tester:resource-agents
+# The tests of hosts with systemd, Pacemaker, keepalived and the packages, which only make test-all runs.
+HOSTS := $(addprefix ./scripts/interop/,cluster hosts machine packages)
+
+# Tests run in small scopes (-short), and with FULL=1 at full size. See docs/development.md.
+FULL  ?=
+SHORT := $(if $(FULL),,-short)
+# Random tests take their seed from TEST_SEED, or else use a fixed one. These targets draw a new one.
+NEW_SEED := $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
+test-all kill walk cluster: export TEST_SEED := $(or $(TEST_SEED),$(NEW_SEED))
 # Arguments for go test, such as GOTESTFLAGS='-run TestShip -v'. To keep results, go test would look at every file that
 # a test has opened, for minutes.
 GOTESTFLAGS ?= -count=1
@@ -43,7 +52,7 @@ GOTESTFLAGS ?= -count=1
 SHM := $(shell [ -w /dev/shm ] && [ "$$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -ge 2097152 ] && \
 	echo /dev/shm)
 ifneq ($(SHM),)
-test race interop kill walk: export TMPDIR := $(SHM)
+test race interop hosts kill walk: export TMPDIR := $(SHM)
 endif
 
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
@@ -64,33 +73,46 @@ dist: ## dist/: static binaries, .deb, .rpm and wheels for Linux on amd64 and ar
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $(GO) run ./scripts/dist $(VERSION)
 
 .PHONY: test
-test: ## all tests that need only Go
-	CGO_ENABLED=0 $(GO) test $(GOTESTFLAGS) ./...
+test: ## every package, in small scopes and with fixed seeds; needs only Go
+	CGO_ENABLED=0 $(GO) test $(SHORT) -p 4 -timeout 20m $(GOTESTFLAGS) ./...
+
+.PHONY: test-all
+test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
+	FULL=1 HISTORIES=150 .ci/run lint test race interop hosts walk demo
 
 .PHONY: race
-race: ## the same under the race detector, which needs a C compiler
-	@cc=$$($(GO) env CC); command -v "$$cc" >/dev/null || \
-		{ echo "make race: Go's race detector needs a C compiler ($$cc): apt-get install gcc libc6-dev" >&2; exit 1; }
-	CGO_ENABLED=1 $(GO) test -race -timeout 40m $(GOTESTFLAGS) ./...
+race: ## the packages with concurrency (FULL=1: all) under the race detector, which needs a C compiler
+	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
+	CGO_ENABLED=1 $(GO) test -race $(SHORT) -p 3 -timeout 40m $(GOTESTFLAGS) \
+		$(if $(FULL),./...,$$(scripts/concurrent.sh))
 
 .PHONY: interop
-interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; installs what it needs
-	scripts/venv.sh
-	scripts/debian.sh strace zstd mkfs.xfs:xfsprogs mkfs.ext4:e2fsprogs systemd-analyze:systemd \
-		dbus-daemon:dbus pkcheck:polkitd ip:iproute2 \
-		sshd:openssh-server sftp:openssh-client ocf-tester:resource-agents xmllint:libxml2-utils keepalived curl \
-		promtool:prometheus rpm \
-		$(CLUSTER_NEEDS)
-	CGO_ENABLED=0 $(GO) test -tags interop -count=1 -timeout 20m $(GOTESTFLAGS) ./scripts/interop/...
-	CGO_ENABLED=0 $(GO) test -tags interop -count=1 -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl \
-		-run TestNothingThatIsRead
-	CGO_ENABLED=0 $(GO) test -tags interop -count=1 -timeout 20m $(GOTESTFLAGS) ./scripts/kill -kill.rounds=60
-	CGO_ENABLED=0 $(GO) test -count=1 -timeout 20m -v $(GOTESTFLAGS) ./restore \
-		-run TestAnyHistoryOfASite -rapid.checks=150
+interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
+	scripts/venv.sh .venv $(if $(FULL),.venv58)
+	scripts/debian.sh strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
+		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus)
+	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \
+		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
+	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill \
+		$(if $(FULL),-kill.rounds=60)
+ifneq ($(FULL),)
+	CGO_ENABLED=0 $(GO) test -tags interop -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl -run TestNothingThatIsRead
+endif
+
+.PHONY: hosts
+hosts: ## the runbooks, systemd, Pacemaker, keepalived and the packages, on hosts in namespaces; needs root
+	scripts/venv.sh .venv
+	scripts/debian.sh strace systemd-analyze:systemd dbus-daemon:dbus pkcheck:polkitd sftp:openssh-client \
+		xmllint:libxml2-utils keepalived curl rpm $(CLUSTER_NEEDS)
+	CGO_ENABLED=0 $(GO) test -tags interop -timeout 30m $(GOTESTFLAGS) $(HOSTS)
 
 .PHONY: lint
-lint: ## gofmt, vet, staticcheck, shellcheck, tidy modules, and the rules of scripts/lint
+lint: ## gofmt, vet, staticcheck, apidiff, shellcheck, ruff, mypy, tidy modules, and the rules of scripts/lint
 	scripts/lint/lint.sh
+
+.PHONY: release-guard
+release-guard: ## record the data and the interface of the release RELEASE (a commit) in fixtures/released
+	scripts/release/add.sh $(RELEASE)
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME (20s)
@@ -103,7 +125,7 @@ kill: ## kill backup, ship, watch and recover at random moments, ROUNDS (1000) t
 .PHONY: walk
 walk: ## check every promise in HISTORIES (3000) random histories of three hosts
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./restore \
-		-run TestAnyHistoryOfASite -rapid.checks=$(HISTORIES) -rapid.seed=0 $(GOTESTFLAGS)
+		-run TestAnyHistoryOfASite -rapid.checks=$(HISTORIES) $(GOTESTFLAGS)
 
 .PHONY: cluster
 cluster: ## let CLUSTER_ROUNDS (100) random things fail in Pacemaker clusters of three machines; needs root; hours

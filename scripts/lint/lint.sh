@@ -32,7 +32,7 @@ sources() { git ls-files --cached --others --exclude-standard -z -- "$@"; }
 go_files() { sources '*.go' | xargs -0r gofmt -l -s; }
 # A script is a file with a shebang line, whatever its name.
 shells() { sources .ci scripts '*.sh' | sort -zu | xargs -0r grep -lZE '^#!.*\b(ba)?sh\b'; }
-shell_scripts() { shells | xargs -0r shellcheck; }
+shell_scripts() { scripts/debian.sh shellcheck && shells | xargs -0r shellcheck; }
 # Finds programs that were built in the checkout and added by accident.
 programs() { sources . | LC_ALL=C xargs -0r grep -slam1 $'^\x7fELF'; }
 # nothing COMMAND...: fails if the command prints anything, whatever its exit code.
@@ -46,24 +46,27 @@ vet_darwin() {
 	done
 }
 
-for platform in linux/amd64 linux/arm64 darwin/arm64; do
-	check "builds without C for $platform" env GOOS="${platform%/*}" GOARCH="${platform#*/}" \
-		go build -trimpath -buildvcs=false -tags urfave_cli_no_docs -o /dev/null ./cmd/zodbrepl
+build() { go build -buildvcs=false -tags urfave_cli_no_docs -o /dev/null ./cmd/zodbrepl; }
+
+# on PLATFORM COMMAND...: everything is compiled anew there, and nothing is run, so optimisation is a waste of time.
+on() { GOOS=${1%/*} GOARCH=${1#*/} GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false'" "${@:2}"; }
+
+check 'builds without C' build
+for platform in darwin/arm64 ${FULL:+linux/amd64 linux/arm64}; do
+	check "builds without C for $platform" on "$platform" build
 done
 check 'gofmt -s' silent go_files
 check 'no built programs' nothing programs
 check 'go vet' go vet ./...
-GOOS=darwin GOARCH=arm64 check 'go vet for darwin/arm64' vet_darwin
+check 'go vet for darwin/arm64' on darwin/arm64 vet_darwin
 check 'go vet -tags interop' go vet -tags interop ./...
 check staticcheck go tool staticcheck -tags interop ./...
 check 'go mod tidy' go mod tidy -diff
 check 'go mod verify' go mod verify
-check 'imports one way, log keys, errors, narrow lines' go test -count=1 ./scripts/lint
-if command -v shellcheck >/dev/null; then
-	check shellcheck shell_scripts
-else
-	echo 'skip  shellcheck is not installed: apt-get install shellcheck'
-fi
+check 'the rules of scripts/lint' go test -tags interop -count=1 ./scripts/lint
+check 'the exported Go API of the releases' scripts/lint/api.sh
+check shellcheck shell_scripts
+check 'ruff and mypy' scripts/lint/python.sh
 
 if [ ${#failed[@]} -gt 0 ]; then
 	printf 'lint: failed: %s\n' "$(printf '%s, ' "${failed[@]}" | sed 's/, $//')" >&2
