@@ -28,7 +28,7 @@ partial=
 trap 'rm -rf "$work" ${partial:+"$partial"}' EXIT
 mkdir "$work/tree"
 git archive "$commit" | tar -x -C "$work/tree"
-go build -C "$work/tree" -trimpath -buildvcs=false -tags urfave_cli_no_docs \
+go build -C "$work/tree" -buildvcs=false -tags urfave_cli_no_docs \
 	-ldflags "-s -w -X main.version=$release -X main.commit=$commit" -o "$work/zodbrepl" ./cmd/zodbrepl
 
 go run ./scripts/release/sample "$work/zodbrepl" "$work/$release"
