@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -22,10 +23,12 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/internal/nice"
 )
 
 // The test binary is also the programs that the scripts in testdata/script run: started as zodbrepl or repozo, it is
@@ -40,8 +43,14 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	testscript.Main(m, map[string]func(){"zodbrepl": main, "repozo": main, "grow": growMain, "zeo": zeoMain,
-		"fakessh": fakeSSH, "peak": peakMain, "cron": cronMain})
+	programs := map[string]func(){"zodbrepl": main, "repozo": main, "zeo": zeoMain, "fakessh": fakeSSH,
+		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
+	if programs[filepath.Base(os.Args[0])] == nil {
+		time.Local = time.UTC // as in the scripts
+		// One backup in this process would leave all later tests with a tenth of their share of a busy machine.
+		applyNice = func(nice.Level) error { return nil }
+	}
+	testscript.Main(m, programs)
 }
 
 // liftTimeLimits turns the timeouts that have no option into watchdogs, here and in the commands that the tests start:
@@ -110,14 +119,17 @@ func zeoMain() {
 //	runbook HEADING [OLD NEW]  runs the commands below a heading in docs/, with other names in them
 //	advised [OLD NEW]          runs the first command that the last output names as a next step, with other names
 func TestScripts(t *testing.T) {
-	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+	scripts, err := filepath.Glob("testdata/script/*.txtar")
+	require.NoError(t, err)
+	data := filepath.Dir(fixturetest.Path(t, "plain.fs"))
+	p := testscript.Params{
+		Files:               scripts,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("TZ", "UTC")
 			e.Setenv("GORACE", os.Getenv("GORACE")) // without it, each process takes a second longer to end
-			e.Setenv("DATA", filepath.Dir(fixturetest.Path(t, "plain.fs")))
+			e.Setenv("DATA", data)
 			return nil
 		},
 		Condition: func(name string) (bool, error) { return name == "race" && underRace(), nil },
@@ -131,7 +143,11 @@ func TestScripts(t *testing.T) {
 			"waitfor": cmdWaitFor,
 			"runbook": cmdRunbook, "advised": cmdAdvised,
 		},
-	})
+	}
+	if testing.Short() {
+		p.Files = runInProcess(t, p)
+	}
+	testscript.Run(t, p)
 }
 
 // underRace reports whether the race detector is at work. It takes four times the memory, and makes each process start
@@ -359,13 +375,13 @@ func cmdWaitFor(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("no standby status in %s matches %s", args[0], args[1])
 }
 
-// growMain writes transactions to a Data.fs:
+// runGrow writes transactions to a Data.fs:
 //
 //	grow [-create] [-n COUNT] [-at TIME] [-pack] FILE
 //
 // They come half a second after TIME and every second after that (a tid is rounded down: on the full second, its time
 // would be a second before); -pack packs at the end, up to the last one but one.
-func growMain() {
+func runGrow(args []string, _, stderr io.Writer) (code int) {
 	var (
 		f      = flag.NewFlagSet("grow", flag.ExitOnError)
 		create = f.Bool("create", false, "make a new file")
@@ -374,11 +390,12 @@ func growMain() {
 		at     = f.String("at", "", "time of the first")
 		pack   = f.Bool("pack", false, "pack at the end")
 	)
-	_ = f.Parse(os.Args[1:])
+	_ = f.Parse(args[1:])
 	if err := grow(f.Arg(0), *create, *count, *size, *at, *pack); err != nil {
-		fmt.Fprintln(os.Stderr, "grow:", err)
-		os.Exit(1)
+		fmt.Fprintln(stderr, "grow:", err)
+		return 1
 	}
+	return 0
 }
 
 func grow(path string, create bool, count, size int, at string, pack bool) error {

@@ -47,13 +47,16 @@ var (
 	verboseFlag = &cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "report each step, also on success"}
 )
 
+// applyNice lowers the priority of this process for good. Tests that run commands in their own process replace it.
+var applyNice = nice.Apply
+
 // lowerPriority applies niceFlag.
 func lowerPriority(c *cli.Context) error {
 	level, err := nice.Parse(c.String("nice"))
 	if err != nil {
 		return fault.New(fault.Usage, "%s: --nice", c.Command.Name).Because(err)
 	}
-	if err := nice.Apply(level); err != nil {
+	if err := applyNice(level); err != nil {
 		logger(c).Info("the priority could not be lowered", "err", err)
 	}
 	return nil
