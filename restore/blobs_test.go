@@ -151,7 +151,7 @@ func TestTheBlobsOfAMomentAreRecoveredWithIt(t *testing.T) {
 func TestARecoveryOfBlobsThatCrashesLeavesAWholePair(t *testing.T) {
 	s := newBlobSite(t)
 	tids := s.history()
-	for _, c := range []struct{ before, to int }{{-1, 3}, {0, 1}, {2, 1}, {3, 1}} {
+	for _, c := range restoretest.Sample([]struct{ before, to int }{{-1, 3}, {0, 1}, {2, 1}, {3, 1}}, 2, 0) {
 		var points []string
 		run := func(stop int) (died bool) {
 			s.out = filepath.Join(t.TempDir(), "Data.fs")

@@ -239,10 +239,10 @@ func TestWeakness_ATruncatedGzipIsAClearError(t *testing.T) {
 				v.Backup(codec)
 			}
 			r := &recoveries{v, moments(t, v.Bytes()), filepath.Join(t.TempDir(), "Data.fs")}
-			for _, inc := range r.Increments() {
+			for row, inc := range r.Increments() {
 				path := r.Repo.Path(inc.File)
 				good := restoretest.Read(t, path)
-				for _, how := range outputs {
+				for _, how := range restoretest.Sample(outputs, 3, row) {
 					before := r.before(how)
 					require.NoError(t, os.WriteFile(path, c.damage(append([]byte{}, good...)), 0o644))
 					_, err := r.recover()

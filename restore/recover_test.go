@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -254,8 +255,9 @@ var lists = map[string]func(lines []string) []string{
 }
 
 func TestRepositoriesOfRepozoAreRecoveredAtEveryDate(t *testing.T) {
-	for list, change := range lists {
-		for _, name := range []string{"gzip", "plain", "mixed"} {
+	for row, list := range slices.Sorted(maps.Keys(lists)) {
+		change := lists[list]
+		for _, name := range restoretest.Sample([]string{"gzip", "plain", "mixed"}, 3, row) {
 			t.Run(fmt.Sprintf("%s, its .dat %s", name, list), func(t *testing.T) {
 				repo := incremental.Dir(fixturetest.Copy(t, "repozo/"+name))
 				dats, err := filepath.Glob(repo.Path("*.dat"))

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -37,16 +39,19 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 	histories, steps := 0, 0
 	outcomes := map[string]int{}
 	test := t
-	testkit.Check(t, 12, func(t *rapid.T) {
+	testkit.Check(t, 20, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "site")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)
-		s := newSite(t, dir, 1, "a", "b", "c")
+		s := newSite(t, dir, rapid.Uint64().Draw(t, "seed"), "a", "b", "c")
 		defer s.close()
 		s.test = test
 		s.begin()
 		histories++
 		s.outcomes = outcomes
+		if s.hosts[0].blobs != "" {
+			outcomes["a history with blobs"]++
+		}
 		actions := s.actions()
 		for name, do := range actions {
 			actions[name] = func(t *rapid.T) {
@@ -64,8 +69,8 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 		s.requirePromises()
 	})
 	t.Logf("%d histories, %d steps", histories, steps)
-	for what, n := range outcomes {
-		t.Logf("%6d %s", n, what)
+	for _, what := range slices.Sorted(maps.Keys(outcomes)) {
+		t.Logf("%6d %s", outcomes[what], what)
 	}
 }
 

@@ -29,10 +29,10 @@ func (w *twin) killHandover(point string) {
 }
 
 func TestAHandoverThatIsKilledOnTheMasterIsFinishedByTheNextRun(t *testing.T) {
-	for _, point := range []string{"backed up", "shipped", "offered", "offer shipped", "withdrawn", "copied", "cut",
+	for row, point := range []string{"backed up", "shipped", "offered", "offer shipped", "withdrawn", "copied", "cut",
 		"demoted"} {
 		t.Run(point, func(t *testing.T) {
-			bothWays(t, func(t *testing.T, w *twin) {
+			eitherWay(t, row, func(t *testing.T, w *twin) {
 				if point == "offer shipped" && w.shared() {
 					t.Skip("nothing is shipped")
 				}
@@ -78,9 +78,9 @@ func TestAHandoverThatIsKilledOnTheMasterIsFinishedByTheNextRun(t *testing.T) {
 }
 
 func TestTheOfferOfAHandoverThatWasKilledIsWithdrawn(t *testing.T) {
-	for _, point := range []string{"backed up", "shipped", "offered", "offer shipped"} {
+	for row, point := range []string{"backed up", "shipped", "offered", "offer shipped"} {
 		t.Run(point, func(t *testing.T) {
-			bothWays(t, func(t *testing.T, w *twin) {
+			eitherWay(t, row, func(t *testing.T, w *twin) {
 				if point == "offer shipped" && w.shared() {
 					t.Skip("nothing is shipped")
 				}
@@ -113,10 +113,10 @@ func TestTheOfferOfAHandoverThatWasKilledIsWithdrawn(t *testing.T) {
 }
 
 func TestAHandoverThatIsKilledOnTheStandbyIsFinishedByTheNextRun(t *testing.T) {
-	for _, point := range []string{"promoting", "closed", "entry kept", "begun", "promoted"} {
-		for _, then := range []string{"accepting watch", "watch", "promote"} {
+	for row, point := range []string{"promoting", "closed", "entry kept", "begun", "promoted"} {
+		for _, then := range restoretest.Sample([]string{"accepting watch", "watch", "promote"}, 3, row) {
 			t.Run(point+", then "+then, func(t *testing.T) {
-				bothWays(t, func(t *testing.T, w *twin) {
+				eitherWay(t, row, func(t *testing.T, w *twin) {
 					w.write(2)
 					s := w.standby()
 					cmd := restoretest.Child{Do: "accept", Data: s.Data, Source: string(s.Shipped), Kill: point,

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -45,7 +46,7 @@ func newTwin(t require.TestingT, dir string, shared bool) *twin {
 	require.NoError(t, err)
 	require.NoError(t, g.Close())
 	w.write(5)
-	w.sync()
+	w.backUp()
 	w.write(2)
 	w.sync()
 	require.Equal(t, w.a.StandbyBytes(), w.b.StandbyBytes())
@@ -53,11 +54,20 @@ func newTwin(t require.TestingT, dir string, shared bool) *twin {
 }
 
 // bothWays runs a test with two repositories, and with one directory that both hosts share.
-func bothWays(t *testing.T, test func(t *testing.T, w *twin)) {
-	for name, shared := range map[string]bool{"two repositories": false, "one directory": true} {
-		t.Run(name, func(t *testing.T) {
-			test(t, newTwin(t, t.TempDir(), shared))
-		})
+func bothWays(t *testing.T, test func(t *testing.T, w *twin)) { inWays(t, ways, test) }
+
+// eitherWay is bothWays for a row of a matrix. Under -short, even rows share a directory and odd rows do not.
+func eitherWay(t *testing.T, row int, test func(t *testing.T, w *twin)) {
+	inWays(t, restoretest.Sample(ways, 2, row), test)
+}
+
+const oneDirectory = "one directory"
+
+var ways = []string{oneDirectory, "two repositories"}
+
+func inWays(t *testing.T, ways []string, test func(t *testing.T, w *twin)) {
+	for _, way := range ways {
+		t.Run(way, func(t *testing.T) { test(t, newTwin(t, t.TempDir(), way == oneDirectory)) })
 	}
 }
 
@@ -83,13 +93,17 @@ func (w *twin) tick() {
 	w.b.SetClock(w.Clock)
 }
 
-// sync backs the master up, ships, and lets the standby follow.
-func (w *twin) sync() {
+func (w *twin) backUp() {
 	w.tick()
 	res := w.master.MustBackupInto(w.master.Shipped)
 	if res.Action == "full" {
 		w.fulls++
 	}
+}
+
+// sync backs the master up, ships, and lets the standby follow.
+func (w *twin) sync() {
+	w.backUp()
 	if !w.shared() {
 		require.NoError(w.T, restoretest.Carry(w.master.Shipped, w.standby().Shipped))
 	}
@@ -205,9 +219,10 @@ func TestTenHandoversBackAndForthLoseNothingAndCopyNothingWhole(t *testing.T) {
 			inode[p] = fi
 		}
 		var tids []filestorage.TID
-		for i := range 10 {
+		rounds := testkit.Size(3, 10)
+		for i := range rounds {
 			from := w.master
-			if i != 5 { // once nothing was committed since the last handover
+			if i != rounds/2 { // once nothing was committed since the last handover
 				w.write(2)
 			}
 			last := w.last()
@@ -217,7 +232,7 @@ func TestTenHandoversBackAndForthLoseNothingAndCopyNothingWhole(t *testing.T) {
 			require.Equal(t, last, res.LastTID, "what was committed last is there")
 			require.Equal(t, i+2, res.Epoch)
 			require.NotEqual(t, from, w.master)
-			if i != 4 {
+			if i != rounds/2-1 {
 				w.write(1)
 			}
 			w.sync() // the former master follows by a delta
@@ -237,7 +252,7 @@ func TestTenHandoversBackAndForthLoseNothingAndCopyNothingWhole(t *testing.T) {
 		for _, tid := range tids {
 			require.Contains(t, got, tid)
 		}
-		require.Len(t, got, 5+2+9*3)
+		require.Len(t, got, 5+2+(rounds-1)*3)
 	})
 }
 
@@ -319,11 +334,11 @@ func TestTheMasterWithdrawsAnOfferThatNobodyTakes(t *testing.T) {
 
 func TestOfATakeOverAndAWithdrawalAtTheSameMomentOneWins(t *testing.T) {
 	bothWays(t, func(t *testing.T, w *twin) {
-		took := 0
-		for i := range 12 {
+		took, rounds := 0, testkit.Size(2, 12)
+		for i := range rounds {
 			w.write(1)
 			run := w.accepting()
-			_, err := w.handOver(waiting(time.Duration(max(1, i*2_000_000))))
+			_, err := w.handOver(waiting(max(1, time.Duration(i)*24*time.Millisecond/time.Duration(rounds))))
 			if err == nil {
 				w.taken(run)
 				took++
@@ -336,7 +351,7 @@ func TestOfATakeOverAndAWithdrawalAtTheSameMomentOneWins(t *testing.T) {
 			w.sync()
 			restoretest.RequireSame(t, w.a.StandbyBytes(), w.b.StandbyBytes())
 		}
-		t.Logf("taken %d of 12 times", took)
+		t.Logf("taken %d of %d times", took, rounds)
 	})
 }
 

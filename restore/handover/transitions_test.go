@@ -52,7 +52,7 @@ func TestEachCommandInEachRole(t *testing.T) {
 			return err
 		}},
 	}
-	for _, c := range []struct {
+	for row, c := range []struct {
 		role  string
 		on    string // the node
 		do    func(w *twin)
@@ -74,6 +74,9 @@ func TestEachCommandInEachRole(t *testing.T) {
 		}, [6]int{3, 5, 1, 3, 0, 0}},
 	} {
 		for i, command := range commands {
+			if !restoretest.Sampled(i, 3, row) {
+				continue
+			}
 			t.Run(command.name+" on "+c.role, func(t *testing.T) {
 				w := newTwin(t, t.TempDir(), false)
 				w.willing()

@@ -85,7 +85,8 @@ func TestARejoinWithoutABlobDirectoryRemovesNoBlob(t *testing.T) {
 }
 
 func TestARejoinThatIsKilledWhileItKeepsBlobsIsRepeated(t *testing.T) {
-	for _, point := range []string{"blobs copied", "blob named", "blobs saved", "intended", "cut"} {
+	for _, point := range restoretest.Sample([]string{"blobs copied", "blob named", "blobs saved", "intended", "cut"},
+		2, 0) {
 		t.Run(point, func(t *testing.T) {
 			f, own := withOwnBlobs(t)
 			restoretest.Child{Do: "rejoin", Data: f.Former, Source: string(f.Shipped), Blobs: f.MasterBlobs(),

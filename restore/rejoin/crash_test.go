@@ -26,6 +26,9 @@ func TestARejoinThatIsKilledAnywhereLosesNothingAndCanBeRepeated(t *testing.T) {
 			points = []string{"intended", "listed", "unindexed", "cut", "rejoined"}
 		}
 		for i, point := range points {
+			if packed && !restoretest.Sampled(i, 2, 1) {
+				continue
+			}
 			t.Run(fmt.Sprintf("at %s, packed %v", point, packed), func(t *testing.T) {
 				f := restoretest.Following(t).FailOver(4)
 				f.Continue(3)

@@ -1,7 +1,6 @@
 package rejoin_test
 
 import (
-	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -107,13 +106,14 @@ func TestRejoinRefuses(t *testing.T) {
 			require.NoError(t, os.WriteFile(node.StatePath(f.Former), []byte("{"), 0o644))
 		}, nil, "state file"},
 	} {
-		for _, dryRun := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, dry run %v", c.name, dryRun), func(t *testing.T) {
-				f := restoretest.Following(t).FailOver(2)
-				f.Continue(2)
-				c.do(t, f)
-				_ = f.Next.Close() // the cases may have done so
-				before := formerTree(t, f)
+		t.Run(c.name, func(t *testing.T) {
+			f := restoretest.Following(t).FailOver(2)
+			f.Continue(2)
+			c.do(t, f)
+			_ = f.Next.Close() // the cases may have done so
+			before := formerTree(t, f)
+			for _, dryRun := range []bool{true, false} {
+				t.Log("dry run:", dryRun)
 				_, err := f.Rejoin(func(o *rejoin.Options) { o.DryRun = dryRun })
 				require.Error(t, err)
 				if c.kind != nil {
@@ -125,8 +125,8 @@ func TestRejoinRefuses(t *testing.T) {
 				require.NotEmpty(t, fault.Kept(err))
 				require.NotEmpty(t, fault.Next(err))
 				require.Equal(t, before, formerTree(t, f), "nothing was changed")
-			})
-		}
+			}
+		})
 	}
 }
 

@@ -135,7 +135,7 @@ func TestAnyNumberOfFailoversAndRejoinsLosesNothing(t *testing.T) {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	testkit.Check(t, 40, func(t *rapid.T) {
+	testkit.Check(t, testkit.Size(20, 40), func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "rejoin")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)

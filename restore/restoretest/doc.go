@@ -6,6 +6,7 @@
 //   - Vault is one database with its repository, to recover from.
 //   - Child is a second process that kills itself at a point of a crash; Pair.CrashAt is its cheap stand-in.
 //   - Simulate runs a test in simulated time, for a watch that stays and for timeouts.
+//   - Sample thins out a matrix of cases under -short.
 //   - The functions Require... hold what is on disk to a promise.
 //
 // A test of a promotion:

@@ -74,7 +74,8 @@ func FollowingWith(t testing.TB, codec string) *Pair {
 	t.Helper()
 	p := NewPair(t)
 	p.Codec = codec
-	p.Step(5)
+	p.Grow(5)
+	p.Backup()
 	p.Step(3)
 	_, err := p.Watch()
 	require.NoError(t, err)

@@ -73,7 +73,7 @@ func TestAWatchThatIsKilledLeavesNoRecordWithoutItsBlob(t *testing.T) {
 		p.StepBlobs(5007)
 	}
 	points := []string{"blobs copied", "blobs durable", "blob named", "intended"}
-	for _, c := range []struct {
+	for row, c := range []struct {
 		name   string
 		fresh  bool
 		do     func(*restoretest.Pair)
@@ -83,7 +83,7 @@ func TestAWatchThatIsKilledLeavesNoRecordWithoutItsBlob(t *testing.T) {
 		{"in deltas", false, delta, append(points, "verified", "writing", "appended")},
 		{"in a full after a pack", false, packed, append(points, "staged", "swapped")},
 	} {
-		for _, point := range c.points {
+		for _, point := range restoretest.Sample(c.points, 3, row) {
 			t.Run(c.name+" at "+point, func(t *testing.T) {
 				p := restoretest.NewPair(t)
 				if !c.fresh {

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -177,7 +178,7 @@ func TestNoDamagedBitIsEverApplied(t *testing.T) {
 				src = &memory{Dir: p.Shipped, name: res.File, n: -1}
 			}
 			begin()
-			for i := 0; i < len(good); i += max(1, len(good)/150) {
+			for i := 0; i < len(good); i += max(1, len(good)/testkit.Size(15, 150)) {
 				src.b = clone(good)
 				src.b[i] ^= 1 << (i % 8)
 				res, err := p.Watch(func(o *standby.WatchOptions) { o.Source = src })

@@ -2,8 +2,10 @@ package standby_test
 
 import (
 	"bytes"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -33,7 +35,7 @@ func TestAWatchThatIsKilledAnywhereLosesNothing(t *testing.T) {
 		require.NoError(p.T, p.G.Pack(p.G.LastTID()))
 		p.Step(1)
 	}
-	for _, c := range []struct {
+	for row, c := range []struct {
 		name   string
 		fresh  bool
 		do     func(*restoretest.Pair)
@@ -51,7 +53,11 @@ func TestAWatchThatIsKilledAnywhereLosesNothing(t *testing.T) {
 		{"in a full after a pack", false, packed, []string{"staged", "intended", "unindexed", "swapped", "reached"}, 1,
 			""},
 	} {
-		for _, point := range c.points {
+		points := c.points
+		if c.name != "in a delta" && c.name != "in a full after a pack" { // these two have every point
+			points = restoretest.Sample(points, len(points), row)
+		}
+		for _, point := range points {
 			t.Run(c.name+" at "+point, func(t *testing.T) {
 				p := restoretest.NewPair(t)
 				if !c.fresh {
@@ -111,10 +117,19 @@ var afterPowerFailure = map[string]func(old, want []byte) []byte{
 	"all of it": func(_, want []byte) []byte { return clone(want) },
 }
 
+// powerFailures returns afterPowerFailure, and under -short one of three parts of it.
+func powerFailures(part int) map[string]func(old, want []byte) []byte {
+	some := map[string]func(old, want []byte) []byte{}
+	for _, name := range restoretest.Sample(slices.Sorted(maps.Keys(afterPowerFailure)), 3, part) {
+		some[name] = afterPowerFailure[name]
+	}
+	return some
+}
+
 func clone(b []byte) []byte { return append([]byte{}, b...) }
 
 func TestBytesThatAPowerFailureLeavesAreCutOffAndAppliedAgain(t *testing.T) {
-	for name, left := range afterPowerFailure {
+	for name, left := range powerFailures(0) {
 		t.Run(name, func(t *testing.T) {
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
@@ -139,6 +154,8 @@ func TestBytesThatAPowerFailureLeavesAreCutOffAndAppliedAgain(t *testing.T) {
 			p.RequireCurrent()
 			p.RequireFreshIndex()
 		})
+	}
+	for name, left := range powerFailures(1) {
 		t.Run(name+", with the source there", func(t *testing.T) {
 			p := restoretest.Following(t)
 			old := p.StandbyBytes()
@@ -219,9 +236,9 @@ func TestTheEpochOfASwapThatAKillInterruptedIsKept(t *testing.T) {
 }
 
 func TestAPromotionThatIsKilledAnywhereIsContinued(t *testing.T) {
-	for _, point := range []string{"promoting", "closed", "verified", "intended", "writing", "appended", "reached",
+	for row, point := range []string{"promoting", "closed", "verified", "intended", "writing", "appended", "reached",
 		"entry kept", "begun", "promoted"} {
-		for _, by := range []string{"promote", "watch"} {
+		for _, by := range restoretest.Sample([]string{"promote", "watch"}, 2, row) {
 			t.Run(point+", by "+by, func(t *testing.T) {
 				p := restoretest.Following(t)
 				p.Step(3)

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -97,7 +98,7 @@ func TestAnIdleWatchReadsOneNameInEachInterval(t *testing.T) {
 
 func TestCatchingUpReadsEachEntryOnceAndWritesOnce(t *testing.T) {
 	p := restoretest.Following(t)
-	const behind = 60
+	behind := testkit.Size(20, 60)
 	for range behind {
 		p.Grow(1)
 		p.Backup()

@@ -15,8 +15,8 @@ import (
 
 // At every point at which a watch dies, the blobs of what is in Data.fs are there.
 func TestAJournalBringsBlobsBeforeTheirRecords(t *testing.T) {
-	for _, point := range []string{"", "blobs copied", "blobs durable", "blob named", "verified", "intended",
-		"writing", "appended"} {
+	for _, point := range restoretest.Sample([]string{"", "blobs copied", "blobs durable", "blob named", "verified",
+		"intended", "writing", "appended"}, 3, 0) {
 		t.Run("killed at "+point, func(t *testing.T) {
 			p := followingBlobs(t)
 			j := p.Journal()

@@ -131,11 +131,11 @@ func TestAnOfferThatIsNotForThisRunIsNotTaken(t *testing.T) {
 // The number behind the offer decides: it is the successor's or the master's.
 func TestAnOfferIsTakenOrWithdrawn(t *testing.T) {
 	for _, withdrawn := range []bool{false, true} {
-		for _, point := range []string{"promoting", "closed", "entry kept", "begun", "promoted"} {
+		for row, point := range []string{"promoting", "closed", "entry kept", "begun", "promoted"} {
 			if withdrawn && point != "promoting" {
 				continue
 			}
-			for _, by := range []string{"watch", "promote"} {
+			for _, by := range restoretest.Sample([]string{"watch", "promote"}, 2, row) {
 				t.Run(point+", then "+by, func(t *testing.T) {
 					p := restoretest.Following(t)
 					cmd := restoretest.Child{Do: "accept", Data: p.Data, Source: string(p.Shipped), Kill: point,

@@ -20,7 +20,7 @@ func TestAnyWalkEndsInAStandbyThatIsTheMasters(t *testing.T) {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
-	testkit.Check(t, 25, func(t *rapid.T) {
+	testkit.Check(t, testkit.Size(10, 25), func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "walk")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)
