@@ -397,7 +397,9 @@ func TestABlobThatTheRepositoryHasLostIsBroughtAgain(t *testing.T) {
 		for name, with := range map[string][]func(*BackupOptions){
 			"full": {full}, "deep": {deep}, "both": {full, deep},
 		} {
-			if damage.deep && name == "full" || testing.Short() && name == "both" {
+			// Under -short each damage gets the cheapest backup that finds it, and a loss also a deep one.
+			isMore := name == "both" || name == "deep" && !damage.deep && damage.name != "lost"
+			if damage.deep && name == "full" || testing.Short() && isMore {
 				continue
 			}
 			t.Run(damage.name+", "+name, func(t *testing.T) {

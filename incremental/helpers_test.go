@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"context"
 	"crypto/md5"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -80,10 +81,10 @@ func (w *world) grow(n int) {
 func (w *world) growBy(n int) {
 	w.t.Helper()
 	w.now = w.now.Add(time.Second)
+	var seed [32]byte
+	binary.LittleEndian.PutUint64(seed[:], w.rng.Uint64())
 	data := make([]byte, n)
-	for i := range data {
-		data[i] = byte(w.rng.Uint32())
-	}
+	rand.NewChaCha8(seed).Read(data)
 	_, err := w.g.Commit("admin", "big", fixtures.Record{OID: 1 << 40, Data: data})
 	require.NoError(w.t, err)
 }

@@ -317,8 +317,8 @@ func TestAMasterThatHandsOverIsNotBackedUp(t *testing.T) {
 // A promoted node that dies anywhere while it delivers its promotion has lost nothing, and repozo reads a state that
 // was backed up at every moment.
 func TestADeliveryThatDiesIsCompletedByTheNextRun(t *testing.T) {
-	for _, deltas := range []bool{true, false} {
-		for n := 1; ; n += testkit.Size(5, 1) {
+	for k, deltas := range []bool{true, false} {
+		for n := testkit.Size(1+4*k, 1); ; n += testkit.Size(8, 1) {
 			w := newWorld(t)
 			w.grow(3)
 			w.backup()

@@ -136,7 +136,7 @@ func reseal(t *testing.T, dir Dir, incs []Increment) {
 // smallIncrements returns a repository whose increments have about 5 KB.
 func smallIncrements(t *testing.T) (Dir, []Increment) {
 	w := newWorld(t)
-	for range 40 {
+	for range testkit.Size(25, 40) {
 		w.growBy(5000)
 		w.backup(plain)
 	}

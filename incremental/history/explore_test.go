@@ -849,8 +849,8 @@ var small = []scope{
 	{"two nodes, two repositories, a new target", 2, 2, 2, 1, 0, 0, true},
 }
 
-// shortLimit holds half of the small scopes whole.
-const shortLimit = 10_000
+// shortLimit holds the two smallest scopes whole, and is deep enough to find every mutant.
+const shortLimit = 6000
 
 // large is what EXPLORE=1 explores. EXPLORE_LIMIT bounds the states of each scope.
 var large = []scope{

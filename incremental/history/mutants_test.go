@@ -157,7 +157,7 @@ func TestEveryBrokenJudgeIsFound(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			found, states := "", 0
 			// Most are found early in one of the scopes, so all scopes get a shallow search first.
-			for _, limit := range []int{1000, 6000, 90_000} {
+			for _, limit := range []int{1000, shortLimit, 90_000} {
 				if found == "" {
 					found, states = explored(m.judge, limit)
 				}
