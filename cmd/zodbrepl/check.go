@@ -53,7 +53,6 @@ result is. FILE has all databases, and its name ends in .prom.`,
 	text, _, _ := strings.Cut(cmd.Description, "\n\nExit codes:")
 	cmd.Description = text + "\n\nExit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
 		"    3  UNKNOWN, also when the command line is wrong"
-	cmd.CustomHelpTemplate = helpTemplate(cmd)
 	configure := cmd.Before
 	cmd.Before = func(c *cli.Context) error {
 		file := c.String(textfile.Name)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -12,6 +13,16 @@ const (
 	helpWidth    = 80 // columns of a help text
 	optionColumn = 32 // where the description of an option begins
 )
+
+// prepareHelp formats the help of the commands that args mention. Formatting all of them takes longer than a backup
+// that finds nothing new.
+func prepareHelp(app *cli.App, args []string) {
+	for _, cmd := range app.Commands {
+		if !cmd.HideHelp && slices.Contains(args, cmd.Name) { // repozo has its own
+			cmd.CustomHelpTemplate = helpTemplate(cmd)
+		}
+	}
+}
 
 // helpTemplate returns the help text of a command, complete. cli would print each option and its description on one
 // line, however long.

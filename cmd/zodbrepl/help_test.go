@@ -87,6 +87,17 @@ func TestHelpHasAnExampleAndTheExitCodes(t *testing.T) {
 	}
 }
 
+func TestOnlyTheHelpOfTheCommandIsFormatted(t *testing.T) {
+	var out bytes.Buffer
+	app := newApp(&out, &out)
+	app.Metadata = map[string]any{}
+	require.NoError(t, runApp(t.Context(), app, []string{"zodbrepl", "help", "ship"}))
+	require.Contains(t, out.String(), "\n   -r, --repository ")
+	for _, c := range app.Commands {
+		require.Equal(t, c.Name == "ship", c.CustomHelpTemplate != "", c.Name)
+	}
+}
+
 // An administrator who is not a native speaker reads these texts on a terminal of 80 columns.
 func TestHelpIsPlainAndNarrow(t *testing.T) {
 	vague := regexp.MustCompile(`(?i)\b(tells?|told|goes on|go on|gone on|set aside|gives? back|takes? back|` +

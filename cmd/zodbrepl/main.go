@@ -234,7 +234,6 @@ func command(cmd *cli.Command, arguments []string, text, example string, codes .
 	for i, f := range cmd.Flags {
 		cmd.Flags[i] = ownFlag(f)
 	}
-	cmd.CustomHelpTemplate = helpTemplate(cmd)
 	cmd.Before = func(c *cli.Context) error {
 		c.App.Metadata["context"] = c
 		if parsed, ok := c.App.Metadata[parsedKey].(func()); ok {

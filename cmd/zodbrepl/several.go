@@ -148,6 +148,7 @@ const parsedKey = "parsed"
 
 // runApp runs a command line.
 func runApp(ctx context.Context, app *cli.App, args []string) error {
+	prepareHelp(app, args)
 	parsing.Lock()
 	parsed := sync.OnceFunc(parsing.Unlock)
 	defer parsed()
