@@ -108,8 +108,8 @@ func startPair(s *site, target string) {
 	s.watch("bms2", target)
 }
 
-// makeFailover promotes bms2. The replaced master bms1 has learned of it, and has a commit of its own. The standby bms3
-// is still in the first epoch.
+// makeFailover promotes bms2. The replaced master bms1 has learned of it, and has a commit of its own. The standby
+// bms3 is still in the first epoch.
 func makeFailover(s *site) {
 	startPair(s, "share")
 	s.mkdir("bms3")
