@@ -159,8 +159,8 @@ func TestACancelledCommandLeavesNothingBehind(t *testing.T) {
 	requireNothingLeft(t, 300, cancelled)
 }
 
-// requireNothingLeft verifies that a command that is interrupted in the middle leaves nothing half done under its name,
-// and no temporary file.
+// requireNothingLeft verifies that a command that is interrupted in the middle leaves nothing half done under its
+// name, and no temporary file.
 func requireNothingLeft(t *testing.T, objectSize int,
 	interrupt func(t *testing.T, dir string, args []string) (code int, told string)) {
 	dir := t.TempDir()

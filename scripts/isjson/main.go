@@ -2,8 +2,8 @@
 //
 //	isjson docs/schema/status.json <status.json
 //
-// The tests of cmd/zodbrepl run it instead of importing the validator. Their binary is also the zodbrepl that they start
-// more than a thousand times, and the validator's initialization takes longer than most of these commands.
+// The tests of cmd/zodbrepl run it instead of importing the validator. Their binary is also the zodbrepl that they
+// start hundreds of times, and the validator's initialization takes longer than most of these commands.
 package main
 
 import (
