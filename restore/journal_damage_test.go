@@ -35,8 +35,7 @@ func TestADamagedJournalIsReported(t *testing.T) {
 			require.NoError(t, os.Remove(p.Shipped.Path(history.Dir+"/"+filepath.Base(file))))
 		}, fault.Gap, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, restoretest.Simulated(func(t *testing.T) {
 			p := restoretest.Following(t)
 			before := p.Newest()
 			j := p.Journal()
@@ -71,7 +70,7 @@ func TestADamagedJournalIsReported(t *testing.T) {
 				_, err = restore.Recover(t.Context(), o)
 				require.NoError(t, err)
 			}
-		})
+		}))
 	}
 }
 

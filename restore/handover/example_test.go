@@ -54,6 +54,7 @@ func Example() {
 			panic(err)
 		}
 		willing = len(statuses) == 1 && statuses[0].Acceptance != ""
+		time.Sleep(10 * time.Millisecond)
 	}
 
 	res, err := handover.Run(ctx, handover.Options{Data: master, Repository: repository, Place: repository,

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -262,28 +263,30 @@ func TestTwoHostsOfOneNameAreReported(t *testing.T) {
 		require.Equal(t, 1, w.Log.Count("cannot distinguish two standbys"))
 
 		w = p.Start()
-		require.Eventually(t, func() bool { return status().Condition == node.ConditionCurrent }, restoretest.WaitLimit,
-			time.Millisecond)
+		require.Eventually(t, func() bool { return status().Condition == node.ConditionCurrent },
+			restoretest.WaitLimit, time.Millisecond)
 		require.NoError(t, w.Stop(t))
 	})
 }
 
 // Nobody followed for a while: the standby is current only since it has caught up.
 func TestCurrentSinceBeginsAnewAfterAnOutage(t *testing.T) {
-	p := restoretest.Following(t)
-	before := p.State().Condition
-	_, err := p.Watch()
-	require.NoError(t, err)
-	require.Equal(t, before, p.State().Condition, "nothing came meanwhile")
-	p.Step(1)
-	caughtUp := p.Forward(time.Hour)
-	w := p.Start(func(o *standby.WatchOptions) { o.Now = p.Now })
-	require.Eventually(t, func() bool { return w.Log.Count("current") > 0 }, restoretest.WaitLimit,
-		restoretest.WaitTick) // the next increment comes after the poll that has caught up
-	since := p.State().Condition.Since
-	require.False(t, since.Before(caughtUp))
-	p.Step(1)
-	p.UntilApplied(p.Newest())
-	require.Equal(t, since, p.State().Condition.Since, "it follows all the time")
-	require.NoError(t, w.Stop(t))
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		before := p.State().Condition
+		_, err := p.Watch()
+		require.NoError(t, err)
+		require.Equal(t, before, p.State().Condition, "nothing came meanwhile")
+		p.Step(1)
+		caughtUp := p.Forward(time.Hour)
+		w := p.Start(func(o *standby.WatchOptions) { o.Now = p.Now })
+		synctest.Wait() // the next increment comes after the poll that has caught up
+		require.Equal(t, 1, w.Log.Count("current"))
+		since := p.State().Condition.Since
+		require.False(t, since.Before(caughtUp))
+		p.Step(1)
+		p.UntilApplied(p.Newest())
+		require.Equal(t, since, p.State().Condition.Since, "it follows all the time")
+		require.NoError(t, w.Stop(t))
+	})
 }

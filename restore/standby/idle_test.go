@@ -163,7 +163,7 @@ func TestAJournalThatIsRepairedIsOfUseAgain(t *testing.T) {
 	p := restoretest.Following(t)
 	j := p.Journal()
 	j.Commit(1)
-	followLive(t, p, j) // the decompressor must not belong to the bubble
+	followLive(t, p, j)
 	j.Commit(1)
 	path := p.Shipped.Path(j.Name)
 	whole, err := os.ReadFile(path)
@@ -171,7 +171,8 @@ func TestAJournalThatIsRepairedIsOfUseAgain(t *testing.T) {
 	torn := append(whole[:len(whole)-100:len(whole)-100], make([]byte, 100)...)
 	require.NoError(t, os.WriteFile(path, torn, 0o644))
 	old := p.StandbyBytes()
-	synctest.Test(t, func(t *testing.T) {
+	restoretest.Simulate(t, func(t *testing.T) {
+		p.T = t
 		w := p.Start(func(o *standby.WatchOptions) { o.Interval = 10 * time.Second })
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()

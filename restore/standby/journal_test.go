@@ -51,7 +51,8 @@ func TestAJournalBringsCommitsBeforeTheNextIncrement(t *testing.T) {
 }
 
 func TestAJournalThatIsKilledAnywhereLosesNothing(t *testing.T) {
-	for _, point := range restoretest.Sample([]string{"verified", "intended", "writing", "appended", "reached"}, 2, 1) {
+	points := []string{"verified", "intended", "writing", "appended", "reached"}
+	for _, point := range restoretest.Sample(points, 2, 1) {
 		t.Run(point, func(t *testing.T) {
 			p := restoretest.Following(t)
 			j := p.Journal()

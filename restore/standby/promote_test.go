@@ -283,7 +283,7 @@ func TestTwoPromotionsAtOnceAreOne(t *testing.T) {
 		done := make(chan result, 4)
 		for range cap(done) {
 			go func() {
-				res, err := standby.Promote(context.Background(), standby.PromoteOptions{Data: p.Data, Source: p.Shipped})
+				res, err := standby.Promote(t.Context(), standby.PromoteOptions{Data: p.Data, Source: p.Shipped})
 				done <- result{res, err}
 			}()
 		}

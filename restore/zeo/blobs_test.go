@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -39,9 +40,10 @@ func TestABlobThatHangsHoldsNothingBack(t *testing.T) {
 	hangs := path(1)
 	require.NoError(t, unix.Mkfifo(hangs, 0o644))
 	t.Cleanup(func() { // the server has ended
-		f, err := os.OpenFile(hangs, os.O_WRONLY|unix.O_NONBLOCK, 0)
-		require.NoError(t, err, "it was not asked for")
-		f.Close()
+		require.Eventually(t, func() bool {
+			f, err := os.OpenFile(hangs, os.O_WRONLY|unix.O_NONBLOCK, 0)
+			return err == nil && f.Close() == nil
+		}, waitLimit, time.Millisecond, "it was not asked for")
 	})
 	whole := bytes.Repeat([]byte("whole"), 30_000)
 	require.NoError(t, os.WriteFile(path(2), whole, 0o644))
