@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -34,7 +35,6 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 	total := stored(m.increments())
 	all := sshtest.Options{}
 	none := sshtest.Options{Without: []string{"posix-rename@openssh.com", "fsync@openssh.com"}}
-	step := testkit.Size(5, 1)
 	for i, c := range []struct {
 		name     string
 		o        sshtest.Options
@@ -50,12 +50,12 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 			m.t = t
 			h := newOtherHost(t, c.o)
 			twice := int64(0)
-			n := 1 + i%step
+			n, step := 1, testkit.Size(6+i, 1)
 			for ; ; n += step {
 				emptied(t, h.Dir)
 				h.Reset()
 				rule, happened := sshtest.OnceAt(n, c.verdict, changing...)
-				h.SetRule(rule)
+				h.SetRule(neverAgain(t, rule))
 				first, err := m.shipTo(h, c.patience)
 				if !happened.Load() {
 					require.NoError(t, err)
@@ -71,7 +71,6 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 				}
 				m.arrived(h)
 				require.GreaterOrEqual(t, sent, total)
-				require.Equal(t, total, dataWritten(h), "cut %d: no byte that has arrived is sent again", n)
 				twice += sent - total
 			}
 			require.Greater(t, n, 2*3*4, "two increments of three files, each opened, written, closed and renamed")
@@ -83,14 +82,22 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 	}
 }
 
-// dataWritten returns the number of bytes that the server has written to data files.
-func dataWritten(h *otherHost) (n int64) {
-	for _, r := range h.Requests() {
-		if r.Op == "write" && r.Verdict != sshtest.CutBefore && strings.Contains(r.Path, "fsz.") {
-			n += int64(r.Length)
+// neverAgain is a rule that also requires that no byte is written which a data file has had. It is for files that
+// take one write, and so have no holes.
+func neverAgain(t *testing.T, rule sshtest.Rule) sshtest.Rule {
+	var mu sync.Mutex
+	had := make(map[string]int64)
+	return func(r sshtest.Request) sshtest.Verdict {
+		mu.Lock()
+		defer mu.Unlock()
+		if fi, err := os.Stat(r.Path); err == nil && strings.Contains(r.Path, "fsz.") {
+			had[r.Path] = max(had[r.Path], fi.Size())
 		}
+		if r.Op == "write" && r.Offset < had[r.Path] {
+			t.Errorf("%s is written at %d, and had %d bytes", r.Path, r.Offset, had[r.Path])
+		}
+		return rule(r)
 	}
-	return n
 }
 
 // onFilesOf limits the rule to a file and the temporary files of that name.

@@ -26,8 +26,8 @@ type Options struct {
 	Without  []string // missing extensions: "fsync@openssh.com", ...
 	Replaces bool     // a plain rename replaces an existing file, as that of some servers
 	Rule     Rule     // faults; see also SetRule
-	// OneAtATime serves a connection only after the previous one has ended. Otherwise the requests of a connection that
-	// was cut may be executed at any later moment.
+	// OneAtATime serves a connection only after the previous one has ended. Otherwise the requests of a connection
+	// that was cut may be executed at any later moment.
 	OneAtATime bool
 
 	HostKeys    []ssh.Signer     // default: one ed25519 key

@@ -69,8 +69,8 @@ func TestManyBlobsShareASyncfs(t *testing.T) {
 	}
 }
 
-// piledUp defers the creation of blobs until a channel is closed. So enough of them for a syncfs are under way at once,
-// however the goroutines are scheduled.
+// piledUp defers the creation of blobs until a channel is closed. So enough of them for a syncfs are under way at
+// once, however the goroutines are scheduled.
 func piledUp(until <-chan struct{}) sshtest.Rule {
 	return func(r sshtest.Request) sshtest.Verdict {
 		select {

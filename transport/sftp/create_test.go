@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
@@ -68,12 +69,12 @@ func TestACreateWhoseConnectionBreaksAtAnyRequestHappensOnceOrNotAtAll(t *testin
 			name    string
 			verdict sshtest.Verdict
 		}{{"before", sshtest.CutBefore}, {"after", sshtest.CutAfter}} {
-			for _, patience := range []time.Duration{0, noPatience} {
+			for i, patience := range []time.Duration{0, noPatience} {
 				t.Run(fmt.Sprintf("%s it was done, without %q, with patience: %t", v.name, without, patience == 0),
 					func(t *testing.T) {
-						n, step := 1, 1
-						if testing.Short() && without != "" { // most requests are the same as with hard links
-							step = 3
+						n, step := testkit.Size(1+i, 1), testkit.Size(2, 1)
+						if without != "" { // most requests are the same as with hard links
+							step = testkit.Size(3, 1)
 						}
 						for ; ; n += step {
 							h := start(t, sshtest.Options{Without: []string{without}})
