@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// LimitChecks sets the number of random histories unless the command line has -rapid.checks.
+// LimitChecks sets the number of random histories unless the command line has -rapid.checks. It is released API;
+// the tests of this module use testkit.Check.
 func LimitChecks(t *testing.T, checks string) { UnlessGiven(t, "rapid.checks", checks) }
 
 // UnlessGiven sets a flag for the time of a test unless the command line has it.
