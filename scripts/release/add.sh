@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, and its interface.
-# scripts/lint/api.sh finds the release by that directory. Commit the directory, and never make it again.
+# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, its interface and
+# its Go API. Commit the directory, and never make it again.
 #
-# Usage: scripts/release/add.sh COMMIT        (or: make release-guard COMMIT=...)
+# Usage: scripts/release/add.sh COMMIT        (or: make release-guard RELEASE=COMMIT)
 set -euo pipefail
 shopt -s nullglob
 
@@ -33,6 +33,7 @@ go build -C "$work/tree" -buildvcs=false -tags urfave_cli_no_docs \
 
 go run ./scripts/release/sample "$work/zodbrepl" "$work/$release"
 go run ./scripts/release/surface "$work/tree" "$work/zodbrepl" >"$work/$release/interface.txt"
+go run ./scripts/release/surface/flatapi "$work/tree" "$work/$release/api.export"
 
 # The temporary directory may be on another file system, and only a rename is atomic.
 mkdir -p fixtures/released
