@@ -4,10 +4,10 @@ import (
 	"math"
 	"testing"
 
-	"zodbrepl/internal/testkit"
-
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"zodbrepl/internal/testkit"
 )
 
 func TestTxnHeaderValidate(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"zodbrepl/internal/testkit"
-
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"zodbrepl/internal/testkit"
 )
 
 func TestParseTID(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"testing"
 
-	"zodbrepl/internal/testkit"
-
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"zodbrepl/internal/testkit"
 )
 
 // oids draws oids close together, in a few ranges, or anywhere.
