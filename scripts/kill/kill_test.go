@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -38,10 +37,6 @@ var realRepozo func(w *world, dir string, settled bool)
 
 func TestKilledAnywhereNothingIsLost(t *testing.T) {
 	seed, rounds := testkit.Seed(t), cmp.Or(*givenRounds, testkit.Size(6, 100))
-	bin := filepath.Join(t.TempDir(), "zodbrepl")
-	out, err := exec.Command("go", "build", "-buildvcs=false", "-o", bin, "zodbrepl/cmd/zodbrepl").CombinedOutput()
-	require.NoError(t, err, string(out))
-
 	n := &tally{}
 	began := time.Now()
 	t.Run("rounds", func(t *testing.T) {
@@ -51,7 +46,7 @@ func TestKilledAnywhereNothingIsLost(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, uint64(i)))
 				for left := (rounds + worlds - 1) / worlds; left > 0; left -= roundsOfWorld {
 					t.Run("world", func(t *testing.T) {
-						w := newWorld(t, bin, rng, n)
+						w := newWorld(t, command, rng, n)
 						for range min(left, roundsOfWorld) {
 							w.round()
 						}

@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/scripts/interop/built"
 )
 
 // writerEnv makes this test binary the process that writes to the master: "DATA.FS HISTORY SEED".
@@ -23,6 +24,9 @@ const (
 	historyEnv = "ZODBREPL_KILL_HISTORY"
 	seedEnv    = "ZODBREPL_KILL_SEED"
 )
+
+// command is the real zodbrepl, built once.
+var command string
 
 func TestMain(m *testing.M) {
 	if data := os.Getenv(writerEnv); data != "" {
@@ -33,7 +37,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "writer:", err)
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	built.Main(m, "../..", &command)
 }
 
 // write commits, aborts and packs until it is killed, as fixtures/cmd/grow does. Before every pack it links the file
@@ -85,8 +89,8 @@ func write(data, history string, seed uint64) error {
 
 // burst is the number of transactions that the writer may make beside a command: about as many as it makes on an idle
 // machine. Without a limit, a slow machine would get a larger database, and so become slower still.
-func burst(command string) byte {
-	if command == "live" {
+func burst(name string) byte {
+	if name == "live" {
 		return 200
 	}
 	return 30

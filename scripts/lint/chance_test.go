@@ -60,6 +60,7 @@ func calls(below ast.Node, functions ...string) bool {
 var (
 	drawsASeed = regexp.MustCompile(`^(rapid\.Check|(math)?rand\.(N|Perm|Shuffle|(Int|Uint|Float)\d*[Nn]?))$`)
 	isAtMost   = regexp.MustCompile(`^(require|assert)\.Less(OrEqual)?f?$`)
+	simulate   = []string{"synctest.Test", "restoretest.Simulate", "restoretest.Simulated"}
 )
 
 // byChance returns the ways in which a function lets chance decide a test, as far as its text shows them.
@@ -74,7 +75,7 @@ func byChance(fn *ast.FuncDecl) (found []string) {
 			found = append(found, "it counts the goroutines of the process: use testing/synctest")
 		case drawsASeed.MatchString(name):
 			found = append(found, name+" draws a new seed: use testkit.Seed or testkit.Check")
-		case isAtMost.MatchString(name) && calls(call.Args[1], "time.Since") && !calls(fn, "synctest.Test"):
+		case isAtMost.MatchString(name) && calls(call.Args[1], "time.Since") && !calls(fn, simulate...):
 			found = append(found, "it has an upper bound on real time: count events, or use testing/synctest")
 		}
 	}
