@@ -25,15 +25,17 @@ func sh(t *testing.T, m *machine.Machine, user, command string) string {
 // and one directory that all see as /mnt/zodb.
 func newUnits(t *testing.T, names ...string) (machines []*machine.Machine, shared string) {
 	t.Helper()
-	python, err := filepath.Abs(filepath.Join(root, ".venv", "bin", "python"))
+	const python = "/opt/zope/bin/python" // a machine does not see a checkout that is below /tmp
+	venv, err := filepath.Abs(filepath.Join(root, ".venv"))
 	require.NoError(t, err)
-	real, err := filepath.EvalSymlinks(python)
+	real, err := filepath.EvalSymlinks(filepath.Join(venv, "bin", "python"))
 	require.NoError(t, err)
 	lan, shared := machine.NewLAN(t), t.TempDir()
 	require.NoError(t, os.Chmod(shared, 0o777))
 	for _, name := range names {
 		m := lan.Add(name)
 		m.Bind(shared, "/mnt/zodb")
+		m.Bind(venv, "/opt/zope")
 		m.Bind(filepath.Dir(filepath.Dir(real)), filepath.Dir(filepath.Dir(real)))
 		m.Bind(filepath.Dir(binary), "/mnt/built")
 		for _, unit := range []string{"zodbrepl-watch@.service", "zodbrepl-backup.service", "zodbrepl-backup.timer"} {
