@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,6 +31,13 @@ func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
 		require.Equal(t, 2, code, "%s: %s", line, stderr)
 		require.Contains(t, stderr, says, line)
 	}
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer taken.Close()
+	code, _, said := runHere(t, "watch", "--data", "x", "--from", "x", "--zeo", taken.Addr().String(), "--http",
+		taken.Addr().String())
+	require.Equal(t, 2, code, "the command line is checked before anything listens: %s", said)
+
 	config := filepath.Join(t.TempDir(), "zodbrepl.yaml")
 	content := "repository: r\ndata: x\nhttp-users: u\nstorages: {main: {}}\n"
 	require.NoError(t, os.WriteFile(config, []byte(content), 0o600))

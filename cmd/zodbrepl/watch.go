@@ -104,15 +104,15 @@ func watchAction(c *cli.Context, place incremental.Place) error {
 	if !once {
 		log = logTo(c, c.App.ErrWriter, slog.LevelInfo)
 	}
+	readers, err := readersOf(c, health, log)
+	if err != nil {
+		return err
+	}
 	stop, err := serveHTTP(c, health.Handler(), log)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	readers, err := readersOf(c, health, log)
-	if err != nil {
-		return err
-	}
 	ended := notify(c.Context, health, log)
 	replays, lookedOut := replayed{health, newTrail(c)}, lookOut(c, health)
 	res, err := standby.Watch(c.Context, standby.WatchOptions{

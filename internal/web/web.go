@@ -51,7 +51,9 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 		o.Log.Warn("other hosts can reach this address, and there is no TLS: whoever is between reads the "+
 			"answers and the password; give --tls-cert and --tls-key", "address", l.Addr())
 	}
+	ended := make(chan struct{})
 	go func() {
+		defer close(ended)
 		serve := srv.Serve
 		if srv.TLSConfig != nil {
 			serve = func(l net.Listener) error { return srv.ServeTLS(l, "", "") }
@@ -60,7 +62,10 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 			o.Log.Error("HTTP is no longer answered; all else continues", "address", l.Addr(), "err", err)
 		}
 	}()
-	return func() { srv.Close() }, nil
+	return func() {
+		srv.Close()
+		<-ended // a server that had not begun closes its listener only then
+	}, nil
 }
 
 func newServer(h http.Handler, o Options) (*http.Server, error) {

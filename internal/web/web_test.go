@@ -25,6 +25,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
+
+	"zodbrepl/internal/testkit"
 )
 
 // site is a server with a page at /, and /healthz.
@@ -264,5 +266,15 @@ func TestAnAddressThatFacesANetworkWithoutTLSIsWarnedOf(t *testing.T) {
 		require.NoError(t, err)
 		stop()
 		require.Equal(t, warns, strings.Contains(log.String(), "there is no TLS"), address)
+	}
+}
+
+func TestTheAddressIsFreeWhenStopReturns(t *testing.T) {
+	address := testkit.FreeAddress(t)
+	for range 20 {
+		stop, err := Serve(t.Context(), http.NotFoundHandler(), Options{Address: address,
+			Log: slog.New(slog.DiscardHandler)})
+		require.NoError(t, err)
+		stop()
 	}
 }
