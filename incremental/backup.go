@@ -47,6 +47,9 @@ type BackupOptions struct {
 	Zeros history.Zeros
 	// Adopt continues the history of another host or path: this one was renamed or moved.
 	Adopt bool
+	// RestoreLog is called, without the lock of the repository, when the backup finds no log there. It may copy the
+	// log from a target. Then the backup starts again, and begins a new history if there is still none. nil: at once.
+	RestoreLog func(context.Context) error
 
 	Version  string           // of the program, for the entry
 	Now      func() time.Time // nil: Now of this package
@@ -133,6 +136,22 @@ const ownHint = "own"
 // there, Corrupt for damage in Data.fs or the repository, Diverged for a repository of another database, and for a
 // Data.fs that was replaced or went back.
 func Backup(ctx context.Context, o BackupOptions) (BackupResult, error) {
+	res, err := backupLocked(ctx, o)
+	if !errors.Is(err, errNoLog) {
+		return res, err
+	}
+	if err := o.RestoreLog(ctx); err != nil {
+		return BackupResult{}, err
+	}
+	o.RestoreLog = nil
+	return backupLocked(ctx, o)
+}
+
+// errNoLog ends a run that must ask RestoreLog before it begins a history.
+var errNoLog = errors.New("the repository has no log")
+
+// backupLocked is one attempt of Backup, under the lock of the repository.
+func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	started := time.Now()
 	b := &backup{BackupOptions: o, id: randomHex(), log: Log(o.Repository)}
 	if err := b.prepare(); err != nil {

@@ -23,6 +23,9 @@ func (b *backup) settle(ctx context.Context) error {
 		s := b.log.Sight(ctx, b.Node.Line, b.hint.Log)
 		b.hint.Log = s.Hint()
 		if s.Known && len(s.Epochs) == 0 {
+			if b.RestoreLog != nil {
+				return errNoLog
+			}
 			if err := b.recalled.checkLost(b.Repository, b.Data, b.Blobs.Directory); err != nil {
 				return err
 			}

@@ -138,30 +138,25 @@ func backupAction(c *cli.Context) error {
 	log := logger(c)
 	blobs.Deep = c.Bool("deep")
 	targets := c.StringSlice("ship")
-	// The history of a lost repository goes on, as its targets have it.
-	resume := func(ctx context.Context) error {
-		if len(targets) == 0 || st.Role == node.Standby { // which Backup refuses
-			return nil
-		}
-		_, err := transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: c.String("data"),
-			Targets: targets, Options: to, Adopt: c.Bool("adopt"), Promoted: st.Epoch(), Log: log})
-		return keeping(err, "nothing was backed up")
-	}
 	o := incremental.BackupOptions{
 		Data: c.String("data"), Repository: repo, Full: c.Bool("full"), Policy: policy,
 		Deep: c.Bool("deep"), Adopt: c.Bool("adopt"), Replaced: c.Bool("replaced"), Codec: c.String("codec"),
 		Effort:  codec.Effort{Level: c.Int("level"), Jobs: c.Int("jobs")},
 		Version: version, Log: log, Blobs: blobs,
 	}
+	if len(targets) > 0 { // the history of a lost repository goes on, as its targets have it
+		o.RestoreLog = func(ctx context.Context) error {
+			_, err := transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: c.String("data"),
+				Targets: targets, Options: to, Adopt: c.Bool("adopt"), Promoted: st.Epoch(), Log: log})
+			return keeping(err, "nothing was backed up")
+		}
+	}
 	if c.Bool("live") && c.Int("wait-for") > 0 {
 		return fault.New(fault.Usage, "backup --live does not end, so --wait-for has no meaning").
 			Keeping("nothing was backed up").Remedy("zodbrepl wait waits beside a live backup")
 	}
 	if c.Bool("live") {
-		return backupLive(c, o, targets, to, resume)
-	}
-	if err := resume(c.Context); err != nil {
-		return err
+		return backupLive(c, o, targets, to)
 	}
 	out, err := backupOnce(c, o, targets, to)
 	if err != nil || c.Int("wait-for") == 0 {

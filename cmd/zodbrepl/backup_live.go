@@ -43,10 +43,8 @@ func asService(c *cli.Context, err error) error {
 	return err
 }
 
-// backupLive runs until a signal ends it, or this master has handed over. The repository may be lost meanwhile: each
-// backup begins with resume.
-func backupLive(c *cli.Context, o incremental.BackupOptions, targets []string, to ssh.Options,
-	resume func(context.Context) error) error {
+// backupLive runs until a signal ends it, or this master has handed over.
+func backupLive(c *cli.Context, o incremental.BackupOptions, targets []string, to ssh.Options) error {
 	if _, several := c.Context.Value(fullTurnKey{}).(*fullTurn); several {
 		return fault.New(fault.Usage, "backup --live is for one database").Keeping("nothing was backed up").
 			Remedy("name it with --storage, and run one service for each")
@@ -90,11 +88,7 @@ func backupLive(c *cli.Context, o incremental.BackupOptions, targets []string, t
 		o.Delivered = delivered
 		for {
 			o.Due = due
-			var res incremental.BackupResult
-			err := resume(ctx)
-			if err == nil {
-				res, err = node.Backup(ctx, o)
-			}
+			res, err := node.Backup(ctx, o)
 			if ctx.Err() == nil {
 				hooks.add(hook{"after", "backup", backupDocument{BackupResult: res}, err})
 			}
