@@ -47,8 +47,6 @@ func TestMain(m *testing.M) {
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {
 		time.Local = time.UTC // as in the scripts
-		// One backup in this process would leave all later tests with a tenth of their share of a busy machine.
-		applyNice = func(nice.Level) error { return nil }
 	}
 	testscript.Main(m, programs)
 }
@@ -62,6 +60,8 @@ func liftTimeLimits() {
 		*limit = patience
 	}
 	postAgain = time.Millisecond
+	// A backup with a tenth of its share of a busy machine would not beat even those.
+	applyNice = func(nice.Level) error { return nil }
 }
 
 // cronMain runs a command line as cron does, and prints all output: cron sends a mail if there is any.

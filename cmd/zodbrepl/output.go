@@ -47,7 +47,7 @@ var (
 	verboseFlag = &cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "report each step, also on success"}
 )
 
-// applyNice lowers the priority of this process for good. Tests that run commands in their own process replace it.
+// applyNice lowers the priority of this process for good. Tests replace it.
 var applyNice = nice.Apply
 
 // lowerPriority applies niceFlag.
