@@ -4,7 +4,6 @@ package hosts
 
 import (
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -105,8 +104,7 @@ func TestTheLineBreaksDuringAHandover(t *testing.T) {
 			h := a.start(append([]string{binary}, a.handoverArgs("--limit-rate", "1M")...)...)
 			c.when(t, a, b)
 			a.deaf(true)
-			h.signal(syscall.SIGKILL)
-			h.end(t)
+			h.kill(t)
 			if c.offered {
 				require.Equal(t, 3, a.run("backup", "-f", a.data, "-r", a.repo).code, "it is under way: no backup")
 				require.NotEqual(t, 3, a.run("rejoin", "--dry-run", "--data", a.data, "--from", a.repo).code,

@@ -242,6 +242,14 @@ func (d *daemon) end(t *testing.T) int {
 	return d.ProcessState.ExitCode()
 }
 
+// kill kills it, and waits for its children too: one that is still dying holds its locks.
+func (d *daemon) kill(t *testing.T) {
+	t.Helper()
+	d.signal(syscall.SIGKILL)
+	d.end(t)
+	until(t, "its children have ended", func() bool { return syscall.Kill(-d.Process.Pid, 0) != nil })
+}
+
 // stop ends it as an operator does.
 func (d *daemon) stop(t *testing.T) int {
 	t.Helper()

@@ -67,8 +67,7 @@ func TestTheStandbyGoesDownAndComesBack(t *testing.T) {
 	b.follows()
 
 	// The process is killed: the master notices nothing.
-	w.signal(syscall.SIGKILL)
-	w.end(t)
+	w.kill(t)
 	commit(t, a.data, 2)
 	a.backup()
 	w = b.watch()
@@ -81,8 +80,7 @@ func TestTheStandbyGoesDownAndComesBack(t *testing.T) {
 	until(t, "the backup is there, and the line is tried", func() bool {
 		return len(entries(t, a.repo)) > len(entries(t, b.repo))
 	})
-	ship.signal(syscall.SIGKILL) // cron's next run does it all
-	ship.end(t)
+	ship.kill(t) // cron's next run does it all
 	a.line("up")
 	commit(t, a.data, 2)
 	a.backup()
@@ -323,8 +321,7 @@ func TestTheLineBreaksDuringARejoin(t *testing.T) {
 		return len(out) > 0
 	})
 	a.line("down")
-	w.signal(syscall.SIGKILL)
-	w.end(t)
+	w.kill(t)
 	a.line("up")
 	a.start(binary, "watch", "--from", b.url(), "--data", a.data, "--interval", "100ms")
 	a.follows()
@@ -343,8 +340,7 @@ func TestAPromotionThatDiedLosesTheRace(t *testing.T) {
 	before := len(entries(t, b.repo))
 	p := a.start(binary, "promote", "--data", second, "--limit-rate", "200K")
 	until(t, "the epoch is closed", func() bool { return len(entries(t, b.repo)) > before })
-	p.signal(syscall.SIGKILL)
-	p.end(t)
+	p.kill(t)
 
 	rejoin := []string{"rejoin", "--dry-run", "--data", a.data, "--from", b.url()}
 	require.Contains(t, a.code(6, rejoin...), "nobody is the master")
