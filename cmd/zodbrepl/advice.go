@@ -56,7 +56,7 @@ func (a advisor) recovered() {
 
 // explain adds the complete next step to an error.
 func (a advisor) explain(err error) error {
-	next := fault.Advice(err)
+	next := fault.Advice(err).String()
 	if complete := a.complete(next); complete != next {
 		return fault.New(nil, "").Because(err).Remedy("%s", complete)
 	}

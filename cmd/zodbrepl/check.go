@@ -221,7 +221,7 @@ func readChecked(c *cli.Context) (checked, error) {
 // unknownVerdict is the verdict on a database whose status cannot be read.
 func unknownVerdict(err error) monitor.Verdict {
 	return monitor.Verdict{Level: monitor.Unknown, Summary: err.Error(),
-		Findings: []monitor.Finding{{Level: monitor.Unknown, Text: err.Error(), Next: fault.Advice(err)}}}
+		Findings: []monitor.Finding{{Level: monitor.Unknown, Text: err.Error(), Next: fault.Advice(err).String()}}}
 }
 
 func limitsOf(c *cli.Context, at time.Time) (monitor.Limits, error) {

@@ -236,7 +236,7 @@ func (n news) send(s sender, way, event string, warnings []string) bool {
 		ExitCode: fault.ExitCode(n.err), Warnings: warnings, At: time.Now().UTC()}
 	lines := append([]string{doc.Summary}, warnings...)
 	if event == "failure" {
-		doc.Problem, doc.Next = n.err.Error(), fault.Advice(n.err)
+		doc.Problem, doc.Next = n.err.Error(), fault.Advice(n.err).String()
 		lines = slices.Insert(lines, 1, fault.Explain(n.err))
 	}
 	doc.Text = strings.Join(lines, "\n")

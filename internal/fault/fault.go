@@ -29,7 +29,7 @@ type Error struct {
 	Kind error  // one of the kinds above; nil for a plain failure
 	What string // the failure and its place: file, offset, tid
 	Kept string // a sentence about the data that is unchanged, without a full stop; may be empty
-	Next string // the next step; may be empty
+	Next Step   // the next step; may be empty
 	Err  error  // the cause; may be nil
 }
 
@@ -67,16 +67,9 @@ func (e *Error) Keeping(format string, args ...any) *Error {
 	return e
 }
 
-// Remedy sets the next step and returns e. A path among args is quoted for a shell, as most next steps are commands.
+// Remedy sets the next step, as Stepf formats it, and returns e.
 func (e *Error) Remedy(format string, args ...any) *Error {
-	for i, arg := range args {
-		text := fmt.Sprint(arg)
-		scheme, _, url := strings.Cut(text, "://")
-		if strings.HasPrefix(text, "/") || url && !strings.Contains(scheme, " ") {
-			args[i] = Quote(text)
-		}
-	}
-	e.Next = fmt.Sprintf(format, args...)
+	e.Next = Stepf(format, args...)
 	return e
 }
 
@@ -104,21 +97,21 @@ func Unwritable(path string, err error, again string) *Error {
 // Kept returns the first sentence about unchanged data in the chain of err, or "".
 func Kept(err error) string { return note(err, func(e *Error) string { return e.Kept }) }
 
-// Next returns the first next step in the chain of err, or "".
-func Next(err error) string { return note(err, func(e *Error) string { return e.Next }) }
+// NextStep returns the first next step in the chain of err, or the zero Step.
+func NextStep(err error) Step { return note(err, func(e *Error) Step { return e.Next }) }
 
-func note(err error, field func(*Error) string) string {
+// Next returns NextStep as text, for a log or a stored record. Its commands cannot be completed any more.
+func Next(err error) string { return NextStep(err).String() }
+
+func note[T comparable](err error, field func(*Error) T) (none T) {
 	var e *Error
 	for errors.As(err, &e) {
-		if s := field(e); s != "" {
+		if s := field(e); s != none {
 			return s
-		}
-		if e.Err == nil {
-			return ""
 		}
 		err = e.Err
 	}
-	return ""
+	return none
 }
 
 // Explain returns err as an operator reads it, each part on a line of its own:
@@ -133,14 +126,14 @@ func Explain(err error) string {
 	if s := Kept(err); s != "" {
 		text += "\n  " + inside(s)
 	}
-	if next := Advice(err); next != "" {
+	if next := Advice(err).String(); next != "" {
 		text += "\n  next: " + inside(next)
 	}
 	return text
 }
 
-// Advice returns the next step that Explain shows: Next, or the usual one for an error of the system.
-func Advice(err error) string { return cmp.Or(Next(err), usual(err)) }
+// Advice returns the next step that Explain shows: NextStep, or the usual one for an error of the system.
+func Advice(err error) Step { return cmp.Or(NextStep(err), Text(usual(err))) }
 
 // usual returns the next step for an error of the system that nobody has given another one, or "".
 func usual(err error) string {

@@ -1,0 +1,112 @@
+package fault
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Command is a zodbrepl command that a next step asks the operator to run. Most errors do not know the options that
+// select the database; the command line adds them when it prints the step. A command that a sentence only mentions
+// ("zodbrepl verify reads everything"), or that is for another host, where the paths differ, is plain text instead.
+type Command struct {
+	Name string
+	args string // each after a NUL, which no argument can contain; a string keeps the type comparable
+}
+
+// Run returns the command with these options and values: Run("recover", "--at", tid).
+func Run(name string, args ...any) Command { return Command{Name: name}.With(args...) }
+
+// With returns the command with more options and values.
+func (c Command) With(args ...any) Command {
+	for _, arg := range args {
+		c.args += "\x00" + fmt.Sprint(arg)
+	}
+	return c
+}
+
+// Args returns the options and values.
+func (c Command) Args() []string { return strings.Split(c.args, "\x00")[1:] }
+
+// String returns the command line, quoted for a shell.
+func (c Command) String() string {
+	line := "zodbrepl " + c.Name
+	for _, arg := range c.Args() {
+		line += " " + Quote(arg)
+	}
+	return line
+}
+
+// Step is a next step: a text, and the commands in it. The zero value is no step. Steps are comparable, so that the
+// results that carry one stay comparable.
+type Step struct {
+	before  string  // the text before the command
+	command Command // without a name at the end of the step
+	rest    any     // a Step; nil at the end
+}
+
+// Text returns a step without commands, such as one that was stored as text.
+func Text(text string) Step { return Step{before: text} }
+
+// Stepf formats a step. A Command or a Step among args keeps its commands. A path or a URL is quoted for a shell.
+func Stepf(format string, args ...any) Step {
+	// The text is formatted twice, with a byte in place of each nested step: 0, and then its number. So the two texts
+	// differ exactly where the nested steps belong, whatever the other arguments contain.
+	zeros, numbers := slices.Clone(args), slices.Clone(args)
+	var nested []Step
+	for i, arg := range args {
+		if command, ok := arg.(Command); ok {
+			arg = command.Step()
+		}
+		if step, ok := arg.(Step); ok {
+			nested = append(nested, step)
+			zeros[i], numbers[i] = "\x00", string(rune(len(nested)))
+		} else if text := fmt.Sprint(arg); isLocation(text) {
+			zeros[i], numbers[i] = Quote(text), Quote(text)
+		}
+	}
+	text, marked := fmt.Sprintf(format, zeros...), fmt.Sprintf(format, numbers...)
+	var all Step
+	start := 0
+	for i := range len(text) {
+		if text[i] != marked[i] {
+			all, start = all.then(Text(text[start:i])).then(nested[marked[i]-1]), i+1
+		}
+	}
+	return all.then(Text(text[start:]))
+}
+
+// isLocation reports whether a text is an absolute path or a URL.
+func isLocation(text string) bool {
+	scheme, _, url := strings.Cut(text, "://")
+	return strings.HasPrefix(text, "/") || url && !strings.Contains(scheme, " ")
+}
+
+// Step returns the step that is this command alone.
+func (c Command) Step() Step { return Step{command: c, rest: Step{}} }
+
+// then returns s followed by next.
+func (s Step) then(next Step) Step {
+	if rest, ok := s.rest.(Step); ok {
+		s.rest = rest.then(next)
+		return s
+	}
+	next.before = s.before + next.before
+	return next
+}
+
+// Map returns the step with each command replaced by the result of change.
+func (s Step) Map(change func(Command) Command) Step {
+	if rest, ok := s.rest.(Step); ok {
+		s.command, s.rest = change(s.command), rest.Map(change)
+	}
+	return s
+}
+
+// String returns the text with its commands.
+func (s Step) String() string {
+	if rest, ok := s.rest.(Step); ok {
+		return s.before + s.command.String() + rest.String()
+	}
+	return s.before
+}
