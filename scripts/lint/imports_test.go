@@ -23,6 +23,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/nice", "internal/kernel"},
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
+	{"internal/timeout", "internal/fault"},
 	{"internal/web", "internal/fault"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
