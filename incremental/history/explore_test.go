@@ -700,7 +700,7 @@ func (m *model) claims(st *mState, i int, q Question, log int, v View, d Verdict
 	if _, ok := sentences[d.Rule]; !ok {
 		m.fail("%s: a verdict without a text", d.Rule)
 	}
-	if sentence := sentences[d.Rule]; !d.OK() && sentence.next == "" {
+	if sentence := sentences[d.Rule]; !d.OK() && sentence.next.format == "" {
 		m.fail("%s: a refusal without a way on", d.Rule)
 	}
 	var head int16 = -1

@@ -104,10 +104,19 @@ func (w writers) Error() string {
 
 // sentence is the one text of a rule. {place}, {entry}, {host} and {epoch} are replaced.
 type sentence struct {
-	kind             error // nil with fails: exit code 1
-	fails            bool
-	what, kept, next string
+	kind       error // nil with fails: exit code 1
+	fails      bool
+	what, kept string
+	next       advice
 }
+
+// advice is the next step of a rule: a format with a %s for each command.
+type advice struct {
+	format   string
+	commands []fault.Command
+}
+
+func advise(format string, commands ...fault.Command) advice { return advice{format, commands} }
 
 var sentences = map[Rule]sentence{
 	MayBegin:     {what: "a new history begins in {place}"},
@@ -126,102 +135,113 @@ var sentences = map[Rule]sentence{
 	MayTake:      {what: "the master offers its role with the entry before {entry} in {place}"},
 	Assumed:      {what: "this host began epoch {epoch} in {place}"},
 	Blind: {what: "this host becomes the master without its repository {place}: the old master cannot be notified yet",
-		next: "stop the old master's server; the next backup or ship that reaches a repository delivers the " +
-			"promotion"},
+		next: advise("stop the old master's server; the next backup or ship that reaches a repository delivers the " +
+			"promotion")},
 	MayOffer: {what: "{host} accepts the role and has everything"},
 	HandedOver: {what: "{host} has taken the role with {entry} in {place}",
-		next: "start zodbrepl watch on this host; if {host} is lost before it begins the next epoch: " +
-			"zodbrepl promote"},
+		next: advise("start zodbrepl watch on this host; if {host} is lost before it begins the next epoch: %s",
+			fault.Run("promote"))},
 	MustRejoin:  {what: "Data.fs is cut back to what it has in common with {place}"},
-	NothingToDo: {what: "Data.fs has nothing that {place} lacks", next: "start zodbrepl watch on this host"},
+	NothingToDo: {what: "Data.fs has nothing that {place} lacks", next: advise("start zodbrepl watch on this host")},
 	Unreadable: {fails: true, what: "the log of {place} cannot be read: it is not known who the master is",
-		kept: "nothing was written there", next: "make the place readable, then run the same command again"},
+		kept: "nothing was written there", next: advise("make the place readable, then run the same command again")},
 	StateUnknown: {fails: true, what: "the state of this node cannot be read: its role is not known",
-		kept: "nothing was written", next: "restore the state file, or let the node rejoin: zodbrepl rejoin"},
+		kept: "nothing was written", next: advise("restore the state file, or let the node rejoin: %s",
+			fault.Run("rejoin"))},
 	Foreign: {kind: fault.Diverged, what: "{place} holds the history of another database",
-		kept: "nothing was written there", next: "name the right repository, or an empty directory; " +
-			"a standby that is to follow it begins anew, without its Data.fs and state file"},
+		kept: "nothing was written there", next: advise("name the right repository, or an empty directory; " +
+			"a standby that is to follow it begins anew, without its Data.fs and state file")},
 	TwoHistories: {kind: fault.Diverged,
 		what: "{place} holds another history: its {entry} is not the one that this host has; {host} wrote it",
 		kept: "nothing was written there, and nothing was applied",
-		next: "decide which of the two hosts stays the master (zodbrepl diff compares them); on the other: " +
-			"zodbrepl rejoin --yield-promotion; a repository of the other is begun anew: zodbrepl ship --anew"},
+		next: advise("decide which of the two hosts stays the master (zodbrepl diff compares them); on the other: "+
+			"zodbrepl rejoin --yield-promotion; a repository of the other is begun anew: %s",
+			fault.Run("ship", "--anew"))},
 	WentBack: {kind: fault.Diverged,
 		what: "{place} holds another history of this master, with {entry}: this host went back to an older moment, " +
 			"or only its repository did, or it is a copy of the master",
 		kept: "nothing was written there",
-		next: "if it is a copy, stop its jobs; if only the repository went back, fill it again: zodbrepl ship " +
-			"-r {place} --all --anew --to REPOSITORY; else, to keep what is there: zodbrepl promote on a standby " +
-			"that has it, then zodbrepl rejoin here; to keep what this host has: zodbrepl ship --anew"},
+		next: advise("if it is a copy, stop its jobs; if only the repository went back, fill it again: %s; "+
+			"else, to keep what is there: zodbrepl promote on a standby that has it, then zodbrepl rejoin here; "+
+			"to keep what this host has: %s",
+			fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"), fault.Run("ship", "--anew"))},
 	Outdated: {kind: fault.Diverged,
 		what: "{place} holds a stale history: its {entry} is not the one that led to the last promotion",
 		kept: "nothing was written there, and nothing was applied",
-		next: "begin it anew from a repository that has this promotion: zodbrepl ship -r REPOSITORY --all --anew " +
-			"--to {place}; or name an empty directory in its place"},
+		next: advise("begin it anew from a repository that has this promotion: %s; "+
+			"or name an empty directory in its place",
+			fault.Run("ship", "-r", "REPOSITORY", "--all", "--anew", "--to", "{place}"))},
 	StaleOrigin: {kind: fault.Diverged,
 		what: "the repository holds a stale history: its {entry} is not the one that led to the last promotion, " +
 			"which {place} has",
 		kept: "nothing was written there",
-		next: "if another host is the master, stop the server on this one, then: zodbrepl rejoin; " +
-			"begin the repository anew from there: zodbrepl ship -r {place} --all --anew --to REPOSITORY"},
+		next: advise("if another host is the master, stop the server on this one, then: %s; "+
+			"begin the repository anew from there: %s",
+			fault.Run("rejoin"), fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"))},
 	Parted: {kind: fault.Diverged,
 		what: "{place} holds another history: its {entry} is not the one that this node has applied; the master " +
 			"went back to an older moment, or the history there was begun anew",
 		kept: "nothing was applied",
-		next: "zodbrepl rejoin saves and lists what only this node has (zodbrepl diff compares them before)"},
+		next: advise("zodbrepl rejoin saves and lists what only this node has (zodbrepl diff compares them before)")},
 	OtherWriter: {kind: fault.Refused,
 		what: "{host} writes epoch {epoch} in {place}, and this is another host or path", kept: "nothing was written",
-		next: "if this host was moved or renamed, say so once: zodbrepl backup --adopt; if it is a copy of the " +
-			"master, stop its jobs"},
+		next: advise("if this host was moved or renamed, say so once: %s; if it is a copy of the "+
+			"master, stop its jobs", fault.Run("backup", "--adopt"))},
 	Superseded: {kind: fault.Refused,
 		what: "{host} was promoted: epoch {epoch} has begun in {place}, and this host is the master no more",
 		kept: "nothing was written for the old epoch there",
-		next: "stop the server on this host; then: zodbrepl rejoin, which saves and lists what only this host has"},
+		next: advise("stop the server on this host; then: %s, which saves and lists what only this host has",
+			fault.Run("rejoin"))},
 	NoMaster: {kind: fault.Refused,
 		what: "nobody is the master: epoch {epoch} was closed in {place} by {host} and the next one has not begun",
 		kept: "nothing was written",
-		next: "run zodbrepl promote on the host that is to be the master; the one that closed it continues there"},
+		next: advise("run zodbrepl promote on the host that is to be the master; " +
+			"the one that closed it continues there")},
 	OfferOpen: {kind: fault.Refused, what: "the role is offered with {entry} in {place}, and this is not decided",
-		kept: "nothing was written", next: "zodbrepl handover waits for the outcome or withdraws the offer; " +
-			"if {place} is lost for good: zodbrepl promote --data DATA.FS -r REPOSITORY"},
+		kept: "nothing was written", next: advise("zodbrepl handover waits for the outcome or withdraws the offer; "+
+			"if {place} is lost for good: %s", fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
 	IsStandby: {kind: fault.Refused, what: "this host is a standby: only a master is backed up or hands over",
-		kept: "nothing was written", next: "do it on the master; if that is lost: zodbrepl promote on this host"},
+		kept: "nothing was written",
+		next: advise("do it on the master; if that is lost: zodbrepl promote on this host")},
 	IsMaster: {kind: fault.Refused, what: "this host is the master of epoch {epoch} already",
-		kept: "nothing was changed", next: "zodbrepl status shows the site; if another host was promoted, name a " +
-			"repository that has the promotion: --from REPOSITORY"},
+		kept: "nothing was changed",
+		next: advise("zodbrepl status shows the site; if another host was promoted, name a " +
+			"repository that has the promotion: --from REPOSITORY")},
 	StaleSource: {kind: fault.Gap, what: "{place} ends at {entry}, before what this node has",
 		kept: "Data.fs is unchanged",
-		next: "ship to that repository from one that has more, or name another source; if its history was begun " +
-			"anew: zodbrepl rejoin"},
+		next: advise("ship to that repository from one that has more, or name another source; "+
+			"if its history was begun anew: %s", fault.Run("rejoin"))},
 	Emptied: {kind: fault.Gap, what: "{place} has no entry, though this node has followed one",
 		kept: "Data.fs is unchanged",
-		next: "check that it is mounted; if it is lost, run zodbrepl backup on the master"},
+		next: advise("check that it is mounted; if it is lost, run zodbrepl backup on the master")},
 	NotBegun: {kind: fault.Gap, what: "{place} has no entry: it is not known who the master is",
 		kept: "Data.fs is unchanged",
-		next: "check that it is mounted; if there was no backup yet, make the first one on the master: " +
-			"zodbrepl backup"},
+		next: advise("check that it is mounted; if there was no backup yet, make the first one on the master: " +
+			"zodbrepl backup")},
 	RolledBack: {kind: fault.Gap,
 		what: "{place} ends at {entry}, though this host has published later entries there: files were lost",
-		kept: "nothing was written", next: "bring the missing entries back from a target: " +
-			"zodbrepl ship -r TARGET --all --to {place}"},
+		kept: "nothing was written", next: advise("bring the missing entries back from a target: %s",
+			fault.Run("ship", "-r", "TARGET", "--all", "--to", "{place}"))},
 	Gap: {kind: fault.Gap,
 		what: "{place} lacks the entry behind the one that this node has, and no full leads past it",
-		kept: "Data.fs is unchanged", next: "ship the missing entries again, or make a full: zodbrepl backup --full"},
+		kept: "Data.fs is unchanged", next: advise("ship the missing entries again, or make a full: %s",
+			fault.Run("backup", "--full"))},
 	Diverged: {kind: fault.Diverged,
 		what: "this node has entries beyond {entry}, where epoch {epoch} ended in {place}: they are stale",
-		kept: "Data.fs is unchanged", next: "zodbrepl rejoin saves and lists what only this node has"},
+		kept: "Data.fs is unchanged", next: advise("zodbrepl rejoin saves and lists what only this node has")},
 	LostRace: {kind: fault.Refused, what: "{host} was promoted first: epoch {epoch} has begun in {place}",
-		kept: "this node is a standby", next: "zodbrepl watch follows the new master"},
-	OfferGone: {what: "the offer was withdrawn, or decided otherwise", next: "zodbrepl watch follows {place}"},
+		kept: "this node is a standby", next: advise("zodbrepl watch follows the new master")},
+	OfferGone: {what: "the offer was withdrawn, or decided otherwise", next: advise("zodbrepl watch follows {place}")},
 	NoSuccessor: {kind: fault.Refused, what: "no standby of {place} accepts the role and has everything",
-		kept: "this host is the master", next: "start zodbrepl watch --accept-handover on the successor"},
+		kept: "this host is the master", next: advise("start zodbrepl watch --accept-handover on the successor")},
 	NotShipped: {kind: fault.Refused, what: "{place} ends at {entry}, which is not the last entry of this host",
-		kept: "this host is the master", next: "zodbrepl ship, then hand over again"},
+		kept: "this host is the master", next: advise("%s, then hand over again", fault.Run("ship"))},
 	NothingApplied: {kind: fault.Refused, what: "this node has applied nothing", kept: "nothing was changed",
-		next: "let watch catch up first, or recover a Data.fs"},
+		next: advise("let watch catch up first, or recover a Data.fs")},
 	Incomparable: {kind: fault.Gap,
 		what: "{place} ends at {entry}, which this repository does not show: it may be another history",
-		kept: "nothing was sent there", next: "ship from a repository that has this entry, or begin anew: --anew"},
+		kept: "nothing was sent there",
+		next: advise("ship from a repository that has this entry, or begin anew: --anew")},
 }
 
 // OK reports whether the verdict is no failure.
@@ -231,15 +251,36 @@ func (v Verdict) OK() bool { s := sentences[v.Rule]; return s.kind == nil && !s.
 func (v Verdict) Text() string { return v.fill(sentences[v.Rule].what) }
 
 // Next returns the way on, "" when there is nothing for a person to do.
-func (v Verdict) Next() string { return v.fill(sentences[v.Rule].next) }
+func (v Verdict) Next() string { return v.NextStep().String() }
 
-func (v Verdict) fill(s string) string {
+// NextStep returns Next with its commands as values, so that the command line can complete them.
+func (v Verdict) NextStep() fault.Step {
+	next := sentences[v.Rule].next
+	commands := make([]any, len(next.commands))
+	for i, template := range next.commands {
+		command := fault.Run(template.Name)
+		for _, arg := range template.Args() {
+			command = command.With(v.fill(arg))
+		}
+		commands[i] = command
+	}
+	values := v.values()
+	for i, value := range values { // they become part of a format
+		values[i] = strings.ReplaceAll(value, "%", "%%")
+	}
+	return fault.Stepf(strings.NewReplacer(values...).Replace(next.format), commands...)
+}
+
+func (v Verdict) fill(s string) string { return strings.NewReplacer(v.values()...).Replace(s) }
+
+// values returns each placeholder of a sentence, followed by its value.
+func (v Verdict) values() []string {
 	host := Printable(v.Host)
 	if host == "" {
 		host = "another host"
 	}
-	return strings.NewReplacer("{place}", Printable(v.Place), "{entry}", v.Entry.String(), "{host}", host,
-		"{epoch}", fmt.Sprint(v.Entry.Epoch)).Replace(s)
+	return []string{"{place}", Printable(v.Place), "{entry}", v.Entry.String(), "{host}", host,
+		"{epoch}", fmt.Sprint(v.Entry.Epoch)}
 }
 
 // Error returns the failure that the verdict is, nil when it is none.
@@ -248,7 +289,7 @@ func (v Verdict) Error() error {
 		return nil
 	}
 	s := sentences[v.Rule]
-	return fault.New(s.kind, "%s", v.Text()).Keeping("%s", v.fill(s.kept)).Remedy("%s", v.Next()).Because(v.Err)
+	return fault.New(s.kind, "%s", v.Text()).Keeping("%s", v.fill(s.kept)).Remedy("%s", v.NextStep()).Because(v.Err)
 }
 
 // errNotSeen is the reason of an Unreadable log that nobody has looked at.
