@@ -149,10 +149,6 @@ func (e *malformed) Error() string { return e.what }
 
 // serve answers until the connection ends, and returns why.
 func (c *client) serve(ctx context.Context) error {
-	select {
-	case <-c.server.ending:
-	case <-time.After(c.server.Settle):
-	}
 	_ = c.SetDeadline(time.Now().Add(c.server.limits.step))
 	if _, err := c.Write(append([]byte{0, 0, 0, byte(len(protocol))}, protocol...)); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"zodbrepl/internal/clock"
 	"zodbrepl/restore/node"
 )
 
@@ -45,7 +46,6 @@ type Server struct {
 	loads         atomic.Int64
 
 	begun  time.Time
-	ending <-chan struct{}
 	limits limits // zero: the usual ones
 
 	mu      sync.Mutex
@@ -56,15 +56,13 @@ type Server struct {
 // Serve answers the clients of a listener until ctx is done. Then it closes the listener and all connections, and
 // returns when that is done: the address is free.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
-	s.begun, s.ending, s.limits = time.Now(), ctx.Done(), cmp.Or(s.limits, usual)
+	s.begun, s.limits = time.Now(), cmp.Or(s.limits, usual)
 	ended := context.AfterFunc(ctx, func() { l.Close() })
 	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
 		ended()
 		l.Close()
-		for end := time.Now().Add(s.Settle); time.Now().Before(end) && s.isMet(); {
-			time.Sleep(10 * time.Millisecond)
-		}
+		_ = clock.Poll(serving, s.Settle, 10*time.Millisecond, func() bool { return !s.isMet() })
 		stop()
 		s.mu.Lock()
 		for c := range s.clients {
@@ -82,17 +80,15 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			return err
 		case err != nil: // no descriptors are left, say
 			s.Log.Warn("a client cannot be accepted", "err", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
+			_ = clock.Sleep(ctx, time.Second)
 			continue
 		}
-		s.accept(serving, conn)
+		s.accept(ctx, serving, conn)
 	}
 }
 
-func (s *Server) accept(ctx context.Context, conn net.Conn) {
+// accept serves a connection until serving is done. The end of listening only shortens the pause before the greeting.
+func (s *Server) accept(listening, serving context.Context, conn net.Conn) {
 	c := newClient(conn, s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +102,8 @@ func (s *Server) accept(ctx context.Context, conn net.Conn) {
 	}
 	s.clients[c] = struct{}{}
 	s.serving.Go(func() {
-		ctx, end := context.WithCancel(ctx)
+		_ = clock.Sleep(listening, s.Settle)
+		ctx, end := context.WithCancel(serving)
 		defer end()
 		err := c.serve(ctx)
 		s.forget(c, err)

@@ -54,7 +54,7 @@ var allowed = []struct{ from, to string }{
 	{"restore/rejoin", "internal/... filestorage incremental incremental/blob incremental/history restore/node " +
 		"restore/standby restore/diff"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/history restore/node restore/standby"},
-	{"restore/zeo", "filestorage restore/node"},
+	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/blob incremental/history " +
 		"incremental/journal fixtures " +
 		"restore restore/node restore/standby restore/handover restore/diff restore/rejoin"},

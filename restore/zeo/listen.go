@@ -1,0 +1,83 @@
+package zeo
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/durable"
+)
+
+// ListenOptions say where a server listens.
+type ListenOptions struct {
+	// Network is "tcp" or "unix". Address is HOST:PORT or the path of a socket.
+	Network, Address string
+	// TLS is nil for connections without TLS. ZEO has no other authentication than client certificates.
+	TLS *tls.Config
+}
+
+// listenRetry is the pause before an address that is in use is tried again.
+const listenRetry = 5 * time.Second
+
+// ListenAndServe listens and then calls Serve. While it cannot listen it logs that once and retries, because a ZEO
+// server that is ending may still have the address. It replaces the socket of a killed process, and no other file.
+// It returns nil when ctx is done, and the address is free then.
+func (s *Server) ListenAndServe(ctx context.Context, o ListenOptions) error {
+	l := s.listen(ctx, o)
+	if l == nil {
+		return nil
+	}
+	return s.Serve(ctx, l)
+}
+
+// listen waits until the address is free. It returns nil when ctx is done first.
+func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
+	for reported := false; ctx.Err() == nil; reported = true {
+		if o.Network == "unix" {
+			removeDeadSocket(o.Address)
+		}
+		var lc net.ListenConfig
+		l, err := lc.Listen(ctx, o.Network, o.Address)
+		if err == nil {
+			s.announce(l.Addr(), o.TLS != nil)
+			if o.TLS != nil {
+				l = tls.NewListener(l, o.TLS)
+			}
+			return l
+		}
+		if !reported {
+			s.Log.Error("ZEO clients cannot read; it is tried again", "address", o.Address, "err", err)
+		}
+		_ = clock.Sleep(ctx, listenRetry)
+	}
+	return nil
+}
+
+// announce logs the address, with a warning if it exposes the database.
+func (s *Server) announce(address net.Addr, hasTLS bool) {
+	s.Log.Info("ZEO clients can read", "address", address)
+	if a, ok := address.(*net.TCPAddr); ok && !a.IP.IsLoopback() && !hasTLS {
+		s.Log.Warn("other hosts can read the whole database, and there is no TLS; give --zeo-cert, --zeo-key "+
+			"and --zeo-clients, or let a firewall keep others away", "address", address)
+	}
+}
+
+// removeDeadSocket removes the socket of a process that was killed. Any other file stays: it may be a Data.fs.
+func removeDeadSocket(path string) {
+	fi, err := os.Lstat(path)
+	if err != nil || fi.Mode().Type() != os.ModeSocket {
+		return
+	}
+	conn, err := net.Dial("unix", path)
+	switch {
+	case err == nil:
+		conn.Close()
+	case errors.Is(err, syscall.ECONNREFUSED):
+		_ = durable.Remove(path)
+	}
+}
