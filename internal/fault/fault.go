@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"runtime"
 	"strings"
 	"syscall"
 )
@@ -31,6 +32,9 @@ type Error struct {
 	Kept string // a sentence about the data that is unchanged, without a full stop; may be empty
 	Next Step   // the next step; may be empty
 	Err  error  // the cause; may be nil
+
+	origin  [1]uintptr // the call of New
+	subject string
 }
 
 // Error returns the failure and its cause on one line. Only Explain shows Kept and Next.
@@ -58,7 +62,14 @@ func (e *Error) Unwrap() []error {
 
 // New returns an *Error of that kind with a formatted What.
 func New(kind error, format string, args ...any) *Error {
-	return &Error{Kind: kind, What: fmt.Sprintf(format, args...)}
+	e := &Error{Kind: kind, What: fmt.Sprintf(format, args...)}
+	runtime.Callers(2, e.origin[:])
+	for _, arg := range args {
+		if text, ok := subjectIn(arg); ok {
+			e.About(text)
+		}
+	}
+	return e
 }
 
 // Keeping sets the sentence about unchanged data ("nothing was written") and returns e.

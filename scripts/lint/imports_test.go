@@ -24,6 +24,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
+	{"internal/problem", "internal/fault"},
 	{"internal/web", "internal/fault"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
