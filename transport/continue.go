@@ -20,7 +20,8 @@ type ContinueOptions struct {
 	Repository incremental.Dir
 	Data       string // path of Data.fs
 	Targets    []string
-	Options    ssh.Options
+	Connect    Options      // for opening the targets
+	Options    ssh.Options  // the older form of Connect; it fills the zero fields of Connect
 	Adopt      bool         // continue the history of another host or path: this one was renamed or moved
 	Promoted   int          // the epoch that this node was promoted to, 0 for none
 	Log        *slog.Logger // nil: discarded
@@ -38,7 +39,8 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	o.Options.Log = o.Log
+	o.Connect = o.Connect.or(o.Options)
+	o.Connect.Log = o.Log
 	own := incremental.ReadLog(o.Repository).Sight(ctx, history.Line{},
 		incremental.ReadHint(ctx, o.Repository, sourceHint).Log)
 	if own.Err != nil || len(own.Epochs) > 0 {
@@ -90,7 +92,7 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 // whether any is.
 func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, err error) {
 	_, failed := Ship(ctx, ShipOptions{Repository: incremental.Dir(from), Targets: []string{o.Repository.String()},
-		Options: o.Options, Log: o.Log})
+		Connect: o.Connect, Log: o.Log})
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -108,6 +110,7 @@ func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, er
 // Shares reports whether a place has the history of o.Data, and changes nothing. For a target, the error may also be
 // that with which Continue would refuse to continue it.
 func Shares(ctx context.Context, o ContinueOptions, where string) (bool, error) {
+	o.Connect = o.Connect.or(o.Options)
 	f, closer, err := filestorage.Open(o.Data)
 	if err != nil {
 		return false, err
@@ -136,13 +139,13 @@ func (p *past) head() history.Name { return p.sight.Line().At.Name }
 
 // readPast reads what a target holds of the history of f, nil for none.
 func readPast(ctx context.Context, o ContinueOptions, where string, f *filestorage.File) (*past, error) {
-	target, err := Open(where, o.Options)
+	target, err := OpenWith(where, o.Connect)
 	if err != nil {
 		return nil, err
 	}
 	target = crashpoint.Wrap(ctx, target)
 	defer target.Close()
-	if err := mustBeMounted(ctx, target, where, o.Options); err != nil {
+	if err := mustBeMounted(ctx, target, where, o.Connect); err != nil {
 		return nil, err
 	}
 	log := incremental.ReadLog(target)

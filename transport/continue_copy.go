@@ -71,7 +71,7 @@ func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*hi
 	for _, e := range files {
 		has[e.Name()] = true
 	}
-	target, err := Open(from.where, o.Options)
+	target, err := OpenWith(from.where, o.Connect)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -9,25 +9,24 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/transport"
 	"zodbrepl/transport/placetest"
-	"zodbrepl/transport/ssh"
 )
 
 func TestDirectoryPlace(t *testing.T) {
 	placetest.Contract(t, func(t *testing.T) placetest.Place {
-		return directory(t, ssh.Options{})
+		return directory(t, transport.Options{})
 	})
 }
 
 func TestDirectoryPlaceWithARateLimit(t *testing.T) {
 	placetest.Contract(t, func(t *testing.T) placetest.Place {
-		return directory(t, ssh.Options{LimitRate: 1 << 40})
+		return directory(t, transport.Options{LimitRate: 1 << 40})
 	})
 }
 
-func directory(t *testing.T, o ssh.Options) placetest.Place {
+func directory(t *testing.T, o transport.Options) placetest.Place {
 	dir := t.TempDir()
 	open := func(name string) incremental.Place {
-		place, err := transport.Open(filepath.Join(dir, name), o)
+		place, err := transport.OpenWith(filepath.Join(dir, name), o)
 		require.NoError(t, err)
 		return place
 	}

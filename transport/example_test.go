@@ -10,18 +10,17 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/transport"
-	"zodbrepl/transport/ssh"
 )
 
 // A place is the same interface on this host and on another one. This one is a local directory.
-func ExampleOpen() {
+func ExampleOpenWith() {
 	dir, err := os.MkdirTemp("", "repository")
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	defer os.RemoveAll(dir)
-	place, err := transport.Open("file://"+dir, ssh.Options{})
+	place, err := transport.OpenWith("file://"+dir, transport.Options{})
 	if err != nil {
 		fmt.Println(err)
 		return

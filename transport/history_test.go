@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/transport/ssh"
 )
 
 // refuses requires that nothing is sent to dir, and returns the error.
@@ -487,7 +486,7 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	m.backup()
 	m.backup()
 	m.ship(dir)
-	target, err := Open(dir, ssh.Options{})
+	target, err := OpenWith(dir, Options{})
 	require.NoError(t, err)
 	behind, foreign := someStatus(), someStatus()
 	behind.Boundary, behind.Lineage = m.increments()[0].Boundary(), m.increments()[0].Entry.Lineage
@@ -552,7 +551,7 @@ func TestStandbyStatusesAreReadFromTimeToTime(t *testing.T) {
 	m, dir := newMaster(t), t.TempDir()
 	m.backup()
 	m.ship(dir)
-	target, err := Open(dir, ssh.Options{})
+	target, err := OpenWith(dir, Options{})
 	require.NoError(t, err)
 	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, someStatus()))
 	m.later(seenEvery)
@@ -577,7 +576,7 @@ func TestAnEntryOfTheFutureDoesNotMakeAStandbyLate(t *testing.T) {
 		return said.String()
 	}
 	ship()
-	target, err := Open(dir, ssh.Options{})
+	target, err := OpenWith(dir, Options{})
 	require.NoError(t, err)
 	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, standby))
 	made := m.now

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/sshtest"
-	"zodbrepl/transport/ssh"
 )
 
 func TestARateIsNotExceeded(t *testing.T) {
@@ -17,7 +16,7 @@ func TestARateIsNotExceeded(t *testing.T) {
 	dir := t.TempDir()
 	h, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	for _, where := range []string{dir, h.URL(h.Dir)} {
-		target, err := Open(where, ssh.Options{LimitRate: rate, Timing: hurried})
+		target, err := OpenWith(where, Options{LimitRate: rate, SSH: SSHOptions{Timing: hurried}})
 		require.NoError(t, err)
 		start := time.Now()
 		_, err = target.Put(t.Context(), "file", bytes.NewReader(make([]byte, size)), size, nil)

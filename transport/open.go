@@ -6,39 +6,31 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/sftp"
-	"zodbrepl/transport/ssh"
 )
 
-// Open returns the place that a path or a URL names: a directory as a path or file:///path, one of another host as
-// sftp://user@host:port/path. A URL may have options of its own: ?limit-rate=500K&patience=10m. Open does no I/O, as
-// [incremental.Place] requires, and refuses only a name that it cannot understand, as a usage error.
+// OpenWith returns the place that a path or a URL names: a directory as a path or file:///path, one of another host as
+// sftp://user@host:port/path. A URL may have options of its own: ?limit-rate=500K&patience=10m. OpenWith does no I/O,
+// as [incremental.Place] requires, and refuses only a name that it cannot understand, as a usage error.
 //
-// An operation ends when the place does not answer: on a directory after Options.Patience, one that changes it after
-// Timing.Flush.
-func Open(where string, o ssh.Options) (incremental.Place, error) {
-	dir, remote, err := parse(where)
+// An operation ends when the place is unresponsive: on a directory after Options.Timeout, one that changes it after
+// Options.WriteTimeout.
+func OpenWith(where string, o Options) (incremental.Place, error) {
+	at, q, err := parse(where)
 	if err != nil {
 		return nil, err
 	}
-	if o, err = withOptions(where, o); err != nil {
-		return nil, err
-	}
-	if dir == "" {
-		return sftp.New(remote, o), nil
-	}
-	o = o.WithDefaults()
-	limits := incremental.Limits{Read: o.Patience, Write: o.Timing.Flush}
-	return limited(incremental.Answering(incremental.Dir(dir), limits), o.LimitRate), nil
+	return at.open(q.apply(o).withDefaults()), nil
 }
 
 // mustBeMounted refuses a target on this host whose file system is not mounted: see [durable.MustBeMounted].
-func mustBeMounted(ctx context.Context, target incremental.Place, where string, o ssh.Options) error {
+func mustBeMounted(ctx context.Context, target incremental.Place, where string, o Options) error {
 	dir := LocalDir(where)
 	if dir == "" {
 		return nil
 	}
-	return incremental.Await(ctx, target, o.WithDefaults().Patience, func() error {
+	return timeout.Do(ctx, timeout.Limit{Where: target, After: o.withDefaults().Timeout}, func() error {
 		return durable.MustBeMounted(dir)
 	})
 }

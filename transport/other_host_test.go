@@ -44,7 +44,7 @@ func (m *master) shipVia(h *otherHost, addr string, patience time.Duration) (Tar
 	m.t.Helper()
 	where := "sftp://" + sshtest.User + "@" + addr + h.Dir
 	o := m.to(where)
-	o.Options = ssh.Options{Timing: hurried, Patience: cmp.Or(patience, sshtest.Watchdog)}
+	o.Connect = Options{SSH: SSHOptions{Timing: hurried}, Timeout: cmp.Or(patience, sshtest.Watchdog)}
 	res, err := Ship(m.t.Context(), o)
 	h.AwaitIdle(m.t)
 	if len(res) == 0 {
@@ -95,7 +95,7 @@ func TestAServerThatCannotMakeFilesDurableIsAWarningOnce(t *testing.T) {
 		m.backup()
 		log, said := logged()
 		_, err := Ship(t.Context(), ShipOptions{Repository: m.repo, Targets: []string{h.URL(h.Dir)}, Log: log,
-			Options: ssh.Options{Timing: hurried}})
+			Connect: Options{SSH: SSHOptions{Timing: hurried}}})
 		require.NoError(t, err)
 		require.Contains(t, said.String(), "no fsync@openssh.com")
 		require.Equal(t, run == 0, strings.Contains(said.String(), "level=WARN"), "%s", said)

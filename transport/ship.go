@@ -12,14 +12,16 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/ssh"
 )
 
 // ShipOptions name the source and the targets of a Ship.
 type ShipOptions struct {
 	Repository incremental.Dir
-	Targets    []string    // in the form that Open accepts
-	Options    ssh.Options // of connections to targets on other hosts
+	Targets    []string    // in the form that OpenWith accepts
+	Connect    Options     // for opening the targets; its Log is replaced by Log
+	Options    ssh.Options // the older form of Connect; it fills the zero fields of Connect
 	// All sends the whole history to a target that has no increment yet. Otherwise it gets the newest chain.
 	All bool
 	// Anew begins a target anew that holds another history: all that is there is renamed to quarantine.
@@ -70,8 +72,8 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	o.Options.Log = o.Log
-	o.Options = o.Options.WithDefaults()
+	o.Connect.Log = o.Log
+	o.Connect = o.Connect.or(o.Options).withDefaults()
 	for _, where := range o.Targets {
 		if err := checkPlace(ctx, o.Repository, where); err != nil {
 			return nil, err
@@ -141,7 +143,7 @@ func remember(ctx context.Context, o ShipOptions, name string, h incremental.Hin
 	}
 }
 
-// checkPlace refuses a name that Open refuses, and the repository itself. A target that does not answer at once is not
+// checkPlace refuses a name that OpenWith refuses, and the repository itself. A target that does not answer at once is not
 // the repository, which was read before.
 func checkPlace(ctx context.Context, repo incremental.Dir, where string) error {
 	if err := CheckTarget(where); err != nil {
@@ -149,7 +151,7 @@ func checkPlace(ctx context.Context, repo incremental.Dir, where string) error {
 	}
 	dir := incremental.Dir(LocalDir(where))
 	var from, to os.FileInfo
-	err := incremental.Await(ctx, dir, time.Second, func() (err error) {
+	err := timeout.Do(ctx, timeout.Limit{Where: dir, After: time.Second}, func() (err error) {
 		if from, err = os.Stat(string(repo)); err == nil {
 			to, err = os.Stat(string(dir))
 		}

@@ -55,12 +55,12 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	defer lock.Close()
-	if s.target, err = Open(s.where, s.Options); err != nil {
+	if s.target, err = OpenWith(s.where, s.Connect); err != nil {
 		return err
 	}
 	s.target = crashpoint.Wrap(ctx, s.target)
 	defer s.target.Close()
-	if err := mustBeMounted(ctx, s.target, s.where, s.Options); err != nil {
+	if err := mustBeMounted(ctx, s.target, s.where, s.Connect); err != nil {
 		return err
 	}
 	s.log = incremental.Log(s.target)

@@ -14,8 +14,6 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/transport/sftp"
-	"zodbrepl/transport/ssh"
 )
 
 func TestNamesOfTargets(t *testing.T) {
@@ -71,7 +69,7 @@ func TestNamesThatAreNoTargets(t *testing.T) {
 			require.NotEmpty(t, fault.Next(err))
 			require.Empty(t, LocalDir(c.where))
 			require.Equal(t, c.where, TargetName(c.where))
-			_, err = Open(c.where, ssh.Options{})
+			_, err = OpenWith(c.where, Options{})
 			require.ErrorIs(t, err, fault.Usage)
 		})
 	}
@@ -84,38 +82,38 @@ func FuzzParseTarget(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, where string) {
-		dir, remote, err := parse(where)
+		at, _, err := parse(where)
 		if err != nil {
 			require.ErrorIs(t, err, fault.Usage)
-			require.Empty(t, dir)
-			require.Empty(t, remote)
+			require.Zero(t, at)
 			return
 		}
-		path := dir
-		if remote == (sftp.Remote{}) {
+		// What it is taken for must be taken for the same, also by a run elsewhere.
+		again, _, err := parse(TargetName(where))
+		require.NoError(t, err)
+		require.Equal(t, at.dir, again.dir)
+		require.Equal(t, at.name, again.name)
+		path := at.dir
+		if path != "" {
 			require.True(t, filepath.IsAbs(path))
 			require.Equal(t, filepath.Clean(path), path)
 		} else {
+			remote := remoteOf(t, where)
 			path = remote.Path
-			require.Empty(t, dir)
 			require.NotEmpty(t, path)
 			require.NotEmpty(t, remote.Host)
 			require.NotEqual(t, byte('-'), remote.Host[0])
+			remote.Host = strings.ToLower(remote.Host) // a name is the same for every spelling
+			require.Equal(t, remote, remoteOf(t, at.name))
 		}
 		require.NotContains(t, path, "\x00")
-		// What it is taken for must be taken for the same, also by a run elsewhere.
-		againDir, again, err := parse(TargetName(where))
-		require.NoError(t, err)
-		remote.Host = strings.ToLower(remote.Host) // a name is the same for every spelling
-		require.Equal(t, dir, againDir)
-		require.Equal(t, remote, again)
 	})
 }
 
 // list opens a place, lists it, and closes it again.
-func list(t *testing.T, where string, o ssh.Options) error {
+func list(t *testing.T, where string, o Options) error {
 	t.Helper()
-	place, err := Open(where, o)
+	place, err := OpenWith(where, o)
 	require.NoError(t, err)
 	_, err = place.List(t.Context(), "")
 	require.NoError(t, place.Close())
@@ -126,10 +124,10 @@ func TestTargetsThatCannotBeOpened(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o644))
-	err := list(t, filepath.Join(dir, "missing"), ssh.Options{})
+	err := list(t, filepath.Join(dir, "missing"), Options{})
 	require.ErrorContains(t, err, "does not exist")
 	require.NoDirExists(t, filepath.Join(dir, "missing"))
-	err = list(t, file, ssh.Options{})
+	err = list(t, file, Options{})
 	require.ErrorContains(t, err, "not a directory")
 }
 
@@ -143,7 +141,7 @@ func someStatus() incremental.StandbyStatus {
 }
 
 func TestAStandbyStatusComesBackAsItWasSent(t *testing.T) {
-	target, err := Open(t.TempDir(), ssh.Options{})
+	target, err := OpenWith(t.TempDir(), Options{})
 	require.NoError(t, err)
 	a, b := someStatus(), someStatus()
 	b.Data, b.Condition, b.Message = "/srv/other/Data.fs", "gap", strings.Repeat("ä", 1000)

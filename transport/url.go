@@ -5,98 +5,73 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"path"
 	"path/filepath"
-	"regexp"
-	"strconv"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
-	"zodbrepl/transport/sftp"
-	"zodbrepl/transport/ssh"
+	"zodbrepl/internal/plain"
 )
 
 // LocalDir returns the absolute path of a local directory, "" for a directory of another host and for a bad name.
 func LocalDir(where string) string {
-	dir, _, _ := parse(where)
-	return dir
+	at, _, _ := parse(where)
+	return at.dir
 }
 
 // TargetName returns the full name: the same for every spelling of a place, and independent of the working directory.
 // A bad name is returned unchanged.
 func TargetName(where string) string {
-	dir, remote, err := parse(where)
-	switch {
-	case err != nil:
+	at, _, err := parse(where)
+	if err != nil {
 		return where
-	case dir != "":
-		return dir
 	}
-	remote.Host = strings.ToLower(remote.Host)
-	return remote.String()
+	return at.name
 }
 
-// CheckTarget returns the error that Open would return, without opening the place.
+// CheckTarget returns the error that OpenWith would return, without opening the place.
 func CheckTarget(where string) error {
 	_, _, err := parse(where)
 	return err
 }
 
-// parse returns the directory that a name stands for: a local one, or one on another host, and then dir is "".
-func parse(where string) (dir string, remote sftp.Remote, err error) {
-	if dir, remote, err = parsePlace(where); err == nil {
-		return dir, remote, nil
-	}
-	e := fault.New(fault.Usage, "target %q", WithoutPassword(where)).Because(err).Keeping("nothing was done")
-	var bad *badURL
-	if errors.As(err, &bad) {
-		return "", sftp.Remote{}, e.Remedy("%s", bad.next)
-	}
-	return "", sftp.Remote{}, e.Remedy("give a directory, as a path or as file:///path, or a directory of another " +
-		"host as sftp://user@host/path")
+// KeepOf returns the words that a URL has for prune: ?keep-daily=7&keep-monthly=12. Without one it is zero.
+func KeepOf(where string) (incremental.Keep, error) {
+	q, err := parseQuery(where)
+	return q.keep, err
 }
 
-// badURL is a fault of a URL that has a remedy of its own.
-type badURL struct{ what, next string }
-
-func (e *badURL) Error() string { return e.what }
-
-// WithoutPassword removes the possible passwords from the URLs in a text: messages are logged and mailed. Behind the
-// host of a web address, all may be a password.
-func WithoutPassword(where string) string {
-	return webPath().ReplaceAllString(passwordPart().ReplaceAllString(where, "$1:***@"), "$1/***")
+// parse returns the location that a path or a URL names, and the options in the URL. The error is a usage error.
+func parse(where string) (location, query, error) {
+	at, q, err := locate(where)
+	if err != nil {
+		return location{}, query{}, fault.New(fault.Usage, "target %q", plain.WithoutPassword(where)).Because(err).
+			Keeping("nothing was done").Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text("give "+allForms())))
+	}
+	return at, q, nil
 }
 
-var (
-	passwordPart = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(://[^/@:]*):[^/]*@`) })
-	webPath      = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(https?://[^/?\s'"]+)[/?][^\s'"]+`)
-	})
-)
-
-func parsePlace(where string) (dir string, remote sftp.Remote, err error) {
-	scheme, _, isURL := strings.Cut(where, "://")
+// locate is parse with the bare cause as its error.
+func locate(where string) (at location, q query, err error) {
+	name, _, isURL := strings.Cut(where, "://")
+	kind, known := schemeNamed(name)
 	switch {
 	case where == "":
-		return "", remote, fmt.Errorf("empty")
+		return at, q, fmt.Errorf("empty")
 	case strings.ContainsRune(where, 0):
-		return "", remote, fmt.Errorf("holds a byte 0")
+		return at, q, fmt.Errorf("holds a byte 0")
 	case !isURL:
-		dir, err = localPath(where)
-		return dir, remote, err
-	}
-	scheme = strings.ToLower(scheme)
-	switch {
-	case scheme != "file" && scheme != "sftp":
-		return "", remote, fmt.Errorf("unknown scheme %q", scheme)
+		dir, err := localPath(where)
+		return localDirectory(dir), q, err
+	case !known:
+		return at, q, fmt.Errorf("unknown scheme %q", strings.ToLower(name))
 	case strings.Contains(where, "#"):
-		return "", remote, fmt.Errorf("a '#' in the path must be written %%23")
+		return at, q, fmt.Errorf("a '#' in the path must be written %%23")
 	}
-	if _, err = withOptions(where, ssh.Options{}); err != nil {
-		return "", remote, err
+	if q, err = parseQuery(where); err != nil {
+		return at, q, err
 	}
 	u, err := url.Parse(where)
 	if err != nil {
@@ -104,124 +79,85 @@ func parsePlace(where string) (dir string, remote sftp.Remote, err error) {
 		if errors.As(err, &uerr) {
 			err = uerr.Err
 		}
-		return "", remote, err
+		return at, q, err
 	}
 	if strings.ContainsRune(u.Path, 0) {
-		return "", remote, fmt.Errorf("holds a byte 0")
+		return at, q, fmt.Errorf("holds a byte 0")
 	}
-	if scheme == "file" {
-		dir, err = fileURL(u)
-		return dir, remote, err
-	}
-	remote, err = sftpURL(u)
-	return "", remote, err
+	at, err = kind.locate(u, q.own)
+	return at, q, err
 }
 
-// withOptions returns the options with those that a URL has for its place: limit-rate, in place of that for all
-// places, and patience, unless the command has one.
-func withOptions(where string, o ssh.Options) (ssh.Options, error) {
-	o, _, err := splitOptions(where, o)
-	return o, err
+// query holds the options after the '?' of a URL.
+type query struct {
+	limitRate int64
+	timeout   time.Duration
+	keep      incremental.Keep
+	own       url.Values // those of the scheme
 }
 
-// KeepOf returns the words that a URL has for prune: ?keep-daily=7&keep-monthly=12. Without one it is zero.
-func KeepOf(where string) (incremental.Keep, error) {
-	_, keep, err := splitOptions(where, ssh.Options{})
-	return keep, err
+// apply returns the options for the place of the URL. Its rate replaces the rate for all places. Its timeout yields to
+// that of the caller, for whom a person may be waiting.
+func (q query) apply(o Options) Options {
+	o.LimitRate = cmp.Or(q.limitRate, o.LimitRate)
+	o.Timeout = cmp.Or(o.Timeout, q.timeout)
+	return o
 }
 
-func splitOptions(where string, o ssh.Options) (_ ssh.Options, keep incremental.Keep, err error) {
-	where, query, has := strings.Cut(where, "?")
-	if !has || !strings.Contains(where, "://") {
-		return o, keep, nil
+// parseQuery returns the options of a URL. A path has none.
+func parseQuery(where string) (q query, err error) {
+	where, options, has := strings.Cut(where, "?")
+	name, _, isURL := strings.Cut(where, "://")
+	if !has || !isURL {
+		return q, nil
 	}
-	for option := range strings.SplitSeq(query, "&") {
-		name, value, _ := strings.Cut(option, "=")
-		var patience time.Duration
-		switch name {
-		case "limit-rate":
-			o.LimitRate, err = ParseRate(value)
-		case "patience":
-			if patience, err = time.ParseDuration(value); err == nil && patience <= 0 {
-				err = errors.New("it is not more than 0")
-			}
-			o.Patience = cmp.Or(o.Patience, patience)
-		default:
-			if strings.HasPrefix(name, "keep-") {
-				err = keep.Set(name, value)
-			} else {
-				err = errors.New("limit-rate, patience and keep-... are possible; a '?' in the path is written %3F")
-			}
-		}
-		if err != nil {
-			return o, keep, fmt.Errorf("option %q behind the '?': %w", option, err)
+	kind, _ := schemeNamed(name)
+	q.own = url.Values{}
+	for option := range strings.SplitSeq(options, "&") {
+		if err := q.set(kind, option); err != nil {
+			return q, fmt.Errorf("option %q behind the '?': %w", option, err)
 		}
 	}
-	return o, keep, nil
+	return q, nil
 }
 
-func fileURL(u *url.URL) (dir string, err error) {
-	switch {
-	case u.User != nil || u.Host != "" && u.Host != "localhost":
-		return "", fmt.Errorf("file URL with a host, %q: only local directories can be reached that way", u.Host)
-	case !strings.HasPrefix(u.Path, "/"):
-		return "", fmt.Errorf("file URL without an absolute path")
-	}
-	return filepath.Clean(u.Path), nil
-}
-
-// sftpURL leaves the host as it is written: an alias of ssh's configuration is matched with its capital letters.
-func sftpURL(u *url.URL) (sftp.Remote, error) {
-	r := sftp.Remote{User: u.User.Username(), Host: u.Hostname(), Port: u.Port()}
-	_, password := u.User.Password()
-	rest, home := strings.CutPrefix(u.Path, "/~")
-	switch {
-	case password:
-		return r, &badURL{"a URL must not hold a password: process lists and logs would show it",
-			"remove the password, and set up a key: ssh-keygen, then ssh-copy-id"}
-	case u.User != nil && !ssh.ValidName(r.User):
-		return r, fmt.Errorf("%q is no user name", r.User)
-	case r.Host == "":
-		return r, fmt.Errorf("no host is named")
-	case !ssh.ValidName(r.Host):
-		return r, fmt.Errorf("%q is no host name", r.Host)
-	case u.Path == "":
-		return r, &badURL{"no directory is named",
-			"add its path: sftp://host/srv/increments, or sftp://host/~/increments below the home directory"}
-	}
-	if r.Port != "" {
-		n, err := strconv.ParseUint(r.Port, 10, 16)
-		if err != nil || n == 0 {
-			return r, fmt.Errorf("%q is no port", r.Port)
+// set parses one name=value.
+func (q *query) set(kind scheme, option string) (err error) {
+	switch name, value, _ := strings.Cut(option, "="); {
+	case name == "limit-rate":
+		q.limitRate, err = ParseRate(value)
+	case name == "patience":
+		var timeout time.Duration
+		if timeout, err = time.ParseDuration(value); err == nil && timeout <= 0 {
+			err = errors.New("it is not more than 0")
 		}
-		r.Port = strconv.FormatUint(n, 10)
+		q.timeout = cmp.Or(q.timeout, timeout)
+	case strings.HasPrefix(name, "keep-"):
+		err = q.keep.Set(name, value)
+	case slices.Contains(kind.options, name):
+		value, err = url.PathUnescape(value)
+		q.own.Add(name, value)
+	default:
+		names := slices.Concat(kind.options, []string{"limit-rate", "patience"})
+		err = fmt.Errorf("%s and keep-... are possible; a '?' in the path is written %%3F", strings.Join(names, ", "))
 	}
-	if home && (rest == "" || rest[0] == '/') {
-		r.Path = strings.TrimPrefix(path.Clean("/"+rest), "/")
-		if r.Path == "" {
-			r.Path = "."
-		}
-		return r, nil
-	}
-	r.Path = path.Clean(u.Path)
-	return r, nil
+	return err
 }
 
 // localPath refuses names that look like host:/path of rsync and scp, and URLs with one slash.
 func localPath(where string) (string, error) {
-	if before, after, ok := strings.Cut(where, ":"); ok && !strings.Contains(before, "/") {
-		if strings.EqualFold(before, "file") || strings.EqualFold(before, "sftp") {
-			return "", fmt.Errorf("%s; a URL has two slashes behind it", looksRemote(before))
-		}
-		if !strings.HasPrefix(after, "/") {
-			after = "/~/" + after
-		}
-		return "", &badURL{looksRemote(before), fmt.Sprintf("a directory of another host is written sftp://%s%s; a "+
-			"directory of that name here ./%s", before, after, where)}
+	before, after, ok := strings.Cut(where, ":")
+	if !ok || strings.Contains(before, "/") {
+		return filepath.Abs(where)
 	}
-	return filepath.Abs(where)
-}
-
-func looksRemote(before string) string {
-	return fmt.Sprintf("%q before the ':' looks like a host or a scheme", before)
+	what := fmt.Sprintf("%q before the ':' looks like a host or a scheme", before)
+	if _, known := schemeNamed(before); known {
+		return "", fmt.Errorf("%s; a URL has two slashes behind it", what)
+	}
+	if !strings.HasPrefix(after, "/") {
+		after = "/~/" + after
+	}
+	next := fmt.Sprintf("a directory of another host is written sftp://%s%s; a directory of that name here ./%s",
+		before, after, where)
+	return "", &fault.Error{What: what, Next: fault.Text(next)}
 }

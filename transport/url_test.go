@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"net/url"
 	"testing"
 	"time"
 
@@ -9,7 +10,6 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport/sftp"
-	"zodbrepl/transport/ssh"
 )
 
 func TestNamesOfPlacesOnOtherHosts(t *testing.T) {
@@ -36,9 +36,7 @@ func TestNamesOfPlacesOnOtherHosts(t *testing.T) {
 	} {
 		t.Run(c.where, func(t *testing.T) {
 			require.NoError(t, CheckTarget(c.where))
-			_, got, err := parse(c.where)
-			require.NoError(t, err)
-			require.Equal(t, c.want, got)
+			require.Equal(t, c.want, remoteOf(t, c.where))
 			require.Empty(t, LocalDir(c.where))
 			if c.name == "" {
 				c.name = c.where
@@ -87,16 +85,26 @@ func TestAURLHasOptionsForItsPlace(t *testing.T) {
 	const where = "sftp://bms2/x?limit-rate=500K&patience=10m"
 	require.Equal(t, "sftp://bms2/x", TargetName(where))
 	require.Equal(t, "/mnt/a", LocalDir("file:///mnt/a?limit-rate=2M"))
-	o, err := withOptions(where, ssh.Options{LimitRate: 1})
-	require.NoError(t, err)
-	require.Equal(t, ssh.Options{LimitRate: 500 << 10, Patience: 10 * time.Minute}, o)
+	applied := func(where string, o Options) Options {
+		_, q, err := parse(where)
+		require.NoError(t, err)
+		return q.apply(o)
+	}
+	require.Equal(t, Options{LimitRate: 500 << 10, Timeout: 10 * time.Minute}, applied(where, Options{LimitRate: 1}))
 	keep, err := KeepOf("file:///mnt/a?keep-last=-1&limit-rate=2M&keep-within=14d")
 	require.NoError(t, err)
 	require.Equal(t, incremental.Keep{Last: -1, Within: incremental.Age{Days: 14}}, keep)
-	o, err = withOptions(where, ssh.Options{Patience: time.Second})
+	require.Equal(t, time.Second, applied(where, Options{Timeout: time.Second}).Timeout,
+		"a person waits for this command")
+	require.Equal(t, Options{}, applied("/mnt/a?limit-rate=2M", Options{}), "a path has none")
+}
+
+// remoteOf returns the directory of a valid sftp URL.
+func remoteOf(t *testing.T, where string) sftp.Remote {
+	t.Helper()
+	u, err := url.Parse(where)
 	require.NoError(t, err)
-	require.Equal(t, time.Second, o.Patience, "a person waits for this command")
-	o, err = withOptions("/mnt/a?limit-rate=2M", ssh.Options{})
+	remote, err := sftp.ParseURL(u)
 	require.NoError(t, err)
-	require.Equal(t, ssh.Options{}, o, "a path has none")
+	return remote
 }

@@ -46,14 +46,15 @@ func TestATargetOnAnotherHostHasEverythingAfterEachTrouble(t *testing.T) {
 	s.target = incremental.Dir(filepath.Join(h.Dir, "target"))
 	require.NoError(t, os.Mkdir(string(s.target), 0o755))
 	url := sftp.Remote{User: sshtest.User, Host: host, Port: port, Path: string(s.target)}.String()
-	over := ssh.Options{Patience: 100 * time.Millisecond, Timing: ssh.Timing{Pause: time.Millisecond}}
-	place, err := transport.Open(url, over)
+	over := transport.Options{Timeout: 100 * time.Millisecond,
+		SSH: transport.SSHOptions{Timing: ssh.Timing{Pause: time.Millisecond}}}
+	place, err := transport.OpenWith(url, over)
 	require.NoError(t, err)
 	defer place.Close()
 	s.o.Targets[0].Place = place
 	s.o.Targets[0].Ship = func(ctx context.Context, known bool) error {
 		_, err := transport.Ship(ctx, transport.ShipOptions{Repository: s.o.Repository, Targets: []string{url},
-			Options: over})
+			Connect: over})
 		return err
 	}
 	var failed failures

@@ -1,11 +1,14 @@
 package sftp
 
 import (
+	"fmt"
 	"net"
 	"net/url"
 	"path"
+	"strconv"
 	"strings"
 
+	"zodbrepl/internal/fault"
 	"zodbrepl/transport/ssh"
 )
 
@@ -34,4 +37,42 @@ func (r Remote) String() string {
 		u.Path = path.Join("/~", r.Path)
 	}
 	return u.String()
+}
+
+// ParseURL returns the directory that an sftp URL names; the query is left to the caller. The host stays as it is
+// written: an alias of ssh's configuration is matched with its capital letters.
+func ParseURL(u *url.URL) (Remote, error) {
+	r := Remote{User: u.User.Username(), Host: u.Hostname(), Port: u.Port()}
+	_, password := u.User.Password()
+	rest, home := strings.CutPrefix(u.Path, "/~")
+	switch {
+	case password:
+		return r, fault.New(nil, "a URL must not hold a password: process lists and logs would show it").
+			Remedy("remove the password, and set up a key: ssh-keygen, then ssh-copy-id")
+	case u.User != nil && !ssh.ValidName(r.User):
+		return r, fmt.Errorf("%q is no user name", r.User)
+	case r.Host == "":
+		return r, fmt.Errorf("no host is named")
+	case !ssh.ValidName(r.Host):
+		return r, fmt.Errorf("%q is no host name", r.Host)
+	case u.Path == "":
+		return r, fault.New(nil, "no directory is named").
+			Remedy("add its path: sftp://host/srv/increments, or sftp://host/~/increments below the home directory")
+	}
+	if r.Port != "" {
+		n, err := strconv.ParseUint(r.Port, 10, 16)
+		if err != nil || n == 0 {
+			return r, fmt.Errorf("%q is no port", r.Port)
+		}
+		r.Port = strconv.FormatUint(n, 10)
+	}
+	if home && (rest == "" || rest[0] == '/') {
+		r.Path = strings.TrimPrefix(path.Clean("/"+rest), "/")
+		if r.Path == "" {
+			r.Path = "."
+		}
+		return r, nil
+	}
+	r.Path = path.Clean(u.Path)
+	return r, nil
 }

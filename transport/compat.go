@@ -1,0 +1,36 @@
+package transport
+
+import (
+	"cmp"
+
+	"zodbrepl/incremental"
+	"zodbrepl/internal/plain"
+	"zodbrepl/transport/ssh"
+)
+
+// Released names that only other programs use.
+
+// Open is [OpenWith] with the options of package ssh, which apply to directories, too: Patience is Options.Timeout,
+// and Timing.Flush is Options.WriteTimeout.
+func Open(where string, o ssh.Options) (incremental.Place, error) {
+	return OpenWith(where, Options{}.or(o))
+}
+
+// WithoutPassword removes the possible passwords from the URLs in a text: messages are logged and mailed. After the
+// host of a web address, everything may be a password.
+func WithoutPassword(where string) string { return plain.WithoutPassword(where) }
+
+// or fills the zero fields of o from the released form of the options.
+func (o Options) or(released ssh.Options) Options {
+	return Options{
+		LimitRate:    cmp.Or(o.LimitRate, released.LimitRate),
+		Timeout:      cmp.Or(o.Timeout, released.Patience),
+		WriteTimeout: cmp.Or(o.WriteTimeout, released.Timing.Flush),
+		Log:          cmp.Or(o.Log, released.Log),
+		SSH: SSHOptions{
+			AcceptNew: o.SSH.AcceptNew || released.AcceptNew,
+			Command:   cmp.Or(o.SSH.Command, released.Command),
+			Timing:    cmp.Or(o.SSH.Timing, released.Timing),
+		},
+	}
+}

@@ -1,0 +1,97 @@
+package transport
+
+import (
+	"errors"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental"
+	"zodbrepl/internal/fault"
+)
+
+// vault is a kind of place that only this test knows: vault://shelf.
+type vault struct {
+	root   string
+	opened []Options
+	region string // of the last URL
+}
+
+// addVault adds the row of a vault to the table, for the duration of the test.
+func addVault(t *testing.T) *vault {
+	v, before := &vault{root: t.TempDir()}, schemes
+	t.Cleanup(func() { schemes = before })
+	schemes = append(slices.Clone(schemes), scheme{name: "vault", what: "a shelf", form: "vault://shelf",
+		options: []string{"region"}, locate: v.locate})
+	return v
+}
+
+func (v *vault) locate(u *url.URL, options url.Values) (location, error) {
+	if u.Host == "" {
+		return location{}, errors.New("no shelf is named")
+	}
+	shelf := strings.ToLower(u.Host)
+	return location{name: "vault://" + shelf, open: func(o Options) incremental.Place {
+		v.opened, v.region = append(v.opened, o), options.Get("region")
+		return incremental.Dir(filepath.Join(v.root, shelf))
+	}}, nil
+}
+
+func TestOneRowIsEnoughToShipToANewKindOfPlace(t *testing.T) {
+	const where = "VAULT://Top?region=far%20north&limit-rate=2M&keep-last=3"
+	require.ErrorContains(t, CheckTarget(where), `unknown scheme "vault"`)
+	v, m := addVault(t), standard(t)
+	shelf := filepath.Join(v.root, "top")
+	require.NoError(t, os.Mkdir(shelf, 0o755))
+
+	require.Equal(t, "vault://top", TargetName(where))
+	require.Empty(t, LocalDir(where))
+	keep, err := KeepOf(where)
+	require.NoError(t, err)
+	require.Equal(t, incremental.Keep{Last: 3}, keep)
+	require.Empty(t, v.opened, "parsing opens nothing")
+
+	o := m.to(where)
+	o.Connect.Timeout = time.Hour
+	_, err = Ship(t.Context(), o)
+	require.NoError(t, err)
+	m.same(shelf)
+	require.Len(t, v.opened, 1)
+	require.NotNil(t, v.opened[0].Log)
+	require.Equal(t, Options{LimitRate: 2 << 20, Timeout: time.Hour, WriteTimeout: 5 * time.Minute,
+		Log: v.opened[0].Log}, v.opened[0])
+	require.Equal(t, "far north", v.region)
+
+	continued, err := Continue(t.Context(), ContinueOptions{Repository: incremental.Dir(t.TempDir()),
+		Data: m.g.Path(), Targets: []string{where}})
+	require.NoError(t, err)
+	require.Equal(t, where, continued)
+}
+
+func TestMessagesListTheRowsOfTheTable(t *testing.T) {
+	const give = "give a directory, as a path or as file:///path, or a directory of another host as " +
+		"sftp://user@host/path"
+	require.Equal(t, give, fault.Next(CheckTarget("vault://top")))
+	require.Equal(t, "sftp://user@host/path", RemoteForms())
+
+	addVault(t)
+	require.Equal(t, give+", or a shelf as vault://shelf", fault.Next(CheckTarget("vault://")))
+	require.Equal(t, "sftp://user@host/path or vault://shelf", RemoteForms())
+	for where, says := range map[string]string{
+		"vault://":                   "no shelf is named",
+		"vault:/top":                 "a URL has two slashes",
+		"vault://top?zone=1":         ": region, limit-rate, patience and keep-... are possible",
+		"vault://top?region=%zz":     "invalid URL escape",
+		"sftp://bms2/x?region=north": ": limit-rate, patience and keep-... are possible",
+	} {
+		err := CheckTarget(where)
+		require.ErrorIs(t, err, fault.Usage, where)
+		require.ErrorContains(t, err, says)
+	}
+}
