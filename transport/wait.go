@@ -1,0 +1,130 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+)
+
+// WaitOptions name a transaction and the standbys that must have it.
+type WaitOptions struct {
+	// Places are the repositories of one database that the standbys follow. The first determines the lineage.
+	Places []incremental.Place
+	TID    filestorage.TID
+	// Data is the path of a Data.fs that has the transaction, against which the positions of the standbys are checked.
+	// "": they are checked against the history in their place.
+	Data     string
+	Standbys int           // how many must have the transaction
+	Timeout  time.Duration // of the whole wait; there is no default
+}
+
+// Wait returns the statuses of the standbys that have a transaction durably, as soon as there are enough. A greater
+// tid alone does not count: the standby may follow another master. After the timeout the error is of the kind Gap.
+// Wait changes nothing, and does not close the places.
+func Wait(ctx context.Context, o WaitOptions) ([]incremental.StandbyStatus, error) {
+	if len(o.Places) == 0 {
+		return nil, fault.New(fault.Usage, "no repository is given in which to wait for standbys")
+	}
+	return (&waiting{WaitOptions: o}).wait(ctx)
+}
+
+// waitPause is the time between two readings of the statuses.
+const waitPause = 200 * time.Millisecond
+
+// waiting is the state of a Wait.
+type waiting struct {
+	WaitOptions
+	held  *incremental.Held // the transaction, once it was found in the place
+	again time.Time         // when to look for it again
+}
+
+// wait returns the standbys that have it, as soon as they are enough.
+func (w *waiting) wait(ctx context.Context) ([]incremental.StandbyStatus, error) {
+	short, cancel := clock.Within(ctx, w.Timeout)
+	defer cancel()
+	var have []incremental.StandbyStatus
+	for lineage := ""; ; {
+		if lineage == "" { // the first increment may not be there yet
+			lineage = incremental.ReadLog(w.Places[0]).Sight(short, history.Line{}, history.Hint{}).Lineage
+		}
+		now, err := w.have(short, lineage)
+		if err == nil {
+			have = now
+		}
+		switch {
+		case err != nil && short.Err() == nil:
+			return nil, err
+		case len(have) >= w.Standbys:
+			return have, nil
+		case clock.Sleep(short, waitPause) == nil:
+			continue
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		}
+		return nil, fault.New(fault.Gap, "%s have transaction %s after %s, not %d",
+			fault.Count(int64(len(have)), "standby"), w.TID, w.Timeout, w.Standbys).
+			Remedy("see what the standbys wait for: %s",
+				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))
+	}
+}
+
+// have returns the standbys that have the transaction. A place that cannot be read is an error if it is the only one:
+// the standbys of the others may be enough.
+func (w *waiting) have(ctx context.Context, lineage string) ([]incremental.StandbyStatus, error) {
+	have := []incremental.StandbyStatus{}
+	var errs []error
+	for _, place := range w.Places {
+		all, _, err := incremental.ReadStandbyStatuses(ctx, place)
+		if err != nil {
+			errs = append(errs, err)
+		}
+		for _, s := range all {
+			again := func(o incremental.StandbyStatus) bool { return o.Host == s.Host && o.Data == s.Data }
+			if slices.ContainsFunc(have, again) { // it was built anew
+				continue
+			}
+			if lineage == "" || s.Lineage != lineage || s.Role != "standby" || s.LastTID < w.TID {
+				continue
+			}
+			if holds, err := w.holds(ctx, place, s); err != nil {
+				return nil, err
+			} else if holds {
+				have = append(have, s)
+			}
+		}
+	}
+	if len(errs) == len(w.Places) {
+		return nil, errors.Join(errs...)
+	}
+	return have, nil
+}
+
+// holds reports whether a standby with a greater tid has the transaction: another master may have gone on.
+func (w *waiting) holds(ctx context.Context, place incremental.Place, s incremental.StandbyStatus) (bool, error) {
+	if w.Data == "" {
+		if begun := time.Now(); w.held == nil && begun.After(w.again) {
+			held, ok, err := incremental.FindTransaction(ctx, place, w.TID)
+			if err != nil {
+				return false, err
+			}
+			if w.again = time.Now().Add(10 * time.Since(begun)); ok { // a long history takes long
+				w.held = &held
+			}
+		}
+		h := w.held
+		return h != nil && (s.Epoch == h.Epoch || s.Epoch > h.Epoch && h.Timeline.Has(s.Entry.Name)), nil
+	}
+	f, closer, err := filestorage.Open(w.Data)
+	if err != nil {
+		return false, err
+	}
+	defer closer.Close()
+	return s.Holds(f)
+}
