@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/streams"
 )
 
@@ -75,7 +76,7 @@ func Agree(ctx context.Context, c Comparison) (a Agreement, err error) {
 // FirstDifferent returns the index in incs of the first increment whose raw bytes f does not have, -1 when f has all
 // of them. It reads all of f up to there, and so finds damage in the middle, which end hashes do not cover. It
 // returns the errors of reading f and of ctx. tell may be nil.
-func FirstDifferent(ctx context.Context, f *filestorage.File, incs []Increment, tell Progress) (int, error) {
+func FirstDifferent(ctx context.Context, f *filestorage.File, incs []Increment, tell backend.Progress) (int, error) {
 	if tell == nil {
 		tell = func(int64, int64) {}
 	}

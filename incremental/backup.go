@@ -15,9 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -27,7 +29,7 @@ import (
 // BackupOptions says what to back up and how. Data and Repository are required.
 type BackupOptions struct {
 	Data         string // path of Data.fs
-	Repository   Dir
+	Repository   backend.Dir
 	Full         bool   // make a full, whatever there is
 	Deep         bool   // compare all that is backed up with Data.fs before a delta
 	Codec        string // "": the one that the repository has, gzip in an empty one
@@ -52,16 +54,13 @@ type BackupOptions struct {
 	RestoreLog func(context.Context) error
 
 	Version  string           // of the program, for the entry
-	Now      func() time.Time // nil: Now of this package
+	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
 	Log      *slog.Logger     // nil: discarded
-	Progress Progress         // nil: none
+	Progress backend.Progress // nil: none
 	// Moved is called, also by several goroutines, whenever a part of Data.fs was read or of a blob was copied. A run
 	// that does not call it for long hangs. nil: nobody needs to know.
 	Moved func()
 }
-
-// Progress receives how many of how many raw bytes are done. It is called often; the calls come one after the other.
-type Progress func(done, total int64)
 
 // BackupResult says what a backup did.
 type BackupResult struct {
@@ -153,7 +152,7 @@ var errNoLog = errors.New("the repository has no log")
 // backupLocked is one attempt of Backup, under the lock of the repository.
 func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	started := time.Now()
-	b := &backup{BackupOptions: o, id: randomHex(), log: Log(o.Repository)}
+	b := &backup{BackupOptions: o, id: randomID(), log: Log(o.Repository)}
 	if err := b.prepare(); err != nil {
 		return BackupResult{}, err
 	}
@@ -162,7 +161,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 		return BackupResult{}, err
 	}
 	defer lock.Close()
-	b.announce = lock.announce
+	b.announce = lock.Announce
 	if err := b.openData(ctx); err != nil {
 		return BackupResult{}, err
 	}
@@ -212,7 +211,7 @@ func (b *backup) prepare() (err error) {
 	}
 	if b.Now != nil {
 		b.now = b.Now()
-	} else if b.now, err = Now(); err != nil {
+	} else if b.now, err = clock.Now(); err != nil {
 		return err
 	}
 	if b.src.Path, err = ResolveData(b.Data); err != nil {

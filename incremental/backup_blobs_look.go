@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -46,7 +47,7 @@ const (
 )
 
 // LastBlobLook returns what the last backup of this host into the repository knows of its blob directory.
-func LastBlobLook(ctx context.Context, repository Dir) BlobLook {
+func LastBlobLook(ctx context.Context, repository backend.Dir) BlobLook {
 	return ReadHint(ctx, repository, ownHint).Look
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -42,7 +43,7 @@ func (s *BlobSample) isOf(e history.Record) bool {
 // FindBlobProblem returns an error when the last backup of this host into the repository has failed because blobs are
 // missing on the master, or when the repository has lost blobs of its newest chain. It looks for a few of them. newest
 // is the last increment.
-func FindBlobProblem(ctx context.Context, repository Dir, newest history.Record) error {
+func FindBlobProblem(ctx context.Context, repository backend.Dir, newest history.Record) error {
 	hint := ReadHint(ctx, repository, ownHint)
 	if missing := hint.Told[aboutMissing]; missing != "" {
 		return fault.New(fault.Corrupt, "the last backup has failed: %s", missing).Remedy(bringBack)
@@ -50,7 +51,7 @@ func FindBlobProblem(ctx context.Context, repository Dir, newest history.Record)
 	return hint.Sample.check(repository, newest)
 }
 
-func (s *BlobSample) check(repository Dir, newest history.Record) error {
+func (s *BlobSample) check(repository backend.Dir, newest history.Record) error {
 	if !s.isOf(newest) {
 		return nil
 	}

@@ -272,11 +272,9 @@ func (b *backup) unpublishedLists(ctx context.Context, store *blob.Tree) (lists 
 // blobs so far are there.
 func (b *backup) writeList(ctx context.Context, file, part string, blobs iter.Seq2[blob.Blob, error]) (
 	*history.BlobList, error) {
-	dir, err := b.Repository.folder(ctx, hintsDir, true)
-	if err != nil {
+	if err := b.Repository.MakeDir(ctx, hintsDir); err != nil {
 		return nil, err
 	}
-	defer dir.close()
 	f, err := b.create(b.listName(file) + part)
 	if err != nil {
 		return nil, err
@@ -314,7 +312,7 @@ func (b *backup) addToList(ctx context.Context, file string, more iter.Seq2[blob
 	if err != nil {
 		return nil, err
 	}
-	return list, b.unwritable(durable.Rename(b.Repository.temp(temp+whole), b.Repository.temp(temp)))
+	return list, b.unwritable(durable.Rename(b.tempPath(temp+whole), b.tempPath(temp)))
 }
 
 // tellBlobsOut warns when an increment was published without the blobs that it names, and when one before it was and
@@ -350,7 +348,7 @@ func (b *backup) listsPublished(inc Increment) {
 
 // keepList takes its name from a list that is not published, so that the next run need not read its blobs again.
 func (b *backup) keepList(ctx context.Context, file string) error {
-	to := hintsDir + "/" + file + "." + randomHex() + durable.TempSuffix
+	to := hintsDir + "/" + file + "." + randomID() + durable.TempSuffix
 	if err := b.Repository.Rename(ctx, file, to); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

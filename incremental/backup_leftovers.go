@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/durable"
@@ -157,7 +158,7 @@ func (b *backup) removeDead(ctx context.Context) error {
 	}
 	var dead, half, lists []string // of the log, and of the repository's own directory
 	for _, e := range entries {
-		if IsCreateTemp(e.Name()) {
+		if backend.IsCreateTemp(e.Name()) {
 			dead = append(dead, b.Repository.Path(history.Dir+"/"+e.Name()))
 		}
 	}
@@ -167,7 +168,7 @@ func (b *backup) removeDead(ctx context.Context) error {
 		switch {
 		case strings.HasSuffix(name, blobsExt) && isOurs(name) && StampOf(name) > newest:
 			lists = append(lists, name)
-		case temporary && isOurs(ofRun.ReplaceAllString(stem, "")), IsCreateTemp(name),
+		case temporary && isOurs(ofRun.ReplaceAllString(stem, "")), backend.IsCreateTemp(name),
 			strings.HasSuffix(name, datExt) && isOurs(name) && StampOf(name) > newest:
 			half = append(half, b.Repository.Path(name))
 		case !temporary && !strings.HasSuffix(name, datExt) && !strings.HasSuffix(name, blobsExt):

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -50,7 +51,7 @@ func (b *backup) place(ctx context.Context, stamp Stamp, d *history.Data) error 
 // name gives a temporary file of this run its name.
 func (b *backup) name(ctx context.Context, temp, file string) error {
 	err := b.change(func() error { return b.Repository.Publish(ctx, temp, file) })
-	if errors.Is(err, ErrExists) {
+	if errors.Is(err, backend.ErrExists) {
 		return b.notAlone(b.Repository.Path(file) + " appeared")
 	}
 	if err != nil {
@@ -81,7 +82,9 @@ func (b *backup) writeDat(ctx context.Context, chain Stamp, lines []datLine) err
 	if b.repo != nil {
 		delete(b.repo.dats, chain)
 	}
-	err := b.change(func() error { return WriteFile(ctx, b.Repository, string(chain)+datExt, formatDat(lines)) })
+	err := b.change(func() error {
+		return backend.WriteFile(ctx, b.Repository, string(chain)+datExt, formatDat(lines))
+	})
 	if err != nil {
 		return b.unwritable(err)
 	}

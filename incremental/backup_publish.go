@@ -152,7 +152,7 @@ func (b *backup) unwritable(err error) error {
 	if err == nil {
 		return nil
 	}
-	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.explainWrite(err)).
+	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.WriteError(err)).
 		Keeping("every earlier increment is unchanged; nothing new was published")
 	if fault.Next(e) == "" {
 		e.Remedy("run the backup again when the cause is gone")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -173,7 +174,7 @@ func (b *backup) proveExclusive(ctx context.Context) error {
 		return nil
 	}
 	b.announce()
-	if err := b.change(func() error { return ProveExclusive(ctx, b.Repository) }); err != nil {
+	if err := b.change(func() error { return backend.ProveExclusive(ctx, b.Repository) }); err != nil {
 		return b.unwritable(err)
 	}
 	b.hint.Exclusive = place

@@ -3,6 +3,7 @@ package incremental
 import (
 	"context"
 	"crypto/md5"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -111,17 +112,10 @@ func (b *backup) describe(d *history.Data, check *filestorage.Checker) error {
 // create creates a file of this run under a temporary name.
 func (b *backup) create(temp string) (f *os.File, err error) {
 	err = b.change(func() error {
-		f, err = durable.Create(b.Repository.temp(temp))
+		f, err = b.Repository.CreateTemp(temp)
 		return err
 	})
-	if err != nil {
-		return nil, b.unwritable(err)
-	}
-	if err := b.Repository.giveRights(f, FileMode); err != nil {
-		f.Close()
-		return nil, b.unwritable(err)
-	}
-	return f, nil
+	return f, b.unwritable(err)
 }
 
 // temporary returns the name of a file of this run before it gets its own; the file system has it with
@@ -132,10 +126,20 @@ func (b *backup) temporary(file string) string { return file + "." + b.id }
 func (b *backup) removeTemporary(ds ...*history.Data) error {
 	var paths []string
 	for _, d := range ds {
-		paths = append(paths, b.Repository.temp(b.temporary(d.File)))
+		paths = append(paths, b.tempPath(b.temporary(d.File)))
 		if b.Blobs.Directory == "" && d.Blobs != nil {
-			paths = append(paths, b.Repository.temp(b.listName(d.Blobs.File)))
+			paths = append(paths, b.tempPath(b.listName(d.Blobs.File)))
 		}
 	}
 	return durable.Remove(paths...)
+}
+
+// tempPath returns the path of the temporary file of a name.
+func (b *backup) tempPath(name string) string { return b.Repository.Path(name) + durable.TempSuffix }
+
+// randomID returns 16 hexadecimal digits that make a temporary name unique: see ofRun.
+func randomID() string {
+	var id [8]byte
+	rand.Read(id[:]) // never fails
+	return hex.EncodeToString(id[:])
 }

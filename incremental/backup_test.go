@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -284,7 +285,7 @@ func TestAnEmptyDatabaseMayMove(t *testing.T) {
 	require.Equal(t, "none", moved.backup().Action)
 }
 
-func headEntry(t testing.TB, dir Dir) history.Record {
+func headEntry(t testing.TB, dir backend.Dir) history.Record {
 	t.Helper()
 	r, err := Log(dir).Read(t.Context(), headOf(t, dir).Head.Name)
 	require.NoError(t, err)
@@ -418,7 +419,7 @@ func TestEveryRealDataFsGoesThrough(t *testing.T) {
 		"undone.fs", "tail-voted.fs", "tail-short-c.fs", "tail-garbage.fs", "blobs.fs", "blobs-zlib.fs"} {
 		t.Run(name, func(t *testing.T) {
 			data := realFile(t, name)
-			dir := Dir(t.TempDir())
+			dir := backend.Dir(t.TempDir())
 			res, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
 			require.NoError(t, err)
 			raw, err := os.ReadFile(data)
@@ -439,7 +440,7 @@ func TestTheBlobsOfTheTransactionsAreNamed(t *testing.T) {
 			raw, err := os.ReadFile(realFile(t, name))
 			require.NoError(t, err)
 			data := filepath.Join(t.TempDir(), "Data.fs")
-			dir := Dir(t.TempDir())
+			dir := backend.Dir(t.TempDir())
 			now := time.Date(2024, 5, 1, 0, 0, 0, 0, time.UTC)
 			for _, end := range facts.ends {
 				require.NoError(t, os.WriteFile(data, raw[:end], 0o644))

@@ -12,6 +12,7 @@ import (
 	"sort"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -20,7 +21,7 @@ import (
 
 // Blobs yields the blobs that an increment lists, by oid and tid. One that repozo made has no list. Only after a loop
 // without an error is the list known to be that of the entry.
-func Blobs(ctx context.Context, src Source, inc Increment) iter.Seq2[blob.Blob, error] {
+func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blob.Blob, error] {
 	if inc.Entry == nil || inc.Entry.Data.Blobs == nil {
 		return blob.Each(inc.blobs)
 	}
@@ -69,7 +70,7 @@ func Blobs(ctx context.Context, src Source, inc Increment) iter.Seq2[blob.Blob, 
 }
 
 // CheckBlobs returns nil when a place has the list of an increment's blobs, whole.
-func CheckBlobs(ctx context.Context, src Source, inc Increment) error {
+func CheckBlobs(ctx context.Context, src backend.Source, inc Increment) error {
 	for _, err := range Blobs(ctx, src, inc) {
 		if err != nil {
 			return err
@@ -83,7 +84,7 @@ const heldBlobs = 1 << 17
 
 // AllBlobs yields the blobs that any of several increments lists, by oid and tid, each once and with all that is known
 // of it. A chain may have thousands of lists, and most are short: those it holds in memory. The others stay open.
-func AllBlobs(ctx context.Context, src Source, incs []Increment) iter.Seq2[blob.Blob, error] {
+func AllBlobs(ctx context.Context, src backend.Source, incs []Increment) iter.Seq2[blob.Blob, error] {
 	count := func(inc Increment) int64 { n, _ := inc.BlobCount(); return n }
 	incs = slices.DeleteFunc(slices.Clone(incs), func(inc Increment) bool { return count(inc) == 0 })
 	slices.SortStableFunc(incs, func(a, b Increment) int { return cmp.Compare(count(a), count(b)) })

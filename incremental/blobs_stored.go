@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -35,8 +36,8 @@ const comparedBlobs = 1 << 18
 // FindLackingBlobs looks for n blobs, by names and sizes: in a tree, which may be nil, and then in the repository. It
 // returns those that neither has, and the size of what the tree lacks, in bytes. It calls why for each blob that it
 // returns, in no order. A long list is read several times, because its blobs would take too much memory at once.
-func FindLackingBlobs(ctx context.Context, src Source, tree *blob.Tree, list iter.Seq2[blob.Blob, error], n int,
-	why func(blob.ID, error)) (lacking iter.Seq2[blob.Blob, error], size int64, err error) {
+func FindLackingBlobs(ctx context.Context, src backend.Source, tree *blob.Tree, list iter.Seq2[blob.Blob, error],
+	n int, why func(blob.ID, error)) (lacking iter.Seq2[blob.Blob, error], size int64, err error) {
 	var found idList
 	parts := filestorage.OID(min(n/comparedBlobs+1, 256))
 	for part := range parts {
@@ -120,7 +121,7 @@ const listedAtOnce = 4
 // compareStore compares blobs with the names and sizes in the store. It sorts known and settles it. It calls bad for
 // each blob that the repository does not have, or not with its size, and strange for each file that is none of them,
 // unless it is nil.
-func compareStore(ctx context.Context, src Source, known []knownBlob, bad func(knownBlob, error),
+func compareStore(ctx context.Context, src backend.Source, known []knownBlob, bad func(knownBlob, error),
 	strange func(name string, e fs.DirEntry)) error {
 	slices.SortFunc(known, func(a, b knownBlob) int {
 		return cmp.Or(cmp.Compare(a.OID&0xff, b.OID&0xff), a.Compare(b.ID))
@@ -176,7 +177,7 @@ func (p *Past) isAhead(tid filestorage.TID) bool {
 var ErrPackedAway = errors.New("a pack had removed it before a backup could bring it, so no copy has it")
 
 // lost returns the error for a blob that the repository does not have.
-func (k knownBlob) lost(src Source, err error) error {
+func (k knownBlob) lost(src backend.Source, err error) error {
 	why := ""
 	switch k.size {
 	case unsized[blob.Elsewhere]:
@@ -186,7 +187,7 @@ func (k knownBlob) lost(src Source, err error) error {
 	case unsized[blob.Missing]:
 		why = "the blob directory lacked it when Data.fs was backed up"
 	default:
-		return LostBlob(src, k.ID, err)
+		return backend.LostBlob(src, k.ID, err)
 	}
 	return fault.New(fault.Gap, "%s does not have the %s: %s", src, k.ID, why).
 		Remedy("if the blob directory or its .old still has it: zodbrepl backup --deep --blobs DIR; else bring it " +
@@ -194,18 +195,23 @@ func (k knownBlob) lost(src Source, err error) error {
 }
 
 // compare returns the error of a file that cannot be the blob.
-func (k knownBlob) compare(src Source, e fs.DirEntry) error {
+func (k knownBlob) compare(src backend.Source, e fs.DirEntry) error {
 	fi, err := e.Info()
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // removed meanwhile
 		return k.lost(src, err)
 	case err == nil && !fi.Mode().IsRegular():
-		return fault.New(nil, "").Because(NotFile(src, blob.Store.Path(k.OID, k.TID), fi.Mode(), "regular file")).
-			Remedy(bringBlob)
+		odd := backend.NotFile(src, blob.Store.Path(k.OID, k.TID), fi.Mode(), "regular file")
+		return fault.New(nil, "").Because(odd).Remedy("%s", k.restore(src))
 	case err == nil && k.size >= 0 && fi.Size() != k.size:
 		return fault.New(fault.Corrupt, "%s/%s has %d bytes, and its list has %d", src, blob.Store.Path(k.OID, k.TID),
 			fi.Size(), k.size).
-			Remedy(bringBlob)
+			Remedy("%s", k.restore(src))
 	}
 	return err
+}
+
+// restore returns the next step for a file that cannot be the blob: the same as for a lost one.
+func (k knownBlob) restore(src backend.Source) fault.Step {
+	return fault.NextStep(backend.LostBlob(src, k.ID, fs.ErrNotExist))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -16,7 +17,7 @@ import (
 )
 
 // listOf is an increment that names n blobs.
-func listOf(t *testing.T, dir Dir, n int) Increment {
+func listOf(t *testing.T, dir backend.Dir, n int) Increment {
 	t.Helper()
 	var b bytes.Buffer
 	w := blob.NewWriter(&b)
@@ -32,7 +33,7 @@ func listOf(t *testing.T, dir Dir, n int) Increment {
 
 func TestManyBlobsDoNotStayInMemory(t *testing.T) {
 	many := testkit.Size(50_000, 200_000)
-	dir := Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	inc := listOf(t, dir, many)
 	heap := func() uint64 {
 		var m runtime.MemStats
@@ -55,7 +56,7 @@ func TestManyBlobsDoNotStayInMemory(t *testing.T) {
 }
 
 func TestAListOfBlobsThatIsNotTheOneOfItsEntry(t *testing.T) {
-	other := Dir(t.TempDir())
+	other := backend.Dir(t.TempDir())
 	listOf(t, other, 10)
 	for _, tt := range []struct {
 		name string

@@ -14,13 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/testkit"
 )
 
 // opened returns the names of the files and directories of a repository that are opened while do runs, in their order.
 // A directory ends with a slash. The kernel reports them: there is no counter in the code that could miss one.
-func opened(t testing.TB, dir Dir, do func()) (names []string) {
+func opened(t testing.TB, dir backend.Dir, do func()) (names []string) {
 	t.Helper()
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 	require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -98,7 +99,7 @@ func parseDatLine(s string) (datLine, error) {
 
 // readDat reads the .dat of the chain that begins with full, at most limit lines, and returns its size too, -1 when
 // repozo cannot read it. It returns no lines and no error when the file is missing.
-func readDat(ctx context.Context, src Source, full Stamp, limit int) (lines []datLine, size int64, err error) {
+func readDat(ctx context.Context, src backend.Source, full Stamp, limit int) (lines []datLine, size int64, err error) {
 	r, err := src.Open(ctx, string(full)+datExt)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/clock"
 )
 
 // Drill is the evidence of a recovery on trial: the file drills/<stamp>.json of the repository that was recovered. It
@@ -45,8 +48,8 @@ const (
 )
 
 // WriteDrill adds the evidence of a drill to the repository in p.
-func WriteDrill(ctx context.Context, p Place, d Drill) error {
-	d.Problem = d.Problem[:min(len(d.Problem), MaxCreate/8)] // an escape takes 6 bytes
+func WriteDrill(ctx context.Context, p backend.Place, d Drill) error {
+	d.Problem = d.Problem[:min(len(d.Problem), backend.MaxCreate/8)] // an escape takes 6 bytes
 	b, err := json.MarshalIndent(d, "", "  ")
 	if err != nil {
 		return err
@@ -61,7 +64,7 @@ func WriteDrill(ctx context.Context, p Place, d Drill) error {
 	}
 	for stamp = stamp.next(d.Started); ; stamp = stamp.next(d.Started) {
 		err := p.Create(ctx, stamp.drill(), append(b, '\n'))
-		if !errors.Is(err, ErrExists) { // of a drill that has ended meanwhile
+		if !errors.Is(err, backend.ErrExists) { // of a drill that has ended meanwhile
 			return err
 		}
 	}
@@ -70,7 +73,7 @@ func WriteDrill(ctx context.Context, p Place, d Drill) error {
 func (s Stamp) drill() string { return drillsDir + "/" + string(s) + drillExt }
 
 // listDrills returns the stamps of the drills of a repository, the newest last.
-func listDrills(ctx context.Context, src Source) (stamps []Stamp, err error) {
+func listDrills(ctx context.Context, src backend.Source) (stamps []Stamp, err error) {
 	entries, err := src.List(ctx, drillsDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -86,15 +89,15 @@ func listDrills(ctx context.Context, src Source) (stamps []Stamp, err error) {
 
 // ReadDrills returns the newest drill of the repository in src, nil if there is none, and when the newest drill
 // without a fault began, unless a clock was ahead then. A file that cannot be read as a drill is no evidence.
-func ReadDrills(ctx context.Context, src Source) (last *Drill, proven time.Time, err error) {
-	now, nerr := Now()
+func ReadDrills(ctx context.Context, src backend.Source) (last *Drill, proven time.Time, err error) {
+	now, nerr := clock.Now()
 	stamps, err := listDrills(ctx, src)
 	if err = errors.Join(nerr, err); err != nil {
 		return nil, proven, err
 	}
 	for _, stamp := range slices.Backward(stamps[max(0, len(stamps)-readDrills):]) {
 		var d Drill
-		b, err := ReadSmall(ctx, src, stamp.drill(), MaxCreate)
+		b, err := backend.ReadSmall(ctx, src, stamp.drill(), backend.MaxCreate)
 		if err != nil || json.Unmarshal(b, &d) != nil || d.OK && len(d.Moments) == 0 {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 func Example() {
@@ -18,7 +19,7 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	repository := incremental.Dir(filepath.Join(dir, "repository"))
+	repository := backend.Dir(filepath.Join(dir, "repository"))
 	if err := os.Mkdir(string(repository), 0o755); err != nil {
 		panic(err)
 	}

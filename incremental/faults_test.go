@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -134,7 +135,7 @@ func TestDamageInTheMiddleOfDataFs(t *testing.T) {
 	for _, name := range []string{"bad-middle-length.fs", "bad-middle-checkpoint.fs", "bad-middle-status.fs",
 		"bad-trailing.fs", "bad-tloc.fs"} {
 		t.Run(name, func(t *testing.T) {
-			dir := Dir(t.TempDir())
+			dir := backend.Dir(t.TempDir())
 			data := realFile(t, name)
 			_, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
 			require.ErrorIs(t, err, fault.Corrupt)
@@ -161,7 +162,7 @@ func TestWhatIsNoDataFs(t *testing.T) {
 		"missing": "no such file",
 	} {
 		t.Run(name, func(t *testing.T) {
-			repo := Dir(t.TempDir())
+			repo := backend.Dir(t.TempDir())
 			_, err := Backup(t.Context(), BackupOptions{Data: filepath.Join(dir, name), Repository: repo})
 			require.ErrorContains(t, err, want)
 			require.NotEmpty(t, fault.Next(err))
@@ -242,7 +243,7 @@ func TestTheProcessOfALimitedBackup(t *testing.T) {
 	signal.Ignore(unix.SIGXFSZ)
 	require.NoError(t, unix.Setrlimit(unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: n, Max: n}))
 	_, err = Backup(t.Context(), BackupOptions{Data: os.Getenv("LIMITED_DATA"),
-		Repository: Dir(os.Getenv("LIMITED_REPOSITORY")),
+		Repository: backend.Dir(os.Getenv("LIMITED_REPOSITORY")),
 		Codec:      os.Getenv("LIMITED_CODEC")})
 	if err == nil {
 		fmt.Println("went well")
@@ -366,14 +367,14 @@ func TestARepositoryThatIsNoDirectory(t *testing.T) {
 		{file, "repository " + file + " is a file, not a directory", "give the directory"},
 		{missing, "repository " + missing + " does not exist", "mkdir -p " + missing},
 	} {
-		_, err := w.try(func(o *BackupOptions) { o.Repository = Dir(tt.path) })
+		_, err := w.try(func(o *BackupOptions) { o.Repository = backend.Dir(tt.path) })
 		require.EqualError(t, err, tt.want)
 		require.Equal(t, 1, fault.ExitCode(err))
 		require.NotEmpty(t, fault.Kept(err))
 		require.Contains(t, fault.Next(err), tt.next)
-		_, err = Verify(t.Context(), Dir(tt.path), VerifyOptions{})
+		_, err = Verify(t.Context(), backend.Dir(tt.path), VerifyOptions{})
 		require.EqualError(t, err, tt.want)
-		_, err = List(t.Context(), Dir(tt.path))
+		_, err = List(t.Context(), backend.Dir(tt.path))
 		require.EqualError(t, err, tt.want)
 	}
 	require.NoDirExists(t, filepath.Dir(missing), "an unmounted directory is not filled")

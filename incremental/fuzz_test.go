@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/testkit"
@@ -98,7 +99,7 @@ func FuzzListing(f *testing.F) {
 	}
 	var contents [][]byte
 	listing := ""
-	for _, dir := range []Dir{Dir(fixturetest.Path(f, "repozo/mixed")), w.repo} {
+	for _, dir := range []backend.Dir{backend.Dir(fixturetest.Path(f, "repozo/mixed")), w.repo} {
 		for _, in := range []string{"", history.Dir} {
 			entries, _ := dir.List(context.Background(), in)
 			for _, e := range entries {
@@ -106,7 +107,7 @@ func FuzzListing(f *testing.F) {
 					continue
 				}
 				name := path.Join(in, e.Name())
-				b, err := ReadSmall(context.Background(), dir, name, 1<<20)
+				b, err := backend.ReadSmall(context.Background(), dir, name, 1<<20)
 				require.NoError(f, err)
 				contents = append(contents, b)
 				listing += name + "\t" + string(rune('a'+len(contents)-1)) + "\n"

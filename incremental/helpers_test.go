@@ -25,6 +25,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
@@ -36,7 +37,7 @@ type world struct {
 	t    testing.TB
 	g    *fixtures.Grower
 	data string
-	repo Dir
+	repo backend.Dir
 	now  time.Time // of backups and commits; moved by hand
 	rng  *rand.Rand
 	zstd bool // the repository is of zstd, else of repozo's family
@@ -58,7 +59,7 @@ func newWorld(t testing.TB) *world {
 
 func newWorldIn(t testing.TB, dir string) *world {
 	t.Helper()
-	w := &world{t: t, data: filepath.Join(dir, "Data.fs"), repo: Dir(filepath.Join(dir, "repository")),
+	w := &world{t: t, data: filepath.Join(dir, "Data.fs"), repo: backend.Dir(filepath.Join(dir, "repository")),
 		now: time.Date(2024, 5, 6, 7, 8, 9, 0, time.UTC), rng: rand.New(rand.NewPCG(1, 2))}
 	require.NoError(t, os.Mkdir(string(w.repo), 0o755))
 	g, err := fixtures.Create(w.data, fixtures.Options{Now: func() time.Time { return w.now }, NoSync: true})
@@ -221,7 +222,7 @@ func (w *world) verifies() {
 	}
 }
 
-func lastChain(t testing.TB, dir Dir) []byte {
+func lastChain(t testing.TB, dir backend.Dir) []byte {
 	t.Helper()
 	repo, err := Open(context.Background(), dir)
 	require.NoError(t, err)
@@ -243,7 +244,7 @@ func chainBytes(t testing.TB, repo *Repository, c Chain) []byte {
 }
 
 // repozoFiles is repozo's own choice of files: by the listing, from the last full on (find_files in repozo.py).
-func repozoFiles(t testing.TB, dir Dir) []string {
+func repozoFiles(t testing.TB, dir backend.Dir) []string {
 	t.Helper()
 	entries, err := os.ReadDir(string(dir))
 	require.NoError(t, err)
@@ -261,7 +262,7 @@ func repozoFiles(t testing.TB, dir Dir) []string {
 	return nil
 }
 
-func unzipped(t testing.TB, dir Dir, name string) []byte {
+func unzipped(t testing.TB, dir backend.Dir, name string) []byte {
 	t.Helper()
 	f, err := os.Open(dir.Path(name))
 	require.NoError(t, err)
@@ -277,7 +278,7 @@ func unzipped(t testing.TB, dir Dir, name string) []byte {
 }
 
 // repozoRecovers is repozo -R.
-func repozoRecovers(t testing.TB, dir Dir) (b []byte) {
+func repozoRecovers(t testing.TB, dir backend.Dir) (b []byte) {
 	t.Helper()
 	for _, name := range repozoFiles(t, dir) {
 		b = append(b, unzipped(t, dir, name)...)
@@ -286,7 +287,7 @@ func repozoRecovers(t testing.TB, dir Dir) (b []byte) {
 }
 
 // repozoVerifies is repozo -V: what the newest .dat lists.
-func repozoVerifies(t testing.TB, dir Dir) {
+func repozoVerifies(t testing.TB, dir backend.Dir) {
 	t.Helper()
 	files := repozoFiles(t, dir)
 	if len(files) == 0 {
@@ -308,7 +309,7 @@ func repozoVerifies(t testing.TB, dir Dir) {
 }
 
 // repozoKnowsAll checks that the .dat lists every file that repozo reads: else its -R -w fails.
-func repozoKnowsAll(t testing.TB, dir Dir) {
+func repozoKnowsAll(t testing.TB, dir backend.Dir) {
 	t.Helper()
 	files := repozoFiles(t, dir)
 	for _, file := range files {
@@ -319,7 +320,7 @@ func repozoKnowsAll(t testing.TB, dir Dir) {
 }
 
 // snapshot tells everything about a repository but its hints: names, contents, and the times of files.
-func snapshot(t testing.TB, dir Dir) map[string]string {
+func snapshot(t testing.TB, dir backend.Dir) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
 	require.NoError(t, filepath.WalkDir(string(dir), func(path string, e fs.DirEntry, err error) error {
@@ -349,7 +350,7 @@ func snapshot(t testing.TB, dir Dir) map[string]string {
 }
 
 // contents is a snapshot without times, and without the lock, which a run leaves where there was none.
-func contents(t testing.TB, dir Dir) map[string]string {
+func contents(t testing.TB, dir backend.Dir) map[string]string {
 	t.Helper()
 	all := snapshot(t, dir)
 	delete(all, ".")
@@ -361,7 +362,7 @@ func contents(t testing.TB, dir Dir) map[string]string {
 	return all
 }
 
-func names(t testing.TB, dir Dir, suffix string) (found []string) {
+func names(t testing.TB, dir backend.Dir, suffix string) (found []string) {
 	t.Helper()
 	entries, err := os.ReadDir(string(dir))
 	require.NoError(t, err)
@@ -385,15 +386,15 @@ func (c counting) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-func copyDir(t testing.TB, from Dir) Dir {
+func copyDir(t testing.TB, from backend.Dir) backend.Dir {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "repository")
 	require.NoError(t, os.CopyFS(to, os.DirFS(string(from))))
-	return Dir(to)
+	return backend.Dir(to)
 }
 
 // incrementsOf returns the increments of the log's timeline.
-func incrementsOf(t testing.TB, dir Dir) []Increment {
+func incrementsOf(t testing.TB, dir backend.Dir) []Increment {
 	t.Helper()
 	repo, err := Open(context.Background(), dir)
 	require.NoError(t, err)
@@ -430,7 +431,7 @@ func goldenBlobs(t testing.TB, name string) (f blobFacts) {
 	return f
 }
 
-func blobsOf(t testing.TB, src Source, incs []Increment) (refs []blob.ID) {
+func blobsOf(t testing.TB, src backend.Source, incs []Increment) (refs []blob.ID) {
 	for _, inc := range incs {
 		for b, err := range Blobs(t.Context(), src, inc) {
 			require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/strictjson"
@@ -101,7 +102,7 @@ const aboutBlobs = "blobs"
 
 // LeavesBlobsOut reports whether the last backup of this host into the repository has left out blobs that Data.fs
 // names, and was not told that other means keep them.
-func LeavesBlobsOut(ctx context.Context, repository Dir) bool {
+func LeavesBlobsOut(ctx context.Context, repository backend.Dir) bool {
 	return ReadHint(ctx, repository, ownHint).Told[aboutBlobs] != ""
 }
 
@@ -110,7 +111,7 @@ const aboutLost = "lost"
 
 // LastLost returns the transaction without which the last backup of this host into the repository has refused Data.fs,
 // 0 when it did not. A pack of Data.fs since then explains nothing.
-func LastLost(ctx context.Context, repository Dir) filestorage.TID {
+func LastLost(ctx context.Context, repository backend.Dir) filestorage.TID {
 	return ReadHint(ctx, repository, ownHint).lost()
 }
 
@@ -123,7 +124,7 @@ func (h Hint) lost() filestorage.TID {
 const liveHint = "live"
 
 // RecordDelivered records what a live backup has brought each place in the journal behind an entry. See Delivered.
-func RecordDelivered(ctx context.Context, repository Dir, behind history.Name,
+func RecordDelivered(ctx context.Context, repository backend.Dir, behind history.Name,
 	tids map[string]filestorage.TID) error {
 	h := ReadHint(ctx, repository, liveHint)
 	h.Behind, h.Delivered = behind, tids
@@ -132,7 +133,7 @@ func RecordDelivered(ctx context.Context, repository Dir, behind history.Name,
 
 // Delivered returns the last transaction that a live backup of this host into the repository has brought a place in
 // the journal behind an entry, or in those that continue it, 0 when it has brought none.
-func Delivered(ctx context.Context, repository Dir, behind history.Name, place string) filestorage.TID {
+func Delivered(ctx context.Context, repository backend.Dir, behind history.Name, place string) filestorage.TID {
 	h := ReadHint(ctx, repository, liveHint)
 	if h.Behind.Compare(behind) < 0 {
 		return 0
@@ -148,12 +149,12 @@ type SourceFile struct {
 }
 
 // ReadHint returns the hint of that name, the zero Hint when there is none that can be used.
-func ReadHint(ctx context.Context, repository Source, name string) Hint {
+func ReadHint(ctx context.Context, repository backend.Source, name string) Hint {
 	host, err := os.Hostname()
 	var h Hint
 	if err == nil {
 		var b []byte
-		if b, err = ReadSmall(ctx, repository, hintsDir+"/"+name, maxHint); err == nil {
+		if b, err = backend.ReadSmall(ctx, repository, hintsDir+"/"+name, maxHint); err == nil {
 			err = strictjson.Decode(b, &h)
 		}
 	}
@@ -164,12 +165,12 @@ func ReadHint(ctx context.Context, repository Source, name string) Hint {
 }
 
 // WriteHint records a hint. A failure costs work of the next run, and is no failure of this one.
-func WriteHint(ctx context.Context, dir Dir, name string, h Hint) error {
+func WriteHint(ctx context.Context, dir backend.Dir, name string, h Hint) error {
 	b, err := json.MarshalIndent(h, "", "  ")
 	if err != nil {
 		return err
 	}
-	return WriteFile(ctx, dir, hintsDir+"/"+name, append(b, '\n'))
+	return backend.WriteFile(ctx, dir, hintsDir+"/"+name, append(b, '\n'))
 }
 
 // files is what a backup has to know of the repository's own directory to write there.
@@ -186,7 +187,7 @@ type files struct {
 const listAgain = 24 * time.Hour
 
 // unchanged reports whether the files are still those, as far as two questions tell.
-func (f files) unchanged(dir Dir) bool {
+func (f files) unchanged(dir backend.Dir) bool {
 	now, err := directoryOf(dir)
 	if err != nil || now != f.directory || time.Since(f.Listed).Abs() > listAgain {
 		return false
@@ -205,9 +206,11 @@ type directory struct {
 }
 
 // place names the file system that the directory is on. A copy of the repository on another one is another place.
-func (d directory) place(dir Dir) string { return fmt.Sprintf("%s on device %d", dir, d.Device) }
+func (d directory) place(dir backend.Dir) string {
+	return fmt.Sprintf("%s on device %d", dir, d.Device)
+}
 
-func directoryOf(dir Dir) (directory, error) {
+func directoryOf(dir backend.Dir) (directory, error) {
 	var own, log unix.Stat_t
 	if err := unix.Stat(string(dir), &own); err != nil {
 		return directory{}, fmt.Errorf("repository %s: %w", dir, err)
@@ -223,7 +226,7 @@ const tick = 2 * time.Second
 
 // mark returns the state in a form that tells every later change: a directory whose last change is too young for that
 // gets an earlier time, which no later change can have. It returns the zero directory when this account may not do so.
-func mark(dir Dir) directory {
+func mark(dir backend.Dir) directory {
 	d, err := directoryOf(dir)
 	for path, at := range map[string]time.Time{string(dir): d.Modified, dir.Path(history.Dir): d.Log} {
 		if err == nil && time.Since(at) < tick {

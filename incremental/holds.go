@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 )
 
@@ -18,7 +19,7 @@ type Held struct {
 // FindTransaction finds a transaction in the history of a repository, and in its journal. ok is false if neither has
 // it: it is stale, was packed or pruned away, or did not arrive yet. The newest increments are read first, and only
 // those whose entry does not exclude the tid.
-func FindTransaction(ctx context.Context, src Source, tid filestorage.TID) (held Held, ok bool, err error) {
+func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TID) (held Held, ok bool, err error) {
 	repo, err := Open(ctx, src)
 	if err != nil {
 		return held, false, err
@@ -52,7 +53,7 @@ func FindTransaction(ctx context.Context, src Source, tid filestorage.TID) (held
 }
 
 // has reads the increment to see whether it has a transaction.
-func (i Increment) has(ctx context.Context, src Source, tid filestorage.TID) (bool, error) {
+func (i Increment) has(ctx context.Context, src backend.Source, tid filestorage.TID) (bool, error) {
 	found := errors.New("found")
 	check := filestorage.NewChecker(i.File, i.Start)
 	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
@@ -22,7 +23,7 @@ const maxJournal = 80 << 20
 // Journal returns what a live backup has brought behind the newest increment, as an increment that has neither a stamp
 // nor an entry. It is empty when there is nothing, or nothing that can be used: see package journal. The error is of
 // the kind Diverged when the journal is no part of the history.
-func (p *Past) Journal(ctx context.Context, src Source) (inc Increment, err error) {
+func (p *Past) Journal(ctx context.Context, src backend.Source) (inc Increment, err error) {
 	if len(p.Increments) == 0 {
 		return inc, nil
 	}
@@ -30,8 +31,8 @@ func (p *Past) Journal(ctx context.Context, src Source) (inc Increment, err erro
 }
 
 // JournalAfter is Past.Journal for the increment last and the entries behind it, up to head.
-func JournalAfter(ctx context.Context, log *history.Log, src Source, head history.Ref, last Increment) (Increment,
-	error) {
+func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, head history.Ref,
+	last Increment) (Increment, error) {
 	var promoted *history.Record // behind the journal, with least of it: the rest is no part of the history
 	for at := head; last.Entry != nil; {
 		from, inc := readJournal(ctx, src, at)
@@ -137,7 +138,7 @@ func (i Increment) lastTID() filestorage.TID {
 }
 
 // LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none.
-func LastInJournal(ctx context.Context, src Source, behind history.Name) (last filestorage.TID, err error) {
+func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
 	j, err := readFrames(ctx, src, behind)
 	if len(j.frames) > 0 {
 		last = j.frames[len(j.frames)-1].Last
@@ -155,8 +156,8 @@ type readable struct {
 }
 
 // readFrames reads the journal behind an entry as far as it is good. It is empty when there is none.
-func readFrames(ctx context.Context, src Source, behind history.Name) (j readable, err error) {
-	b, err := ReadSmall(ctx, src, journal.Name(behind), maxJournal)
+func readFrames(ctx context.Context, src backend.Source, behind history.Name) (j readable, err error) {
+	b, err := backend.ReadSmall(ctx, src, journal.Name(behind), maxJournal)
 	if errors.Is(err, fs.ErrNotExist) {
 		return j, nil
 	}
@@ -245,7 +246,7 @@ func (b *backup) continuesJournal() (bool, error) {
 
 // readJournal returns where the journal behind an entry begins, and what it and those that continue it have. It is
 // empty when there is none.
-func readJournal(ctx context.Context, src Source, behind history.Ref) (from history.Boundary, inc Increment) {
+func readJournal(ctx context.Context, src backend.Source, behind history.Ref) (from history.Boundary, inc Increment) {
 	j, err := readFrames(ctx, src, behind.Name)
 	if err != nil || j.Entry != behind {
 		return from, inc

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 )
@@ -19,7 +20,7 @@ const MaxJournalBlobs = 64 << 20
 //
 // It fails when the blob directory lacks a blob, and when they have more than MaxJournalBlobs: an increment must bring
 // those transactions. A backup that dies in a long copy is continued by the next one.
-func StoreBlobs(ctx context.Context, repository Dir, o BlobOptions, data *filestorage.File, from, to int64) (
+func StoreBlobs(ctx context.Context, repository backend.Dir, o BlobOptions, data *filestorage.File, from, to int64) (
 	stored []blob.Blob, err error) {
 	if o.None {
 		return nil, nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/fault"
@@ -18,7 +19,7 @@ const journalSettles = time.Second
 // JournalProblems returns why nobody can use all that the journals behind head have, the last entry of the log:
 // damage, or a missing entry. While the master lives, its next increment has those transactions. A journal is read
 // while it is written, so only what is still there after a second counts.
-func JournalProblems(ctx context.Context, src Source, head history.Ref) ([]Problem, error) {
+func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) ([]Problem, error) {
 	found, err := journalProblems(ctx, src, head)
 	if err != nil || len(found) == 0 {
 		return nil, err
@@ -34,7 +35,7 @@ func JournalProblems(ctx context.Context, src Source, head history.Ref) ([]Probl
 	}), err
 }
 
-func journalProblems(ctx context.Context, src Source, head history.Ref) (found []Problem, err error) {
+func journalProblems(ctx context.Context, src backend.Source, head history.Ref) (found []Problem, err error) {
 	files, err := src.List(ctx, journal.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

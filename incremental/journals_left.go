@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/durable"
@@ -19,14 +20,14 @@ type LeftJournals struct {
 	Data  string // path of the live Data.fs; "": it is on another host
 	Blobs string // its blob directory, for what a person is told; "": it is not known
 	// Repository is the one whose increments come next: it may have what Data.fs has lost. nil: Data.fs comes next.
-	Repository Source
+	Repository backend.Source
 	Replaced   bool // what comes next may lack transactions, although no pack explains it
 	Log        *slog.Logger
 }
 
 // Before settles the journals that continue the head of a place's log, before the next entry is created there. Usually
 // there are none, which costs two looks.
-func (l LeftJournals) Before(ctx context.Context, p Place, head history.Name) error {
+func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.Name) error {
 	before := head
 	before.Number-- // its journal may continue the head until the next one has begun
 	found := l.Replaced
@@ -60,7 +61,7 @@ func (l LeftJournals) Before(ctx context.Context, p Place, head history.Name) er
 //   - The journal is of an earlier epoch: its master went on after this host was promoted.
 //
 // No other copy may be left of those transactions. So such a journal is renamed, and never removed.
-func (l LeftJournals) Settle(ctx context.Context, p Place, epoch int, behind []history.Name) error {
+func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, behind []history.Name) error {
 	if len(behind) == 0 {
 		return nil
 	}
@@ -114,7 +115,7 @@ func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, tid file
 	return !has, err
 }
 
-func (l LeftJournals) refusal(p Place, lost filestorage.TID) error {
+func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
 	if l.Data != "" {
 		return WentBack(l.Data, p.String(), l.Blobs, lost).Keeping("what is there is unchanged")
 	}
@@ -125,7 +126,7 @@ func (l LeftJournals) refusal(p Place, lost filestorage.TID) error {
 }
 
 // putAside renames a file of a place to quarantine, and returns its name there.
-func putAside(ctx context.Context, p Place, name string) (string, error) {
+func putAside(ctx context.Context, p backend.Place, name string) (string, error) {
 	for n := 1; ; n++ {
 		aside := durable.QuarantineName(name, n)
 		f, err := p.Open(ctx, aside)
@@ -143,7 +144,7 @@ func putAside(ctx context.Context, p Place, name string) (string, error) {
 }
 
 // Journals returns the entries behind which a place has a journal.
-func Journals(ctx context.Context, p Source) (behind []history.Name, err error) {
+func Journals(ctx context.Context, p backend.Source) (behind []history.Name, err error) {
 	files, err := p.List(ctx, journal.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 )
 
@@ -43,7 +44,7 @@ type ListedIncrement struct {
 
 // List reads the log and the .dat files of a repository, and no increment. Faults are in the Listing's Problems; the
 // error is that of the listing of src or of ctx.
-func List(ctx context.Context, src Source) (Listing, error) {
+func List(ctx context.Context, src backend.Source) (Listing, error) {
 	l := Listing{Repository: src.String(), Chains: []ListedChain{}, Problems: []string{}}
 	repo, err := Open(ctx, src)
 	if err != nil {

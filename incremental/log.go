@@ -9,16 +9,17 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 )
 
 // Log returns the log of the repository in p. It does no I/O.
-func Log(p Place) *history.Log { return history.Open(logPlace{Source: p, create: p.Create}) }
+func Log(p backend.Place) *history.Log { return history.Open(logPlace{Source: p, create: p.Create}) }
 
 // ReadLog returns the log of the repository in src for reading. It does no I/O.
-func ReadLog(src Source) *history.Log {
+func ReadLog(src backend.Source) *history.Log {
 	return history.Open(logPlace{Source: src, create: func(context.Context, string, []byte) error {
 		return errors.New("the log was opened for reading")
 	}})
@@ -26,12 +27,12 @@ func ReadLog(src Source) *history.Log {
 
 // logPlace is the log of a repository as package history uses it.
 type logPlace struct {
-	Source
+	backend.Source
 	create func(ctx context.Context, name string, content []byte) error
 }
 
 func (p logPlace) Read(ctx context.Context, name history.Name) ([]byte, error) {
-	return ReadSmall(ctx, p.Source, name.Path(), history.MaxEntry)
+	return backend.ReadSmall(ctx, p.Source, name.Path(), history.MaxEntry)
 }
 
 func (p logPlace) Create(ctx context.Context, name history.Name, content []byte) error {
@@ -39,7 +40,7 @@ func (p logPlace) Create(ctx context.Context, name history.Name, content []byte)
 }
 
 func (p logPlace) Hole(ctx context.Context, name history.Name) (bool, error) {
-	_, err := ReadSmall(ctx, p.Source, name.Path()+holeExt, history.MaxEntry)
+	_, err := backend.ReadSmall(ctx, p.Source, name.Path()+holeExt, history.MaxEntry)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -51,7 +52,7 @@ const holeExt = ".hole"
 
 // MarkHole tells the readers of a log that the entries behind that one will be missing, although later ones exist.
 // They would take the first name that does not exist for the end of the log.
-func MarkHole(ctx context.Context, p Place, behind history.Name) error {
+func MarkHole(ctx context.Context, p backend.Place, behind history.Name) error {
 	return p.Create(ctx, behind.Path()+holeExt, nil)
 }
 
@@ -96,7 +97,8 @@ func (p logPlace) names(ctx context.Context, dir string) ([]string, error) {
 // QuarantineStale renames the data of the entries behind fork in its epoch to quarantine: they are stale, so they are
 // no part of the history, and repozo, which goes by the names of files, must not take them for it. It returns the new
 // names. Entries stay.
-func QuarantineStale(ctx context.Context, p Place, log *history.Log, fork history.Ref) (renamed []string, err error) {
+func QuarantineStale(ctx context.Context, p backend.Place, log *history.Log, fork history.Ref) (renamed []string,
+	err error) {
 	listing, err := log.Listing(ctx)
 	if err != nil {
 		return nil, err
@@ -118,7 +120,7 @@ func QuarantineStale(ctx context.Context, p Place, log *history.Log, fork histor
 }
 
 // Quarantine renames data files to names that nobody reads, and returns those names; "" when there is no such file.
-func Quarantine(ctx context.Context, p Place, names ...string) (string, error) {
+func Quarantine(ctx context.Context, p backend.Place, names ...string) (string, error) {
 	renamed, err := quarantine(ctx, p, names)
 	return strings.Join(renamed, ", "), err
 }
@@ -129,7 +131,7 @@ func Quarantine(ctx context.Context, p Place, names ...string) (string, error) {
 //
 //	dat mended    the files under their names, and the .dat without some of them
 //	quarantined   some of the files renamed; the next call renames the others
-func quarantine(ctx context.Context, p Place, files []string) (renamed []string, err error) {
+func quarantine(ctx context.Context, p backend.Place, files []string) (renamed []string, err error) {
 	repo, err := Open(ctx, p)
 	if err != nil {
 		return nil, err
@@ -165,7 +167,7 @@ func quarantine(ctx context.Context, p Place, files []string) (renamed []string,
 }
 
 // unlist removes the lines of deltas from the .dat of their chains.
-func unlist(ctx context.Context, p Place, repo *Repository, files []string) error {
+func unlist(ctx context.Context, p backend.Place, repo *Repository, files []string) error {
 	gone := make(map[string]bool, len(files))
 	for _, file := range files {
 		gone[file] = true
@@ -182,7 +184,7 @@ func unlist(ctx context.Context, p Place, repo *Repository, files []string) erro
 		if err != nil || len(rest) == len(lines) { // what is no .dat lists nothing
 			continue
 		}
-		if err := WriteFile(ctx, p, string(full)+datExt, formatDat(rest)); err != nil {
+		if err := backend.WriteFile(ctx, p, string(full)+datExt, formatDat(rest)); err != nil {
 			return err
 		}
 		repo.dats[full] = datFile{lines: rest}
@@ -192,7 +194,7 @@ func unlist(ctx context.Context, p Place, repo *Repository, files []string) erro
 }
 
 // PrunedSince reports whether retention may have removed something from a repository since a time.
-func PrunedSince(dir Dir, t time.Time) bool {
+func PrunedSince(dir backend.Dir, t time.Time) bool {
 	names, err := os.ReadDir(dir.Path(prunedDir))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
 		return false

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -14,11 +15,11 @@ import (
 // CheckLost returns an error for a repository without a log if this host has seen an entry there. No standby would
 // follow a new history in its place, and a former master could take the place of its successor. The host backs up data
 // and blobs there; blobs may be "".
-func CheckLost(ctx context.Context, repository Source, data, blobs string) error {
+func CheckLost(ctx context.Context, repository backend.Source, data, blobs string) error {
 	return ReadHint(ctx, repository, ownHint).checkLost(repository, data, blobs)
 }
 
-func (h Hint) checkLost(repository Source, data, blobs string) error {
+func (h Hint) checkLost(repository backend.Source, data, blobs string) error {
 	seen := h.Log.Head.Name
 	if seen == (history.Name{}) {
 		return nil
@@ -43,7 +44,7 @@ func IsOfIncrement(name string) bool {
 
 // CheckUnlogged returns an error for a target without a log that holds increments which the repository does not have:
 // the log was lost, or they are of repozo or of another database. entries are those of the target's own directory.
-func CheckUnlogged(ctx context.Context, repository Source, target string, entries []fs.DirEntry) error {
+func CheckUnlogged(ctx context.Context, repository backend.Source, target string, entries []fs.DirEntry) error {
 	var own map[string]bool
 	for _, e := range entries {
 		if !IsOfIncrement(e.Name()) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -72,7 +73,7 @@ func (w *world) withData(raw []byte) *world {
 }
 
 // chainUpTo returns the raw bytes up to the end of an increment.
-func chainUpTo(t testing.TB, dir Dir, last Increment) []byte {
+func chainUpTo(t testing.TB, dir backend.Dir, last Increment) []byte {
 	t.Helper()
 	repo, err := Open(context.Background(), dir)
 	require.NoError(t, err)
@@ -87,7 +88,7 @@ func chainUpTo(t testing.TB, dir Dir, last Increment) []byte {
 	return nil
 }
 
-func headOf(t testing.TB, dir Dir) history.Epoch {
+func headOf(t testing.TB, dir backend.Dir) history.Epoch {
 	t.Helper()
 	s := Log(dir).Sight(context.Background(), history.Line{}, history.Hint{})
 	require.NoError(t, s.Err)
@@ -163,7 +164,7 @@ func TestAPromotedNodeBeginsAnEmptyRepository(t *testing.T) {
 	w.grow(3)
 	first := w.backup()
 	next, promoted := w.promote(incrementsOf(t, w.repo)[0])
-	next.repo = Dir(t.TempDir())
+	next.repo = backend.Dir(t.TempDir())
 	next.grow(1)
 	res := next.backup(promoted)
 	require.Equal(t, "full", res.Action)
@@ -193,7 +194,7 @@ func TestAPromotionIsDeliveredTwoPromotionsLater(t *testing.T) {
 	w.backup()
 	incs := incrementsOf(t, w.repo)
 	second, promoted := w.promote(incs[0])
-	second.repo = Dir(t.TempDir())
+	second.repo = backend.Dir(t.TempDir())
 	second.grow(1)
 	res := second.backup(promoted)
 	third, promoted := second.promote(incrementsOf(t, second.repo)[0])
@@ -231,7 +232,7 @@ func TestIncrementsOfAnOlderEpochWithLaterStamps(t *testing.T) {
 	next, promoted := w.promote(incrementsOf(t, w.repo)[0])
 	next.backup(promoted) // it delivers the promotion
 	elsewhere := *next
-	elsewhere.repo = Dir(t.TempDir())
+	elsewhere.repo = backend.Dir(t.TempDir())
 	elsewhere.grow(1)
 	_, err := elsewhere.try(promoted, at(w.now.AddDate(-1, 0, 0)))
 	require.NoError(t, err)

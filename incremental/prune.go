@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -28,10 +30,10 @@ type PruneOptions struct {
 	Brief bool
 	// Local is the repository when it is a directory of this host: no backup runs meanwhile. Orphans need it, and
 	// Quarantine removes only whole directories without it.
-	Local    Dir
+	Local    backend.Dir
 	Now      func() time.Time // nil: Now of this package
 	Jobs     int              // see VerifyOptions
-	Progress Progress         // of the check of the newest chain; nil: none
+	Progress backend.Progress // of the check of the newest chain; nil: none
 	Log      *slog.Logger     // nil: discarded
 }
 
@@ -63,7 +65,7 @@ type PrunedChain struct {
 //
 // The error is fault.Corrupt or fault.Gap when the newest chain has a fault, or when the log cannot be read whole.
 // Nothing is removed then, as the older chains may be the last that are good.
-func Prune(ctx context.Context, place Place, o PruneOptions) (res PruneResult, err error) {
+func Prune(ctx context.Context, place backend.Place, o PruneOptions) (res PruneResult, err error) {
 	started := time.Now()
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	res = PruneResult{Repository: place.String(), DryRun: o.DryRun, Chains: []PrunedChain{}}
@@ -95,7 +97,7 @@ func Prune(ctx context.Context, place Place, o PruneOptions) (res PruneResult, e
 	isNews := !p.removal.empty()
 	if isNews {
 		if p.held != nil {
-			p.held.announce()
+			p.held.Announce()
 		}
 		err = p.removal.run(ctx)
 	}
@@ -177,7 +179,7 @@ func (o PruneOptions) time() (time.Time, error) {
 	if o.Now != nil {
 		return o.Now(), nil
 	}
-	return Now()
+	return clock.Now()
 }
 
 // Outlook returns what a Prune would do with the chains of r now, without orphans. chains and problems are those of
@@ -251,7 +253,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 // prune is one run.
 type prune struct {
 	PruneOptions
-	held    *Lock
+	held    *backend.Lock
 	removal removal
 	repo    *Repository
 	chains  []Chain

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
 
@@ -93,7 +94,7 @@ func TestAPruneKeepsWhatItMust(t *testing.T) {
 			Within: Age{Days: 10 * word("within")}}
 		o := PruneOptions{Keep: p.keep, CutChains: rapid.Bool().Draw(rt, "cut"),
 			Now: func() time.Time { return clock }}
-		place := Place(elsewhere{p.repo, new(atomic.Int64)})
+		place := backend.Place(elsewhere{p.repo, new(atomic.Int64)})
 		if rapid.Bool().Draw(rt, "here") {
 			place, o.Local = p.repo, p.repo
 		}

@@ -11,12 +11,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
 
 // elsewhere is a place on another host: nobody knows there since when a file has its name.
 type elsewhere struct {
-	Dir
+	backend.Dir
 	opened *atomic.Int64
 }
 
@@ -49,7 +50,7 @@ func begunAnew(t *testing.T) (w *blobWorld, dir string, old []Increment) {
 }
 
 // prunedAfter prunes files in quarantine that are 90 days old, so many days from now.
-func (w *world) prunedAfter(place Place, local Dir, days int) (PruneResult, error) {
+func (w *world) prunedAfter(place backend.Place, local backend.Dir, days int) (PruneResult, error) {
 	return Prune(w.t.Context(), place, PruneOptions{Local: local, Quarantine: Age{Days: 90},
 		Now: func() time.Time { return time.Now().AddDate(0, 0, days) }})
 }
@@ -58,7 +59,7 @@ func TestADirectoryInQuarantineHasAnAge(t *testing.T) {
 	for name, isLocal := range map[string]bool{"here": true, "on another host": false} {
 		t.Run(name, func(t *testing.T) {
 			w, dir, old := begunAnew(t)
-			place, local := Place(elsewhere{w.repo, new(atomic.Int64)}), Dir("")
+			place, local := backend.Place(elsewhere{w.repo, new(atomic.Int64)}), backend.Dir("")
 			if isLocal {
 				place, local = w.repo, w.repo
 			}
@@ -95,7 +96,7 @@ func TestADirectoryInQuarantineStaysWhileItMayBeOfUse(t *testing.T) {
 			return os.WriteFile(w.repo.Path(dir+"/notes.txt"), nil, 0o644)
 		},
 		"somebody has put a file to the drills": func(w *blobWorld, dir string) error {
-			require.NoError(w.t, WriteDrill(w.t.Context(), Dir(w.repo.Path(dir)), Drill{Started: time.Now()}))
+			require.NoError(w.t, WriteDrill(w.t.Context(), backend.Dir(w.repo.Path(dir)), Drill{Started: time.Now()}))
 			return os.WriteFile(w.repo.Path(dir+"/drills/notes.txt"), nil, 0o644)
 		},
 	} {

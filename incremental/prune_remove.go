@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
@@ -23,7 +24,7 @@ import (
 //	removing   a part of the files, and no .dat that lists one that is gone; then blobs that no list of the others
 //	           has; then lists; and at last the entries, which tell what they are
 type removal struct {
-	place Place
+	place backend.Place
 	repo  *Repository // whose Past was read
 	log   *slog.Logger
 
@@ -232,7 +233,7 @@ func (r *removal) run(ctx context.Context) error {
 }
 
 // isFull reports whether a disk or a quota had no room. A prune makes some.
-func isFull(err error) bool { return isOneOf(err, syscall.ENOSPC, syscall.EDQUOT) }
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // files returns the names of what goes, in the order in which it can go: the deltas, the newest first, then each full
 // behind its .dat.

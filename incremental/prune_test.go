@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 )
@@ -117,7 +118,7 @@ func (w *world) prune(rt *rapid.T, nth int) {
 }
 
 // moments returns the increments of all chains, oldest first.
-func moments(t testing.TB, dir Dir) (files []string) {
+func moments(t testing.TB, dir backend.Dir) (files []string) {
 	t.Helper()
 	l, err := List(t.Context(), dir)
 	require.NoError(t, err)
@@ -341,7 +342,7 @@ func TestAPruneProvesAChainThatAppearsMeanwhile(t *testing.T) {
 
 // fullDisk has no room for names until a hint has gone, and none for bytes until an increment has.
 type fullDisk struct {
-	Dir
+	backend.Dir
 	names, bytes *atomic.Bool
 }
 
@@ -352,7 +353,8 @@ func (d fullDisk) Create(ctx context.Context, name string, content []byte) error
 	return d.Dir.Create(ctx, name, content)
 }
 
-func (d fullDisk) Put(ctx context.Context, name string, from io.ReaderAt, size int64, p Progress) (int64, error) {
+func (d fullDisk) Put(ctx context.Context, name string, from io.ReaderAt, size int64, p backend.Progress) (int64,
+	error) {
 	if !d.bytes.Load() {
 		return 0, syscall.ENOSPC
 	}

@@ -14,6 +14,7 @@ import (
 	"math"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -30,12 +31,12 @@ func (r *Repository) Copy(ctx context.Context, inc Increment, w io.Writer) error
 
 // Copy is Repository.Copy for a repository that was not listed. jobs pieces are decoded in parallel; 0 means the
 // number of cores.
-func (i Increment) Copy(ctx context.Context, src Source, w io.Writer, jobs int) error {
+func (i Increment) Copy(ctx context.Context, src backend.Source, w io.Writer, jobs int) error {
 	return i.copy(ctx, src, w, jobs, false)
 }
 
 // copy is Copy, and with stored also compares the SHA-256 of the stored file. The raw bytes are proven without.
-func (i Increment) copy(ctx context.Context, src Source, w io.Writer, jobs int, stored bool) error {
+func (i Increment) copy(ctx context.Context, src backend.Source, w io.Writer, jobs int, stored bool) error {
 	if i.Entry != nil && i.Empty() {
 		return nil
 	}
@@ -64,7 +65,7 @@ var fetched = streams.Pool[*bytes.Buffer]{Make: func() *bytes.Buffer { return ne
 
 // Fetch returns Copy for later. It reads and verifies a small increment at once, so that several can be read at the
 // same time, ahead of their use; only a second call of what it returns reads that again.
-func (i Increment) Fetch(ctx context.Context, src Source, jobs int) func(context.Context, io.Writer) error {
+func (i Increment) Fetch(ctx context.Context, src backend.Source, jobs int) func(context.Context, io.Writer) error {
 	again := func(ctx context.Context, w io.Writer) error { return i.Copy(ctx, src, w, jobs) }
 	if i.End-i.Start > small {
 		return again
@@ -85,7 +86,7 @@ func (i Increment) Fetch(ctx context.Context, src Source, jobs int) func(context
 	}
 }
 
-func (i Increment) open(ctx context.Context, src Source) (io.ReadCloser, error) {
+func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser, error) {
 	stored, err := src.Open(ctx, i.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -241,7 +242,7 @@ func (i Increment) readError(where string, in *streams.Meter, err error) error {
 
 // VerifyStored checks the stored size and the SHA-256 of an increment with an entry, without decoding. Errors have the
 // kinds that Copy returns.
-func (i Increment) VerifyStored(ctx context.Context, src Source) error {
+func (i Increment) VerifyStored(ctx context.Context, src backend.Source) error {
 	if i.Empty() {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -135,7 +136,7 @@ func TestThingsWithoutTheirOtherHalf(t *testing.T) {
 	require.Contains(t, strings.Join(res.Problems, "\n"),
 		last.File+": missing, although log/00001-0000000002 names it")
 
-	dir := Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	writeFile(t, dir.Path("2024-01-01-00-00-00.deltafs"), "x")
 	res, err = Verify(t.Context(), dir, VerifyOptions{})
 	require.ErrorIs(t, err, fault.Gap)
@@ -227,7 +228,7 @@ func TestAStandbyStatusThatIsNotExactlyOneIsAProblem(t *testing.T) {
 	})
 	for name, doc := range docs {
 		t.Run(name, func(t *testing.T) {
-			dir := Dir(t.TempDir())
+			dir := backend.Dir(t.TempDir())
 			require.NoError(t, os.Mkdir(dir.Path(standbyDir), 0o755))
 			writeFile(t, dir.Path(good.name()), doc)
 			statuses, problems, err := ReadStandbyStatuses(t.Context(), dir)
@@ -239,7 +240,7 @@ func TestAStandbyStatusThatIsNotExactlyOneIsAProblem(t *testing.T) {
 }
 
 func TestStandbyStatuses(t *testing.T) {
-	dir := Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	statuses, problems, err := ReadStandbyStatuses(t.Context(), dir)
 	require.NoError(t, err)
 	require.Empty(t, append(problems, make([]Problem, len(statuses))...), "no standby has ever followed it")
@@ -260,7 +261,7 @@ func TestStandbyStatuses(t *testing.T) {
 
 func TestTidsThatDoNotGrowAreAWarning(t *testing.T) {
 	data := realFile(t, "tid-reduction.fs")
-	dir := Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	_, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
 	require.NoError(t, err)
 	res, err := Verify(t.Context(), dir, VerifyOptions{})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 )
@@ -17,7 +18,7 @@ type Repository struct {
 	// Jobs is the number of pieces of an increment that are decoded in parallel; 0 means the number of cores.
 	Jobs int
 
-	src   Source
+	src   backend.Source
 	log   *history.Log
 	names []string        // of all files, sorted
 	files []Increment     // the stored increments as their names tell them, by stamp
@@ -54,7 +55,7 @@ func (p Problem) Error() string {
 func (p Problem) Unwrap() error { return p.Err }
 
 // Open lists the repository in src and reads no file. It returns src's error when the listing fails.
-func Open(ctx context.Context, src Source) (*Repository, error) {
+func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 	entries, err := src.List(ctx, "")
 	if err != nil {
 		return nil, err
@@ -75,7 +76,7 @@ func Open(ctx context.Context, src Source) (*Repository, error) {
 }
 
 // Source returns the source that was passed to Open.
-func (r *Repository) Source() Source { return r.src }
+func (r *Repository) Source() backend.Source { return r.src }
 
 // has reports whether the listing shows a file.
 func (r *Repository) has(name string) bool {
@@ -237,3 +238,10 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	r.past = p
 	return p, nil
 }
+
+// LockRepository takes the lock that every change of the repository in dir needs. Until it is announced nothing is
+// written, so that a run that finds nothing to do changes nothing.
+func LockRepository(dir backend.Dir) (*backend.Lock, error) { return dir.Lock(lockName) }
+
+// TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing.
+func TryLock(dir backend.Dir) error { return dir.TryLock(lockName) }

@@ -17,6 +17,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -48,7 +49,7 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var facts repozoFacts
 			fixturetest.JSON(t, "repozo/"+name+".json", &facts)
-			dir := Dir(fixturetest.Copy(t, "repozo/"+name))
+			dir := backend.Dir(fixturetest.Copy(t, "repozo/"+name))
 			before := contents(t, dir)
 
 			repo, err := Open(t.Context(), dir)
@@ -252,7 +253,7 @@ func TestADamagedIncrementOfRepozoIsNotAdopted(t *testing.T) {
 	for _, file := range []string{"2024-03-02-01-00-00.fs", "2024-03-02-02-00-00.deltafs",
 		"2024-12-31-23-59-59.deltafs"} {
 		t.Run(file, func(t *testing.T) {
-			dir := Dir(fixturetest.Copy(t, "repozo/plain"))
+			dir := backend.Dir(fixturetest.Copy(t, "repozo/plain"))
 			data := filepath.Join(t.TempDir(), "Data.fs")
 			require.NoError(t, os.WriteFile(data, lastChain(t, dir), 0o644))
 			b, err := os.ReadFile(dir.Path(file))
@@ -276,7 +277,7 @@ func TestADamagedIncrementOfRepozoIsNotAdopted(t *testing.T) {
 func TestRepozosRepositoryOfAnotherDatabase(t *testing.T) {
 	w := newWorld(t)
 	w.grow(3)
-	w.repo = Dir(fixturetest.Copy(t, "repozo/gzip"))
+	w.repo = backend.Dir(fixturetest.Copy(t, "repozo/gzip"))
 	_, err := w.try()
 	require.ErrorIs(t, err, fault.Diverged)
 	require.ErrorContains(t, err, "shares no transaction with the repository")

@@ -6,13 +6,14 @@ import (
 	"io/fs"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 )
 
 // SizeOf returns the bytes that the increments and the blobs of a repository take. It reads the last entry of each
 // chain, however many increments there are. The chains share their blobs, so those of the chain that has most count:
 // what a pack has removed since, and only an older chain names, may be missing in the sum.
-func SizeOf(ctx context.Context, src Source) (bytes int64, err error) {
+func SizeOf(ctx context.Context, src backend.Source) (bytes int64, err error) {
 	log := ReadLog(src)
 	listing, err := log.Listing(ctx)
 	if err != nil {
@@ -39,7 +40,7 @@ func SizeOf(ctx context.Context, src Source) (bytes int64, err error) {
 }
 
 // Sizes returns the sizes of the files in the directory of a repository.
-func Sizes(ctx context.Context, src Source) (map[string]int64, error) {
+func Sizes(ctx context.Context, src backend.Source) (map[string]int64, error) {
 	entries, err := src.List(ctx, "")
 	if err != nil {
 		return nil, err

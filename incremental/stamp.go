@@ -2,7 +2,6 @@ package incremental
 
 import (
 	"fmt"
-	"os"
 	"time"
 )
 
@@ -43,17 +42,3 @@ func (s Stamp) next(now time.Time) Stamp {
 // IsAhead reports whether a time is of a clock that was ahead: then it tells no age. The clocks of two hosts may
 // differ by less than a day.
 func IsAhead(t, now time.Time) bool { return t.After(now.AddDate(0, 0, 1)) }
-
-// Now returns the current time, or for tests the time in the environment variable ZODBREPL_NOW (RFC 3339). It
-// returns an error when the variable does not parse.
-func Now() (time.Time, error) {
-	s := os.Getenv("ZODBREPL_NOW")
-	if s == "" {
-		return time.Now(), nil
-	}
-	t, err := time.Parse(time.RFC3339Nano, s)
-	if err != nil {
-		return t, fmt.Errorf("environment variable ZODBREPL_NOW: %q is not an RFC 3339 time", s)
-	}
-	return t, nil
-}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/strictjson"
@@ -63,18 +64,19 @@ func (a StandbyStatus) validate() error {
 
 // WriteStandbyStatus writes a standby's status to p, the place that the standby reads increments from. It replaces the
 // standby's previous status, and returns the error of p.
-func WriteStandbyStatus(ctx context.Context, p Place, a StandbyStatus) error {
+func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) error {
 	a.Message = a.Message[:min(len(a.Message), maxStandbyStatus/8)] // it is for people; an escape takes 6 bytes
 	b, err := json.MarshalIndent(a, "", "  ")
 	if err != nil {
 		return err
 	}
-	return WriteFile(ctx, p, a.name(), append(b, '\n'))
+	return backend.WriteFile(ctx, p, a.name(), append(b, '\n'))
 }
 
 // ReadStandbyStatuses reads the statuses of all standbys that follow the repository in src. A status that cannot be
 // read is among problems; err is non-nil only when the listing fails or ctx is done.
-func ReadStandbyStatuses(ctx context.Context, src Source) (statuses []StandbyStatus, problems []Problem, err error) {
+func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []StandbyStatus, problems []Problem,
+	err error) {
 	entries, err := src.List(ctx, standbyDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, nil // no standby has ever followed it
@@ -105,8 +107,8 @@ func ReadStandbyStatuses(ctx context.Context, src Source) (statuses []StandbySta
 
 // ReadStandbyStatus reads the status of the standby with that id. The error is fs.ErrNotExist when there is none, and
 // of the kind fault.Corrupt when it cannot be one.
-func ReadStandbyStatus(ctx context.Context, src Source, id string) (a StandbyStatus, err error) {
-	b, err := ReadSmall(ctx, src, standbyDir+"/"+id, maxStandbyStatus)
+func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a StandbyStatus, err error) {
+	b, err := backend.ReadSmall(ctx, src, standbyDir+"/"+id, maxStandbyStatus)
 	if err != nil {
 		return a, err
 	}

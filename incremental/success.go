@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/incremental/backend"
 )
 
 // Operation is one whose last success a repository remembers on its host.
@@ -41,7 +43,8 @@ const (
 // Succeeded remembers a run that began then, and took so long: as the times of empty files. So a run that finds
 // nothing new writes no data, and waits for no disk. If the times cannot be recorded, the run is not known. One that
 // had something to do also counts in the Tally.
-func (o Operation) Succeeded(ctx context.Context, repository Dir, began time.Time, took time.Duration, isNews bool) {
+func (o Operation) Succeeded(ctx context.Context, repository backend.Dir, began time.Time, took time.Duration,
+	isNews bool) {
 	if isNews {
 		o.count(ctx, repository, func(t *Tally) { t.Took.Add(took) })
 	}
@@ -53,14 +56,14 @@ func (o Operation) Succeeded(ctx context.Context, repository Dir, began time.Tim
 		if set() == nil {
 			continue
 		}
-		if WriteFile(ctx, repository, o.file(ext), nil) == nil { // there is none yet, or it is another user's
+		if backend.WriteFile(ctx, repository, o.file(ext), nil) == nil { // there is none yet, or it is another user's
 			_ = set()
 		}
 	}
 }
 
 // LastSuccess returns the last run that has succeeded; ok is false when none is known.
-func (o Operation) LastSuccess(repository Dir) (r Run, ok bool) {
+func (o Operation) LastSuccess(repository backend.Dir) (r Run, ok bool) {
 	began, err := os.Lstat(repository.Path(o.file(doneExt)))
 	if err != nil {
 		return Run{}, false
@@ -73,7 +76,7 @@ func (o Operation) LastSuccess(repository Dir) (r Run, ok bool) {
 }
 
 // LastRuns returns the last runs of some operations that have succeeded.
-func LastRuns(repository Dir, of ...Operation) (runs []Run) {
+func LastRuns(repository backend.Dir, of ...Operation) (runs []Run) {
 	for _, o := range of {
 		if r, ok := o.LastSuccess(repository); ok {
 			runs = append(runs, r)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
 
@@ -19,12 +20,12 @@ type Tally struct {
 }
 
 // ReadTally returns the Tally of an operation, an empty one when none is known.
-func (o Operation) ReadTally(ctx context.Context, repository Dir) Tally {
+func (o Operation) ReadTally(ctx context.Context, repository backend.Dir) Tally {
 	return ReadHint(ctx, repository, o.tally()).Tally
 }
 
 // HasFailed counts a run that has failed. Another run at work and a wrong command line are no failures.
-func (o Operation) HasFailed(ctx context.Context, repository Dir, err error) {
+func (o Operation) HasFailed(ctx context.Context, repository backend.Dir, err error) {
 	if errors.Is(err, fault.Busy) || errors.Is(err, fault.Usage) {
 		return
 	}
@@ -38,7 +39,7 @@ func (o Operation) HasFailed(ctx context.Context, repository Dir, err error) {
 
 func (o Operation) tally() string { return string(o) + ".tally" }
 
-func (o Operation) count(ctx context.Context, repository Dir, change func(*Tally)) {
+func (o Operation) count(ctx context.Context, repository backend.Dir, change func(*Tally)) {
 	if _, err := os.Stat(repository.Path(hintsDir)); err != nil {
 		return // it may be no repository at all
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -114,7 +115,7 @@ func lists(lines []datLine, file string) bool {
 
 // measure reads an increment that begins at Start, and sets End and MD5. Its data records name their positions, so
 // those of another place or another database are refused.
-func (i *Increment) measure(ctx context.Context, src Source, jobs int) error {
+func (i *Increment) measure(ctx context.Context, src backend.Source, jobs int) error {
 	if i.Kind == history.Delta && i.Start == 0 {
 		return fault.New(fault.Gap, "its full cannot be used, or is not here")
 	}

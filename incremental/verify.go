@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -35,9 +36,9 @@ type VerifyOptions struct {
 	MaxTime time.Duration
 	// Local is the repository if it is a directory of this host, which then remembers what was verified. MaxTime needs
 	// it.
-	Local    Dir
-	Jobs     int      // pieces decoded in parallel, at most 8; 0: the number of cores
-	Progress Progress // raw bytes, when Quick of whole increments; nil: none
+	Local    backend.Dir
+	Jobs     int              // pieces decoded in parallel, at most 8; 0: the number of cores
+	Progress backend.Progress // raw bytes, when Quick of whole increments; nil: none
 }
 
 // VerifyResult is the result of Verify, which checks every chain.
@@ -78,7 +79,7 @@ type IncrementResult struct {
 // Verify checks a repository, and changes nothing but what this host remembers of that. The error is nil only when
 // Verify found no fault; its kind is that of the first fault. The result is complete in both cases. It is zero when
 // the repository cannot be listed, and partial when ctx is done.
-func Verify(ctx context.Context, src Source, o VerifyOptions) (VerifyResult, error) {
+func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyResult, error) {
 	started := time.Now()
 	res := VerifyResult{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},

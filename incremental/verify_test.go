@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -33,7 +34,7 @@ func TestALargeIncrementTakesAllJobsAndASmallOneOne(t *testing.T) {
 // countingDir counts the increments that are being read. It needs a synctest bubble, where the sleep
 // in Open ends only when every job that can open an increment has done so.
 type countingDir struct {
-	Dir
+	backend.Dir
 	open, most *atomic.Int64
 }
 
@@ -120,7 +121,7 @@ func TestVerificationFindsTheSameWithAnyNumberOfJobs(t *testing.T) {
 }
 
 // reseal writes the entries of some increments again. Each names the new hash of the one before.
-func reseal(t *testing.T, dir Dir, incs []Increment) {
+func reseal(t *testing.T, dir backend.Dir, incs []Increment) {
 	for i, inc := range incs {
 		e := inc.Entry.Entry
 		if i > 0 {
@@ -134,7 +135,7 @@ func reseal(t *testing.T, dir Dir, incs []Increment) {
 }
 
 // smallIncrements returns a repository whose increments have about 5 KB.
-func smallIncrements(t *testing.T) (Dir, []Increment) {
+func smallIncrements(t *testing.T) (backend.Dir, []Increment) {
 	w := newWorld(t)
 	for range testkit.Size(25, 40) {
 		w.growBy(5000)

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -37,7 +39,9 @@ type Damage struct {
 const verifiedHint = "verified"
 
 // FoundDamage returns the damage that this host has found in a repository; the zero Damage is none.
-func FoundDamage(ctx context.Context, dir Dir) Damage { return ReadHint(ctx, dir, verifiedHint).Damage }
+func FoundDamage(ctx context.Context, dir backend.Dir) Damage {
+	return ReadHint(ctx, dir, verifiedHint).Damage
+}
 
 // recordDamage remembers what was found for status and check. If that fails, they do not know of it: whoever can read
 // a repository can verify it.
@@ -66,9 +70,9 @@ func (v *verifier) recordDamage(ctx context.Context) {
 
 // ReadVerified returns what this host remembers of its verifications of a repository. Rounds that began while the
 // clock was ahead prove nothing: nobody knows when that was.
-func ReadVerified(ctx context.Context, dir Dir) Verified {
+func ReadVerified(ctx context.Context, dir backend.Dir) Verified {
 	v := ReadHint(ctx, dir, verifiedHint).Verified
-	now, _ := Now() // a command that needs the time fails without it
+	now, _ := clock.Now() // a command that needs the time fails without it
 	if IsAhead(v.Began, now) {
 		v = Verified{Since: v.Since}
 	}
@@ -107,7 +111,7 @@ func (v *verifier) takeTurn(ctx context.Context, chains []Chain) error {
 	if !v.remembers() {
 		return nil
 	}
-	now, err := Now()
+	now, err := clock.Now()
 	if err != nil {
 		return err
 	}
@@ -201,7 +205,7 @@ func (v *verifier) endTurn(ctx context.Context, took time.Duration) error {
 		return fault.New(nil, "the next run would begin with the same increments").Because(err).
 			Remedy("give this user the right to write to %s, or omit --max-time", v.Local.Path(hintsDir))
 	}
-	if now, err := Now(); err == nil && v.first == nil {
+	if now, err := clock.Now(); err == nil && v.first == nil {
 		Verifications.Succeeded(ctx, v.Local, now.Add(-took), took, true)
 	}
 	return nil

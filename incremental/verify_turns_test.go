@@ -7,13 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 )
 
 // verifyTurns verifies with a limit of the time that is over at once, until a round is complete. So each run reads one
 // increment or blob. It returns the stamps of the increments, and the number of runs and of those that found a fault.
-func verifyTurns(t *testing.T, dir Dir) (read []Stamp, runs, bad int, last VerifyResult) {
+func verifyTurns(t *testing.T, dir backend.Dir) (read []Stamp, runs, bad int, last VerifyResult) {
 	t.Helper()
 	for last.Partial = true; last.Partial; runs++ {
 		require.Less(t, runs, 100, "it does not end")

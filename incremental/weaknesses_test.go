@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -255,31 +256,10 @@ func TestTheLockOfAKilledRunNamesNobody(t *testing.T) {
 	_, err = LockRepository(w.repo)
 	require.ErrorIs(t, err, fault.Busy)
 	require.NotContains(t, err.Error(), "4711")
-	lock.announce()
+	lock.Announce()
 	_, err = LockRepository(w.repo)
 	require.ErrorContains(t, err, fmt.Sprint(os.Getpid()))
 	require.NoError(t, lock.Close())
-}
-
-// Of two runs that are killed one after the other, the second perhaps before it wrote its id, the next knows of a dead
-// one, and looks for what they left.
-func TestARunThatDiesWithTheLockOfADeadOneLeavesThatKnown(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "lock")
-	writeFile(t, path, "4194305\n")
-	dying, err := lockFile(path, "target")
-	require.NoError(t, err)
-	require.NoError(t, dying.f.Close())
-
-	next, err := LockFile(path, "target")
-	require.NoError(t, err)
-	require.True(t, next.Died())
-	id, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.Equal(t, fmt.Sprintln(os.Getpid()), string(id))
-	require.NoError(t, next.Close())
-	id, err = os.ReadFile(path)
-	require.NoError(t, err)
-	require.Empty(t, id)
 }
 
 func TestWeakness_SameSecond(t *testing.T) {
@@ -299,7 +279,7 @@ func TestWeakness_PathWithSpaces(t *testing.T) {
 		w := newWorld(t)
 		dir := filepath.Join(t.TempDir(), "my database", "all my  backups")
 		require.NoError(t, os.MkdirAll(dir, 0o755))
-		w.repo = Dir(dir)
+		w.repo = backend.Dir(dir)
 		for range 3 {
 			w.grow(1)
 			w.backup()

@@ -30,7 +30,8 @@ var allowed = []struct{ from, to string }{
 	{"filestorage", "internal/..."},
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
-		"incremental/journal"},
+		"incremental/journal incremental/backend"},
+	{"incremental/backend", "internal/... incremental/blob incremental/history"},
 	{"incremental/history", "internal/... filestorage"},
 	{"incremental/codec", "internal/..."},
 	{"incremental/blob", "internal/... filestorage"},

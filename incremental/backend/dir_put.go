@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"context"
@@ -86,6 +86,20 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 		return sent, fmt.Errorf("%s: %d bytes arrived, should be %d", d.temp(name), fi.Size(), size)
 	}
 	return sent, nil
+}
+
+// CreateTemp creates the empty temporary file of name, for content that is not known in advance as that of Put is.
+// The caller writes, syncs and closes it; Publish or Replace gives it its name. Its directory must exist.
+func (d Dir) CreateTemp(name string) (*os.File, error) {
+	f, err := durable.Create(d.temp(name))
+	if err != nil {
+		return nil, d.explainWrite(err)
+	}
+	if err := d.giveRights(f, FileMode); err != nil {
+		f.Close()
+		return nil, d.explainWrite(err)
+	}
+	return f, nil
 }
 
 // PutBlobs implements Place. Where the two repositories are on one file system that can share blocks, it does.
@@ -196,6 +210,10 @@ func extend(ctx context.Context, f *os.File, at int64, content []byte) error {
 	_, err := f.WriteAt(content, at)
 	return err
 }
+
+// WriteError adds the repository and a next step to the error of a write to a file in d, such as one of CreateTemp.
+// The errors of d's own methods have both already.
+func (d Dir) WriteError(err error) error { return d.explainWrite(err) }
 
 // explainWrite names the place in the error of an operation that changes it, and the remedy.
 func (d Dir) explainWrite(err error) error {

@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"context"
@@ -69,6 +69,15 @@ func (d Dir) folder(ctx context.Context, sub string, create bool) (*folder, erro
 		return nil, err
 	}
 	return nil, d.explain(err)
+}
+
+// MakeDir creates a directory in the repository, with the mode of the repository, unless it exists.
+func (d Dir) MakeDir(ctx context.Context, name string) error {
+	f, err := d.folder(ctx, name, true)
+	if err == nil {
+		f.close()
+	}
+	return err
 }
 
 func (f *folder) close() {

@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"bytes"
@@ -120,3 +120,6 @@ func ReadSmall(ctx context.Context, src Source, name string, limit int64) ([]byt
 	defer r.Close()
 	return streams.ReadSmall(r, src.String()+"/"+name, limit)
 }
+
+// Progress receives how many of how many raw bytes are done. It is called often; the calls come one after the other.
+type Progress func(done, total int64)

@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 )
 
@@ -64,12 +65,12 @@ var probes = regexp.MustCompile(`^zodbrepl\.[0-9a-f]{16}\.probe(\.[0-9a-f]{16}\.
 // Probe is ProveExclusive, and returns the facts about the probe, and by how much the clock of the place is ahead of
 // that of this host. It removes the probes that killed runs have left.
 func Probe(ctx context.Context, p Place) (f Facts, ahead time.Duration, err error) {
-	began, err := Now()
+	began, err := clock.Now()
 	if err != nil {
 		return f, 0, err
 	}
 	err = prove(ctx, p, func(probe string) error {
-		ended, err := Now()
+		ended, err := clock.Now()
 		if err != nil {
 			return err
 		}

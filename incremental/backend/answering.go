@@ -1,17 +1,15 @@
-package incremental
+package backend
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"io/fs"
 	"iter"
-	"runtime"
 	"time"
 
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/timeout"
 )
 
 // Limits end the operations of a place that does not answer. A zero field is no limit.
@@ -36,95 +34,21 @@ type answering struct {
 	Limits
 }
 
-// answer is the result of an operation that runs in a goroutine of its own.
-type answer[T any] struct {
-	value    T
-	err      error
-	panicked any
-}
+func (a answering) reads() timeout.Limit { return timeout.Limit{Where: a, After: a.Limits.Read} }
 
-func (a answer[T]) result() (T, error) {
-	if a.panicked != nil {
-		panic(a.panicked)
-	}
-	return a.value, a.err
-}
-
-// grace is how long an operation may take to notice that its context has ended, and to tell what it has done.
-const grace = 200 * time.Millisecond
-
-// await returns the result of do. When ctx ends first, or nothing arrives from moved for the limit, it returns why. do
-// then runs on by itself, and drop, which may be nil, receives what it returns in the end.
-func await[T any](ctx context.Context, where fmt.Stringer, limit time.Duration, moved <-chan struct{},
-	do func() (T, error), drop func(T)) (T, error) {
-	done := make(chan answer[T], 1)
-	go func() {
-		var a answer[T]
-		defer func() {
-			a.panicked = recover()
-			done <- a
-		}()
-		var room [3 << 10]byte // what do needs: a stack that grows in steps costs as much as a system call
-		a.value, a.err = do()
-		runtime.KeepAlive(&room)
-	}()
-	for {
-		var silence <-chan time.Time
-		if limit > 0 {
-			silence = time.After(limit)
-		}
-		var left error
-		select {
-		case a := <-done:
-			return a.result()
-		case <-moved:
-			continue
-		case <-ctx.Done():
-			select {
-			case a := <-done:
-				return a.result()
-			case <-time.After(grace):
-				left = ctx.Err()
-			}
-		case <-silence:
-			left = fault.New(fault.Unreachable, "%s does not answer", where).
-				Because(fmt.Errorf("nothing has moved there for %s", limit)).
-				Keeping("what was published there is unchanged").
-				Remedy("check the mount, and the host behind it; then run this again")
-		}
-		if drop != nil {
-			go func() {
-				if a := <-done; a.err == nil && a.panicked == nil {
-					drop(a.value)
-				}
-			}()
-		}
-		var none T
-		return none, left
-	}
-}
-
-// Await runs do for a file system that may hang: see Answering.
-func Await(ctx context.Context, where fmt.Stringer, limit time.Duration, do func() error) error {
-	return AwaitEach(ctx, where, limit, nil, do)
-}
-
-// AwaitEach is Await for several operations. The limit is for each, and moved receives a value after it.
-func AwaitEach(ctx context.Context, where fmt.Stringer, limit time.Duration, moved <-chan struct{},
-	do func() error) error {
-	_, err := await(ctx, where, limit, moved, func() (struct{}, error) { return struct{}{}, do() }, nil)
-	return err
+func (a answering) writes(moved <-chan struct{}) timeout.Limit {
+	return timeout.Limit{Where: a, After: a.Write, Moved: moved}
 }
 
 func (a answering) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	defer a.Moved()
-	return await(ctx, a, a.Limits.Read, nil, func() ([]fs.DirEntry, error) { return a.Place.List(ctx, dir) }, nil)
+	return timeout.Get(ctx, a.reads(), func() ([]fs.DirEntry, error) { return a.Place.List(ctx, dir) }, nil)
 }
 
 // Open also reads the first bytes of the file. Most files are small, and then no Read needs a goroutine.
 func (a answering) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	defer a.Moved()
-	return await(ctx, a, a.Limits.Read, nil, func() (io.ReadCloser, error) {
+	return timeout.Get(ctx, a.reads(), func() (io.ReadCloser, error) {
 		f, err := a.Place.Open(ctx, name)
 		if err != nil {
 			return nil, err
@@ -139,7 +63,7 @@ func (a answering) Open(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
 func (a answering) Facts(ctx context.Context, name string) (Facts, error) {
-	return await(ctx, a, a.Limits.Read, nil, func() (Facts, error) { return a.Place.Facts(ctx, name) }, nil)
+	return timeout.Get(ctx, a.reads(), func() (Facts, error) { return a.Place.Facts(ctx, name) }, nil)
 }
 
 func (a answering) Put(ctx context.Context, name string, content io.ReaderAt, size int64, progress Progress) (int64,
@@ -160,7 +84,7 @@ func (a answering) Put(ctx context.Context, name string, content io.ReaderAt, si
 		}
 	}
 	put := func() (int64, error) { return a.Place.Put(ctx, name, content, size, report) }
-	return await(ctx, a, a.Write, moved, put, nil)
+	return timeout.Get(ctx, a.writes(moved), put, nil)
 }
 
 func (a answering) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from Dir,
@@ -177,14 +101,11 @@ func (a answering) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, erro
 			progress(bytes)
 		}
 	}
-	_, err := await(ctx, a, a.Write, moved, func() (struct{}, error) {
-		return struct{}{}, a.Place.PutBlobs(ctx, blobs, from, report)
-	}, nil)
-	return err
+	return timeout.Do(ctx, a.writes(moved), func() error { return a.Place.PutBlobs(ctx, blobs, from, report) })
 }
 
 func (a answering) change(ctx context.Context, do func() error) error {
-	return Await(ctx, a, a.Write, do)
+	return timeout.Do(ctx, a.writes(nil), do)
 }
 
 func (a answering) Publish(ctx context.Context, name, to string) error {
@@ -205,7 +126,7 @@ func (a answering) Append(ctx context.Context, name string, at int64, content []
 
 func (a answering) Tail(ctx context.Context, name string, at int64) ([]byte, error) {
 	defer a.Moved()
-	return await(ctx, a, a.Limits.Read, nil, func() ([]byte, error) { return a.Place.Tail(ctx, name, at) }, nil)
+	return timeout.Get(ctx, a.reads(), func() ([]byte, error) { return a.Place.Tail(ctx, name, at) }, nil)
 }
 
 func (a answering) Rename(ctx context.Context, from, to string) error {
@@ -245,7 +166,7 @@ func (r *answeringReader) read(from, to int) {
 
 func (r *answeringReader) Read(p []byte) (int, error) {
 	if r.left == nil && len(r.next) == 0 && r.err == nil {
-		r.left = Await(r.ctx, r.of, r.of.Limits.Read, func() error {
+		r.left = timeout.Do(r.ctx, r.of.reads(), func() error {
 			r.read(0, min(len(p), len(r.buf)))
 			return nil
 		})

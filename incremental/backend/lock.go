@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 )
 
 // Lock keeps other runs from changing the same thing until it is closed or its process ends.
@@ -52,7 +53,7 @@ func IsLocked(path string) bool {
 
 func announced(l *Lock, err error) (*Lock, error) {
 	if err == nil {
-		l.announce()
+		l.Announce()
 	}
 	return l, err
 }
@@ -76,7 +77,8 @@ func lockFile(path, what string) (*Lock, error) {
 			return dir.giveRights(f, mode)
 		})
 	}
-	l, err := await(context.Background(), dir, lockLimit, nil, take, func(l *Lock) { l.Close() })
+	l, err := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: lockLimit}, take,
+		func(l *Lock) { l.Close() })
 	if isOneOf(err, fs.ErrNotExist, unix.ENOTDIR) {
 		err = dir.explain(err)
 	}
@@ -116,9 +118,9 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 	return &Lock{f: f, died: err == nil && fi.Size() > 0}, nil // the id is of a process that is no more
 }
 
-// announce writes the process's id into the lock, for whom it keeps out. The lock is never empty on the way: a process
+// Announce writes the process's id into the lock, for whom it keeps out. The lock is never empty on the way: a process
 // that dies here leaves the one before it as died, too.
-func (l *Lock) announce() {
+func (l *Lock) Announce() {
 	if !l.told {
 		l.told = true
 		pid := fmt.Appendf(nil, "%d\n", os.Getpid())
@@ -141,25 +143,25 @@ func (l *Lock) Close() error {
 	return errors.Join(unix.Flock(int(l.f.Fd()), unix.LOCK_UN), l.f.Close())
 }
 
-// TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing. While
-// there is no lock, whoever can make a file there can take it.
-func TryLock(dir Dir) error {
-	if _, err := os.Lstat(dir.Path(lockName)); errors.Is(err, fs.ErrNotExist) {
+// TryLock reports whether this account could take the lock with that name now, and changes nothing. While there is no
+// such file, whoever can make a file there can take it.
+func (d Dir) TryLock(name string) error {
+	if _, err := os.Lstat(d.Path(name)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	l, err := lockFile(dir.Path(lockName), "repository "+string(dir))
+	l, err := lockFile(d.Path(name), "repository "+string(d))
 	if err == nil {
 		err = l.Close()
 	}
-	return dir.explainWrite(err)
+	return d.explainWrite(err)
 }
 
-// LockRepository takes the lock that every change of the repository in dir needs. Until it is announced nothing is
-// written, so that a run that finds nothing to do changes nothing.
-func LockRepository(dir Dir) (*Lock, error) {
-	l, err := lockFile(dir.Path(lockName), "repository "+string(dir))
+// Lock is LockFile for a file in d, but writes nothing until the lock is announced: a run that finds nothing to do
+// changes nothing.
+func (d Dir) Lock(name string) (*Lock, error) {
+	l, err := lockFile(d.Path(name), "repository "+string(d))
 	if err == nil && l.died {
 		_ = l.f.Truncate(0) // whoever reads the id would look for that process
 	}
-	return l, dir.explainWrite(err)
+	return l, d.explainWrite(err)
 }

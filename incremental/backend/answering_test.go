@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"context"
@@ -74,12 +74,22 @@ type readsOf struct {
 	n *int
 }
 
+type countedReader struct {
+	io.Reader
+	n *int
+}
+
+func (r countedReader) Read(p []byte) (int, error) {
+	*r.n++
+	return r.Reader.Read(p)
+}
+
 func (p readsOf) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	f, err := p.Dir.Open(ctx, name)
 	return struct {
 		io.Reader
 		io.Closer
-	}{reading{f, func() { *p.n++ }}, f}, err
+	}{countedReader{f, p.n}, f}, err
 }
 
 // Each call that may not answer costs a goroutine, and a long history has thousands of small files.
@@ -87,7 +97,7 @@ func TestASmallFileIsReadWhileItIsOpened(t *testing.T) {
 	p := readsOf{Dir(t.TempDir()), new(int)}
 	for _, size := range []int{0, 1, firstBytes - 1, firstBytes, firstBytes + 1, 1 << 20} {
 		text := testkit.Text(size)
-		writeFile(t, p.Path("file"), string(text))
+		writeText(t, p.Path("file"), string(text))
 		r, err := Answering(p, Limits{Read: time.Minute}).Open(t.Context(), "file")
 		require.NoError(t, err)
 		*p.n = 0

@@ -1,4 +1,4 @@
-package incremental
+package backend
 
 import (
 	"io"
@@ -14,7 +14,7 @@ import (
 // The number of a closed descriptor may be that of another file soon.
 func TestAClosedFileOfADirectoryIsNotRead(t *testing.T) {
 	d := Dir(t.TempDir())
-	writeFile(t, d.Path("file"), "text")
+	writeText(t, d.Path("file"), "text")
 	f, err := d.Open(t.Context(), "file")
 	require.NoError(t, err)
 	got, err := io.ReadAll(f)
@@ -44,4 +44,9 @@ func TestFailuresOfADirectorySayWhatToDo(t *testing.T) {
 		require.ErrorIs(t, err, c.err)
 		require.Equal(t, c.says == "/mnt", fault.Next(err) == "")
 	}
+}
+
+func writeText(t *testing.T, path, content string) {
+	t.Helper()
+	require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
 }
