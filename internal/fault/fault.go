@@ -4,6 +4,7 @@ package fault
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -103,6 +104,14 @@ func (e *Error) Because(err error) *Error {
 func Unwritable(path string, err error, again string) *Error {
 	return New(nil, "writing %s", path).Because(err).
 		Remedy("check the disk (space, rights, errors), then %s", again)
+}
+
+// Stopped returns the error of an operation, in words if a signal has ended it by canceling ctx.
+func Stopped(ctx context.Context, err error) error {
+	if ctx.Err() == nil || !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return New(nil, "stopped by a signal").Keeping("%s", Kept(err))
 }
 
 // Kept returns the first sentence about unchanged data in the chain of err, or "".

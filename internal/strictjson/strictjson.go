@@ -1,6 +1,6 @@
 // Package strictjson decodes the JSON documents that decide what may be written: manifests, states, standby statuses,
 // fences, handovers. A document that is not exactly what its reader knows is refused, so that the reader overlooks
-// nothing in it.
+// nothing in it. WithLists prepares a value for readers that are as strict.
 package strictjson
 
 import (

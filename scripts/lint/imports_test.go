@@ -25,6 +25,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/config", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
 	{"internal/problem", "internal/fault"},
+	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
+	{"internal/notify", "internal/clock internal/fault internal/hook internal/plain internal/problem"},
 	{"internal/web", "internal/fault"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},

@@ -1,0 +1,168 @@
+package notify
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/hook"
+	"zodbrepl/internal/plain"
+	"zodbrepl/internal/problem"
+)
+
+// Notification is the JSON document that a webhook and a command of the operator get.
+type Notification struct {
+	Event      string    `json:"event"`
+	Summary    string    `json:"summary"`
+	Text       string    `json:"text"` // a chat server shows it
+	Operation  string    `json:"operation"`
+	Host       string    `json:"host"`
+	Storage    string    `json:"storage,omitempty"`
+	Data       string    `json:"data,omitempty"`
+	Repository string    `json:"repository,omitempty"`
+	ExitCode   int       `json:"exit_code"`
+	Problem    string    `json:"problem,omitempty"`
+	Next       string    `json:"remedy,omitempty"`
+	Warnings   []string  `json:"warnings,omitempty"`
+	At         time.Time `json:"notified_at"`
+}
+
+// news is the outcome of a run, or the present state of a service.
+type news struct {
+	operation string
+	err       error // nil: all is well
+	warnings  []report
+	role      string // the new one as a sentence, "" if it is the same
+}
+
+// problems returns the warnings and the error.
+func (w news) problems() []report {
+	if w.err == nil {
+		return w.warnings
+	}
+	return append(slices.Clip(w.warnings), report{anError, problem.Of(w.err), w.err.Error()})
+}
+
+// event returns what is to be reported after the reports in the record, "" for nothing.
+func (w news) event(way string, r record) (event string, warnings []string) {
+	for _, p := range w.problems() {
+		switch _, known := r[r.keyOf(way, w.operation, p)]; {
+		case known:
+		case p.severity == anError:
+			event = "failure"
+		default:
+			warnings = append(warnings, p.text)
+		}
+	}
+	switch {
+	case event != "":
+	case w.role != "":
+		event = "role"
+	case w.err == nil && r.has(prefix(way, w.operation, anError)):
+		event = "recovery"
+	case len(warnings) > 0:
+		event = "warning"
+	}
+	return event, warnings
+}
+
+// delivery is the outcome of publish for one way.
+type delivery struct {
+	way  string
+	sent bool   // or there was nothing to send
+	late []news // the roles of earlier runs that were sent
+}
+
+// publish sends what is new to the webhook and the command. What could not be sent is new again for the next run.
+func (n *Notifier) publish(ctx context.Context, what news) {
+	var ways []*delivery
+	if n.Webhook != "" {
+		ways = append(ways, &delivery{way: byWebhook})
+	}
+	if n.Command != "" {
+		ways = append(ways, &delivery{way: byCommand})
+	}
+	if ways == nil {
+		return
+	}
+	before := n.read(ctx)
+	var all sync.WaitGroup
+	for _, d := range ways {
+		roles := before.unsent(d.way)
+		event, warnings := what.event(d.way, before)
+		all.Go(func() {
+			for _, role := range roles {
+				if n.send(ctx, d.way, role, "role", nil) {
+					d.late = append(d.late, role)
+				}
+			}
+			d.sent = event == "" || n.send(ctx, d.way, what, event, warnings)
+		})
+	}
+	all.Wait()
+	now, err := clock.Now()
+	if err != nil {
+		return
+	}
+	err = n.update(ctx, func(r record) {
+		for _, d := range ways {
+			d.enter(r, what, now)
+		}
+	})
+	if err != nil {
+		n.Hooks.Log.Warn("there is no record of the notifications: each run sends them again", "err", err)
+	}
+}
+
+// enter adds a delivery to the record.
+func (d *delivery) enter(r record, what news, now time.Time) {
+	for _, role := range d.late {
+		delete(r, unsentKey(d.way, role))
+	}
+	if !d.sent {
+		if what.role != "" { // only this run knows it
+			r.add(unsentKey(d.way, what), now)
+		}
+		return
+	}
+	var seen []string
+	for _, p := range what.problems() {
+		key := r.keyOf(d.way, what.operation, p)
+		if _, known := r[key]; !known {
+			r.add(key, now)
+		}
+		seen = append(seen, key)
+	}
+	if what.err == nil {
+		r.settle(d.way, what.operation, seen)
+	}
+}
+
+// send reports whether it has sent the notification.
+func (n *Notifier) send(ctx context.Context, way string, what news, event string, warnings []string) bool {
+	host, _ := os.Hostname()
+	verb := map[string]string{"failure": "has failed", "role": what.role, "recovery": "works again",
+		"warning": "warns"}[event]
+	doc := Notification{Event: event, Operation: what.operation, Host: host, Storage: n.Hooks.Storage,
+		Data: n.Hooks.Data, Repository: plain.WithoutPassword(n.Hooks.Repository),
+		Summary:  n.subject(what.operation) + " on " + host + " " + verb,
+		ExitCode: fault.ExitCode(what.err), Warnings: warnings, At: time.Now().UTC()}
+	lines := append([]string{doc.Summary}, warnings...)
+	if event == "failure" {
+		doc.Problem, doc.Next = what.err.Error(), fault.Advice(what.err).String()
+		lines = slices.Insert(lines, 1, fault.Explain(what.err))
+	}
+	doc.Text = strings.Join(lines, "\n")
+	if way == byCommand {
+		return n.Hooks.Follow(ctx, hook.Spec{Name: byCommand, Operation: what.operation, Command: n.Command,
+			Result: doc, Err: what.err}) == nil
+	}
+	body, err := json.Marshal(doc)
+	return err == nil && n.post(ctx, way, n.Webhook, "application/json", body) == nil
+}
