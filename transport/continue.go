@@ -58,7 +58,7 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 			return "", fault.New(nil, "the repository %s has no log, and %s may hold its history", o.Repository,
 				where).Because(err).Keeping("nothing was backed up").
 				Remedy("%s; or leave that target out, if it is lost; then run this again",
-					cmp.Or(fault.Next(err), "make it readable"))
+					cmp.Or(fault.NextStep(err), fault.Text("make it readable")))
 		}
 		if p == nil || p.head().Epoch < o.Promoted { // that target gets the promotion
 			continue
@@ -251,7 +251,8 @@ func (p *past) mayContinue(o ContinueOptions) error {
 	case p.lacks:
 		return fault.New(fault.Diverged, "%s has transactions of this database that %s lacks", p.where, o.Data).
 			Keeping("nothing was backed up").Remedy("compare them: zodbrepl diff; then recover a Data.fs from that "+
-			"target, or begin it anew: zodbrepl backup -f %s -r %s, then zodbrepl ship --anew", o.Data, o.Repository)
+			"target, or begin it anew: %s, then %s", fault.Run("backup", "-f", o.Data, "-r", o.Repository),
+			fault.Run("ship", "--anew"))
 	}
 	return nil
 }

@@ -225,7 +225,7 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 	if named {
 		return fault.New(errUnsendable, "%s there is that of the entry %s (host %s), and not the one of this "+
 			"repository with the same name", f.name, r.Name, r.Host).Because(other).Keeping("it is unchanged").
-			Remedy("make a full, which gets another name: zodbrepl backup --full; then ship again")
+			Remedy("make a full, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	note := "taken-" + hashOf(s.where+"/"+f.name)
 	h := incremental.ReadHint(ctx, s.Repository, note)

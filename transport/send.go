@@ -181,8 +181,9 @@ func (s *shipment) create(ctx context.Context, r history.Record) (there history.
 func (s *shipment) lack(ctx context.Context, name history.Name, err error) error {
 	if ctx.Err() != nil || s.from.Chain.Compare(name) <= 0 {
 		return fault.New(nil, "all before %s is there, and this cannot be sent", name).Because(err).
-			Remedy("%s", cmp.Or(fault.Next(err),
-				"bring it back from another copy of the repository, or make a new full: zodbrepl backup --full"))
+			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf(
+				"bring it back from another copy of the repository, or make a new full: %s",
+				fault.Run("backup", "--full"))))
 	}
 	s.Log.Warn("an increment cannot be sent; a later full replaces it", "target", s.where, "entry", name, "err", err)
 	s.lacks = name

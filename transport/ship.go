@@ -127,7 +127,8 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 		return from, from.Err
 	case len(from.Epochs) == 0:
 		return from, fault.New(fault.Gap, "repository %s has no entry to ship", o.Repository).
-			Keeping("nothing was sent").Remedy("make an increment: zodbrepl backup; it also adopts those of repozo")
+			Keeping("nothing was sent").
+			Remedy("make an increment: %s; it also adopts those of repozo", fault.Run("backup"))
 	}
 	if now := from.Hint(); now.Head != hint.Log.Head {
 		hint.Log = now
@@ -143,8 +144,8 @@ func remember(ctx context.Context, o ShipOptions, name string, h incremental.Hin
 	}
 }
 
-// checkPlace refuses a name that OpenWith refuses, and the repository itself. A target that does not answer at once is not
-// the repository, which was read before.
+// checkPlace refuses a name that OpenWith refuses, and the repository itself. A target that does not answer at once is
+// not the repository, which was read before.
 func checkPlace(ctx context.Context, repo incremental.Dir, where string) error {
 	if err := CheckTarget(where); err != nil {
 		return err
@@ -166,7 +167,7 @@ func checkPlace(ctx context.Context, repo incremental.Dir, where string) error {
 
 // explained returns the failure that a verdict is. An error of the place itself has a remedy of its own.
 func explained(v history.Verdict) error {
-	if v.Rule == history.Unreadable && fault.Next(v.Err) != "" {
+	if v.Rule == history.Unreadable && fault.NextStep(v.Err) != (fault.Step{}) {
 		return v.Err
 	}
 	return v.Error()

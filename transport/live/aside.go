@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -28,13 +29,13 @@ var errAside = errors.New("a handover needs the repository")
 // keeps every other one from beginning, until release is called or this process ends. The error is of the kind Busy
 // when it does not stop within half a minute.
 func StepAside(ctx context.Context, repository incremental.Dir) (release func(), err error) {
-	wish, err := patiently(ctx, lockPatience, func() (*incremental.Lock, error) { // whoever looks has it for a moment
+	wish, err := awaitLock(ctx, lockPatience, func() (*incremental.Lock, error) { // whoever looks has it for a moment
 		return incremental.LockFile(repository.Path(asideName), "handover from "+repository.String())
 	})
 	if err != nil {
 		return nil, err
 	}
-	lock, err := patiently(ctx, asidePatience, func() (*incremental.Lock, error) { return Lock(repository) })
+	lock, err := awaitLock(ctx, asidePatience, func() (*incremental.Lock, error) { return Lock(repository) })
 	if err != nil {
 		wish.Close()
 		return nil, err
@@ -42,14 +43,13 @@ func StepAside(ctx context.Context, repository incremental.Dir) (release func(),
 	return func() { lock.Close(); wish.Close() }, nil
 }
 
-// patiently takes a lock that another process may have for a time.
-func patiently(ctx context.Context, limit time.Duration, take func() (*incremental.Lock, error)) (*incremental.Lock,
-	error) {
-	lock, err := take()
-	for until := time.Now().Add(limit); errors.Is(err, fault.Busy) && ctx.Err() == nil && time.Now().Before(until); {
-		sleep(ctx, lockPatience/30)
+// awaitLock takes a lock that another process may have for a time. It returns the last refusal, also when ctx ends.
+func awaitLock(ctx context.Context, limit time.Duration, take func() (*incremental.Lock, error)) (
+	lock *incremental.Lock, err error) {
+	_ = clock.Poll(ctx, limit, lockPatience/30, func() bool {
 		lock, err = take()
-	}
+		return !errors.Is(err, fault.Busy)
+	})
 	return lock, err
 }
 
@@ -61,7 +61,7 @@ func mustStepAside(repository incremental.Dir) bool {
 // stepAside ends a run when a handover needs the repository.
 func (m *master) stepAside(ctx context.Context, stop context.CancelCauseFunc) {
 	pause := max(lookAside, m.Poll)
-	for sleep(ctx, pause); ctx.Err() == nil; sleep(ctx, pause) {
+	for clock.Sleep(ctx, pause) == nil {
 		if mustStepAside(m.Repository) {
 			stop(errAside)
 		}
@@ -72,7 +72,7 @@ func (m *master) stepAside(ctx context.Context, stop context.CancelCauseFunc) {
 // it at any time, so that nothing may be backed up until it is decided.
 func (o Options) awaitHandover(ctx context.Context) {
 	defer o.Observer.Paused(false)
-	for told := ""; ctx.Err() == nil; sleep(ctx, time.Second) {
+	for told := ""; ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
 		next := ""
 		switch {
 		case mustStepAside(o.Repository):

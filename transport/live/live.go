@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -100,7 +101,7 @@ func Run(ctx context.Context, o Options) error {
 
 // run is Run up to a handover, for which it returns errAside.
 func run(ctx context.Context, o Options) error {
-	lock, err := patiently(ctx, lockPatience, func() (*incremental.Lock, error) { return Lock(o.Repository) })
+	lock, err := awaitLock(ctx, lockPatience, func() (*incremental.Lock, error) { return Lock(o.Repository) })
 	if err != nil {
 		return err
 	}
@@ -251,7 +252,7 @@ func (m *master) run(ctx context.Context) error {
 			m.Log.Error("no journal can be written", "repository", m.Repository, "err", jerr)
 		}
 		// Without the journal, which a failure may have ended at once, the pause is kept all the same.
-		sleep(ctx, time.Until(begun.Add(max(pause, between))))
+		_ = clock.Sleep(ctx, time.Until(begun.Add(max(pause, between))))
 	}
 	return ctx.Err()
 }
@@ -274,14 +275,6 @@ func (m *master) backup(ctx context.Context) (err error) {
 	return err
 }
 
-// sleep waits for a time, or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // begin begins the journal behind the newest entry, unless it has begun.
 func (m *master) begin(ctx context.Context) error {
 	log := incremental.ReadLog(m.Repository)
@@ -297,7 +290,8 @@ func (m *master) begin(ctx context.Context) error {
 			return err
 		}
 		if !ok {
-			return fault.New(fault.Gap, "%s has no increment", m.Repository).Remedy("look at it: zodbrepl list")
+			return fault.New(fault.Gap, "%s has no increment", m.Repository).
+				Remedy("look at it: %s", fault.Run("list"))
 		}
 		h := journal.Header{Lineage: r.Lineage, Entry: head, Boundary: r.Data.Boundary}
 		enc, begin, err := journal.Begin(h)
@@ -379,7 +373,7 @@ func (m *master) deliver(place string, has streamed) {
 
 // record records what was delivered, at most once a second.
 func (m *master) record(ctx context.Context) {
-	for d := &m.delivered; ; sleep(ctx, time.Second) {
+	for d := &m.delivered; ; _ = clock.Sleep(ctx, time.Second) {
 		select {
 		case <-ctx.Done():
 			return

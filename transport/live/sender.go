@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -190,7 +191,7 @@ func (s *sender) run(ctx context.Context) {
 			s.beside, stuck = false, s.has
 			s.stream.observer.Arrives(s.String(), err)
 			pause = min(max(2*pause, between), retryAtMost)
-			sleep(ctx, pause)
+			_ = clock.Sleep(ctx, pause)
 		case changed != nil:
 			// Blobs that are on their way again may fail again.
 			moves := len(s.ahead) == 0 || s.has.entry != stuck.entry || s.has.sent > stuck.sent

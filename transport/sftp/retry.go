@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"zodbrepl/internal/clock"
 	"zodbrepl/transport/ssh"
 )
 
@@ -37,10 +38,8 @@ func retry(ctx context.Context, patience time.Duration, t ssh.Timing,
 		if time.Since(time.Unix(0, last))+pause > patience {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause):
+		if err := clock.Sleep(ctx, pause); err != nil {
+			return err
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pkg/sftp"
 
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/transport/ssh"
@@ -119,7 +120,7 @@ func (s *session) list(ctx context.Context, dir string) (infos []os.FileInfo, er
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		for before := s.talk.Load(); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+		for before := s.talk.Load(); clock.Sleep(ctx, 5*time.Millisecond) == nil; {
 			if s.talk.Load()-before > maxListing {
 				cancel(fault.New(fault.Corrupt, "%s: the list of its names does not end: more than %d MiB", dir,
 					maxListing>>20).Keeping("nothing was changed").

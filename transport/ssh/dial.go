@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
+
+	"zodbrepl/internal/clock"
 )
 
 // Conn is a connection to a host, by the built-in SSH or by Options.Command.
@@ -128,12 +130,7 @@ func (l *link) Alive() error {
 // KeepAlive implements Conn. An answer may queue behind data, so every byte that arrives counts.
 func (l *link) KeepAlive(ctx context.Context, dead func(error)) {
 	var asking atomic.Bool // a second request would wait for the answer to the first
-	for n := 1; ; n++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(l.alive / 4):
-		}
+	for n := 1; clock.Sleep(ctx, l.alive/4) == nil; n++ {
 		if n%4 == 0 && asking.CompareAndSwap(false, true) {
 			go func() {
 				defer asking.Store(false)
