@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"time"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/problem"
 )
 
 const (
@@ -40,7 +42,8 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 	}
 	s.hint.Seen = time.Now().UTC().Truncate(time.Second)
 	for _, p := range problems {
-		s.hint.Warn(s.Log, p.File, p.Error(), "a standby status cannot be read", "target", s.where, "err", p)
+		isNew := s.reported().IsNew(p.File, problem.Of(p))
+		s.Log.Log(ctx, warnIf(isNew), "a standby status cannot be read", "target", s.where, "err", p)
 	}
 	s.res.Standbys = append(s.res.Standbys, statuses...)
 	var master history.Epoch
@@ -60,33 +63,34 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 		if lag.Increments > 0 {
 			s.res.Lags = append(s.res.Lags, lag)
 		}
-		s.warnOf(a, lag)
+		s.warnOf(ctx, a, lag)
 	}
 	return nil
 }
 
 // warnOf warns of a standby that does not follow, or lags too long: once, as it may never come back.
-func (s *shipment) warnOf(a incremental.StandbyStatus, l Lag) {
+func (s *shipment) warnOf(ctx context.Context, a incremental.StandbyStatus, l Lag) {
 	file := "standby/" + a.Node
 	over := "if this standby is no more, remove " + file + " there"
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
+	level := func(reason string) slog.Level { return warnIf(s.reported().IsNewReason(file, reason)) }
 	switch {
 	case a.Role == "promoted":
-		s.hint.Warn(s.Log, file, a.Role, "the former master does not follow yet: run zodbrepl watch there, after a "+
+		s.Log.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there, after a "+
 			"failover zodbrepl rejoin first", "target", s.where, "host", a.Host)
 	case a.Condition != "" && a.Condition != "current" && a.Condition != "behind":
-		s.hint.Warn(s.Log, file, a.Condition, "a standby does not follow; "+over, "target", s.where, "standby", a.Host,
+		s.Log.Log(ctx, level(a.Condition), "a standby does not follow; "+over, "target", s.where, "standby", a.Host,
 			"condition", a.Condition, "reason", a.Message)
 	case !l.Since.IsZero() && waits > lagLimit:
-		s.hint.Warn(s.Log, file, "lags", "a standby lags: is watch running there? "+over, "target", s.where, "standby",
+		s.Log.Log(ctx, level("lags"), "a standby lags: is watch running there? "+over, "target", s.where, "standby",
 			a.Host, "increments", l.Increments, "waiting", waits.Round(time.Second), "applied", a.Entry.Name, "tid",
 			a.LastTID)
 	case a.Condition == "behind": // a rejoin has made it a standby, and watch has not followed since
 	default:
-		if s.hint.Told[file] != "" { // whoever got that warning gets its end
+		if s.reported().Has(file) { // whoever got that warning gets its end
 			s.Log.Warn("a standby follows again", "target", s.where, "standby", a.Host)
 		}
-		s.hint.Warn(s.Log, file, "", "")
+		s.reported().IsNewReason(file, "")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/problem"
 )
 
 // staleAfter is the age after which no process uses a temporary file of another host.
@@ -33,13 +34,14 @@ func (s *shipment) sweep(ctx context.Context) {
 			err = s.removeDead(ctx, dir, entries)
 		}
 		if err != nil {
-			s.hint.Warn(s.Log, "sweep", err.Error(), "temporary files on the target could not be removed: give this "+
+			isNew := s.reported().IsNew("sweep", problem.Of(err))
+			s.Log.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
 				"account the right, or remove them there", "target", s.where, "err", err)
 			s.hint.Unswept = true
 			return
 		}
 	}
-	s.hint.Warn(s.Log, "sweep", "", "")
+	s.reported().IsNew("sweep", problem.ID{})
 	s.hint.Unswept = false
 }
 

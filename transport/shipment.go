@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"log/slog"
 	"maps"
 	"sync"
 
@@ -12,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 )
 
 // shipment is a run for one target.
@@ -71,7 +73,8 @@ func (s *shipment) ship(ctx context.Context) error {
 		err = s.finish(ctx)
 	}
 	if !s.target.Durable() {
-		s.hint.Warn(s.Log, "durable", "no", "this server cannot make files durable (no fsync@openssh.com): a power "+
+		isNew := s.reported().IsNewReason("durable", "no")
+		s.Log.Log(ctx, warnIf(isNew), "this server cannot make files durable (no fsync@openssh.com): a power "+
 			"failure there may lose the last files that it received", "target", s.where)
 	}
 	if err != nil { // the next run completes what this one has not
@@ -85,6 +88,17 @@ func (s *shipment) ship(ctx context.Context) error {
 		remember(ctx, s.ShipOptions, "target-"+id, s.hint)
 	}
 	return err
+}
+
+// reported returns the problems of the target that earlier runs have warned about.
+func (s *shipment) reported() *problem.Tracker { return (*problem.Tracker)(&s.hint.Told) }
+
+// warnIf returns the level for a problem. Cron mails each warning, so a known problem is only information.
+func warnIf(isNew bool) slog.Level {
+	if isNew {
+		return slog.LevelWarn
+	}
+	return slog.LevelInfo
 }
 
 // hashOf returns a short name for a long one.

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 )
 
 const (
@@ -72,22 +73,22 @@ func (m *master) stepAside(ctx context.Context, stop context.CancelCauseFunc) {
 // it at any time, so that nothing may be backed up until it is decided.
 func (o Options) awaitHandover(ctx context.Context) {
 	defer o.Observer.Paused(false)
-	for told := ""; ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
-		next := ""
+	var reported problem.Tracker
+	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
+		var state, next string
 		switch {
 		case mustStepAside(o.Repository):
-			next = "wait for it to end"
+			state, next = "running", "wait for it to end"
 		case isOffered(ctx, o.Repository):
-			next = "run zodbrepl handover again to finish it, or with --cancel to withdraw the offer"
+			state, next = "offered", "run zodbrepl handover again to finish it, or with --cancel to withdraw the offer"
 		default:
 			return
 		}
 		o.Observer.Paused(true)
-		if next != told {
+		if reported.IsNewReason("handover", state) {
 			o.Log.Warn("nothing is backed up while the role of this master is handed over", "data", o.Data, "next",
 				next)
 		}
-		told = next
 	}
 }
 

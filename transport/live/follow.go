@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
 )
 
 // lookEvery is the pause between two looks at Data.fs while the file system reports its changes, and between two looks
@@ -50,18 +51,18 @@ func changes(path string) (changed <-chan struct{}, end func()) {
 
 // follow puts each commit into the journal, until ctx is done or the journal cannot go on, and returns why a backup is
 // due.
-func (m *master) follow(ctx context.Context) (why string) {
+func (m *master) follow(ctx context.Context) (why error) {
 	f, err := durable.Open(m.Data, os.O_RDONLY, 0)
 	if err != nil {
-		return err.Error()
+		return err
 	}
 	defer f.Close()
 	data, err := filestorage.NewFile(filestorage.OSFile{File: f}, m.Data)
 	if err != nil {
-		return err.Error()
+		return err
 	}
 	if holds, err := (incremental.Boundary{Boundary: m.at}).Holds(data); err != nil || !holds {
-		return "Data.fs is not the one that was backed up"
+		return fault.New(nil, "Data.fs is not the one that was backed up")
 	}
 	var changed <-chan struct{}
 	if !m.Deaf {
@@ -77,11 +78,11 @@ func (m *master) follow(ctx context.Context) (why string) {
 		}
 		size, err := data.Size()
 		if err != nil || size < m.at.Position {
-			return "Data.fs has become shorter"
+			return fault.New(nil, "Data.fs has become shorter")
 		}
 		if size > m.at.Position && size != idle {
 			was := m.at.Position
-			if idle, why = m.take(ctx, f, data); why != "" {
+			if idle, why = m.take(ctx, f, data); why != nil {
 				return why
 			}
 			if !told && m.at.Position > was && !m.Deaf { // a mount that reports nothing, or the report comes late
@@ -94,15 +95,15 @@ func (m *master) follow(ctx context.Context) (why string) {
 		}
 		switch now := time.Now(); {
 		case m.size >= m.Size && !m.busy, m.size >= 2*MaxSize:
-			return hasItsSize
+			return errHasItsSize
 		case now.Sub(looked) >= lookEvery:
 			looked = now
 			if !same(f, m.Data) {
-				return "Data.fs was replaced"
+				return fault.New(nil, "Data.fs was replaced")
 			}
 			if !m.busy { // else the backup creates one
 				if _, err := incremental.ReadLog(m.Repository).Read(ctx, m.head.Next()); err == nil {
-					return "the log has an entry of another process"
+					return fault.New(nil, "the log has an entry of another process")
 				}
 			}
 		}
@@ -113,7 +114,7 @@ func (m *master) follow(ctx context.Context) (why string) {
 		told = false
 		select {
 		case <-ctx.Done():
-			return "the time has come"
+			return fault.New(nil, "the time has come")
 		case <-changed:
 			told = true
 		case <-time.After(pause):
@@ -121,8 +122,8 @@ func (m *master) follow(ctx context.Context) (why string) {
 	}
 }
 
-// hasItsSize is why follow ends while a later call can go on.
-const hasItsSize = "the journal has its size"
+// errHasItsSize is why follow ends while a later call can go on.
+var errHasItsSize = errors.New("the journal has its size")
 
 func same(f *os.File, path string) bool {
 	opened, err := f.Stat()
@@ -132,34 +133,34 @@ func same(f *os.File, path string) bool {
 
 // take puts what was committed since the last look into the journal. why is set for what needs an increment. idle is
 // the size of a Data.fs whose end is no transaction: there is nothing to look at until it has another one.
-func (m *master) take(ctx context.Context, f *os.File, data *filestorage.File) (idle int64, why string) {
+func (m *master) take(ctx context.Context, f *os.File, data *filestorage.File) (idle int64, why error) {
 	var head [filestorage.TxnHeaderSize]byte
 	if _, err := f.ReadAt(head[:], m.at.Position); err != nil {
-		return 0, "" // it is being written
+		return 0, nil // it is being written
 	}
 	var h filestorage.TxnHeader
 	if h.Decode(head[:]); h.Status == filestorage.StatusVoted {
-		return 0, "" // no commit: it may be aborted
+		return 0, nil // no commit: it may be aborted
 	}
 	size, err := data.Size()
 	if err != nil {
-		return 0, err.Error()
+		return 0, err
 	}
 	ext, err := data.Committed(ctx, m.at.Position)
 	switch {
 	case err != nil:
-		return 0, err.Error()
+		return 0, err
 	case ext.Transactions == 0:
-		return size, ""
+		return size, nil
 	}
 	end := history.Boundary{Position: ext.End, LastTID: ext.Last}
 	// The server makes a transaction durable after it has marked it as committed. No standby may have it before.
 	synced := make(chan error, 1)
 	go func() { synced <- f.Sync() }()
 	if err := m.add(ctx, data, end, synced); err != nil {
-		return 0, err.Error()
+		return 0, err
 	}
-	return 0, ""
+	return 0, nil
 }
 
 // add puts the transactions up to a boundary into the journal, when they are durable in Data.fs. Its blobs are in the

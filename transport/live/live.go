@@ -242,7 +242,7 @@ func (m *master) run(ctx context.Context) error {
 			}
 			due, cancel := context.WithDeadline(ctx, begun.Add(wait))
 			why := m.follow(due)
-			if err != nil && due.Err() == nil && why != hasItsSize {
+			if err != nil && due.Err() == nil && !errors.Is(why, errHasItsSize) {
 				m.Log.Warn("no repository gets the newest commits before a backup succeeds", "data", m.Data,
 					"reason", why)
 			}
@@ -268,7 +268,7 @@ func (m *master) backup(ctx context.Context) (err error) {
 	}()
 	if m.enc != nil {
 		m.busy = true
-		m.follow(following)
+		_ = m.follow(following) // the backup is running already
 		m.busy = false
 	}
 	<-ended

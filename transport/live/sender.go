@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 )
 
 // stream is the journal behind the newest entry, in memory. Each place gets it at its own pace.
@@ -135,7 +136,6 @@ type sender struct {
 	asked      shipment     // that is under way, or was the last
 	beside     bool         // the journal goes on beside a shipment: the place is known, and answers
 	live       bool         // the place has all of the newest journal
-	failing    bool         // the log has a failure, and not yet its end
 	looking    atomic.Bool  // lookBehind is under way
 }
 
@@ -173,6 +173,9 @@ func (s *sender) run(ctx context.Context) {
 		}
 	}()
 	var stuck has // what the place had at the last failure
+	// An outage is one problem, however its errors vary from attempt to attempt.
+	const outage = "outage"
+	var reported problem.Tracker
 	for pause := time.Duration(0); ctx.Err() == nil; {
 		changed, err := s.step(ctx)
 		switch {
@@ -182,10 +185,10 @@ func (s *sender) run(ctx context.Context) {
 			s.stop(err) // a target with another history holds back nobody else
 			return
 		case err != nil:
-			if !s.failing {
+			if reported.IsNewReason(outage, "failing") {
 				s.log.Warn("commits do not arrive there at once", "target", s.String(), "err", err)
 			}
-			if s.failing = true; s.Ship == nil {
+			if s.Ship == nil {
 				s.stream.change(func() { s.stream.fails = true })
 			}
 			s.beside, stuck = false, s.has
@@ -195,11 +198,11 @@ func (s *sender) run(ctx context.Context) {
 		case changed != nil:
 			// Blobs that are on their way again may fail again.
 			moves := len(s.ahead) == 0 || s.has.entry != stuck.entry || s.has.sent > stuck.sent
-			if s.failing && moves {
+			if reported.Has(outage) && moves {
 				s.log.Warn("commits arrive there at once again", "target", s.String())
-				s.failing = false
+				reported.IsNewReason(outage, "")
 			}
-			if !s.failing {
+			if !reported.Has(outage) {
 				if pause = 0; s.live {
 					s.stream.observer.Arrives(s.String(), nil)
 				}
