@@ -1,9 +1,9 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"iter"
 	"log/slog"
@@ -66,12 +66,13 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	if r.lost == 0 {
 		remedy = ""
 	}
+	var nearest fault.Step
 	if r.Output != "" {
 		near, err := r.wholeMoments(ctx)
 		if err != nil {
 			r.Log.Info("it is not known which moments lack no blob", "repository", r.Source, "err", err)
-		} else if near != "" {
-			remedy += fmt.Sprintf("recover the nearest moment that lacks none: zodbrepl recover %s; or ", near)
+		} else if near != (fault.Step{}) {
+			nearest = fault.Stepf("recover the nearest moment that lacks none: %s; or ", near)
 		}
 	}
 	which := ""
@@ -81,7 +82,8 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	return fault.New(fault.Corrupt, "%s lacks %s that the moment names%s; the first", r.Source,
 		fault.Count(r.res.LackingBlobs, "blob"), which).Because(r.lackErr).
 		Keeping("the output is unchanged, and %s", kept).
-		Remedy("%srecover all transactions without these blobs: zodbrepl recover --skip-missing-blobs", remedy)
+		Remedy("%s%srecover all transactions without these blobs: %s", remedy, nearest,
+			fault.Run("recover", "--skip-missing-blobs"))
 }
 
 // lacksOldOnly reports whether the last revision of each blob is there.
@@ -108,11 +110,11 @@ func (r *recovery) allOf(lacking iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blo
 	return blob.Merge(lacking, blob.Each(r.uncopied))
 }
 
-// wholeMoments returns the options for the nearest moments that lack no blob: the last one before the moment, and the
-// first one after it. "" means that there is none.
+// wholeMoments returns how to recover the nearest moments that lack no blob: the last one before the moment, and the
+// first one after it. The zero step means that there is none.
 //
 // A moment belongs to the first chain that reaches it, and names the blobs that this chain lists up to then.
-func (r *recovery) wholeMoments(ctx context.Context) (string, error) {
+func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) {
 	listed := int64(0)
 	for _, inc := range r.all {
 		n, _ := inc.BlobCount()
@@ -120,11 +122,12 @@ func (r *recovery) wholeMoments(ctx context.Context) (string, error) {
 	}
 	lacking, err := r.findLacking(ctx, r.lists(ctx, r.all), int(listed), func(blob.ID, error) {})
 	if err != nil {
-		return "", err
+		return none, err
 	}
 	lacking = r.allOf(lacking)
-	before, after, ended := "", "", filestorage.TID(0)
-	for rest := r.all; len(rest) > 0 && after == ""; {
+	var before, after wholeMoment
+	ended := filestorage.TID(0)
+	for rest := r.all; len(rest) > 0 && after.at == ""; {
 		n := 1
 		for n < len(rest) && rest[n].Start > 0 {
 			n++
@@ -135,35 +138,46 @@ func (r *recovery) wholeMoments(ctx context.Context) (string, error) {
 		}
 		s, err := r.survey(ctx, incremental.Chain{Increments: chain})
 		if err != nil {
-			return "", err
+			return none, err
 		}
 		first, last := max(s.from(), ended+1), s.last
 		for b, err := range blob.Without(lacking, blob.Without(lacking, r.lists(ctx, chain))) {
 			if err != nil {
-				return "", err
+				return none, err
 			}
 			last = min(last, b.TID-1)
 		}
 		isNewest := len(rest) == 0 && last == s.last
 		if ended = max(ended, s.last); r.At.TID == 0 || last < r.At.TID {
 			if last >= first {
-				before = momentOption(last)
+				before = wholeAt(last)
 			}
 		} else if i := slices.IndexFunc(chain, func(inc incremental.Increment) bool {
 			return inc.Entry != nil && inc.Entry.Data.LastTID >= max(first, r.At.TID)
 		}); i >= 0 && chain[i].Entry.Data.LastTID <= last {
-			after = momentOption(chain[i].Entry.Data.LastTID)
+			after = wholeAt(chain[i].Entry.Data.LastTID)
 		}
-		if isNewest && after == "" && r.At.TID != 0 {
-			after = "--at latest"
+		if isNewest && after.at == "" && r.At.TID != 0 {
+			after = wholeMoment{at: "latest"}
 		}
 	}
-	if before != "" && after != "" {
-		return before + ", or " + after, nil
+	first := cmp.Or(before, after)
+	if first.at == "" {
+		return none, nil
 	}
-	return before + after, nil
+	step := fault.Stepf("%s%s", fault.Run("recover", "--at", first.at), first.time)
+	if before.at != "" && after.at != "" {
+		step = fault.Stepf("%s, or --at %s%s", step, after.at, after.time)
+	}
+	return step, nil
 }
 
-func momentOption(tid filestorage.TID) string {
-	return fmt.Sprintf("--at %s (%s)", tid, node.TimeText(tid))
+// wholeMoment is a moment that lacks no blob.
+type wholeMoment struct {
+	at   string // the value of --at; "": there is no such moment
+	time string // printed after the option; may be empty
+}
+
+func wholeAt(tid filestorage.TID) wholeMoment {
+	return wholeMoment{tid.String(), " (" + node.TimeText(tid) + ")"}
 }

@@ -266,7 +266,7 @@ func (r *recovery) notThere(spans []span) error {
 	if before == 0 && !packed {
 		return fault.New(fault.Gap, "%s lies before the first transaction that is backed up, %s", r.At, had).
 			Keeping("nothing was written").
-			Remedy("list the backups: zodbrepl list -r %s", r.Source)
+			Remedy("list the backups: %s", fault.Run("list", "-r", r.Source))
 	}
 	if before != 0 {
 		had = fmt.Sprintf("%s (%s) and %s", before, node.TimeText(before), had)

@@ -27,6 +27,9 @@ type DrillOptions struct {
 	Place   incremental.Place // the repository, which also gets the evidence
 	Scratch string            // a directory with room for the database and its blobs
 	Python  string            // that also opens the Data.fs, with ZODB; "": none
+	// Complete adds the options that select the database to a command in the next step of the evidence. The evidence
+	// holds text, which its readers cannot complete. May be nil.
+	Complete func(fault.Command) fault.Command
 }
 
 // Drill recovers the newest moment, and a random earlier one, to a scratch directory, and checks what [Recover] does
@@ -64,7 +67,7 @@ func Drill(ctx context.Context, o DrillOptions) (res incremental.Drill, err erro
 		return res, err
 	}
 	if res.OK = err == nil; !res.OK {
-		res.Problem, res.Next = err.Error(), fault.Next(err)
+		res.Problem, res.Next = err.Error(), fault.NextStep(err).Map(d.complete).String()
 	}
 	res.Seconds = time.Since(started).Seconds()
 	if werr := incremental.WriteDrill(ctx, o.Place, res); werr != nil {
@@ -78,6 +81,19 @@ type drill struct {
 	DrillOptions
 	standbys []incremental.StandbyStatus
 	all      []incremental.Increment // of all chains
+}
+
+// complete returns a command of the evidence as the operator can type it.
+func (d *drill) complete(c fault.Command) fault.Command {
+	if d.Complete != nil {
+		if complete := d.Complete(c); complete != c {
+			return complete
+		}
+	}
+	if c.Name == "recover" && !slices.Contains(c.Args(), "-r") { // its output was the scratch directory
+		return c.With("-r", d.Place, "-o", "FILE")
+	}
+	return c
 }
 
 // recoverBoth recovers the newest moment, then an earlier one.
@@ -142,7 +158,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m incremental.DrilledMo
 	report, err := f.CheckFile(ctx, nil)
 	if err != nil {
 		return m, fault.New(nil, "the Data.fs that was backed up has a fault").Because(err).
-			Remedy("%s", cmp.Or(fault.Next(err), "run zodbrepl check-fs on the master"))
+			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text("run zodbrepl check-fs on the master")))
 	}
 	m.Objects = int64(report.Objects)
 	if err := checkIndex(f, o.Output+".index", report); err != nil {
@@ -201,7 +217,7 @@ func (d *drill) compare(f *filestorage.File, incs []incremental.Increment, m *in
 	if last := incs[len(incs)-1]; last.Entry != nil && last.End == m.Position {
 		if last.Entry.Data.Boundary != m.Boundary.Boundary {
 			return fault.New(fault.Corrupt, "the recovered Data.fs does not end as %s says", last.Entry.Name.Path()).
-				Remedy("zodbrepl verify -r %s", d.Place)
+				Remedy("%s", fault.Run("verify", "-r", d.Place))
 		}
 		m.Entry = last.Entry.Ref()
 	}

@@ -48,7 +48,7 @@ func (d *drill) open(ctx context.Context, data string, m *incremental.DrilledMom
 	case err == nil:
 	case exit != nil && exit.ExitCode() == unreadable:
 		return fault.New(fault.Corrupt, "ZODB cannot read the recovered Data.fs").Because(because).
-			Remedy("recover it with zodbrepl recover, and look at it with that Python")
+			Remedy("recover it with %s, and look at it with that Python", fault.Run("recover"))
 	case exit != nil && exit.ExitCode() == lacksZODB:
 		return fault.New(nil, "%s has no ZODB", d.Python).Because(because).
 			Remedy("give the Python of the site with --python, for instance bin/zopepy of a buildout")

@@ -224,3 +224,22 @@ func TestTwoDrillsDoNotMeet(t *testing.T) {
 	require.Contains(t, fault.Next(err), "--scratch")
 	require.FileExists(t, filepath.Join(precious, "file"))
 }
+
+func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
+	s := newBlobSite(t)
+	s.history()
+	id := restoretest.NamedBlobs(t, s.G.Path())[0]
+	s.Remove(blob.Store.Path(id.OID, id.TID))
+	for options, complete := range map[string]func(fault.Command) fault.Command{
+		"--storage main": func(c fault.Command) fault.Command { return c.With("--storage", "main") },
+		"-r " + fault.Quote(s.Repo.String()) + " -o FILE": nil,
+	} {
+		res, err := restore.Drill(t.Context(),
+			restore.DrillOptions{Place: s.Repo, Scratch: t.TempDir(), Complete: complete})
+		require.ErrorIs(t, err, fault.Corrupt)
+		require.Equal(t, fault.NextStep(err).Map(func(c fault.Command) fault.Command {
+			return c.With("OPTIONS")
+		}).String(), strings.ReplaceAll(res.Next, options, "OPTIONS"))
+		require.Contains(t, res.Next, "zodbrepl recover --skip-missing-blobs "+options)
+	}
+}

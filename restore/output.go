@@ -301,7 +301,7 @@ func (r *recovery) halfReplaced(err error) error {
 func (r *recovery) unindexed(err error) error {
 	return fault.New(nil, "%s is recovered, but its index could not be written", r.Output).Because(err).
 		Keeping("the file is whole: without a newer index FileStorage scans it").
-		Remedy("zodbrepl index -f %s", r.Output)
+		Remedy("%s", fault.Run("index", "-f", r.Output))
 }
 
 // removeLeftovers removes the temporary files of a killed recovery, which can be as large as the database.

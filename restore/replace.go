@@ -54,12 +54,12 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 		Keeping("it is unchanged")
 	if !r.continues(ctx, old) { // backup refuses such a file
 		return e.Remedy("it lacks transactions that are backed up; if those are of a copy of this host, stop the "+
-			"jobs of the copy, and back up what is here: zodbrepl backup --replaced; else keep it under another "+
-			"name: mv %s %s; then run this again; or drop its transactions: zodbrepl recover --discard", r.Output,
-			r.Output+".replaced")
+			"jobs of the copy, and back up what is here: %s; else keep it under another "+
+			"name: mv %s %s; then run this again; or drop its transactions: %s", fault.Run("backup", "--replaced"),
+			r.Output, r.Output+".replaced", fault.Run("recover", "--discard"))
 	}
-	return e.Remedy("back them up first: zodbrepl backup; or, if a live backup runs, stop it, which does the same; " +
-		"or recover to another name; or drop them: zodbrepl recover --discard")
+	return e.Remedy("back them up first: %s; or, if a live backup runs, stop it, which does the same; "+
+		"or recover to another name; or drop them: %s", fault.Run("backup"), fault.Run("recover", "--discard"))
 }
 
 // isAnother reports whether the output is of another database than the repository: nothing there was read from this

@@ -214,10 +214,10 @@ func (h *handover) already(ctx context.Context) (res Result, done bool, err erro
 		err = fault.New(fault.Refused, "%s is a standby (%s): only a master hands over", h.Data,
 			node.StatePath(h.Data)).
 			Keeping("nothing was changed").
-			Remedy("run it on the master; if that is lost: zodbrepl promote --data %s", h.Data)
+			Remedy("run it on the master; if that is lost: %s", fault.Run("promote", "--data", h.Data))
 	case h.master.Lineage == "":
 		err = fault.New(fault.Gap, "%s has no backup of %s", h.Repository, h.Data).Keeping("nothing was changed").
-			Remedy("name the repository of this master, or begin with: zodbrepl backup")
+			Remedy("name the repository of this master, or begin with: %s", fault.Run("backup"))
 	case h.offer.Entry != nil && h.offer.Offer.Target != h.target():
 		err = fault.New(fault.Usage, "the role was offered in %s, not in %s", h.offer.Offer.Target, h.target()).
 			Keeping("nothing was changed").Remedy("give the same options as before")

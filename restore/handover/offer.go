@@ -217,8 +217,8 @@ func (h *handover) pending(err error) error {
 		Because(err).
 		Keeping("Data.fs is unchanged; nothing is backed up until this is settled").
 		Remedy("do NOT start ZEO here; when %s can be reached, run zodbrepl handover again to go on, or with "+
-			"--cancel to withdraw the offer; if it is lost for good: zodbrepl promote --data %s -r %s", h.Place,
-			h.Data, h.Repository)
+			"--cancel to withdraw the offer; if it is lost for good: %s", h.Place,
+			fault.Run("promote", "--data", h.Data, "-r", h.Repository))
 }
 
 func (h *handover) notTaken(what string) error {

@@ -56,7 +56,8 @@ func (h *handover) choose(ctx context.Context) (incremental.StandbyStatus, error
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}
 	return incremental.StandbyStatus{}, e.Remedy(
-		"start on the standby: zodbrepl watch --accept-handover; and check that it is current: zodbrepl status")
+		"start on the standby: zodbrepl watch --accept-handover; and check that it is current: %s",
+		fault.Run("status"))
 }
 
 // rehearse reports the plan of a handover.

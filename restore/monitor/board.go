@@ -68,7 +68,8 @@ func (b *Board) Sites(now time.Time) Sites {
 			s.conclude()
 		}
 		if old := b.old(*s, now); old != "" {
-			f := Finding{Unknown, old, "if this lasts, check the disks and mounts of this host: one may not answer"}
+			f := Finding{Level: Unknown, Text: old,
+				Next: "if this lasts, check the disks and mounts of this host: one may not answer"}
 			s.Findings = append([]Finding{f}, s.Findings...)
 			if s.Level = Worst(s.Level, Unknown); s.Level == Unknown {
 				s.Summary = old

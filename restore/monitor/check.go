@@ -64,7 +64,21 @@ type Finding struct {
 	Level Level  `json:"level"`
 	Text  string `json:"finding"`
 	Next  string `json:"remedy,omitempty"`
+
+	step  fault.Step // Next with its commands
+	about string     // the Where of the copy that it concerns; "": none
 }
+
+// stepOf returns the step that belongs to the text of a Next field. The exported field decides: another package may
+// have set it, and then it is a step without commands.
+func stepOf(next string, step fault.Step) fault.Step {
+	if step.String() == next {
+		return step
+	}
+	return fault.Text(next)
+}
+
+func (f Finding) nextStep() fault.Step { return stepOf(f.Next, f.step) }
 
 // Measure is a number for the monitoring system, in seconds.
 type Measure struct {
@@ -109,13 +123,47 @@ type Verdict struct {
 	Measures []Measure `json:"measures"`
 }
 
+// Unreadable returns the verdict on a database whose status cannot be read.
+func Unreadable(err error) Verdict {
+	var v Verdict
+	v.advise(Unknown, fault.Advice(err), "%s", err)
+	v.conclude()
+	return v
+}
+
+// Complete replaces each command in the next steps of the findings by the result of change, which adds the options
+// that select the database.
+func (v *Verdict) Complete(change func(fault.Command) fault.Command) {
+	for i := range v.Findings {
+		f := &v.Findings[i]
+		f.step = f.nextStep().Map(change)
+		f.Next = f.step.String()
+	}
+}
+
+// advise adds a finding.
+func (v *Verdict) advise(level Level, next fault.Step, format string, args ...any) {
+	v.Findings = append(v.Findings, Finding{Level: level, Text: fmt.Sprintf(format, args...), Next: next.String(),
+		step: next})
+}
+
+// find adds a finding whose next step has no command.
 func (v *Verdict) find(level Level, next, format string, args ...any) {
-	v.Findings = append(v.Findings, Finding{level, fmt.Sprintf(format, args...), next})
+	v.advise(level, fault.Text(next), format, args...)
+}
+
+// about calls check, and marks the findings that it adds as those of the copy at where.
+func (v *Verdict) about(where string, check func()) {
+	before := len(v.Findings)
+	check()
+	for i := before; i < len(v.Findings); i++ {
+		v.Findings[i].about = where
+	}
 }
 
 // late adds a measure, and a finding if it is beyond its limits. What lasts since a time of the future, as a clock was
 // ahead, may last for long: it counts as if it lasted since as far in the past.
-func (v *Verdict) late(label string, since, now time.Time, limit time.Duration, next, what string) {
+func (v *Verdict) late(label string, since, now time.Time, limit time.Duration, next fault.Step, what string) {
 	age := time.Duration(0)
 	if !since.IsZero() {
 		age = max(now.Sub(since), 0).Round(time.Second)
@@ -126,9 +174,9 @@ func (v *Verdict) late(label string, since, now time.Time, limit time.Duration, 
 	v.Measures = append(v.Measures, Measure{label, age.Seconds(), limit.Seconds() / 2, limit.Seconds()})
 	switch {
 	case age > limit:
-		v.find(Critical, next, "%s for %s", what, age)
+		v.advise(Critical, next, "%s for %s", what, age)
 	case age > limit/2:
-		v.find(Warning, next, "%s for %s", what, age)
+		v.advise(Warning, next, "%s for %s", what, age)
 	}
 }
 
@@ -141,13 +189,18 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 		s.checkMaster(&v, l, now)
 	}
 	if d := s.Drill; d != nil && !d.OK {
-		v.find(Critical, cmp.Or(d.Next, runDrill), "%s: the last drill has failed: %s", d.Repository, d.Problem)
+		v.about(d.Repository, func() {
+			v.advise(Critical, cmp.Or(fault.Text(d.Next), runDrill()), "%s: the last drill has failed: %s",
+				d.Repository, d.Problem)
+		})
 	}
 	for _, c := range s.Copies {
 		if d := c.damage; d != (incremental.Damage{}) {
-			v.find(Critical, fmt.Sprintf("%s; then zodbrepl verify -r %s, which ends this when it finds none",
-				cmp.Or(d.Next, "repair it"), fault.Quote(c.Where)), "%s: the last verification has found damage: %s",
-				c.Where, d.Problem)
+			next := fault.Stepf("%s; then %s, which ends this when it finds none",
+				fault.Text(cmp.Or(d.Next, "repair it")), fault.Run("verify", "-r", c.Where))
+			v.about(c.Where, func() {
+				v.advise(Critical, next, "%s: the last verification has found damage: %s", c.Where, d.Problem)
+			})
 		}
 	}
 	v.conclude()
@@ -163,20 +216,21 @@ func (v *Verdict) conclude() {
 }
 
 func (s Status) checkStandby(v *Verdict, l Limits, now time.Time) {
-	switch c := s.Condition; {
+	switch c := s.condition(); {
 	case s.Follows():
 	case c.Name == node.ConditionNoSource:
-		v.find(Unknown, c.Next, "%s", c.Message)
+		v.advise(Unknown, c.step, "%s", c.Message)
 	default:
-		v.find(Critical, c.Next, "%s: %s", c.Name, c.Message)
+		v.advise(Critical, c.step, "%s: %s", c.Name, c.Message)
 	}
 	for _, c := range s.Copies {
-		v.room(c, l, now)
+		v.about(c.Where, func() { v.room(c, l, now) })
 	}
 	if s.LockedBy == 0 {
-		v.find(Critical, "start zodbrepl watch", "this standby follows nothing: watch does not run")
+		v.advise(Critical, fault.Stepf("start %s", fault.Run("watch")),
+			"this standby follows nothing: watch does not run")
 	}
-	v.late("behind", s.BehindSince, now, l.Lag, "see what watch logs", s.Unapplied())
+	v.late("behind", s.BehindSince, now, l.Lag, fault.Text("see what watch logs"), s.Unapplied())
 	v.Summary = fmt.Sprintf("standby in epoch %d, has everything up to transaction %s (%s)", s.Epoch, s.LastTID,
 		fault.Time(s.LastTime.Truncate(time.Second)))
 	if b := s.Blobs; b != nil && b.Lacking > 0 {
@@ -190,14 +244,16 @@ const (
 	verifyLabel = "verify"
 )
 
-const runDrill = "run zodbrepl drill, and see what it prints"
+func runDrill() fault.Step { return fault.Stepf("run %s, and see what it prints", fault.Run("drill")) }
+
+func makeRoom() fault.Step { return fault.Stepf("make room, for instance with %s", fault.Run("prune")) }
 
 // proven is late for something that is to be proven from time to time, unless limit is 0.
-func (v *Verdict) proven(label string, since, now time.Time, limit time.Duration, next, what string) {
+func (v *Verdict) proven(label string, since, now time.Time, limit time.Duration, next fault.Step, what string) {
 	switch {
 	case limit == 0:
 	case since.IsZero():
-		v.find(Critical, next, "%s yet", what)
+		v.advise(Critical, next, "%s yet", what)
 	default:
 		v.late(label, since, now, limit, next, what)
 	}
@@ -205,26 +261,27 @@ func (v *Verdict) proven(label string, since, now time.Time, limit time.Duration
 
 // room finds out whether the disk of a copy has room.
 func (v *Verdict) room(c Copy, l Limits, now time.Time) {
-	const next = "make room, for instance with zodbrepl prune"
+	next := makeRoom()
 	switch {
 	case c.Free == nil:
 	case *c.Free < l.Free:
-		v.find(Critical, next, "%s: %d MiB are free", c.Where, *c.Free>>20)
+		v.advise(Critical, next, "%s: %d MiB are free", c.Where, *c.Free>>20)
 	case *c.Free < c.Full:
-		v.find(Warning, next, "%s: %d MiB are free, and a full takes %d", c.Where, *c.Free>>20, c.Full>>20)
+		v.advise(Warning, next, "%s: %d MiB are free, and a full takes %d", c.Where, *c.Free>>20, c.Full>>20)
 	case !c.FullAt.IsZero() && c.FullAt.Sub(now) < l.Full:
-		v.find(Warning, next, "%s: %d MiB are free, and %d more are used each day", c.Where, *c.Free>>20, *c.Daily>>20)
+		v.advise(Warning, next, "%s: %d MiB are free, and %d more are used each day", c.Where, *c.Free>>20,
+			*c.Daily>>20)
 	}
 }
 
 // checkRole finds what keeps a master from being one.
 func (s Status) checkRole(v *Verdict) {
-	switch c := s.Condition; c.Name {
+	switch c := s.condition(); c.Name {
 	case "", "none", string(node.Promoted):
 	case conditionUndelivered:
-		v.find(Warning, c.Next, "%s", c.Message)
+		v.about(c.about, func() { v.advise(Warning, c.step, "%s", c.Message) })
 	default:
-		v.find(Critical, c.Next, "%s: %s%s", c.Name, c.Message, s.onlyHere())
+		v.advise(Critical, c.step, "%s: %s%s", c.Name, c.Message, s.onlyHere())
 	}
 }
 
@@ -248,33 +305,18 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	}
 	standbys := 0
 	for _, c := range s.Copies {
-		limit, next := l.Age, "see whether zodbrepl backup runs, and what it logs"
 		if c.Standby {
 			standbys++
-			if limit = l.Lag; !s.hasAllOfItsRepository(c) {
-				next = "see whether zodbrepl watch runs there, and what it logs" + c.over
-			}
 		}
-		switch {
-		case c.Unknown:
-			v.find(Unknown, c.Next, "%s: %s", c.Where, c.Problem)
-		case c.Problem != "" && c.Problem != s.Condition.Message: // else it is told
-			v.find(Critical, c.Next, "%s: %s", c.Where, c.Problem)
-		}
-		if c.isCounted() {
-			v.late(c.Where, c.Since, now, limit, next, fmt.Sprintf("%s lacks %s", c.Where,
-				fault.Count(c.Missing, "transaction")))
-		}
-		if c.BlobsOut {
-			v.find(Warning, "give backup the blob directory with --blobs, or --no-blobs if other means keep them",
-				"%s: the last backup has left out the blobs", c.Where)
-		}
-		v.room(c, l, now)
+		v.about(c.Where, func() { s.checkCopy(v, c, l, now) })
 	}
-	v.proven(drillLabel, s.Drilled, now, l.Drill, runDrill, "no repository was recovered on trial")
+	v.proven(drillLabel, s.Drilled, now, l.Drill, runDrill(), "no repository was recovered on trial")
 	if len(s.Copies) > 0 && s.Copies[0].Free != nil { // it is on this host, which remembers that
-		v.proven(verifyLabel, s.Copies[0].Verified, now, l.Verified, "run zodbrepl verify --max-time 30m each night",
-			s.Copies[0].Where+" was not verified")
+		own := s.Copies[0]
+		v.about(own.Where, func() {
+			v.proven(verifyLabel, own.Verified, now, l.Verified,
+				fault.Text("run zodbrepl verify --max-time 30m each night"), own.Where+" was not verified")
+		})
 	}
 	role := "master"
 	if s.Data == "" {
@@ -282,4 +324,29 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	}
 	v.Summary = fmt.Sprintf("%s, last transaction %s, repositories %d, standbys %d", role,
 		fault.Time(s.LastTime.Truncate(time.Second)), len(s.Copies)-standbys, standbys)
+}
+
+// checkCopy judges a copy of the Data.fs of a master.
+func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
+	limit, next := l.Age, "see whether zodbrepl backup runs, and what it logs"
+	if c.Standby {
+		if limit = l.Lag; !s.hasAllOfItsRepository(c) {
+			next = "see whether zodbrepl watch runs there, and what it logs" + c.over
+		}
+	}
+	switch {
+	case c.Unknown:
+		v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
+	case c.Problem != "" && c.Problem != s.Condition.Message: // else it is told
+		v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
+	}
+	if c.isCounted() {
+		v.late(c.Where, c.Since, now, limit, fault.Text(next), fmt.Sprintf("%s lacks %s", c.Where,
+			fault.Count(c.Missing, "transaction")))
+	}
+	if c.BlobsOut {
+		v.find(Warning, "give backup the blob directory with --blobs, or --no-blobs if other means keep them",
+			"%s: the last backup has left out the blobs", c.Where)
+	}
+	v.room(c, l, now)
 }

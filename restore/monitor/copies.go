@@ -51,16 +51,54 @@ type Copy struct {
 	// Verified is the time since which this host has read all that a local repository had then, without a fault.
 	Verified time.Time `json:"verified_since,omitzero"`
 
-	place   incremental.Source   // nil: it is a standby
-	apart   bool                 // it has a transaction that Data.fs lacks, and no pack explains it
-	updated time.Time            // when a standby reported this
-	follows string               // the repository that a standby follows
-	over    string               // what to do if a standby is no more
-	newest  incremental.Boundary // that it has
-	look    incremental.BlobLook // at the blob directory of the master
-	damage  incremental.Damage   // that this host has found in a local repository
-	lost    filestorage.TID      // without which the last backup there has refused Data.fs
+	place    incremental.Source   // nil: it is a standby
+	apart    bool                 // it has a transaction that Data.fs lacks, and no pack explains it
+	updated  time.Time            // when a standby reported this
+	follows  string               // the repository that a standby follows
+	over     string               // what to do if a standby is no more
+	newest   incremental.Boundary // that it has
+	look     incremental.BlobLook // at the blob directory of the master
+	damage   incremental.Damage   // that this host has found in a local repository
+	lost     filestorage.TID      // without which the last backup there has refused Data.fs
+	step     fault.Step           // Next with its commands
+	unlogged unlogged             // the Problem, if it is that the repository has no log
 }
+
+// unlogged tells what a repository without a log holds. The zero value: it has a log, or another problem.
+type unlogged int
+
+const (
+	noBackupYet unlogged = iota + 1
+	onlyRepozo           // its chains have no entry: it is not known how much of Data.fs they have
+)
+
+// setProblem replaces the problem of a copy.
+func (c *Copy) setProblem(problem string, next fault.Step) {
+	c.Problem, c.Next, c.step, c.unlogged = problem, next.String(), next, 0
+}
+
+// fail makes an error the problem of a copy.
+func (c *Copy) fail(err error) { c.setProblem(err.Error(), fault.NextStep(err)) }
+
+// setUnreadable makes an error the reason why a copy is not known. next is for an error without a next step.
+func (c *Copy) setUnreadable(err error, next fault.Step) {
+	c.setProblem(err.Error(), cmp.Or(fault.NextStep(err), next))
+	c.Unknown = true
+}
+
+// setUnlogged makes it the problem of a repository that it has no log.
+func (c *Copy) setUnlogged(holds unlogged, next fault.Step) {
+	problem := "it has no backup yet"
+	if holds == onlyRepozo {
+		problem = "it has backups of repozo only, and zodbrepl has not continued them yet"
+	}
+	c.setProblem(problem, next)
+	c.unlogged = holds
+}
+
+func (c Copy) nextStep() fault.Step { return stepOf(c.Next, c.step) }
+
+func runBackup() fault.Step { return fault.Stepf("run %s", fault.Run("backup")) }
 
 // isCounted reports whether Missing tells how much a copy lacks. One without transactions lacks all that were
 // committed since. Of one that Data.fs does not continue, it is not known.
@@ -73,7 +111,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 	if err != nil {
 		return err
 	}
-	own := s.Condition
+	own := s.condition()
 	var repository history.Sight
 	for i, p := range places {
 		s.Condition = node.Condition{}
@@ -94,15 +132,15 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			sight = s.judgeTarget(ctx, places[0].Source, repository, p.Source, st)
 		}
 		if own.Next == "" && concernsMaster(s.Condition.Name, i == 0) {
-			own = s.Condition
+			own = s.condition()
 		}
 		if s.Condition.Name == conditionUndelivered { // that keeps nothing from arriving
 			s.Condition = node.Condition{}
 		}
-		c := Copy{place: p.Source, Where: p.Source.String(), Unknown: !sight.Known, Problem: s.Condition.Message,
-			Next: s.Condition.Next}
+		c := Copy{place: p.Source, Where: p.Source.String(), Unknown: !sight.Known}
+		c.setProblem(s.Condition.Message, s.condition().step)
 		if i > 0 && c.Unknown && sight.Err != nil { // whether it is this host's is no question
-			c.Problem, c.Next = sight.Err.Error(), cmp.Or(fault.Next(sight.Err), c.Next)
+			c.setUnreadable(sight.Err, c.step)
 		}
 		if c.Problem == "" {
 			if err := s.measure(ctx, &c, p, sight); err != nil {
@@ -112,7 +150,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 				live := incremental.Delivered(ctx, incremental.Dir(dir), sight.Line().At.Name, c.Where)
 				c.LastTID = max(c.LastTID, live)
 			}
-			if c.Problem == noBackupYet {
+			if c.unlogged == noBackupYet {
 				s.explainEmpty(ctx, &c, places, i)
 			}
 		}
@@ -121,7 +159,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			s.readStandbys(ctx, p.Source, host)
 		}
 	}
-	s.Condition = own
+	s.replace(own)
 	return nil
 }
 
@@ -173,8 +211,9 @@ func (s *Status) readStandbys(ctx context.Context, place incremental.Source, hos
 		problems = append(problems, incremental.Problem{File: "standby", Err: err})
 	}
 	for _, p := range problems {
-		s.Copies = append(s.Copies, Copy{Where: place.String() + "/" + p.File, Standby: true, Unknown: true,
-			Problem: p.Err.Error(), Next: fault.Next(p.Err)})
+		c := Copy{Where: place.String() + "/" + p.File, Standby: true, Unknown: true}
+		c.fail(p.Err)
+		s.Copies = append(s.Copies, c)
 	}
 	for _, a := range statuses {
 		if a.Role != string(node.Standby) || a.Host == host && a.Data == s.Data {
@@ -184,8 +223,7 @@ func (s *Status) readStandbys(ctx context.Context, place incremental.Source, hos
 			follows: place.String(), newest: a.Boundary,
 			over: fmt.Sprintf("; if this standby is no more, remove standby/%s from %s", a.Node, place)}
 		if a.Condition != "" && a.Condition != node.ConditionCurrent {
-			c.Problem = fmt.Sprintf("%s: %s", a.Condition, a.Message)
-			c.Next = "run zodbrepl status there" + c.over
+			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status there"+c.over))
 		}
 		// A standby that has followed another place before has left its status there.
 		i := slices.IndexFunc(s.Copies, func(o Copy) bool { return o.Standby && o.Where == c.Where })
@@ -198,12 +236,6 @@ func (s *Status) readStandbys(ctx context.Context, place incremental.Source, hos
 	}
 }
 
-// noBackupYet is the problem of an empty repository.
-const noBackupYet = "it has no backup yet"
-
-// onlyRepozo is the problem of a repository whose chains have no entry: it is not known how much of Data.fs they have.
-const onlyRepozo = "it has backups of repozo only, and zodbrepl has not continued them yet"
-
 // findRepozo looks for chains of repozo in a repository without a log.
 func (c *Copy) findRepozo(ctx context.Context, src incremental.Source) {
 	repo, err := incremental.Open(ctx, src)
@@ -211,7 +243,7 @@ func (c *Copy) findRepozo(ctx context.Context, src incremental.Source) {
 		return
 	}
 	if chains, _, err := repo.Chains(ctx); err == nil && len(chains) > 0 {
-		c.Problem = onlyRepozo
+		c.setUnlogged(onlyRepozo, runBackup())
 	}
 }
 
@@ -223,14 +255,15 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 		err = incremental.CheckLost(ctx, own, s.Data, s.blobs)
 		c.findRepozo(ctx, own)
 	} else {
-		c.Next = "check that it is mounted, and the right one; then fill it: zodbrepl backup"
+		c.setUnlogged(noBackupYet,
+			fault.Stepf("check that it is mounted, and the right one; then fill it: %s", fault.Run("backup")))
 		var entries []fs.DirEntry
 		if entries, err = places[i].Source.List(ctx, ""); err == nil {
 			err = incremental.CheckUnlogged(ctx, own, c.Where, entries)
 		}
 	}
 	if err != nil {
-		c.Problem, c.Next = err.Error(), fault.Next(err)
+		c.fail(err)
 	}
 }
 
@@ -238,11 +271,11 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 // and also if its mount or that of its blobs is missing: then nothing is written there.
 func (s *Status) measure(ctx context.Context, c *Copy, p Place, sight history.Sight) error {
 	if err := c.measure(ctx, p, sight); err != nil {
-		c.Problem, c.Next, c.Unknown = err.Error(), cmp.Or(fault.Next(err), "zodbrepl verify tells more"), true
+		c.setUnreadable(err, fault.Text("zodbrepl verify tells more"))
 	}
 	if p.Local != "" {
 		if err := durable.MustBeMounted(filepath.Join(p.Local, "blobs")); err != nil {
-			c.Problem, c.Next = err.Error(), fault.Next(err)
+			c.fail(err)
 		}
 	}
 	return s.growth.forecast(ctx, c, p)
@@ -263,7 +296,7 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		c.lost = incremental.LastLost(ctx, incremental.Dir(p.Local))
 	}
 	if len(sight.Epochs) == 0 {
-		c.Problem, c.Next = noBackupYet, "run zodbrepl backup"
+		c.setUnlogged(noBackupYet, runBackup())
 		return nil
 	}
 	log := incremental.ReadLog(p.Source)
@@ -272,7 +305,7 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		return err
 	}
 	if !ok {
-		c.Problem, c.Next = "its log has no increment", "run zodbrepl backup"
+		c.setProblem("its log has no increment", runBackup())
 		return nil
 	}
 	c.LastTID = newest.Data.LastTID
@@ -285,7 +318,7 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 			c.Size = &size
 		}
 		if err := incremental.FindBlobProblem(ctx, incremental.Dir(p.Local), newest); err != nil {
-			c.Problem, c.Next = err.Error(), fault.Next(err)
+			c.fail(err)
 		}
 	}
 	return nil
@@ -316,11 +349,11 @@ func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 		if err != nil || shares {
 			continue
 		}
-		another := node.ConditionOf(incremental.AnotherDatabase(s.Data, c.Where))
+		another := conditionOf(incremental.AnotherDatabase(s.Data, c.Where))
 		if s.Condition.Message == c.Problem {
-			s.Condition = another
+			s.replace(another)
 		}
-		c.Problem, c.Next = another.Message, another.Next
+		c.setProblem(another.Message, another.step)
 	}
 	return nil
 }
@@ -332,7 +365,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 	if last.TID != 0 {
 		end = last.End()
 	}
-	var wentBack node.Condition
+	var wentBack condition
 	for i := range s.Copies { // a repository comes before the standbys that follow it
 		c := &s.Copies[i]
 		if c.LastTID == 0 {
@@ -348,19 +381,18 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			continue
 		}
 		if superseded { // the successor has written there, and may lack commits of this host
-			c.Problem, c.Next = s.Condition.Message, s.Condition.Next
+			c.setProblem(s.Condition.Message, s.condition().step)
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
-			wentBack = node.ConditionOf(incremental.WentBack(s.Data, c.Where, s.blobs, c.LastTID))
+			wentBack = conditionOf(incremental.WentBack(s.Data, c.Where, s.blobs, c.LastTID))
 			if s.Condition.Next == "" {
-				s.Condition = wentBack
+				s.replace(wentBack)
 			}
 		}
-		if c.Problem, c.Next = wentBack.Message, wentBack.Next; wentBack.Name == "" {
-			c.Problem = fmt.Sprintf("it has transaction %s, and %s lacks it, which no pack explains", c.LastTID,
-				s.Data)
-			c.Next = "run zodbrepl status there"
+		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
+			c.setProblem(fmt.Sprintf("it has transaction %s, and %s lacks it, which no pack explains", c.LastTID,
+				s.Data), fault.Text("run zodbrepl status there"))
 		}
 	}
 	return s.findForeign(ctx, f)

@@ -143,18 +143,18 @@ func (l *Live) Findings() []Finding {
 	defer l.mu.Unlock()
 	var v Verdict
 	now, limit := time.Now(), cmp.Or(l.MaxLag, DefaultMaxLag)
-	find := func(since time.Time, next, format string, args ...any) {
+	find := func(since time.Time, next fault.Step, format string, args ...any) {
 		level := Warning
 		if now.Sub(since) > limit {
 			level = Critical
 		}
-		v.find(level, next, format, args...)
+		v.advise(level, next, format, args...)
 	}
 	if e := l.paused.err; e != nil {
-		find(l.paused.since, fault.Next(e), "%s", e)
+		find(l.paused.since, fault.NextStep(e), "%s", e)
 	}
 	if e := l.backup.err; e != nil {
-		find(l.backup.since, fault.Next(e), "the backup fails: %s", e)
+		find(l.backup.since, fault.NextStep(e), "the backup fails: %s", e)
 	}
 	if !l.moved.IsZero() && now.Sub(l.moved) > max(limit, stillAtMost) {
 		v.find(Critical, "check the disks and mounts of this host: one may not answer",
@@ -163,11 +163,13 @@ func (l *Live) Findings() []Finding {
 	for _, name := range slices.Sorted(maps.Keys(l.places)) {
 		switch p := l.places[name]; {
 		case p.trouble.err != nil:
-			find(p.trouble.since, cmp.Or(fault.Next(p.trouble.err), "see what the live backup logs"),
+			find(p.trouble.since, cmp.Or(fault.NextStep(p.trouble.err), fault.Text("see what the live backup logs")),
 				"commits do not arrive at %s at once: %s", name, p.trouble.err)
 		case !p.lacks.IsZero() && now.Sub(p.lacks) > limit:
-			v.find(Critical, "see whether it is slow, or a large increment is on its way",
-				"%s lacks commits for %s", name, now.Sub(p.lacks).Round(time.Second))
+			v.about(name, func() {
+				v.find(Critical, "see whether it is slow, or a large increment is on its way",
+					"%s lacks commits for %s", name, now.Sub(p.lacks).Round(time.Second))
+			})
 		}
 	}
 	return v.Findings
@@ -176,10 +178,10 @@ func (l *Live) Findings() []Finding {
 // Trouble returns the critical findings as an error. isOver: there are none, and no other ones that may become it.
 func (l *Live) Trouble() (err error, isOver bool) {
 	var texts []string
-	next, all := "", l.Findings()
+	next, all := fault.Step{}, l.Findings()
 	for _, f := range all {
 		if f.Level == Critical {
-			texts, next = append(texts, f.Text), cmp.Or(next, f.Next)
+			texts, next = append(texts, f.Text), cmp.Or(next, f.step)
 		}
 	}
 	if texts != nil {

@@ -69,19 +69,23 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 	case history.TwoHistories:
 		relation = conditionSplit
 	case history.HandedOver:
-		s.set(node.Condition{Name: node.ConditionHanded, Message: v.Text(),
-			Next: "run zodbrepl handover again: it makes this host a standby"})
+		s.set(newCondition(node.ConditionHanded, v.Text(),
+			fault.Text("run zodbrepl handover again: it makes this host a standby")))
 		return
 	case history.MustClose, history.MustPromote:
-		s.set(node.Condition{Name: conditionUndelivered, Message: fmt.Sprintf("%s lacks the promotion of this node, "+
+		c := newCondition(conditionUndelivered, fmt.Sprintf("%s lacks the promotion of this node, "+
 			"so it does not show whether another one was promoted too", log),
-			Next: "the next backup or ship delivers it"})
+			fault.Text("the next backup or ship delivers it"))
+		c.about = log.String()
+		s.set(c)
 		return
 	default:
 		if err := standby.Refusal(v, st); err != nil {
-			c := node.ConditionOf(err)
+			c := conditionOf(err)
 			if v.Rule == history.Unreadable {
-				c.Next += "; if it is lost, name the one that this host backs up into: zodbrepl status --from DIR"
+				c = newCondition(c.Name, c.Message, fault.Stepf(
+					"%s; if it is lost, name the one that this host backs up into: %s", c.step,
+					fault.Run("status", "--from", "DIR")))
 			}
 			s.set(c)
 		}
@@ -105,7 +109,7 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 	if o.CommonTID != 0 {
 		text += fmt.Sprintf("; both have the same history up to transaction %s", o.CommonTID)
 	}
-	s.set(node.Condition{Name: relation, Message: text, Next: v.Next()})
+	s.set(newCondition(relation, text, v.NextStep()))
 }
 
 // countOnlyHere counts what only this host has, for each other master. It costs as much as there is. If a pack has

@@ -169,7 +169,7 @@ func masterFacts(s Status, at func(time.Time) moment) []fact {
 	}
 	own := s.Copies[0]
 	switch {
-	case own.Unknown, own.Problem != "" && own.Problem != noBackupYet:
+	case own.Unknown, own.Problem != "" && own.unlogged != noBackupYet:
 		safe.Value = "not known"
 	case own.LastTID == 0:
 	case s.Data == "":
@@ -239,7 +239,7 @@ func copyOf(c Copy, v Verdict, at func(time.Time) moment) copyView {
 	}
 	shown.Detail = strings.Join(room, ", ")
 	for _, f := range v.Findings {
-		if strings.HasPrefix(f.Text, c.Where+":") || strings.HasPrefix(f.Text, c.Where+" ") {
+		if f.about == c.Where {
 			shown.Level = Worst(shown.Level, f.Level)
 		}
 	}

@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"cmp"
 	"context"
 	"iter"
 
@@ -17,11 +16,11 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		sight := incremental.ReadLog(p.Source).Sight(ctx, history.Line{}, history.Hint{})
 		c := Copy{Where: p.Source.String()}
 		if !sight.Known {
-			c.Problem, c.Next, c.Unknown = sight.Err.Error(), cmp.Or(fault.Next(sight.Err), "check the path"), true
+			c.setUnreadable(sight.Err, fault.Text("check the path"))
 		} else if err := s.measure(ctx, &c, p, sight); err != nil {
 			return err
 		}
-		if i == 0 && c.Problem == noBackupYet {
+		if i == 0 && c.unlogged == noBackupYet {
 			c.findRepozo(ctx, p.Source)
 		}
 		if n := len(sight.Epochs); i == 0 && n > 0 {

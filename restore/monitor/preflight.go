@@ -146,5 +146,5 @@ func (v *Verdict) fail(err error) {
 	if errors.Is(err, fault.Unreachable) {
 		level = Unknown
 	}
-	v.find(level, fault.Next(err), "%s", err)
+	v.advise(level, fault.NextStep(err), "%s", err)
 }

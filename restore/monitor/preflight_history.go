@@ -57,18 +57,18 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 		switch {
 		case another[c.Where]:
 			p.checkShared(ctx, v, c.Where)
-		case c.Problem == onlyRepozo:
+		case c.unlogged == onlyRepozo:
 			v.find(OK, "", "%s has backups of repozo, and the next one continues them", c.Where)
-		case c.Problem == noBackupYet:
+		case c.unlogged == noBackupYet:
 			v.find(OK, "", "%s is empty, and gets a full", c.Where)
 		case c.Problem != "" && c.Problem == s.Condition.Message: // checkRole has found it
 		case c.Problem != "" && c.Unknown:
-			v.find(Unknown, c.Next, "%s: %s", c.Where, c.Problem)
+			v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
 		case c.Problem != "":
-			v.find(Critical, c.Next, "%s: %s", c.Where, c.Problem)
+			v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
 		case c.Standby:
 			v.find(OK, "", "%s follows", c.Where)
-		case i == 0 || s.Copies[0].Problem == noBackupYet: // nothing has compared it
+		case i == 0 || s.Copies[0].unlogged == noBackupYet: // nothing has compared it
 			p.checkShared(ctx, v, c.Where)
 		default:
 			v.find(OK, "", "%s has the same history", c.Where)
@@ -105,14 +105,14 @@ func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
 	verdict, sight := standby.Look(ctx, from, p.state)
 	err := standby.Refusal(verdict, p.state)
 	if sight.Known && len(sight.Epochs) == 0 && p.state.Applied.Position == 0 {
-		v.find(Warning, fault.Next(err), "%s is empty: there is nothing to follow yet", from)
+		v.advise(Warning, fault.NextStep(err), "%s is empty: there is nothing to follow yet", from)
 		return
 	}
 	if err == nil && p.known {
 		var s Status
 		s, err = ReadStatus(ctx, StatusOptions{Data: p.Data, Source: from})
 		if s.Condition.Name == node.ConditionDiverged {
-			err = fault.New(fault.Diverged, "%s", s.Condition.Message).Remedy("%s", s.Condition.Next)
+			err = fault.New(fault.Diverged, "%s", s.Condition.Message).Remedy("%s", s.condition().step)
 		}
 	}
 	switch {
@@ -138,7 +138,7 @@ func (p *preflight) checkLater(ctx context.Context, v *Verdict) {
 		log := incremental.ReadLog(s.place).Sight(ctx, n.Line, history.Hint{})
 		d := history.Judge(history.Backup, history.View{Node: n, Log: log})
 		if errors.Is(d.Error(), fault.Diverged) {
-			v.find(Warning, d.Next(), "%s (this host needs it when it is %s)", d.Text(), s.later)
+			v.advise(Warning, d.NextStep(), "%s (this host needs it when it is %s)", d.Text(), s.later)
 		}
 	}
 }

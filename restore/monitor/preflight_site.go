@@ -78,16 +78,16 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 
 // checkFree finds out whether the disk of a repository has room for the next backup.
 func (p *preflight) checkFree(v *Verdict, place incremental.Place, facts incremental.Facts, need int64) {
-	const room = "make room, for instance with zodbrepl prune"
+	room := makeRoom()
 	if facts.Files == 0 {
-		v.find(Critical, room, "%s: its disk has no inode left", place)
+		v.advise(Critical, room, "%s: its disk has no inode left", place)
 	}
 	switch {
 	case facts.Free < 0: // the server does not tell
 	case facts.Free < p.Free:
-		v.find(Critical, room, "%s: %d MiB are free", place, facts.Free>>20)
+		v.advise(Critical, room, "%s: %d MiB are free", place, facts.Free>>20)
 	case facts.Free < need:
-		v.find(Critical, room, "%s: %d MiB are free, and the next full may take %d", place, facts.Free>>20, need>>20)
+		v.advise(Critical, room, "%s: %d MiB are free, and the next full may take %d", place, facts.Free>>20, need>>20)
 	}
 }
 
@@ -111,11 +111,11 @@ func isSameDisk(a, b string) bool {
 // checkDirectory finds out whether all accounts that use a repository on this host can do so.
 func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
 	if err := durable.MustBeMounted(filepath.Join(dir, "blobs")); err != nil {
-		v.find(Critical, fault.Next(err), "%s", err)
+		v.advise(Critical, fault.NextStep(err), "%s", err)
 	}
 	if s.where == p.Repository {
 		if err := incremental.TryLock(incremental.Dir(dir)); err != nil {
-			v.find(Warning, fault.Next(err), "%s", err)
+			v.advise(Warning, fault.NextStep(err), "%s", err)
 		}
 	}
 	for _, name := range []string{"log", "hints", "blobs", "standby", "pruned", "drills"} {

@@ -68,7 +68,8 @@ type Status struct {
 
 	tallies map[incremental.Operation]incremental.Tally // of the same operations
 	growth  growth
-	blobs   string // StatusOptions.Blobs
+	blobs   string    // StatusOptions.Blobs
+	found   condition // Condition, unless that is the recorded one
 }
 
 // The roles of a Status without a state file. The log of its repository shows a master.
@@ -94,7 +95,7 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	unmounted := durable.MustBeMounted(o.Data)
 	defer func() {
 		if unmounted != nil { // what was read is a copy from before the mount
-			s.set(node.Condition{Name: node.ConditionFailed, Message: unmounted.Error(), Next: fault.Next(unmounted)})
+			s.set(newCondition(node.ConditionFailed, unmounted.Error(), fault.NextStep(unmounted)))
 		}
 	}()
 	st, ok, err := node.ReadState(o.Data)
@@ -135,12 +136,9 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		s.Clients = c
 	}
 	if err := st.Rejoin.Unfinished(o.Data); err != nil { // Data.fs may differ from the state
-		s.Condition = node.Condition{
-			Name:    node.ConditionPending,
-			Message: err.Error(),
-			Next:    fault.Next(err),
-			Since:   st.Rejoin.Time,
-		}
+		c := newCondition(node.ConditionPending, err.Error(), fault.NextStep(err))
+		c.Since = st.Rejoin.Time
+		s.replace(c)
 		return s, nil
 	}
 	if err := s.compare(ctx, f, unreadable, st); err != nil {
@@ -232,16 +230,8 @@ func (s *Status) compare(ctx context.Context, f *filestorage.File, unreadable er
 	if err == nil && (again.Applied != st.Applied || !reflect.DeepEqual(again.Next, st.Next)) {
 		return nil // a watch applied an increment between the two reads
 	}
-	s.set(node.ConditionOf(node.Diverged(s.Data, st, why)))
+	s.set(conditionOf(node.Diverged(s.Data, st, why)))
 	return nil
-}
-
-// set replaces the recorded condition. Since is kept only if the name is unchanged; otherwise it is unknown.
-func (s *Status) set(c node.Condition) {
-	if c.Name == s.Condition.Name {
-		c.Since = s.Condition.Since
-	}
-	s.Condition = c
 }
 
 // compareSource compares the state with the source, and counts what is pending.
@@ -269,10 +259,10 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 	s.standStandby(v, sight, st)
 	switch {
 	case err != nil:
-		s.set(node.ConditionOf(err))
+		s.set(conditionOf(err))
 	case st.Promoting != nil:
-		s.set(node.Condition{Name: conditionPromoting, Message: "a promotion is under way, or has died: " + v.Text(),
-			Next: "if none runs, start zodbrepl promote or watch: it continues"})
+		s.set(newCondition(conditionPromoting, "a promotion is under way, or has died: "+v.Text(),
+			fault.Text("if none runs, start zodbrepl promote or watch: it continues")))
 	case (s.Pending > 0 || !s.BehindSince.IsZero()) && slices.Contains([]string{"", node.ConditionCurrent},
 		s.Condition.Name):
 		// A full disk does not take the state of a watch that fails. The source does.

@@ -100,6 +100,12 @@ func lookUp(ctx context.Context, given []string) ([]address, error) {
 // plain returns an address as it is compared and printed.
 func plain(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
 
+// addressStep is the next step of conditionAddress.
+func addressStep() fault.Step {
+	return fault.Stepf("if this host is to be the master: %s; otherwise move the address to the other host",
+		fault.Run("promote"))
+}
+
 // RefuseAddresses refuses when this host has one of the addresses, which only the master may have.
 func RefuseAddresses(ctx context.Context, given []string) error {
 	found, err := lookUp(ctx, given)
@@ -108,8 +114,7 @@ func RefuseAddresses(ctx context.Context, given []string) error {
 			return &conditionError{conditionAddress, fault.New(fault.Refused,
 				"this host has the address %s, which only the master may have", a.with(a.own)).
 				Keeping("nothing was applied").
-				Remedy("if this host is to be the master: zodbrepl promote; " +
-					"otherwise move the address to the other host")}
+				Remedy("%s", addressStep())}
 		}
 	}
 	return err

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 )
 
@@ -26,6 +27,18 @@ const (
 	// ConditionSuperseded: another host was promoted after this one.
 	ConditionSuperseded = "superseded"
 )
+
+// NextStep returns Next as a step. A recorded condition holds text only, so the step is derived from the name for the
+// two conditions that ask for a command on this host and that a reader cannot find again from the log or from Data.fs.
+func (c Condition) NextStep() fault.Step {
+	switch c.Name {
+	case conditionAddress:
+		return addressStep()
+	case ConditionSuperseded:
+		return history.Verdict{Rule: history.Superseded}.NextStep()
+	}
+	return fault.Text(c.Next)
+}
 
 // conditionError is an error whose kind does not tell its condition.
 type conditionError struct {

@@ -34,7 +34,7 @@ func NoMaster(err error) error { return &conditionError{ConditionNoMaster, err} 
 // SteppedAside returns the refusal of a command that gives way to a promotion of the Data.fs at the path data.
 func SteppedAside(data string) error {
 	return fault.New(fault.Refused, "%s is being promoted", data).
-		Keeping("nothing more was applied").Remedy("see zodbrepl status --data %s", data)
+		Keeping("nothing more was applied").Remedy("see %s", fault.Run("status", "--data", data))
 }
 
 // LockRefusal returns the refusal for an error of filestorage.AcquireLock. It names the process that holds the lock.
@@ -55,8 +55,9 @@ func Diverged(data string, st State, how string) error {
 	return fault.New(fault.Diverged, "%s is not what its state says: %s", data, how).
 		Keeping("it is unchanged").
 		Remedy("see what was written: zodbrepl inspect %s; then make it a standby again, which keeps what only this "+
-			"host has: zodbrepl rejoin --data %s --from %s; if the master and its repositories are lost, promote it "+
-			"with what was written: zodbrepl promote --no-drain --data %s", data, data, cmp.Or(st.Source, "DIR"), data)
+			"host has: %s; if the master and its repositories are lost, promote it with what was written: %s", data,
+			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "DIR")),
+			fault.Run("promote", "--no-drain", "--data", data))
 }
 
 // TimeText returns the time of a tid as messages have it.

@@ -27,5 +27,5 @@ func (r *Rejoined) Unfinished(data string) error {
 	}
 	return fault.New(fault.Refused, "%s: a rejoin of %s did not come to its end", data,
 		fault.Time(r.Time.Truncate(time.Second))).
-		Keeping("nothing was changed").Remedy("run it again: zodbrepl rejoin --data %s --from DIR", data)
+		Keeping("nothing was changed").Remedy("run it again: %s", fault.Run("rejoin", "--data", data, "--from", "DIR"))
 }

@@ -40,7 +40,7 @@ func Report(ctx context.Context, place incremental.Place, a incremental.StandbyS
 	case err == nil && there.Epoch > a.Epoch:
 		return fault.New(fault.Refused, "%s has a status of this node of epoch %d, and this one is of epoch %d", place,
 			there.Epoch, a.Epoch).
-			Keeping("it is unchanged").Remedy("if this host was put back to an older copy: zodbrepl rejoin")
+			Keeping("it is unchanged").Remedy("if this host was put back to an older copy: %s", fault.Run("rejoin"))
 	case err == nil && !last.IsZero() && there.Updated.After(last):
 		return ErrSameName
 	case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fault.Corrupt):

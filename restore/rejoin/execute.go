@@ -3,7 +3,6 @@ package rejoin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"time"
 
@@ -86,11 +85,11 @@ func (r *rejoin) carryOut(ctx context.Context) error {
 
 // watch returns the command that continues.
 func (r *rejoin) watch() string {
-	next := fmt.Sprintf("zodbrepl watch --from %s --data %s", fault.Quote(r.Source.String()), fault.Quote(r.Data))
+	next := fault.Run("watch", "--from", r.Source, "--data", r.Data)
 	if r.Blobs != "" {
-		next += " --blobs " + fault.Quote(r.Blobs)
+		next = next.With("--blobs", r.Blobs)
 	}
-	return next
+	return next.String()
 }
 
 // unwritable returns the failure err to write the state or Data.fs.

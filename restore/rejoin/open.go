@@ -48,7 +48,7 @@ func (r *rejoin) notPromoted() error {
 	st, _, err := node.ReadState(r.Data)
 	if err == nil && (st.Role != r.state.Role || st.Applied != r.state.Applied) {
 		err = fault.New(fault.Busy, "%s was promoted while it was compared", r.Data).Keeping("nothing was changed").
-			Remedy("see zodbrepl status --data %s", r.Data)
+			Remedy("see %s", fault.Run("status", "--data", r.Data))
 	}
 	return err
 }

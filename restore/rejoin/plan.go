@@ -126,13 +126,14 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 		return e.Head, v.Rule != history.NothingToDo, nil
 	case v.Rule == history.Assumed:
 		err = fault.New(fault.Refused, "%s: this node is the master", v.Text()).Keeping("nothing was changed").
-			Remedy("complete the promotion: zodbrepl promote --data %s --from %s", r.Data, r.Source)
+			Remedy("complete the promotion: %s", fault.Run("promote", "--data", r.Data, "--from", r.Source))
 	case v.Rule == history.StaleSource && n.Role == history.Master:
 		err = fault.New(fault.Gap, "%s lacks the promotion of this node, so it cannot show whether another one was "+
 			"promoted too", r.Source).Keeping("nothing was changed").
-			Remedy("if none was, deliver the promotion: zodbrepl backup, into that repository or shipped to it")
+			Remedy("if none was, deliver the promotion: %s, into that repository or shipped to it",
+				fault.Run("backup"))
 	case v.Rule == history.NoMaster, v.Rule == history.OfferOpen:
-		err = fault.New(fault.Gap, "%s", v.Text()).Keeping("nothing was changed").Remedy("%s", v.Next())
+		err = fault.New(fault.Gap, "%s", v.Text()).Keeping("nothing was changed").Remedy("%s", v.NextStep())
 	default:
 		err = incremental.Refusal(v)
 	}

@@ -41,8 +41,8 @@ func (s *follower) adopt(ctx context.Context) error {
 	case master.Owns && !s.promoting: // a watch that is started on the master by mistake
 		return fault.New(fault.Refused, "%s is backed up into %s: this host is the master", s.data, s.src).
 			Keeping("nothing was changed").
-			Remedy("run watch on the standby; to exchange the two: zodbrepl handover; " +
-				"if another host was promoted since: zodbrepl rejoin")
+			Remedy("run watch on the standby; to exchange the two: %s; if another host was promoted since: %s",
+				fault.Run("handover"), fault.Run("rejoin"))
 	}
 	ext, err := s.file.Committed(ctx, filestorage.MagicSize)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *follower) adopt(ctx context.Context) error {
 	for _, inc := range slices.Concat(held, next) {
 		if inc.Entry == nil {
 			return s.refuse(fmt.Sprintf("%s of the chain has no entry in the log", inc.File),
-				fmt.Sprintf("run on the master: zodbrepl backup, which gives it one, then zodbrepl ship; "+
+				fault.Stepf("run on the master: zodbrepl backup, which gives it one, then zodbrepl ship; "+
 					"or move %s away", s.data))
 		}
 	}
@@ -104,12 +104,12 @@ func (s *follower) adopt(ctx context.Context) error {
 	}
 	return s.refuse(fmt.Sprintf("it has transactions up to %s, but the chain %s ends at %s: "+
 		"it is ahead of the repository", ext.Last, chain.Stamp, st.Applied.LastTID),
-		"if it is a copy of the master's, back up and ship there, then start watch again; "+
-			"if this host was the master: zodbrepl rejoin --data "+s.data+" --from DIR")
+		fault.Stepf("if it is a copy of the master's, back up and ship there, then start watch again; "+
+			"if this host was the master: %s", s.rejoin("DIR")))
 }
 
 // refuse returns the divergence of a Data.fs without a state. how completes the sentence that begins with this.
-func (s *follower) refuse(how, next string) error {
+func (s *follower) refuse(how string, next fault.Step) error {
 	return fault.New(fault.Diverged, "%s has no state file, and %s", s.data, how).Keeping("it is unchanged").
 		Remedy("%s", next)
 }
@@ -118,8 +118,8 @@ func (s *follower) refuse(how, next string) error {
 func (s *follower) differs(chain incremental.Chain, inc incremental.Increment) error {
 	return s.refuse(
 		fmt.Sprintf("it differs from the chain %s between positions %d and %d", chain.Stamp, inc.Start, inc.End),
-		fmt.Sprintf("if this host was the master: zodbrepl rejoin --data %s --from DIR; "+
-			"if it is an old copy, move it away, and watch builds it again", s.data))
+		fault.Stepf("if this host was the master: %s; "+
+			"if it is an old copy, move it away, and watch builds it again", s.rejoin("DIR")))
 }
 
 // adopted cuts off what Data.fs has of an increment that it does not have whole, and writes its state. A crash before

@@ -59,7 +59,7 @@ func checkBlobs(ctx context.Context, data string, src incremental.Place, limit t
 	case c.Lacking > 0 || err != nil && c.Found == 0:
 		c.Next = incremental.BringBlobs(from, dir)
 	case err != nil:
-		c.Next = fmt.Sprintf("zodbrepl verify --quick -r %s --blobs %s", fault.Quote(from), fault.Quote(dir))
+		c.Next = fault.Run("verify", "--quick", "-r", from, "--blobs", dir).String()
 	}
 	if err != nil {
 		c.Problem = err.Error()

@@ -163,7 +163,12 @@ func (s *follower) readState(ctx context.Context) (err error) {
 		s.state.Promotion.When()).
 		Keeping("nothing was applied").
 		Remedy("feed the other host from here: zodbrepl backup and ship; to make this one a standby of another host "+
-			"that was promoted since: zodbrepl rejoin --data %s --from DIR", s.data)
+			"that was promoted since: %s", s.rejoin("DIR"))
+}
+
+// rejoin returns the command that makes this node a standby of a repository.
+func (s *follower) rejoin(from any) fault.Command {
+	return fault.Run("rejoin", "--data", s.data, "--from", from)
 }
 
 // openFile opens Data.fs for writing, perhaps anew, when it is there.

@@ -36,9 +36,9 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 	return unusable(fault.New(fault.Diverged, "the full %s does not have transaction %s (%s), which this standby "+
 		"has, and no pack explains it: the master has lost it, or has another Data.fs", seg.inc.File, lost,
 		node.TimeText(lost)).
-		Remedy("if the master has lost its Data.fs, make this host the master: zodbrepl promote --data %s; "+
-			"if it gets its Data.fs back, back that up; if it was put back on purpose: zodbrepl rejoin --data %s "+
-			"--from %s, which saves and lists here what it lacks", s.data, s.data, s.src))
+		Remedy("if the master has lost its Data.fs, make this host the master: %s; "+
+			"if it gets its Data.fs back, back that up; if it was put back on purpose: %s, "+
+			"which saves and lists here what it lacks", fault.Run("promote", "--data", s.data), s.rejoin(s.src)))
 }
 
 // warnOfLoss warns of a pack that has removed more than half of the objects. That may be right. A mistake can still be

@@ -150,7 +150,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		if known := before.Condition; known.Name == node.ConditionSuperseded && !p.seen.Known {
 			return res, fault.New(fault.Refused, "%s", known.Message).
 				Because(errors.New("a former run has seen it; now the repository cannot be read")).
-				Keeping("no server was started").Remedy("%s", known.Next)
+				Keeping("no server was started").Remedy("%s", known.NextStep())
 		}
 		if there && p.stopped == history.Superseded {
 			before.Condition = node.Condition{Name: node.ConditionSuperseded, Message: err.Error(),
@@ -185,8 +185,8 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	if repo == nil && !there {
 		return false, fault.New(nil, "%s is no standby: there is no %s", p.Data, node.StatePath(p.Data)).
 			Keeping("nothing was changed").
-			Remedy("name the repository that it was made from, so that it can be compared: zodbrepl promote --data "+
-				"%s --from DIR", p.Data)
+			Remedy("name the repository that it was made from, so that it can be compared: %s",
+				fault.Run("promote", "--data", p.Data, "--from", "DIR"))
 	}
 	if repo == nil {
 		return true, nil

@@ -1,0 +1,42 @@
+package monitor
+
+import (
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+)
+
+// condition is a node.Condition with the values that its record does not hold. They are not fields of node.Condition,
+// because that must equal the same condition read back from the state file.
+type condition struct {
+	node.Condition
+	step  fault.Step // Next with its commands
+	about string     // the repository that Message is about; "": none
+}
+
+func newCondition(name, message string, next fault.Step) condition {
+	return condition{Condition: node.Condition{Name: name, Message: message, Next: next.String()}, step: next}
+}
+
+// conditionOf is node.ConditionOf with the commands of the error.
+func conditionOf(err error) condition {
+	return condition{Condition: node.ConditionOf(err), step: fault.NextStep(err)}
+}
+
+// condition returns s.Condition with its values.
+func (s Status) condition() condition {
+	if s.found.Condition == s.Condition {
+		return s.found
+	}
+	return condition{Condition: s.Condition, step: s.Condition.NextStep()} // as it was recorded
+}
+
+// replace makes c the condition.
+func (s *Status) replace(c condition) { s.Condition, s.found = c.Condition, c }
+
+// set replaces the recorded condition. Since is kept only if the name is unchanged; otherwise it is unknown.
+func (s *Status) set(c condition) {
+	if c.Name == s.Condition.Name {
+		c.Since = s.Condition.Since
+	}
+	s.replace(c)
+}
