@@ -6,8 +6,8 @@
 // they vary while the problem stays the same.
 //
 // Values do not separate everything: one function may find two problems with one file, and fmt.Errorf keeps only
-// text. So an identity also has a variant, a digest of the wording. It separates two problems only if the same build of
-// the program met both. Rewording a message makes another build, and therefore changes no behaviour.
+// text. So an identity also has a variant, a digest of the wording. It separates two problems only if the same build
+// of the program met both. Rewording a message makes another build, and therefore changes no behaviour.
 //
 // Code that makes an error or logs a warning needs nothing from this package. It passes paths and places to fault.New
 // as arguments, and logs the error itself under "err", not its text. Code that must not repeat itself keeps a Tracker,
@@ -30,6 +30,8 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -48,7 +50,7 @@ func Of(err error) (id ID) {
 // OfRecord returns the identity of a log record. The attributes are those of its logger.
 func OfRecord(r slog.Record, attrs ...slog.Attr) ID {
 	frame, _ := runtime.CallersFrames([]uintptr{r.PC}).Next()
-	id := ID{kind: frame.Function + "\n", variant: withoutNumbers(r.Message) + "\n"}
+	id := ID{kind: function(frame.Function) + "\n", variant: withoutNumbers(r.Message) + "\n"}
 	for _, a := range attrs {
 		id.addAttr(a)
 	}
@@ -96,7 +98,7 @@ func (id *ID) addValues(err error) {
 			id.addValues(e.Err)
 			return
 		}
-		kind, subject = e.Origin()+" "+fault.KindOf(e.Kind), e.Subject()
+		kind, subject = function(e.Origin())+" "+fault.KindOf(e.Kind), e.Subject()
 	case syscall.Errno:
 		kind = fmt.Sprint("errno ", int(e))
 	case *exec.ExitError:
@@ -117,7 +119,7 @@ func (id *ID) addValues(err error) {
 		id.kind += kind + "\n"
 	}
 	if subject != "" {
-		id.subject += withoutNames(subject) + "\n"
+		id.subject += withoutNumbers(subject) + "\n"
 	}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, cause := range joined.Unwrap() {
@@ -125,6 +127,18 @@ func (id *ID) addValues(err error) {
 		}
 	}
 	id.addValues(errors.Unwrap(err))
+}
+
+// function returns the bare name of a function, for a closure that of the function around it. The full name of a
+// closure has a serial number, and the names of the callers into which it was inlined.
+func function(name string) string {
+	for _, part := range slices.Backward(strings.Split(strings.ReplaceAll(name, "[...]", ""), ".")) {
+		part, _, _ = strings.Cut(part, "-") // the body of a range loop
+		if rest := strings.TrimRight(part, "0123456789"); rest != "" && rest != "func" {
+			return part
+		}
+	}
+	return ""
 }
 
 // The stored form of an ID has 16 hexadecimal digits, from three digests:

@@ -1,0 +1,74 @@
+package supervise
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestMain lets the test binary be a supervised program, whether or not a file system of this host may hang.
+func TestMain(m *testing.M) {
+	if len(os.Args) != 3 || os.Args[1] != "supervised" {
+		os.Exit(m.Run())
+	}
+	if os.Getenv(asideEnv) == "" {
+		code, _ := inChild(os.Args)
+		os.Exit(code)
+	}
+	code := Run(os.Args, false, func() int {
+		signals := make(chan os.Signal, 1)
+		signal.Notify(signals, syscall.SIGTERM)
+		fmt.Printf("working%s\n", os.Getenv(asideEnv))
+		switch os.Args[2] {
+		case "waits":
+			<-signals
+			return 9
+		case "dies":
+			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+		}
+		return 7
+	})
+	if os.Args[2] == "hangs" {
+		_, _ = io.Copy(io.Discard, os.Stdin) // open until the parent has exited
+	}
+	os.Exit(code)
+}
+
+func TestTheParentExitsWithTheCodeOfItsChild(t *testing.T) {
+	for child, code := range map[string]int{"ends": 7, "hangs": 7, "waits": 9, "dies": 128 + int(syscall.SIGKILL)} {
+		t.Run(child, func(t *testing.T) {
+			cmd := exec.Command(os.Args[0], "supervised", child)
+			_, err := cmd.StdinPipe()
+			require.NoError(t, err)
+			out, err := cmd.StdoutPipe()
+			require.NoError(t, err)
+			require.NoError(t, cmd.Start())
+			line, err := bufio.NewReader(out).ReadString('\n')
+			require.NoError(t, err)
+			require.Equal(t, "working\n", line)
+			if child == "waits" {
+				require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+			}
+			require.Error(t, cmd.Wait())
+			require.Equal(t, code, cmd.ProcessState.ExitCode())
+		})
+	}
+}
+
+func TestAServiceRunsInItsOwnProcess(t *testing.T) {
+	require.Equal(t, os.Getpid(), Run(nil, true, os.Getpid))
+}
+
+func TestOnlyAServedFileSystemMayHang(t *testing.T) {
+	for kind, want := range map[string]bool{"ext4": false, "fusectl": false, "nfs4": true, "fuse.sshfs": true} {
+		mounts := "22 1 8:1 / / rw - xfs /dev/sda1 rw\n36 22 0:40 / /mnt/nfs rw - " + kind + " source rw\n"
+		require.Equal(t, want, hasServed([]byte(mounts)), kind)
+	}
+}
