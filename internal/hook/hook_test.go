@@ -91,7 +91,7 @@ func TestASignalEndsAHookWithAllItsProcesses(t *testing.T) {
 	_, err = io.ReadAll(pipe)
 	require.NoError(t, err)
 
-	require.NoError(t, r.Follow(ctx, Spec{Name: "on-failure", Command: `echo "$ZODBREPL_ERROR" >failed`, Err: stopped}))
+	require.NoError(t, r.Follow(ctx, Spec{Command: `echo "$ZODBREPL_ERROR" >failed`, Err: stopped}))
 	require.Contains(t, read(t, "failed"), "stopped by a signal")
 }
 

@@ -49,7 +49,7 @@ func prefix(way, operation, severity string) string {
 	return way + " " + operation + " " + severity + " "
 }
 
-// keyOf returns the key of a problem. If another build has recorded the problem under another key, that entry is moved.
+// keyOf returns the key of a problem. If another build has recorded it under another key, that entry is moved.
 func (r record) keyOf(way, operation string, p report) string {
 	begin := prefix(way, operation, p.severity)
 	key := begin + p.id.String()
