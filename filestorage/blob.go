@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"compress/zlib"
 	"io"
+
+	"zodbrepl/internal/pickle"
 )
 
 // The data of a data record is two pickles: the object's class, then its state. A blob's state is None, because its
@@ -15,7 +17,7 @@ import (
 //
 // The protocol (80 03) and the memo (q 00) may differ or be missing.
 
-var blobGlobal = []byte("cZODB.blob\nBlob\n")
+const blobClass = "ZODB.blob\nBlob"
 
 // zlibHead is how much of a compressed record is unpacked, in bytes. A blob's first pickle is shorter.
 const zlibHead = 1 << 10
@@ -49,26 +51,20 @@ func IsBlob(data []byte) bool {
 		data = head[:n]
 	}
 	data = data[:min(len(data), HeadSize)]
-	if !bytes.Contains(data, blobGlobal) {
+	if !bytes.Contains(data, []byte(blobClass)) { // rules out most records at less cost than their opcodes
 		return false
 	}
-	for len(data) >= 2 && data[0] == opProto && data[1] <= 3 {
-		data = data[2:]
+	r := pickle.NewReader(data)
+	op, arg := r.Next()
+	for op == pickle.OpProto && arg[0] <= 3 {
+		op, arg = r.Next()
 	}
-	data, ok := bytes.CutPrefix(data, blobGlobal)
-	for ok && len(data) > 0 {
-		switch data[0] {
-		case opStop:
-			return true
-		case opPut1:
-			data = data[min(2, len(data)):]
-		case opPut4:
-			data = data[min(5, len(data)):]
-		case opPut:
-			_, data, ok = bytes.Cut(data, []byte("\n"))
-		default:
-			return false
-		}
+	if op != pickle.OpGlobal || string(arg) != blobClass {
+		return false
 	}
-	return false
+	op, _ = r.Next()
+	for op == pickle.OpPut || op == pickle.OpBinPut || op == pickle.OpLongBinPut {
+		op, _ = r.Next()
+	}
+	return op == pickle.OpStop
 }

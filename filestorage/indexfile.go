@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/bits"
 	"strings"
 
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/pickle"
 )
 
 // An index file, Data.fs.index, is a run of pickles (ZODB: fsIndex.save, since 3.10):
@@ -48,7 +48,7 @@ func WriteIndex(w io.Writer, x *Index, pos int64) error {
 		return fmt.Errorf("position %d does not fit into an index", pos)
 	}
 	bw := bufio.NewWriterSize(w, 256<<10)
-	bw.Write(append(pickleInt([]byte{opProto, 3}, uint64(pos)), opStop))
+	bw.Write(append(pickle.AppendInt([]byte{pickle.OpProto, 3}, pos), pickle.OpStop))
 
 	var suffixes, positions, head []byte
 	prefix := OID(0)
@@ -58,17 +58,13 @@ func WriteIndex(w io.Writer, x *Index, pos int64) error {
 		}
 		var b [8]byte
 		binary.BigEndian.PutUint64(b[:], uint64(prefix)<<16)
-		head = append(head[:0], opProto, 3, opShortBytes, prefixSize)
+		head = pickle.AppendBytesHeader(append(head[:0], pickle.OpProto, 3), prefixSize)
 		head = append(head, b[:prefixSize]...)
-		if n := len(suffixes) + len(positions); n < 256 {
-			head = append(head, opShortBytes, byte(n))
-		} else {
-			head = binary.LittleEndian.AppendUint32(append(head, opBytes), uint32(n))
-		}
+		head = pickle.AppendBytesHeader(head, len(suffixes)+len(positions))
 		bw.Write(head)
 		bw.Write(suffixes)
 		bw.Write(positions)
-		bw.Write([]byte{opTuple2, opStop})
+		bw.Write([]byte{pickle.OpTuple2, pickle.OpStop})
 		suffixes, positions = suffixes[:0], positions[:0]
 	}
 	for oid, p := range x.All() {
@@ -85,22 +81,8 @@ func WriteIndex(w io.Writer, x *Index, pos int64) error {
 		positions = append(positions, b[2:]...)
 	}
 	flush()
-	bw.Write([]byte{opProto, 3, opNone, opStop})
+	bw.Write([]byte{pickle.OpProto, 3, pickle.OpNone, pickle.OpStop})
 	return bw.Flush() // reports the first error of the writes before
-}
-
-// pickleInt appends n as Python pickles an int with protocol 2 and later.
-func pickleInt(b []byte, n uint64) []byte {
-	switch {
-	case n < 1<<8:
-		return append(b, opInt1, byte(n))
-	case n < 1<<16:
-		return binary.LittleEndian.AppendUint16(append(b, opInt2), uint16(n))
-	case n < 1<<31:
-		return binary.LittleEndian.AppendUint32(append(b, opInt4), uint32(n))
-	}
-	size := bits.Len64(n)/8 + 1 // with a bit for the sign
-	return append(append(b, opLong1, byte(size)), binary.LittleEndian.AppendUint64(nil, n)[:size]...)
 }
 
 // ReadIndex reads an index file that ZODB 5.3 or later wrote in Python 3, and returns the index and the position at
@@ -109,12 +91,12 @@ func pickleInt(b []byte, n uint64) []byte {
 //
 // It takes the memory of the index, whatever lengths the file claims.
 func ReadIndex(r io.Reader, name string) (*Index, int64, error) {
-	p := &pickleReader{r: bufio.NewReaderSize(r, 64<<10), name: name}
+	p := indexReader{pickle.NewStreamReader(r, maxBucket)}
 	pos := p.position(p.begin())
-	p.expect(opStop, "the position's pickle ends")
+	p.expect(pickle.OpStop, "the position's pickle ends")
 	x := &Index{}
 	op := p.begin()
-	for last := int64(-1); op != opNone && p.err == nil; op = p.begin() {
+	for last := int64(-1); op != pickle.OpNone && p.Err() == nil; op = p.begin() {
 		prefix := p.string(op)
 		if len(prefix) != prefixSize {
 			p.bad("the start of an oid has %d bytes, not %d", len(prefix), prefixSize)
@@ -126,20 +108,81 @@ func ReadIndex(r io.Reader, name string) (*Index, int64, error) {
 		}
 		last = first
 		p.entries(x, OID(first)<<16, pos)
-		p.expect(opTuple2, "a bucket's tuple ends")
-		p.expect(opStop, "a bucket's pickle ends")
+		p.expect(pickle.OpTuple2, "a bucket's tuple ends")
+		p.expect(pickle.OpStop, "a bucket's pickle ends")
 	}
-	p.expect(opStop, "the last pickle ends")
-	p.end()
-	if p.err != nil {
-		return nil, 0, p.err
+	p.expect(pickle.OpStop, "the last pickle ends")
+	if p.More() {
+		p.bad("bytes after the end of the index")
+	}
+	err := p.Err()
+	if errors.Is(err, pickle.ErrTruncated) {
+		err = fmt.Errorf("the file ends in the middle: %w", ErrBadIndex)
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("%s: at offset %d: %w", name, p.Offset(), err)
 	}
 	return x, pos, nil
 }
 
+// indexReader reads the parts of an index file. It refuses an opcode or a length before it reads on, so that an error
+// has the offset of the fault.
+type indexReader struct{ *pickle.Reader }
+
+// bad fails with an ErrBadIndex about the bytes that were read last.
+func (p indexReader) bad(format string, args ...any) {
+	p.Fail(fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrBadIndex))
+}
+
+// begin returns the first opcode of a pickle, after the protocol.
+func (p indexReader) begin() byte {
+	p.expect(pickle.OpProto, "a pickle begins")
+	if v := pickle.Uint(p.Arg(pickle.OpProto)); v > 3 {
+		p.bad("pickle protocol %d: FileStorage writes at most 3", v)
+	}
+	return p.Op()
+}
+
+// expect reads one opcode and refuses any but want, where the part of the index begins or ends.
+func (p indexReader) expect(want byte, where string) {
+	if op := p.Op(); op != want {
+		p.bad("opcode %#02x where %s", op, where)
+	}
+}
+
+// position returns the int that begins with the opcode op.
+func (p indexReader) position(op byte) int64 {
+	var size uint64
+	switch op {
+	case pickle.OpBinInt1, pickle.OpBinInt2, pickle.OpBinInt, pickle.OpLong1:
+		size = p.Size(op)
+	}
+	if size == 0 || size > 8 {
+		p.bad("no position: opcode %#02x, %d bytes", op, size)
+		return 0
+	}
+	v := pickle.Uint(p.Take(size))
+	if size > 2 && v>>(8*size-1) != 0 || v > maxLength { // from 4 bytes on it has a sign
+		p.bad("the index was saved at an impossible position, %#x", v)
+	}
+	return int64(v)
+}
+
+// string returns the bytes that begin with the opcode op, valid until the next read.
+func (p indexReader) string(op byte) []byte {
+	if op != pickle.OpShortBinBytes && op != pickle.OpBinBytes {
+		p.bad("opcode %#02x where bytes begin", op)
+	}
+	size := p.Size(op)
+	if size > maxBucket {
+		p.bad("a string of %d bytes, more than an index has", size)
+	}
+	return p.Take(size)
+}
+
 // entries adds the objects of one bucket to x, which was saved at the position saved.
-func (p *pickleReader) entries(x *Index, prefix OID, saved int64) {
-	b := p.string(p.byte())
+func (p indexReader) entries(x *Index, prefix OID, saved int64) {
+	b := p.string(p.Op())
 	n := len(b) / (suffixSize + prefixSize)
 	if n == 0 || len(b)%(suffixSize+prefixSize) != 0 {
 		p.bad("a bucket of %d bytes", len(b))

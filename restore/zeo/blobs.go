@@ -22,7 +22,7 @@ const (
 // sendBlob sends a blob while the client gets answers to other requests. Nobody waits for the end of it: the blob
 // directory may hang.
 func (c *client) sendBlob(ctx context.Context, id any, args tuple) (any, error) {
-	ids, err := args.ids(2)
+	ids, err := idsIn(args, 2)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/pickle"
 	"zodbrepl/restore/node"
 )
 
@@ -222,7 +223,7 @@ func (c *client) answer(ctx context.Context, request []byte) error {
 		}
 		return c.conclude(ctx, tuple{filestorage.OID(oid), filestorage.TID(tid)}, "loadBefore", false, nil, err)
 	}
-	message, err := decode(request, true)
+	message, err := pickle.Decode(request, prefixClass{})
 	m, ok := message.(tuple)
 	if err != nil || !ok || len(m) != 4 {
 		return &malformed{"a message that is no call"}

@@ -49,7 +49,7 @@ func (i *iterators) end() {
 
 // step returns the next value of an iterator, nil at its end.
 func (c *client) step(args tuple) (any, error) {
-	id, err := args.number(0, -1)
+	id, err := numberIn(args, 0, -1)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (c *client) iteratorNext(_ context.Context, _ any, args tuple) (any, error)
 
 // iteratorRecordStart iterates over the records of the transaction that an iterator has returned last.
 func (c *client) iteratorRecordStart(_ context.Context, _ any, args tuple) (any, error) {
-	id, err := args.number(0, -1)
+	id, err := numberIn(args, 0, -1)
 	if err != nil {
 		return nil, err
 	}

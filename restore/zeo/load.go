@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/pickle"
 )
 
 // Nearly all requests are a loadBefore in one form: the pickled tuple (id, False, "loadBefore", arguments).
@@ -24,14 +25,14 @@ func loadOf(request []byte) (id []byte, ok bool) {
 		return nil, false
 	}
 	id, rest := request[len(loadHead):][:idsSize], request[len(loadHead)+idsSize:]
-	ok = string(id[:2]) == "C\x08" && string(id[10:12]) == "C\x08" && id[idsSize-1] == opTuple2 &&
+	ok = string(id[:2]) == "C\x08" && string(id[10:12]) == "C\x08" && id[idsSize-1] == pickle.OpTuple2 &&
 		string(rest[:len(loadName)]) == loadName && string(rest[len(loadName):][:idsSize]) == string(id) &&
 		string(rest[len(loadName)+idsSize:]) == "t."
 	return id, ok
 }
 
 func (c *client) loadBefore(_ context.Context, id any, args tuple) (any, error) {
-	ids, err := args.ids(2)
+	ids, err := idsIn(args, 2)
 	if err != nil {
 		return nil, err
 	}
@@ -73,11 +74,7 @@ func loaded(buf *[bufferSize]byte, id []byte, r revision) []byte {
 	head := append(space[:0], "\x00\x00\x00\x00"+loadHead...)
 	head = append(head, id...)
 	head = append(head, "K\x00X\x06\x00\x00\x00.reply"...)
-	if len(r.data) < 256 {
-		head = append(head, opBytes1, byte(len(r.data)))
-	} else {
-		head = binary.LittleEndian.AppendUint32(append(head, opBytes4), uint32(len(r.data)))
-	}
+	head = pickle.AppendBytesHeader(head, len(r.data))
 	var message []byte
 	if len(head) <= data && &r.data[0] == &buf[data] {
 		message = buf[data-len(head):][:len(head)+len(r.data)]
@@ -87,11 +84,11 @@ func loaded(buf *[bufferSize]byte, id []byte, r revision) []byte {
 	}
 	message = appendValue(message, r.from)
 	if r.to == 0 {
-		message = append(message, opNone)
+		message = append(message, pickle.OpNone)
 	} else {
 		message = appendValue(message, r.to)
 	}
-	message = append(message, opTuple3, opTuple, opStop)
+	message = append(message, pickle.OpTuple3, pickle.OpTuple, pickle.OpStop)
 	binary.BigEndian.PutUint32(message, uint32(len(message)-4))
 	return message
 }

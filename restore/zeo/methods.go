@@ -55,8 +55,8 @@ func readOnly(c *client, _ context.Context, _ any, _ tuple) (any, error) {
 	return nil, &remoteError{"ZODB.POSException.ReadOnlyError", nil}
 }
 
-// ids returns the first n arguments, which must be ids.
-func (t tuple) ids(n int) (ids [2]uint64, err error) {
+// idsIn returns the first n arguments, which must be ids.
+func idsIn(t tuple, n int) (ids [2]uint64, err error) {
 	for i := range n {
 		ok := i < len(t)
 		if ok {
@@ -69,8 +69,8 @@ func (t tuple) ids(n int) (ids [2]uint64, err error) {
 	return ids, nil
 }
 
-// number returns an argument, or its default.
-func (t tuple) number(i int, otherwise int64) (int64, error) {
+// numberIn returns an argument, or its default.
+func numberIn(t tuple, i int, otherwise int64) (int64, error) {
 	if i >= len(t) {
 		return otherwise, nil
 	}
@@ -136,7 +136,7 @@ func (c *client) lastTransaction(_ context.Context, id any, _ tuple) (any, error
 }
 
 func (c *client) getInvalidations(ctx context.Context, _ any, args tuple) (any, error) {
-	ids, err := args.ids(1)
+	ids, err := idsIn(args, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func (c *client) getInvalidations(ctx context.Context, _ any, args tuple) (any, 
 }
 
 func (c *client) loadSerial(_ context.Context, _ any, args tuple) (any, error) {
-	ids, err := args.ids(2)
+	ids, err := idsIn(args, 2)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (c *client) loadSerial(_ context.Context, _ any, args tuple) (any, error) {
 }
 
 func (c *client) getTid(_ context.Context, _ any, args tuple) (any, error) {
-	ids, err := args.ids(1)
+	ids, err := idsIn(args, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (s *Storage) newest(oid filestorage.OID) (r filestorage.Record, err error) 
 func (c *client) recordIternext(_ context.Context, _ any, args tuple) (any, error) {
 	var from uint64
 	if len(args) > 0 && args[0] != nil {
-		ids, err := args.ids(1)
+		ids, err := idsIn(args, 1)
 		if err != nil {
 			return nil, err
 		}

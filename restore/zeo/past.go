@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/pickle"
 )
 
 // extensionOf returns what an application has written beside user and description. ok is false when that has other
@@ -17,18 +18,18 @@ func extensionOf(t filestorage.Transaction) (user, description []byte, extension
 	if err != nil || len(ext) == 0 {
 		return user, description, nil, true, err
 	}
-	v, err := decode(ext, false)
+	v, err := pickle.Decode(ext)
 	extension, ok = v.(dict)
 	return user, description, extension, ok && err == nil, nil
 }
 
 // history returns the newest revisions of an object (ZODB: history in FileStorage.py).
 func (c *client) history(_ context.Context, _ any, args tuple) (any, error) {
-	ids, err := args.ids(1)
+	ids, err := idsIn(args, 1)
 	if err != nil {
 		return nil, err
 	}
-	size, err := args.number(1, 1)
+	size, err := numberIn(args, 1, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +46,7 @@ func (c *client) history(_ context.Context, _ any, args tuple) (any, error) {
 		}
 		user, description, ext, _, merr := extensionOf(t)
 		err = merr
-		all = append(all, ext.with(item{"time", timeOf(r.TID)}, item{"user_name", user},
+		all = append(all, ext.With(item{"time", timeOf(r.TID)}, item{"user_name", user},
 			item{"description", description}, item{"tid", r.TID}, item{"size", int64(r.DataLen)}))
 		pos = int64(r.Prev)
 	}
@@ -64,11 +65,11 @@ func timeOf(tid filestorage.TID) float64 {
 // undoLog returns the newest transactions after the last pack, from number first to number last, of those that a
 // filter lets through (ZODB: UndoSearch in FileStorage.py). A negative last is the number of transactions.
 func (c *client) undoLog(ctx context.Context, _ any, args tuple) (any, error) {
-	first, err := args.number(0, 0)
+	first, err := numberIn(args, 0, 0)
 	if err != nil {
 		return nil, err
 	}
-	last, err := args.number(1, -20)
+	last, err := numberIn(args, 1, -20)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +101,7 @@ func (c *client) undoLog(ctx context.Context, _ any, args tuple) (any, error) {
 		}
 		tid := appendValue(nil, t.TID)[2:]
 		d := dict{{"id", []byte(base64.StdEncoding.EncodeToString(tid))}, {"time", timeOf(t.TID)}, {"user_name", user},
-			{"size", int64(t.Length)}, {"description", description}}.with(ext...)
+			{"size", int64(t.Length)}, {"description", description}}.With(ext...)
 		if !matches(d, filter) {
 			continue
 		}
@@ -117,8 +118,8 @@ func (c *client) undoLog(ctx context.Context, _ any, args tuple) (any, error) {
 // matches reports whether a transaction has all values of a filter.
 func matches(d, filter dict) bool {
 	for _, want := range filter {
-		have := d.get(want.key)
-		if p, ok := want.value.(prefix); ok {
+		have := d.Get(want.Key)
+		if p, ok := want.Value.(prefix); ok {
 			user, _ := have.([]byte)
 			path, _, _ := strings.Cut(string(user), " ") // the name of the user follows
 			for i, e := range strings.Split(path, "/") {
@@ -129,7 +130,7 @@ func matches(d, filter dict) bool {
 			if strings.Count(path, "/")+1 < len(p.path) {
 				return false
 			}
-		} else if !reflect.DeepEqual(have, want.value) {
+		} else if !reflect.DeepEqual(have, want.Value) {
 			return false
 		}
 	}

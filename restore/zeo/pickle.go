@@ -4,86 +4,33 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/pickle"
 )
 
-// The Python values of a message are nil, bool, int64, float64, string, []byte and these. Ids are encoded as the 8
-// bytes that they are in Python.
+// A message has the plain values of package pickle. Ids are encoded as the 8 bytes that they are in Python.
 type (
-	tuple []any
-	list  []any
-	dict  []item
-	item  struct{ key, value any }
-	// prefix is ZopeUndo's Prefix, which Zope's undo form puts into a filter: the elements of a folder's path.
-	prefix struct{ path list }
+	tuple = pickle.Tuple
+	list  = pickle.List
+	dict  = pickle.Dict
+	item  = pickle.Item
 )
 
-// The opcodes of pickles (Python: Lib/pickletools.py) that messages and the extensions of transactions have. Numbers
-// are little-endian, but for those of opFloat.
-const (
-	opMark       = '('
-	opStop       = '.'
-	opNone       = 'N'
-	opTrue       = 0x88
-	opFalse      = 0x89
-	opInt1       = 'K'
-	opInt2       = 'M'
-	opInt4       = 'J'  // signed
-	opLong1      = 0x8a // 1 byte of length, then as many bytes, signed
-	opFloat      = 'G'
-	opText4      = 'X'  // 4 bytes of length, UTF-8
-	opText1      = 0x8c // 1 byte of length
-	opBytes1     = 'C'
-	opBytes4     = 'B'
-	opString1    = 'U' // of Python 2: text here, and ASCII
-	opString4    = 'T'
-	opEmptyTuple = ')'
-	opTuple1     = 0x85
-	opTuple2     = 0x86
-	opTuple3     = 0x87
-	opTuple      = 't'
-	opEmptyList  = ']'
-	opAppend     = 'a'
-	opAppends    = 'e'
-	opEmptyDict  = '}'
-	opSetItem    = 's'
-	opSetItems   = 'u'
-	opPut1       = 'q'
-	opPut4       = 'r'
-	opMemoize    = 0x94
-	opGet1       = 'h'
-	opGet4       = 'j'
-	opProto      = 0x80
-	opFrame      = 0x95 // 8 bytes of length
-	opGlobal     = 'c'  // two lines: module and name
-	opNewObject  = 0x81
-	opBuild      = 'b'
-)
+// prefix is ZopeUndo's Prefix, which Zope's undo form puts into a filter: the elements of a folder's path.
+type prefix struct{ path list }
 
-// get returns the value of a key, nil if there is none.
-func (m dict) get(key any) any {
-	for _, i := range m {
-		if i.key == key {
-			return i.value
-		}
-	}
-	return nil
+func (prefix) WithState(state any) (pickle.Instance, bool) {
+	attributes, _ := state.(dict)
+	path, ok := attributes.Get("path").(list)
+	return prefix{path}, ok
 }
 
-// with returns the dict with other values, as Python's update does.
-func (m dict) with(items ...item) dict {
-	m = slices.Clone(m)
-	for _, i := range items {
-		at := slices.IndexFunc(m, func(old item) bool { return old.key == i.key })
-		if at < 0 {
-			at, m = len(m), append(m, i)
-		}
-		m[at].value = i.value
-	}
-	return m
-}
+// prefixClass is the only class that a request may name.
+type prefixClass struct{}
+
+func (prefixClass) Global() string       { return "ZopeUndo.Prefix\nPrefix" }
+func (prefixClass) New() pickle.Instance { return prefix{} }
 
 // batch is how many elements one opcode adds to a list or dict, as Python writes them.
 const batch = 1000
@@ -92,12 +39,12 @@ const batch = 1000
 // value) in protocol 3 and without a memo, as ZEO writes it (ZEO: asyncio/marshal.py).
 func appendMessage(b []byte, id, flag any, name string, value any) []byte {
 	at := len(b)
-	b = append(b, 0, 0, 0, 0, opProto, 3, opMark)
+	b = append(b, 0, 0, 0, 0, pickle.OpProto, 3, pickle.OpMark)
 	b = appendValue(b, id)
 	b = appendValue(b, flag)
 	b = appendValue(b, name)
 	b = appendValue(b, value)
-	b = append(b, opTuple, opStop)
+	b = append(b, pickle.OpTuple, pickle.OpStop)
 	binary.BigEndian.PutUint32(b[at:], uint32(len(b)-at-4))
 	return b
 }
@@ -106,49 +53,44 @@ func appendMessage(b []byte, id, flag any, name string, value any) []byte {
 func appendValue(b []byte, value any) []byte {
 	switch v := value.(type) {
 	case nil:
-		return append(b, opNone)
+		return append(b, pickle.OpNone)
 	case bool:
 		if v {
-			return append(b, opTrue)
+			return append(b, pickle.OpNewTrue)
 		}
-		return append(b, opFalse)
+		return append(b, pickle.OpNewFalse)
 	case int:
-		return appendInt(b, int64(v))
+		return pickle.AppendInt(b, int64(v))
 	case int64:
-		return appendInt(b, v)
+		return pickle.AppendInt(b, v)
 	case float64:
-		return binary.BigEndian.AppendUint64(append(b, opFloat), math.Float64bits(v))
+		return binary.BigEndian.AppendUint64(append(b, pickle.OpBinFloat), math.Float64bits(v))
 	case string:
-		b = binary.LittleEndian.AppendUint32(append(b, opText4), uint32(len(v)))
+		b = binary.LittleEndian.AppendUint32(append(b, pickle.OpBinUnicode), uint32(len(v)))
 		return append(b, v...)
 	case []byte:
-		if len(v) < 256 {
-			return append(append(b, opBytes1, byte(len(v))), v...)
-		}
-		b = binary.LittleEndian.AppendUint32(append(b, opBytes4), uint32(len(v)))
-		return append(b, v...)
+		return append(pickle.AppendBytesHeader(b, len(v)), v...)
 	case filestorage.TID:
-		return binary.BigEndian.AppendUint64(append(b, opBytes1, 8), uint64(v))
+		return binary.BigEndian.AppendUint64(append(b, pickle.OpShortBinBytes, 8), uint64(v))
 	case filestorage.OID:
-		return binary.BigEndian.AppendUint64(append(b, opBytes1, 8), uint64(v))
+		return binary.BigEndian.AppendUint64(append(b, pickle.OpShortBinBytes, 8), uint64(v))
 	case tuple:
 		if len(v) > 3 {
-			b = append(b, opMark)
+			b = append(b, pickle.OpMark)
 		}
 		for _, e := range v {
 			b = appendValue(b, e)
 		}
-		return append(b, [...]byte{opEmptyTuple, opTuple1, opTuple2, opTuple3, opTuple}[min(len(v), 4)])
+		bySize := [...]byte{pickle.OpEmptyTuple, pickle.OpTuple1, pickle.OpTuple2, pickle.OpTuple3, pickle.OpTuple}
+		return append(b, bySize[min(len(v), 4)])
 	case list:
-		return appendItems(append(b, opEmptyList), v, opAppend, opAppends, appendValue)
+		return appendItems(append(b, pickle.OpEmptyList), v, pickle.OpAppend, pickle.OpAppends, appendValue)
 	case []filestorage.OID:
-		return appendItems(append(b, opEmptyList), v, opAppend, opAppends, func(b []byte, oid filestorage.OID) []byte {
-			return appendValue(b, oid)
-		})
+		return appendItems(append(b, pickle.OpEmptyList), v, pickle.OpAppend, pickle.OpAppends,
+			func(b []byte, oid filestorage.OID) []byte { return appendValue(b, oid) })
 	case dict:
-		return appendItems(append(b, opEmptyDict), v, opSetItem, opSetItems, func(b []byte, i item) []byte {
-			return appendValue(appendValue(b, i.key), i.value)
-		})
+		return appendItems(append(b, pickle.OpEmptyDict), v, pickle.OpSetItem, pickle.OpSetItems,
+			func(b []byte, i item) []byte { return appendValue(appendValue(b, i.Key), i.Value) })
 	}
 	panic(fmt.Sprintf("no value of a message: %T", value))
 }
@@ -159,27 +101,11 @@ func appendItems[T any](b []byte, all []T, one, several byte, add func([]byte, T
 		return append(add(b, all[0]), one)
 	}
 	for len(all) > 0 {
-		b = append(b, opMark)
+		b = append(b, pickle.OpMark)
 		for _, e := range all[:min(batch, len(all))] {
 			b = add(b, e)
 		}
 		b, all = append(b, several), all[min(batch, len(all)):]
 	}
 	return b
-}
-
-func appendInt(b []byte, n int64) []byte {
-	switch {
-	case n >= 0 && n < 1<<8:
-		return append(b, opInt1, byte(n))
-	case n >= 0 && n < 1<<16:
-		return binary.LittleEndian.AppendUint16(append(b, opInt2), uint16(n))
-	case n == int64(int32(n)):
-		return binary.LittleEndian.AppendUint32(append(b, opInt4), uint32(n))
-	}
-	size := 8
-	for n<<(72-8*size)>>(72-8*size) == n { // one byte less has the same sign
-		size--
-	}
-	return append(append(b, opLong1, byte(size)), binary.LittleEndian.AppendUint64(nil, uint64(n))[:size]...)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/pickle"
 )
 
 // What the encoder of the real server writes for a value (ZEO: encoder in asyncio/marshal.py).
@@ -37,7 +38,7 @@ func TestValuesArePickledAsPythonDoes(t *testing.T) {
 	} {
 		got := appendValue(nil, c.value)
 		require.Equal(t, c.want, string(got), "%v", c.value)
-		back, err := decode(append(got, opStop), false)
+		back, err := pickle.Decode(append(got, pickle.OpStop))
 		require.NoError(t, err, "%v", c.value)
 		require.Equal(t, got, appendValue(nil, back), "%v", c.value)
 	}
@@ -49,28 +50,12 @@ func TestAMessageHasItsLength(t *testing.T) {
 		"\x00\x00\x00\x00\x00\x00\x00\x02\x86K\x00X\x06\x00\x00\x00.replyNt.", string(got))
 }
 
-func TestWhatIsNoPlainValueIsRefused(t *testing.T) {
-	for name, pickle := range map[string]string{
-		"a function":           "\x80\x03cos\nsystem\nX\x02\x00\x00\x00id\x85R.",
-		"an exception":         "\x80\x03cbuiltins\nValueError\n)R.",
-		"a prefix":             "\x80\x03cZopeUndo.Prefix\nPrefix\n)\x81.",
-		"a list within itself": "\x80\x03]q\x00h\x00a.",
-		"a list twice":         "\x80\x03]q\x00h\x00\x86.",
-		"an empty stack":       "\x80\x03.",
-		"a length too long":    "\x80\x03B\xff\xff\xff\xff.",
-		"no end":               "\x80\x03K\x01",
-		"a number of 9 bytes":  "\x80\x03\x8a\x09123456789.",
-		"text of Python 2":     "U\x01\xe9.",
-		"a list as a key":      "}]K\x01s.",
-	} {
-		_, err := decode([]byte(pickle), false)
-		require.ErrorIs(t, err, errPickle, name)
-	}
-}
-
 func TestTheFilterOfZopesUndoForm(t *testing.T) {
-	m, err := decode([]byte("\x80\x03}X\x09\x00\x00\x00user_namecZopeUndo.Prefix\nPrefix\n)\x81}(X\x06\x00\x00\x00"+
-		"lengthK\x03X\x04\x00\x00\x00path](X\x00\x00\x00\x00X\x01\x00\x00\x00aX\x01\x00\x00\x00beubs."), true)
+	const filter = "\x80\x03}X\x09\x00\x00\x00user_namecZopeUndo.Prefix\nPrefix\n)\x81}(X\x06\x00\x00\x00" +
+		"lengthK\x03X\x04\x00\x00\x00path](X\x00\x00\x00\x00X\x01\x00\x00\x00aX\x01\x00\x00\x00beubs."
+	_, err := pickle.Decode([]byte(strings.Replace(filter, "path", "name", 1)), prefixClass{})
+	require.ErrorIs(t, err, pickle.ErrNotPlain, "a prefix without a path")
+	m, err := pickle.Decode([]byte(filter), prefixClass{})
 	require.NoError(t, err)
 	for user, want := range map[string]bool{"/a/b admin": true, "/a/b/c admin": true, "/a admin": false,
 		"/a/c x": false, "": false} {
@@ -81,17 +66,17 @@ func TestTheFilterOfZopesUndoForm(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	for _, v := range []any{nil, tuple{int64(1), "a", []byte("b"), list{1.5, true}},
 		dict{{"k", dict{{int64(1), nil}}}}} {
-		f.Add(append(appendValue([]byte{opProto, 3}, v), opStop))
+		f.Add(append(appendValue([]byte{pickle.OpProto, 3}, v), pickle.OpStop))
 	}
 	f.Add([]byte("\x80\x04\x95\x07\x00\x00\x00\x00\x00\x00\x00}\x94\x8c\x01a\x94h\x01s."))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := decode(slices.Clone(b), false)
+		v, err := pickle.Decode(slices.Clone(b))
 		if err != nil {
 			return
 		}
-		again := append(appendValue(nil, v), opStop)
-		back, err := decode(again, false)
+		again := append(appendValue(nil, v), pickle.OpStop)
+		back, err := pickle.Decode(again)
 		require.NoError(t, err)
-		require.Equal(t, again, append(appendValue(nil, back), opStop))
+		require.Equal(t, again, append(appendValue(nil, back), pickle.OpStop))
 	})
 }

@@ -174,7 +174,7 @@ func (s *Server) ruok() map[string]map[string]any {
 	for name, storage := range s.Storages {
 		all[name] = make(map[string]any)
 		for _, i := range s.statusOf(storage) {
-			all[name][i.key.(string)] = i.value
+			all[name][i.Key.(string)] = i.Value
 		}
 	}
 	return all

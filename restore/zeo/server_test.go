@@ -23,6 +23,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/pickle"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 )
@@ -139,7 +140,7 @@ func (p *peer) next() tuple {
 	if err != nil {
 		return nil
 	}
-	m, err := decode(b, false)
+	m, err := pickle.Decode(b)
 	require.NoError(p.t, err)
 	return m.(tuple)
 }
