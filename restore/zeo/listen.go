@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/problem"
 )
 
 // ListenOptions say where a server listens.
@@ -37,7 +38,8 @@ func (s *Server) ListenAndServe(ctx context.Context, o ListenOptions) error {
 
 // listen waits until the address is free. It returns nil when ctx is done first.
 func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
-	for reported := false; ctx.Err() == nil; reported = true {
+	var reported problem.Tracker
+	for ctx.Err() == nil {
 		if o.Network == "unix" {
 			removeDeadSocket(o.Address)
 		}
@@ -50,7 +52,7 @@ func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
 			}
 			return l
 		}
-		if !reported {
+		if reported.IsNewReason("listen", o.Address) { // whatever the cause: clients cannot read there
 			s.Log.Error("ZEO clients cannot read; it is tried again", "address", o.Address, "err", err)
 		}
 		_ = clock.Sleep(ctx, listenRetry)

@@ -28,6 +28,12 @@ type limits struct {
 
 var usual = limits{clients: 2000, waiting: 64 << 20, step: 30 * time.Second}
 
+// The reasons for closing a connection that are no problem, and so are not logged.
+const (
+	clientEnded = "it has ended"
+	serverEnds  = "the server ends"
+)
+
 // Server serves storages to the clients of ZEO, by the names under which clients register.
 type Server struct {
 	Storages map[string]*Storage
@@ -66,7 +72,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		stop()
 		s.mu.Lock()
 		for c := range s.clients {
-			c.close("the server ends")
+			c.close(serverEnds)
 		}
 		s.mu.Unlock()
 		s.serving.Wait()
@@ -136,7 +142,7 @@ func (s *Server) forget(c *client, err error) {
 		c.storage.mu.Unlock()
 	}
 	c.iterators.end()
-	c.close("it has ended")
+	c.close(clientEnded)
 	s.mu.Lock()
 	delete(s.clients, c)
 	s.mu.Unlock()
@@ -147,7 +153,7 @@ func (s *Server) forget(c *client, err error) {
 	switch {
 	case errors.As(err, &bad):
 		s.Log.Warn("a client was disconnected: it does not speak the protocol", "client", c, "err", err)
-	case reason != "it has ended" && reason != "the server ends":
+	case reason != clientEnded && reason != serverEnds:
 		s.Log.Warn("a client was disconnected", "client", c, "reason", reason)
 	case err != nil && !errors.Is(err, io.EOF):
 		s.Log.Debug("a client has gone", "client", c, "err", err)
