@@ -59,7 +59,7 @@ func TestAFileAtTheAddressStays(t *testing.T) {
 		s, log := logged()
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
-		require.NoError(t, s.ListenAndServe(ctx, o))
+		require.Nil(t, s.listen(ctx, o))
 		require.Contains(t, log.String(), cannotListen)
 		b, err := os.ReadFile(o.Address)
 		require.NoError(t, err)
