@@ -116,13 +116,13 @@ keep:
 # Before a standby applies increments, and when it has.
 # before-replay: mountpoint -q /srv/zeo
 # after-replay: logger -t zodbrepl "applied $ZODBREPL_RESULT_LAST_TID"
-# on-failure: echo "$ZODBREPL_ERROR" | mail -s "zodbrepl $ZODBREPL_OPERATION failed" root
+# on-failure: printf '%s\n' "$ZODBREPL_ERROR" | mail -s "zodbrepl $ZODBREPL_OPERATION failed" root
 # hook-timeout: 1m
 
 # Who is notified of a trouble, once, and when it is over: a URL that gets JSON, as chat servers take it, and a command.
 # This file then has secrets: only the users that run zodbrepl may read it.
 # webhook: https://hooks.slack.com/services/T000/B000/XXXX
-# notify: echo "$ZODBREPL_RESULT_TEXT" | mail -s "$ZODBREPL_RESULT_SUMMARY" root
+# notify: printf '%s\n' "$ZODBREPL_RESULT_TEXT" | mail -s "$ZODBREPL_RESULT_SUMMARY" root
 
 storages:
   main:
