@@ -16,6 +16,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -46,7 +47,7 @@ func Drill(ctx context.Context, o DrillOptions) (res incremental.Drill, err erro
 	}
 	d := &drill{DrillOptions: o}
 	res = incremental.Drill{Repository: o.Place.String(), Moments: []incremental.DrilledMoment{}}
-	if res.Started, err = incremental.Now(); err != nil {
+	if res.Started, err = clock.Now(); err != nil {
 		return res, err
 	}
 	res.Started = res.Started.UTC().Truncate(time.Second)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -70,21 +70,22 @@ func isTID(s string) bool {
 	return len(strings.TrimPrefix(s, "0x")) == 16 && !strings.ContainsAny(s, "-:")
 }
 
-// clock matches a date and a time as people write them. time.Parse alone accepts more: an hour of one digit, a comma.
-var clock = sync.OnceValue(func() *regexp.Regexp {
+// dateTime matches a date and a time as people write them. time.Parse alone accepts more: an hour of one digit, a
+// comma.
+var dateTime = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(\.\d+)?)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)?$`)
 })
 
 // parseTime returns the start and the length of a time.
 func parseTime(s string) (start time.Time, length time.Duration, err error) {
 	if s == "yesterday" {
-		now, err := incremental.Now()
+		now, err := clock.Now()
 		if err != nil {
 			return now, 0, err
 		}
 		s = now.UTC().AddDate(0, 0, -1).Format(time.DateOnly)
 	}
-	if m := clock().FindStringSubmatch(s); m != nil {
+	if m := dateTime().FindStringSubmatch(s); m != nil {
 		seconds, fraction, zone := m[3], m[4], m[5]
 		switch {
 		case seconds == "":

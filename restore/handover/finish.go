@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -85,15 +85,12 @@ func (h *handover) promoted(ctx context.Context) bool {
 }
 
 // waitForReport waits briefly for the report of the successor that it is the master. Nothing depends on it.
-func (h *handover) waitForReport(ctx context.Context) bool {
-	for deadline := time.Now().Add(h.WaitForReport); ; {
-		if h.promoted(ctx) {
-			return true
-		}
-		if node.Pause(ctx, h.Poll) != nil || time.Now().After(deadline) {
-			return false
-		}
-	}
+func (h *handover) waitForReport(ctx context.Context) (reported bool) {
+	err := clock.Poll(ctx, h.WaitForReport, h.Poll, func() bool {
+		reported = h.promoted(ctx)
+		return reported
+	})
+	return reported && err == nil
 }
 
 // cutTail cuts off the bytes behind the last commit, which no server will finish any more, and keeps them as

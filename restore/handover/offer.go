@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -128,7 +129,7 @@ func (h *handover) await(ctx context.Context) error {
 			trouble = err.Error()
 			h.Log.Warn("the offer is not settled: trying on", "target", h.Place, "err", err)
 		}
-		_ = node.Pause(ctx, min(h.Poll, time.Until(deadline)))
+		_ = clock.Sleep(ctx, min(h.Poll, time.Until(deadline)))
 	}
 }
 

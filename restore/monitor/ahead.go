@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 )
 
 // A clock that was ahead leaves times of the future. ZODB never goes back: after a day that a clock was ahead, every
@@ -16,7 +17,7 @@ import (
 // dateMissing finds since when a copy lacks something that has a time of the future: since the first increment that
 // has it, or else since the last backup, which had everything.
 func (s *Status) dateMissing(ctx context.Context, places []Place) error {
-	now, err := incremental.Now()
+	now, err := clock.Now()
 	if err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (s *Status) dateMissing(ctx context.Context, places []Place) error {
 // madeAt returns when an entry was made. If that is in the future, it returns when the entry came to its source, by
 // the clock there.
 func madeAt(ctx context.Context, src incremental.Source, r history.Record) time.Time {
-	now, err := incremental.Now()
+	now, err := clock.Now()
 	if err != nil || !r.Created.After(now) {
 		return r.Created
 	}

@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 )
 
 const (
@@ -70,7 +71,7 @@ func lastBefore(ctx context.Context, log *history.Log, full, last history.Record
 // at work meanwhile, that is not known: it may free as much as arrives. What one place has got arrives at the others,
 // too, so it is read once.
 func (g *growth) forecast(ctx context.Context, c *Copy, p Place) error {
-	now, err := incremental.Now()
+	now, err := clock.Now()
 	if err != nil || p.Local == "" || c.newest.Position == 0 {
 		return err
 	}

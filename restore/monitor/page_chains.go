@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 )
 
 // chainsView is the picture of what can be recovered: a row for each chain, on a common axis of time with more room
@@ -99,7 +100,7 @@ func rowOf(chains []ChainSpan, at func(time.Time) float64, greatest int64, now t
 	v := chainView{Name: moment{first.At, now}.String(), Deltas: heights(stored[0]), Fulls: heights(stored[1]),
 		Gone:  heights(stored[2]),
 		Span:  fmt.Sprintf("M%d %dh%dv-4h-%dz", begin, rows, width, width),
-		Count: fault.Count(increments, "increment"), Size: size(all + blobs)}
+		Count: fault.Count(increments, "increment"), Size: units.Bytes(all + blobs)}
 	if removed > 0 {
 		v.Count += fmt.Sprintf(", %d expire", removed)
 	}

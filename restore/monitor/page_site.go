@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 )
 
@@ -57,7 +58,7 @@ func viewOf(s Site, now time.Time) siteView {
 	}
 	st := *s.Status
 	if st.Data != "" {
-		v.Notes = append(v.Notes, clip(st.Data), size(st.Size))
+		v.Notes = append(v.Notes, clip(st.Data), units.Bytes(st.Size))
 	}
 	v.Role = roleText(st)
 	if v.Role == "Master" || st.Epoch > 0 { // one that never was a standby has no state, and is in the first
@@ -149,10 +150,10 @@ func standbyFacts(s Status, at func(time.Time) moment) []fact {
 	}
 	waiting := fact{Name: "Still to be applied", Value: "nothing", Detail: "last applied " + at(s.Applied).Ago()}
 	if s.Pending > 0 {
-		waiting.Value = size(max(s.PendingBytes, 0))
+		waiting.Value = units.Bytes(max(s.PendingBytes, 0))
 		waiting.Detail = fmt.Sprintf("%d entries, since %s", s.Pending, at(s.BehindSince))
 	} else if !s.BehindSince.IsZero() {
-		waiting.Value, waiting.Detail = size(s.PendingBytes), "since "+at(s.BehindSince).String()
+		waiting.Value, waiting.Detail = units.Bytes(s.PendingBytes), "since "+at(s.BehindSince).String()
 	} else if !s.Follows() {
 		waiting.Value = "not known"
 	}
@@ -176,7 +177,7 @@ func masterFacts(s Status, at func(time.Time) moment) []fact {
 		safe.Value, safe.Detail = "up to "+at(s.LastTime).String(), "Data.fs is on another host"
 	case own.Missing > 0:
 		safe.Value = "up to " + at(own.Since).String()
-		safe.Detail = fmt.Sprintf("%s since then, %s", fault.Count(own.Missing, "transaction"), size(own.Bytes))
+		safe.Detail = fmt.Sprintf("%s since then, %s", fault.Count(own.Missing, "transaction"), units.Bytes(own.Bytes))
 	default:
 		safe.Value, safe.Detail = "everything", "last transaction "+at(s.LastTime).Ago()
 		if run := s.Run(incremental.Backups); !run.Began.IsZero() {
@@ -189,11 +190,11 @@ func masterFacts(s Status, at func(time.Time) moment) []fact {
 	if own.Free == nil {
 		return []fact{safe, room}
 	}
-	room.Value, room.Detail = size(*own.Free), ""
+	room.Value, room.Detail = units.Bytes(*own.Free), ""
 	if !own.FullAt.IsZero() {
 		room.Detail = "full " + at(own.FullAt).Ago()
 	} else if own.Full > 0 {
-		room.Detail = "the next full takes " + size(own.Full)
+		room.Detail = "the next full takes " + units.Bytes(own.Full)
 	}
 	if !own.Verified.IsZero() {
 		verified.Value, verified.Detail = at(own.Verified).Ago(), "all that was there then"
@@ -224,18 +225,18 @@ func copyOf(c Copy, v Verdict, at func(time.Time) moment) copyView {
 	case c.Problem != "":
 		shown.Has = clip(c.Problem)
 	case c.Missing > 0:
-		shown.Has = fmt.Sprintf("lacks %s, %s, since %s", fault.Count(c.Missing, "transaction"), size(c.Bytes),
+		shown.Has = fmt.Sprintf("lacks %s, %s, since %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes),
 			at(c.Since))
 	}
 	var room []string
 	if c.Size != nil {
-		room = append(room, "size "+size(*c.Size))
+		room = append(room, "size "+units.Bytes(*c.Size))
 	}
 	if c.Daily != nil && *c.Daily > 0 {
-		room = append(room, "grows by "+size(*c.Daily)+" a day")
+		room = append(room, "grows by "+units.Bytes(*c.Daily)+" a day")
 	}
 	if c.Free != nil {
-		room = append(room, size(*c.Free)+" free")
+		room = append(room, units.Bytes(*c.Free)+" free")
 	}
 	shown.Detail = strings.Join(room, ", ")
 	for _, f := range v.Findings {

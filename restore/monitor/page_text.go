@@ -1,13 +1,13 @@
 package monitor
 
 import (
-	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
 )
 
 // maxText is the size to which the page cuts a text of others. The message of an error is shorter.
@@ -66,30 +66,5 @@ func (m moment) Ago() string {
 	}
 }
 
-// span returns a length of time in one or two units.
-func span(d time.Duration) string {
-	d = max(d, 0)
-	switch {
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%d min", int(d.Minutes()))
-	case d < 10*time.Hour:
-		return fmt.Sprintf("%d h %d min", int(d.Hours()), int(d.Minutes())%60)
-	case d < 2*day:
-		return fmt.Sprintf("%d h", int(d.Hours()))
-	}
-	return fmt.Sprintf("%d days", int(d/day))
-}
-
-// size returns a number of bytes with a unit.
-func size(n int64) string {
-	f, unit := float64(n), 0
-	for ; f >= 1000 && unit < 4; unit++ {
-		f /= 1024
-	}
-	if unit == 0 || f >= 100 {
-		return fmt.Sprintf("%.0f %s", f, [...]string{"B", "KiB", "MiB", "GiB", "TiB"}[unit])
-	}
-	return fmt.Sprintf("%.1f %s", f, [...]string{"B", "KiB", "MiB", "GiB", "TiB"}[unit])
-}
+// span returns a length of time. A clock that is wrong may make it negative; then it is shown as 0.
+func span(d time.Duration) string { return units.Duration(max(d, 0)) }

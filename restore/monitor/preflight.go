@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -124,20 +125,17 @@ func (p *preflight) checkSites(ctx context.Context, v *Verdict) {
 // within adds the findings of a check that may hang. If it has not ended within the limit, within adds that what does
 // not answer is UNKNOWN, and returns false.
 func (v *Verdict) within(limit time.Duration, what string, check func(*Verdict)) bool {
-	done := make(chan Verdict, 1)
-	go func() {
+	l := timeout.Limit{Where: timeout.Path(what), After: limit}
+	findings, err := timeout.Get(context.Background(), l, func() ([]Finding, error) {
 		var found Verdict
 		check(&found)
-		done <- found
-	}()
-	select {
-	case found := <-done:
-		v.Findings = append(v.Findings, found.Findings...)
-		return true
-	case <-time.After(limit):
+		return found.Findings, nil
+	}, nil)
+	if err != nil {
 		v.find(Unknown, "check the mount and the host behind it, then run this again", "%s does not answer", what)
-		return false
 	}
+	v.Findings = append(v.Findings, findings...)
+	return err == nil
 }
 
 // fail adds an error. What cannot be reached is not known.

@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/restore/node"
 )
 
@@ -47,7 +48,7 @@ func lastCommit(ctx context.Context, f *filestorage.File) (filestorage.Transacti
 		if ok || err != nil {
 			return t, err
 		}
-		if err := node.Pause(ctx, livePause); err != nil {
+		if err := clock.Sleep(ctx, livePause); err != nil {
 			return filestorage.Transaction{}, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -71,11 +72,4 @@ func (p *PromotionReport) When() string {
 }
 
 // Pause waits. It returns the error of ctx when that ends first.
-func Pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
+func Pause(ctx context.Context, d time.Duration) error { return clock.Sleep(ctx, d) }

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -44,7 +45,7 @@ func checkBlobs(ctx context.Context, data string, src incremental.Place, limit t
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	dir, l := st.Blobs.Directory, &blobLook{}
-	err = incremental.Await(ctx, incremental.Dir(dir), 0, func() error { return l.look(ctx, data, src, st) })
+	err = timeout.Do(ctx, timeout.Limit{Where: timeout.Path(dir)}, func() error { return l.look(ctx, data, src, st) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.BlobCheck

@@ -11,9 +11,9 @@ import (
 	"github.com/google/uuid"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -39,7 +39,8 @@ func (s *follower) askBlobs(ctx context.Context, limit time.Duration, moved <-ch
 	}
 	owed := make(chan struct{})
 	s.owed = owed
-	s.silence = incremental.AwaitEach(ctx, incremental.Dir(s.state.Blobs.Directory), limit, moved, func() error {
+	dir := timeout.Path(s.state.Blobs.Directory)
+	s.silence = timeout.Do(ctx, timeout.Limit{Where: dir, After: limit, Moved: moved}, func() error {
 		defer close(owed)
 		return do()
 	})

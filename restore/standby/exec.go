@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore/node"
 )
 
 const (
@@ -66,12 +66,11 @@ func lockedAt(data string) time.Time {
 // it. It tries the lock only when another process has taken it since before: in the moment of the trial, a server
 // could not open Data.fs.
 func serves(ctx context.Context, data string, before time.Time, opens, settles time.Duration) error {
-	for end := time.Now().Add(opens); lockedAt(data).Equal(before) && time.Now().Before(end); {
-		if err := node.Pause(ctx, min(opens, promotionPoll)); err != nil {
-			return err
-		}
+	taken := func() bool { return !lockedAt(data).Equal(before) }
+	if err := clock.Poll(ctx, opens, min(opens, promotionPoll), taken); err != nil {
+		return err
 	}
-	if err := node.Pause(ctx, settles); err != nil {
+	if err := clock.Sleep(ctx, settles); err != nil {
 		return err
 	}
 	pid, held, err := filestorage.LockHolder(data)

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -211,15 +212,12 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 
 // retry calls lock until it succeeds, fails otherwise than by Busy, or the deadline has passed.
 func retry(ctx context.Context, deadline time.Time, lock func() error) error {
-	for {
-		err := lock()
-		if !errors.Is(err, fault.Busy) || time.Now().After(deadline) {
-			return err
-		}
-		if err := node.Pause(ctx, promotionPoll/2); err != nil {
-			return err
-		}
-	}
+	var last error
+	err := clock.Poll(ctx, time.Until(deadline), promotionPoll/2, func() bool {
+		last = lock()
+		return !errors.Is(last, fault.Busy)
+	})
+	return cmp.Or(err, last)
 }
 
 func already(data string, st node.State) PromoteResult {

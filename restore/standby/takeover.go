@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -54,7 +55,7 @@ func (w *watcher) yielded(ctx context.Context) error {
 			return fault.New(fault.Busy, "a promotion of %s has ended, and this node is the master not", w.Data).
 				Because(err).Keeping("nothing more was applied").Remedy("start watch again, or promote again")
 		}
-		if node.Pause(ctx, promotionPoll) != nil {
+		if clock.Sleep(ctx, promotionPoll) != nil {
 			return nil
 		}
 	}

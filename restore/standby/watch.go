@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -182,7 +183,7 @@ func (w *watcher) newFollower() *follower {
 
 // stepAside cancels the watch when a promotion waits for its lock.
 func (w *watcher) stepAside(ctx context.Context, cancel context.CancelCauseFunc) {
-	for node.Pause(ctx, max(asidePoll, w.LiveInterval)) == nil {
+	for clock.Sleep(ctx, max(asidePoll, w.LiveInterval)) == nil {
 		if node.PromotionUnderWay(w.Data) {
 			cancel(node.SteppedAside(w.Data))
 			return
