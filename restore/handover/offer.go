@@ -13,6 +13,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
 )
 
@@ -115,7 +116,7 @@ func (h *handover) stillMaster(ctx context.Context) error {
 // await returns nil when the offer was taken. On timeout or cancellation it withdraws the offer; its error then
 // reports that this node is the master as before, or that this is not known.
 func (h *handover) await(ctx context.Context) error {
-	trouble := ""
+	var logged problem.Tracker
 	for deadline := time.Now().Add(h.Wait); ; {
 		r, err := h.outcome(ctx)
 		switch {
@@ -125,8 +126,7 @@ func (h *handover) await(ctx context.Context) error {
 			return h.withdraw(ctx, h.notTaken("stopped before the standby has taken over"))
 		case !time.Now().Before(deadline):
 			return h.withdraw(ctx, h.notTaken(fmt.Sprintf("the standby has not taken over within %v", h.Wait)))
-		case err != nil && err.Error() != trouble:
-			trouble = err.Error()
+		case err != nil && logged.IsNew("outcome", problem.Of(err)):
 			h.Log.Warn("the offer is not settled: trying on", "target", h.Place, "err", err)
 		}
 		_ = clock.Sleep(ctx, min(h.Poll, time.Until(deadline)))

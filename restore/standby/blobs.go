@@ -87,8 +87,7 @@ func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...incremental
 		count, size = count+n, size+bytes
 	}
 	if s.state.Blobs == nil {
-		if size > 0 && !s.blobs.None && !s.blobless {
-			s.blobless = true
+		if size > 0 && !s.blobs.None && s.problems.IsNewReason("blobs", "left-out") {
 			s.logger.Warn("the repository has blobs, and this standby gets none; give its blob directory with "+
 				"--blobs, or --no-blobs if other means bring them", "data", s.data)
 		}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
 )
 
@@ -16,15 +17,13 @@ func (w *watcher) record(ctx context.Context, err error) error {
 	w.Observer.Polled(s.state, err)
 	s.wasCurrent = s.wasCurrent || err == nil
 	c := node.ConditionOf(err)
-	if c.Name != w.logged.Name || c.Message != w.logged.Message {
-		w.logged = c
+	if w.isNew(c, err) {
 		if err != nil {
 			level := slog.LevelError
 			if w.Once { // the caller prints the error that is returned
 				level = slog.LevelInfo
 			}
-			w.Log.Log(ctx, level, "not following", "data", w.Data, "condition", c.Name, "err", c.Message, "next",
-				c.Next)
+			w.Log.Log(ctx, level, "not following", "data", w.Data, "condition", c.Name, "err", err, "next", c.Next)
 		} else {
 			w.Log.Info("current", "data", w.Data, "position", s.state.Applied.Position, "tid", s.state.Applied.LastTID)
 		}
@@ -47,6 +46,15 @@ func (w *watcher) record(ctx context.Context, err error) error {
 	s.state = st
 	w.report(ctx, st)
 	return nil
+}
+
+// isNew reports whether the condition c, which is that of err, is to be logged.
+func (w *watcher) isNew(c node.Condition, err error) bool {
+	if w.Once { // the state file is all that remains of the run before, and it holds no identity
+		return c.Name != w.found.Name || c.Message != w.found.Message
+	}
+	name, cause := w.problems.IsNewReason("condition", c.Name), w.problems.IsNew("cause", problem.Of(err))
+	return name || cause
 }
 
 // report writes the standby status to the source when it has changed. It cannot be written to a read-only source,
@@ -74,12 +82,13 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 		w.told = now
 	}
 	if err != nil {
-		if !w.Once && !w.unheard && ctx.Err() == nil {
-			w.unheard = true
+		// By a reason, because the error may name a temporary file, which is another one at each attempt.
+		if !w.Once && ctx.Err() == nil && w.problems.IsNewReason("status", "unwritable") {
 			w.Log.Warn("the master cannot learn of this standby: its status cannot be written", "repository", s.src,
 				"err", err)
 		}
 		return
 	}
-	w.reported, w.unheard = a, false
+	w.reported = a
+	w.problems.IsNewReason("status", "")
 }

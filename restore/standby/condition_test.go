@@ -1,8 +1,13 @@
 package standby_test
 
 import (
+	"context"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -212,4 +217,37 @@ func TestIncrementsBeforeABadOneAreApplied(t *testing.T) {
 	require.Equal(t, 2, res.Increments)
 	require.Equal(t, good.Boundary, p.State().Applied.Boundary)
 	p.RequireTrue()
+}
+
+// failingSource fails with a number that is different at each attempt.
+type failingSource struct {
+	incremental.Place
+	attempts atomic.Int64
+	cause    atomic.Uintptr // a syscall.Errno
+}
+
+func (s *failingSource) Open(context.Context, string) (io.ReadCloser, error) {
+	return nil, fmt.Errorf("attempt %d: %w", s.attempts.Add(1), syscall.Errno(s.cause.Load()))
+}
+
+func TestAProblemIsLoggedOnceThoughItsNumbersChange(t *testing.T) {
+	restoretest.Simulated(func(t *testing.T) {
+		p := restoretest.Following(t)
+		source := &failingSource{Place: p.Shipped}
+		source.cause.Store(uintptr(syscall.EIO))
+		w := p.Start(func(o *standby.WatchOptions) { o.Source = source })
+		poll := func() {
+			before := source.attempts.Load()
+			require.Eventually(t, func() bool { return source.attempts.Load() > before+20 }, restoretest.WaitLimit,
+				restoretest.WaitTick)
+		}
+		poll()
+		require.Equal(t, 1, w.Log.Count("not following"), w.Log.Lines)
+
+		synctest.Wait() // between two polls
+		source.cause.Store(uintptr(syscall.EACCES))
+		poll()
+		require.Equal(t, 2, w.Log.Count("not following"), "another cause is another problem")
+		require.NoError(t, w.Stop(t))
+	})(t)
 }

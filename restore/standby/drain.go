@@ -240,14 +240,15 @@ func (p *promotion) without(err error) {
 func (p *promotion) report(ctx context.Context, v history.Verdict) node.PromotionReport {
 	r := node.PromotionReport{Missing: p.missing, LackingBlobs: p.s.lacking}
 	if v.Rule == history.Blind {
-		r.Undelivered = "no repository was given"
+		why := errors.New("no repository was given")
 		switch {
 		case v.Err != nil:
-			r.Undelivered = v.Err.Error()
+			why = v.Err
 		case p.s.src != nil:
-			r.Undelivered = fmt.Sprintf("%s has no entry, though this node has followed one: is it mounted?", p.s.src)
+			why = fault.New(nil, "%s has no entry, though this node has followed one: is it mounted?", p.s.src)
 		}
-		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", r.Undelivered, "next", v.Next())
+		r.Undelivered = why.Error()
+		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.Next())
 	}
 	if p.seen.Known && p.s.state.Role == node.Standby {
 		if err := p.s.lostInJournal(p.limited); err != nil {

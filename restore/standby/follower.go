@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
 )
 
@@ -60,11 +61,12 @@ type follower struct {
 	owed      chan struct{} // closed when the blob directory has answered; nil: it was not asked
 	silence   error         // why the wait for that has ended
 	brought   *node.Blobs   // the blob directory when the increments are applied whose blobs were brought last
-	blobless  bool          // the log has the warning that blobs are left out
 	lacking   int64         // blobs that a promotion went on without
 	blobsFail error         // why it brings no more
 	single    bool          // a blob could not be brought: the increments before its own are applied one by one
 	retired   time.Time     // when removeRetired has looked
+
+	problems problem.Tracker // that were logged
 
 	spool int    // at most so many bytes of a segment are kept in memory
 	spare []byte // the buffer of the segment before, for the next one

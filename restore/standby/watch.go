@@ -13,6 +13,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
 )
 
@@ -126,9 +127,7 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 	var ended error          // the index could not be written, or the lock not be released
 	if err = w.follower.open(inner); err == nil {
 		w.Observer.Began(w.follower.state)
-		if w.Once {
-			w.logged = w.follower.state.Condition
-		}
+		w.found = w.follower.state.Condition
 		if w.Readers != nil { // they need no source
 			if err := w.follower.needIndex(inner); err != nil && inner.Err() == nil {
 				w.Log.Error("clients cannot read the standby yet", "data", w.Data, "err", err)
@@ -167,10 +166,8 @@ type watcher struct {
 	reported incremental.StandbyStatus // the last that was written to the source
 	told     time.Time                 // when that was; zero: not yet
 	twin     bool                      // another host with the same name writes it, too
-	unheard  bool                      // the log has the failure to write it
-	logged   node.Condition            // the last that was logged
-	// unrecorded is the error that kept the condition from being written, as it was logged.
-	unrecorded string
+	found    node.Condition            // in the state file at the start
+	problems problem.Tracker           // that were logged
 }
 
 func (w *watcher) newFollower() *follower {
@@ -215,12 +212,8 @@ func (w *watcher) run(ctx context.Context) error {
 		if w.Once || isFinal(err) {
 			return errors.Join(err, nerr)
 		}
-		if nerr != nil && nerr.Error() != w.unrecorded { // a full disk, say; the next poll tries again
+		if w.problems.IsNew("record", problem.Of(nerr)) { // a full disk, say; the next poll tries again
 			w.Log.Error("the condition could not be recorded", "data", w.Data, "err", nerr)
-		}
-		w.unrecorded = ""
-		if nerr != nil {
-			w.unrecorded = nerr.Error()
 		}
 		w.Observer.Idle(true)
 		if err := w.pause(ctx, news, frames); err != nil {
