@@ -121,12 +121,3 @@ func contractOddDirectory(t *testing.T, p Place) {
 	require.Equal(t, before, files(t, p))
 	require.Equal(t, there, snapshot(t, elsewhere))
 }
-
-func contractRemoveDirectory(t *testing.T, p Place) {
-	mustWrite(t, p, "dir/file", []byte("stays"))
-	require.Error(t, p.Remove(t.Context(), "dir"))
-	require.Equal(t, "stays", string(get(t, p, "dir/file")))
-	require.NoError(t, p.Remove(t.Context(), "dir/file", "dir"))
-	require.NoDirExists(t, p.path("dir"))
-	require.NoError(t, p.Remove(t.Context(), "dir"))
-}

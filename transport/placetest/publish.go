@@ -3,6 +3,7 @@ package placetest
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"sync"
@@ -121,4 +122,18 @@ func contractPublishCompletes(t *testing.T, p Place) {
 	require.NoError(t, p.Publish(t.Context(), file, "other"))
 	require.Equal(t, []string{"other"}, files(t, p))
 	sameBytes(t, []byte("ours"), get(t, p, "other"))
+}
+
+func contractReplace(t *testing.T, p Place) {
+	mustWrite(t, p, file, []byte("the old one, which is longer"))
+	old, err := p.Open(t.Context(), file)
+	require.NoError(t, err)
+	defer old.Close()
+	mustPut(t, p, file, []byte("the new one"))
+	sameBytes(t, []byte("the old one, which is longer"), get(t, p, file))
+	require.NoError(t, p.Replace(t.Context(), file))
+	sameBytes(t, []byte("the new one"), get(t, p, file))
+	b, err := io.ReadAll(old)
+	require.NoError(t, err)
+	require.Equal(t, "the old one, which is longer", string(b), "a reader saw the exchange: it was not a rename")
 }
