@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -49,6 +50,9 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 //	in quarantine   behind each file: a log that ends as before, and is refused as before; the next run with Anew
 //	                continues, with another directory
 func (s *shipment) beginAnew(ctx context.Context) error {
+	if err := s.checkQuarantine(); err != nil {
+		return err
+	}
 	s.Anew, s.hint.Log, s.before = false, history.Hint{}, history.Ref{}
 	dir, err := s.quarantineDir(ctx)
 	if err != nil {
@@ -77,6 +81,14 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	}
 	s.log = incremental.Log(s.target)
 	s.Log.Warn("the target is begun anew: all that it held is in quarantine", "target", s.where, "directory", dir)
+	return nil
+}
+
+// checkQuarantine refuses a target that cannot rename. Nothing is removed instead: it may be the only copy.
+func (s *shipment) checkQuarantine() error {
+	if err := backend.Require(s.target, backend.CanRename, "quarantine"); err != nil {
+		return fault.New(nil, "").Because(err).Remedy("ship to a new, empty target instead")
+	}
 	return nil
 }
 

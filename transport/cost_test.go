@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
 
@@ -21,6 +22,8 @@ type counting struct {
 	stores       atomic.Int64 // lists of directories of blobs
 	bytes        atomic.Int64
 }
+
+func (c *counting) Abilities() backend.Abilities { return backend.AbilitiesOf(c.Place) }
 
 func (c *counting) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	c.calls.Add(1)

@@ -10,11 +10,13 @@ import (
 	"strings"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 )
 
 // The .dat of a chain is repozo's list of its increments. Nothing of ours is judged by it, so it is brought up to
-// date once for each chain and run. The file on the target is the beginning of the one in the repository.
+// date once for each chain and run. The file on the target is the beginning of the one in the repository. A target
+// that cannot append is no file system, so repozo cannot read it, and it gets no .dat for the chains in its log.
 
 // unlisted are increments on the target whose lines its .dat may lack. They are of one chain.
 type unlisted struct {
@@ -64,7 +66,7 @@ func (s *shipment) beginDat(ctx context.Context, full history.Record) error {
 // completeDat adds the lines that the target lacks.
 func (s *shipment) completeDat(ctx context.Context) error {
 	records, sent := s.dat.records, s.dat.whole
-	if len(records) == 0 {
+	if len(records) == 0 || !s.canAppend() {
 		return nil
 	}
 	full, ok, err := s.own.FullOf(ctx, records[0])
@@ -100,14 +102,19 @@ func (s *shipment) completeDat(ctx context.Context) error {
 }
 
 // extendDat adds lines to a .dat of the target. One that lacks something, or is of another account, which backs up
-// into that directory, is replaced.
+// into that directory, is replaced. So is one on a target that cannot append: it is the only record of a chain that
+// repozo made.
 func (s *shipment) extendDat(ctx context.Context, name string, before []byte, lines string) error {
-	err := s.target.Extend(ctx, name, int64(len(before)), []byte(lines))
-	if errors.Is(err, incremental.ErrShort) || errors.Is(err, fs.ErrPermission) {
-		err = incremental.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines)))
+	if s.canAppend() {
+		err := s.target.Extend(ctx, name, int64(len(before)), []byte(lines))
+		if !errors.Is(err, incremental.ErrShort) && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
 	}
-	return err
+	return incremental.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines)))
 }
+
+func (s *shipment) canAppend() bool { return backend.AbilitiesOf(s.target).Has(backend.CanAppend) }
 
 // readDat returns the content of a .dat of the repository, none when it has none.
 func (s *shipment) readDat(ctx context.Context, name string) ([]byte, error) {

@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 )
 
@@ -21,6 +22,8 @@ type together struct {
 	arrived chan struct{} // closed when the first blobs are there
 	refuses error         // the answer to a creation; the blobs never arrive then
 }
+
+func (p *together) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 func (p *together) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from incremental.Dir,
 	progress func(int64)) error {

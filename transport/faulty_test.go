@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // faulty passes calls on to a target, records those that change it, and fails one of them.
@@ -27,6 +28,8 @@ type faulty struct {
 	// before is called before each call, optional.
 	before func(call string)
 }
+
+func (f *faulty) Abilities() backend.Abilities { return backend.AbilitiesOf(f.Place) }
 
 // under returns a context in which Ship has the faults between itself and its target.
 func (f *faulty) under(ctx context.Context) context.Context {

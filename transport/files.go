@@ -238,6 +238,9 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 			Because(other).Keeping("it is unchanged").
 			Remedy("ship again: if still no entry names the file after 10 minutes, it is renamed to quarantine")
 	}
+	if err := s.checkQuarantine(); err != nil {
+		return err
+	}
 	if err := s.Repository.Remove(ctx, "hints/"+note); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // keeping is a place that fails to remove the temporary files of creations.
@@ -20,6 +21,8 @@ type keeping struct {
 	incremental.Place
 	err error
 }
+
+func (p keeping) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 func (p keeping) Remove(ctx context.Context, names ...string) error {
 	if incremental.IsCreateTemp(names[0]) {

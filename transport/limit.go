@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/streams"
 )
@@ -28,6 +29,9 @@ type limitedPlace struct {
 	incremental.Place
 	in, out *streams.Limiter
 }
+
+// Abilities passes on those of the place: see [backend.AbilitiesOf].
+func (p *limitedPlace) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 // Open implements incremental.Source.
 func (p *limitedPlace) Open(ctx context.Context, name string) (io.ReadCloser, error) {

@@ -118,6 +118,12 @@ func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 			return err
 		}
 		head = *zero.Previous
+		if refusal := s.checkQuarantine(); refusal != nil {
+			// Unless the epoch was closed at the fork, something is stale.
+			if r, err := s.log.Read(ctx, head.Next()); err == nil && r.Kind != history.Closed {
+				return refusal
+			}
+		}
 		renamed, err := incremental.QuarantineStale(ctx, s.target, s.log, head)
 		for _, name := range renamed {
 			s.Log.Warn("an increment is stale, the promotion did not have it: it is in quarantine", "target", s.where,
@@ -205,6 +211,9 @@ func (s *shipment) withdraw(ctx context.Context, c creation, behind []history.Re
 		if r.Data != nil && !r.Data.Empty() {
 			files = append(files, r.Data.File)
 		}
+	}
+	if err := s.checkQuarantine(); err != nil && len(files) > 0 {
+		return err
 	}
 	_, err := incremental.Quarantine(ctx, s.target, files...)
 	return err

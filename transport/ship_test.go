@@ -16,6 +16,7 @@ import (
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -432,6 +433,8 @@ type closed struct {
 	incremental.Place
 	tell chan struct{}
 }
+
+func (c closed) Abilities() backend.Abilities { return backend.AbilitiesOf(c.Place) }
 
 func (c closed) Close() error {
 	defer close(c.tell)

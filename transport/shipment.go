@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -62,6 +63,9 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	s.target = crashpoint.Wrap(ctx, s.target)
 	defer s.target.Close()
+	if err := backend.Require(s.target, backend.CanCreateExclusively, "the log"); err != nil {
+		return err
+	}
 	if err := mustBeMounted(ctx, s.target, s.where, s.Connect); err != nil {
 		return err
 	}

@@ -34,6 +34,8 @@ type answering struct {
 	Limits
 }
 
+func (a answering) Abilities() Abilities { return AbilitiesOf(a.Place) }
+
 func (a answering) reads() timeout.Limit { return timeout.Limit{Where: a, After: a.Limits.Read} }
 
 func (a answering) writes(moved <-chan struct{}) timeout.Limit {

@@ -133,6 +133,9 @@ func ProveExclusive(ctx context.Context, p Place) error {
 
 // prove is ProveExclusive, and calls look while the place has the probe.
 func prove(ctx context.Context, p Place, look func(probe string) error) (err error) {
+	if err := Require(p, CanCreateExclusively, "the log"); err != nil {
+		return err
+	}
 	name := "zodbrepl." + randomHex() + ".probe"
 	first, second := []byte("first "+name+"\n"), []byte("second "+name+"\n")
 	defer func() {

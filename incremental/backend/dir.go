@@ -236,5 +236,8 @@ func (d Dir) removeIn(ctx context.Context, sub string, names []string) error {
 // Durable implements Place. A local file system has fsync.
 func (d Dir) Durable() bool { return true }
 
+// Abilities states what a directory can do: see AbilitiesOf.
+func (d Dir) Abilities() Abilities { return FileSystem }
+
 // Close implements Place.
 func (d Dir) Close() error { return nil }

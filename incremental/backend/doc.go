@@ -10,6 +10,8 @@
 //   - Create and Publish never replace a file: of several callers on any hosts, one succeeds. [ProveExclusive] tests
 //     that for a mount or a server.
 //   - No symbolic link inside the repository is followed.
+//   - It can do what [AbilitiesOf] reports: append, rename, create exclusively. Callers ask with [Require] before they
+//     write.
 //
 // [Answering] adds timeouts for a mount that hangs. A [Lock] excludes other processes from a directory.
 package backend

@@ -38,6 +38,8 @@ var ErrShort = errors.New("the file is shorter than expected")
 // A Place is opened lazily. Its construction does no I/O, so it cannot fail because a mount or a host is down. The
 // first operation that needs the place returns that error, and a later operation tries again. No operation but List
 // lists the directory. The directory in a name is made when it is missing.
+//
+// Not every kind of storage has Extend, Append, Rename and Create: see [AbilitiesOf].
 type Place interface {
 	Source
 

@@ -40,12 +40,12 @@ var allowed = []struct{ from, to string }{
 	{"incremental/journal", "internal/... filestorage incremental/blob incremental/history"},
 
 	{"transport", "internal/... filestorage incremental incremental/history incremental/blob transport/sftp " +
-		"transport/ssh"},
+		"transport/ssh incremental/backend"},
 	{"transport/live", "internal/... filestorage incremental incremental/blob incremental/history " +
-		"incremental/journal"},
-	{"transport/sftp", "internal/... incremental incremental/blob transport/ssh"},
+		"incremental/journal incremental/backend"},
+	{"transport/sftp", "internal/... incremental incremental/backend incremental/blob transport/ssh"},
 	{"transport/ssh", "internal/..."},
-	{"transport/placetest", "internal/... filestorage incremental incremental/blob"},
+	{"transport/placetest", "internal/... filestorage incremental incremental/backend incremental/blob"},
 
 	{"restore", "internal/... filestorage incremental incremental/blob incremental/history restore/node " +
 		"restore/stage"},

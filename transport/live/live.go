@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/clock"
@@ -52,6 +53,9 @@ type Target struct {
 	Ship func(ctx context.Context, known bool) error
 }
 
+// Abilities passes on those of the place: see [backend.AbilitiesOf].
+func (t Target) Abilities() backend.Abilities { return backend.AbilitiesOf(t.Place) }
+
 // The defaults of Options.
 const (
 	DefaultEvery = 5 * time.Minute
@@ -86,11 +90,18 @@ func Lock(repository incremental.Dir) (*incremental.Lock, error) {
 // Run backs up until ctx is done, which is no error: then it makes and ships a last increment. It does the same when a
 // handover needs the repository, see StepAside, and continues after that. A failure of a backup, of a shipment or of a
 // target is logged, and tried again. Run ends with the error when time does not heal it: this host is the master no
-// more, or the histories differ.
+// more, or the histories differ. It refuses at once a target that cannot append, rename or create exclusively.
 //
 // A process that dies leaves a journal that a backup and a shipment make superfluous; the next Run removes it.
 func Run(ctx context.Context, o Options) error {
 	o = o.withDefaults()
+	for _, t := range o.Targets {
+		// The journal grows by appending, and one that has transactions which Data.fs lost is renamed.
+		const need = backend.CanAppend | backend.CanRename | backend.CanCreateExclusively
+		if err := backend.Require(t, need, "a live backup"); err != nil {
+			return err
+		}
+	}
 	for {
 		o.awaitHandover(ctx)
 		if err := run(ctx, o); !errors.Is(err, errAside) {

@@ -23,10 +23,14 @@ func contractCancelled(t *testing.T, p Place) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, p.Publish(ctx, file, "other"), context.Canceled)
 	require.ErrorIs(t, p.Replace(ctx, file), context.Canceled)
-	require.ErrorIs(t, p.Extend(ctx, "other", 0, nil), context.Canceled)
-	require.ErrorIs(t, p.Rename(ctx, file, "other"), context.Canceled)
 	require.ErrorIs(t, p.Remove(ctx, file), context.Canceled)
-	require.ErrorIs(t, p.Create(ctx, "created", nil), context.Canceled)
+	for what, err := range supported(p, map[string]error{
+		"extend": p.Extend(ctx, "other", 0, nil),
+		"rename": p.Rename(ctx, file, "other"),
+		"create": p.Create(ctx, "created", nil),
+	}) {
+		require.ErrorIs(t, err, context.Canceled, what)
+	}
 	require.NoFileExists(t, p.path("created"))
 	require.NoFileExists(t, p.path("other"))
 	sameBytes(t, []byte("old"), get(t, p, file))

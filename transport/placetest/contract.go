@@ -11,7 +11,8 @@
 //		}}
 //	})
 //
-// [ReadOnly] and [Full] test places that refuse changes, or that have no room.
+// [ReadOnly] and [Full] test places that refuse changes, or that have no room. [Without] takes abilities from a
+// place.
 package placetest
 
 import (
@@ -19,6 +20,7 @@ import (
 	"testing"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 )
 
@@ -33,25 +35,45 @@ type Place struct {
 func (p Place) path(name string) string { return filepath.Join(p.Dir, name) }
 func (p Place) temp(name string) string { return p.path(name) + durable.TempSuffix }
 
-// Contract tests the promises of a place. fresh makes an empty one for each test.
+// Abilities passes on those of the place: see [backend.AbilitiesOf].
+func (p Place) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
+
+// Contract tests the promises of a place, except those about abilities that it states it does not have. fresh makes an
+// empty place for each test.
 func Contract(t *testing.T, fresh func(t *testing.T) Place) {
 	t.Helper()
-	for _, c := range []struct {
-		name string
-		test func(t *testing.T, p Place)
-	}{
+	for _, group := range promises {
+		for _, c := range group.promises {
+			t.Run(c.name, func(t *testing.T) {
+				p := fresh(t)
+				t.Cleanup(func() { p.Close() })
+				if !p.Abilities().Has(group.need) {
+					t.Skip("the place cannot", group.need)
+				}
+				c.test(t, p)
+			})
+		}
+	}
+}
+
+type promise struct {
+	name string
+	test func(t *testing.T, p Place)
+}
+
+// promises are grouped by the ability that they are about.
+var promises = []struct {
+	need     backend.Abilities
+	promises []promise
+}{
+	{0, []promise{
+		{"the place can do what it states, and refuses the rest", contractAbilities},
 		{"a file that was put exists for nobody until it is published", contractPublish},
 		{"replacing a file is one step", contractReplace},
 		{"publishing under a name that exists fails and changes nothing", contractPublishTaken},
 		{"publishing or replacing by what was not put fails and changes nothing", contractPublishNothing},
 		{"of many that publish one name at once, only one succeeds, and it knows", contractPublishOnce},
 		{"publishing completes what a crash left", contractPublishCompletes},
-		{"a file is extended in place, and made when it is missing", contractExtend},
-		{"what is appended is there soon, and durable when the file is extended again", contractAppend},
-		{"extending a file cuts what a torn extension left", contractExtendTorn},
-		{"extending a file that is too short fails and changes nothing", contractExtendShort},
-		{"something else in the place of the file is not extended", contractExtendOdd},
-		{"what a file has gained is read behind what was read", contractTail},
 		{"a directory is listed", contractListDirectory},
 		{"the directory in a name is made, with the mode of the repository", contractMakeDirectory},
 		{"a file in a directory that is missing is missing", contractMissingDirectory},
@@ -68,9 +90,6 @@ func Contract(t *testing.T, fresh func(t *testing.T) Place) {
 		{"a symbolic link in the place of the file is replaced, not followed", contractLink},
 		{"a symbolic link is not read", contractReadLink},
 		{"a missing file cannot be opened", contractMissing},
-		{"a file that is renamed has the new name only, and replaces what had it", contractRename},
-		{"renaming what is not there fails and changes nothing", contractRenameNothing},
-		{"of many that rename one file at once, only one succeeds", contractRenameOnce},
 		{"removing is idempotent and takes the temporary file too", contractRemove},
 		{"an empty directory is removed, and one with a file stays", contractRemoveDirectory},
 		{"puts of different names at once do not disturb each other", contractConcurrent},
@@ -81,6 +100,24 @@ func Contract(t *testing.T, fresh func(t *testing.T) Place) {
 		{"a file in the place of the directory fails the first use", contractFileForDirectory},
 		{"a place that was never used can be closed", contractUnused},
 		{"the name is an absolute path or a URL", contractName},
+		{"something else in the place of a directory is not followed", contractOddDirectory},
+		{"blobs arrive whole, and are not sent again", contractBlobs},
+		{"a blob that is missing or altered in the repository is not sent", contractBlobsOdd},
+	}},
+	{backend.CanAppend, []promise{
+		{"a file is extended in place, and made when it is missing", contractExtend},
+		{"what is appended is there soon, and durable when the file is extended again", contractAppend},
+		{"extending a file cuts what a torn extension left", contractExtendTorn},
+		{"extending a file that is too short fails and changes nothing", contractExtendShort},
+		{"something else in the place of the file is not extended", contractExtendOdd},
+		{"what a file has gained is read behind what was read", contractTail},
+	}},
+	{backend.CanRename, []promise{
+		{"a file that is renamed has the new name only, and replaces what had it", contractRename},
+		{"renaming what is not there fails and changes nothing", contractRenameNothing},
+		{"of many that rename one file at once, only one succeeds", contractRenameOnce},
+	}},
+	{backend.CanCreateExclusively, []promise{
 		{"a created file has its bytes and mode, and its directory is made", contractCreate},
 		{"creating the same again succeeds and changes nothing", contractCreateAgain},
 		{"creating a name that exists with other bytes fails and changes nothing", contractCreateExists},
@@ -89,16 +126,7 @@ func Contract(t *testing.T, fresh func(t *testing.T) Place) {
 		{"many that create one name with the same bytes at once all succeed", contractCreateSame},
 		{"a reader sees all of a created file or nothing", contractCreateWhole},
 		{"something else in the place of the name is not touched", contractCreateOdd},
-		{"something else in the place of a directory is not followed", contractOddDirectory},
 		{"creating leaves alone what was put under the same name", contractCreateBesidePut},
 		{"exclusive creation can be proven", contractProve},
-		{"blobs arrive whole, and are not sent again", contractBlobs},
-		{"a blob that is missing or altered in the repository is not sent", contractBlobsOdd},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			p := fresh(t)
-			t.Cleanup(func() { p.Close() })
-			c.test(t, p)
-		})
-	}
+	}},
 }

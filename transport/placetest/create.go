@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
 
@@ -223,6 +224,8 @@ func contractProve(t *testing.T, p Place) {
 
 // replacer is a place whose creation replaces, while it claims to have refused.
 type replacer struct{ Place }
+
+func (r replacer) Abilities() backend.Abilities { return r.Place.Abilities() }
 
 func (r replacer) Create(ctx context.Context, name string, content []byte) error {
 	if err := incremental.WriteFile(ctx, r.Place, name, content); err != nil {

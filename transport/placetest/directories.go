@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
 
@@ -51,11 +52,19 @@ func contractMakeDirectory(t *testing.T, p Place) {
 	mustWrite(t, p, "replaced/file", []byte("replaced"))
 	mustPut(t, p, file, []byte("published"))
 	require.NoError(t, p.Publish(t.Context(), file, "published/file"))
-	require.NoError(t, p.Extend(t.Context(), "extended/file", 0, []byte("extended")))
-	mustWrite(t, p, file, []byte("renamed"))
-	require.NoError(t, p.Rename(t.Context(), file, "renamed/file"))
-	require.NoError(t, p.Create(t.Context(), "created/file", []byte("created")))
-	for _, dir := range []string{"replaced", "published", "extended", "renamed", "created"} {
+	dirs := []string{"replaced", "published"}
+	for dir, write := range supported(p, map[string]func() error{
+		"extend": func() error { return p.Extend(t.Context(), "extend/file", 0, []byte("extend")) },
+		"rename": func() error {
+			mustWrite(t, p, file, []byte("rename"))
+			return p.Rename(t.Context(), file, "rename/file")
+		},
+		"create": func() error { return p.Create(t.Context(), "create/file", []byte("create")) },
+	}) {
+		require.NoError(t, write(), dir)
+		dirs = append(dirs, dir)
+	}
+	for _, dir := range dirs {
 		require.Equal(t, dir, string(get(t, p, dir+"/file")))
 		fi, err := os.Lstat(p.path(dir))
 		require.NoError(t, err)
@@ -74,7 +83,9 @@ func contractMissingDirectory(t *testing.T, p Place) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.ErrorIs(t, p.Replace(t.Context(), entry), fs.ErrNotExist)
 	require.ErrorIs(t, p.Publish(t.Context(), entry, file), fs.ErrNotExist)
-	require.ErrorIs(t, p.Rename(t.Context(), entry, file), fs.ErrNotExist)
+	if p.Abilities().Has(backend.CanRename) {
+		require.ErrorIs(t, p.Rename(t.Context(), entry, file), fs.ErrNotExist)
+	}
 	require.NoError(t, p.Remove(t.Context(), entry))
 	require.Empty(t, files(t, p))
 }
@@ -93,7 +104,7 @@ func contractOddDirectory(t *testing.T, p Place) {
 	mustPut(t, p, "put", []byte("new"))
 	before := files(t, p)
 	for dir, says := range map[string]string{"link": "/link is a symbolic link", "file": "/file is not a directory"} {
-		for use, try := range map[string]func() error{
+		for use, try := range supported(p, map[string]func() error{
 			"list": func() error { _, err := p.List(t.Context(), dir); return err },
 			"open": func() error { _, err := p.Open(t.Context(), dir+"/there"); return err },
 			"put": func() error {
@@ -109,7 +120,7 @@ func contractOddDirectory(t *testing.T, p Place) {
 			"rename from it":  func() error { return p.Rename(t.Context(), dir+"/there", "new") },
 			"remove":          func() error { return p.Remove(t.Context(), dir+"/there") },
 			"create":          func() error { return p.Create(t.Context(), dir+"/new", []byte("new")) },
-		} {
+		}) {
 			err := try()
 			require.ErrorContains(t, err, p.String()+says, use)
 			require.ErrorIs(t, err, fault.Corrupt, use)

@@ -33,7 +33,7 @@ func everyUse(t *testing.T, p incremental.Place) map[string]error {
 	errs["remove in a directory"] = p.Remove(t.Context(), entry)
 	errs["create"] = p.Create(t.Context(), "created", nil)
 	errs["create in a directory"] = p.Create(t.Context(), entry, nil)
-	return errs
+	return supported(p, errs)
 }
 
 // refuses requires errors that name the directory, and no file: it is unknown which files it has.

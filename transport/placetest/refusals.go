@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -27,7 +28,7 @@ func ReadOnly(t *testing.T, p Place) {
 		require.NotEmpty(t, fault.Next(err))
 		require.Zero(t, sent)
 	}
-	for what, err := range map[string]error{
+	for what, err := range supported(p, map[string]error{
 		"publish":               p.Publish(t.Context(), file, "other"),
 		"replace":               p.Replace(t.Context(), file),
 		"extend":                p.Extend(t.Context(), file, 100_000, []byte("new")),
@@ -37,7 +38,7 @@ func ReadOnly(t *testing.T, p Place) {
 		"create":                p.Create(t.Context(), "created", []byte("new")),
 		"create in a directory": p.Create(t.Context(), entry, []byte("new")),
 		"prove":                 incremental.ProveExclusive(t.Context(), p),
-	} {
+	}) {
 		require.ErrorContains(t, err, "cannot be written", what)
 		require.NotEmpty(t, fault.Next(err), what)
 	}
@@ -63,13 +64,15 @@ func Full(t *testing.T, p Place, size int, makeRoom func()) {
 	require.NotEmpty(t, fault.Kept(err))
 	sameBytes(t, text(3, 1000), get(t, p, "published"))
 	require.Equal(t, []string{"published"}, names(t, p))
-	err = nil // some room may be left, less than a write of Put takes at once
-	for i := 0; err == nil && i < 64; i++ {
-		err = p.Create(t.Context(), fmt.Sprintf("%s-%d", entry, i), text(5, incremental.MaxCreate))
+	if p.Abilities().Has(backend.CanCreateExclusively) {
+		err = nil // some room may be left, less than a write of Put takes at once
+		for i := 0; err == nil && i < 64; i++ {
+			err = p.Create(t.Context(), fmt.Sprintf("%s-%d", entry, i), text(5, incremental.MaxCreate))
+		}
+		require.ErrorContains(t, err, "is full")
+		require.NotEmpty(t, fault.Next(err))
+		require.NotErrorIs(t, err, incremental.ErrUnknown)
 	}
-	require.ErrorContains(t, err, "is full")
-	require.NotEmpty(t, fault.Next(err))
-	require.NotErrorIs(t, err, incremental.ErrUnknown)
 	half, err := os.Stat(p.temp(file))
 	require.NoError(t, err)
 	require.Positive(t, half.Size())

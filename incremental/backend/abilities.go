@@ -1,0 +1,66 @@
+package backend
+
+import (
+	"errors"
+	"strings"
+
+	"zodbrepl/internal/fault"
+)
+
+// Abilities is a set of the operations of [Place] that some kinds of storage, such as object stores, do not have.
+type Abilities uint
+
+// The abilities. A place that does not have one refuses its methods with the error of [Require], and changes nothing.
+const (
+	CanAppend            Abilities = 1 << iota // Extend and Append
+	CanRename                                  // Rename; every place has Publish and Replace
+	CanCreateExclusively                       // Create
+
+	// FileSystem is the set of a directory, and of every place that does not state its abilities.
+	FileSystem = CanAppend | CanRename | CanCreateExclusively
+)
+
+// Has reports whether the set contains every ability of need.
+func (a Abilities) Has(need Abilities) bool { return a&need == need }
+
+// String lists the abilities as they follow "cannot" in a message: "append to files or rename files".
+func (a Abilities) String() string {
+	var verbs []string
+	for i, verb := range []string{"append to files", "rename files", "create a name exclusively"} {
+		if a.Has(1 << i) {
+			verbs = append(verbs, verb)
+		}
+	}
+	return strings.Join(verbs, " or ")
+}
+
+// AbilitiesOf returns what a place can do. A place states that, without I/O, with the optional method
+//
+//	Abilities() Abilities
+//
+// The statement is about the kind of storage. One mount or server may still fail to create exclusively, which
+// [ProveExclusive] detects.
+//
+// Embedding the interface Place hides the method. So a wrapper must declare it, and return AbilitiesOf its place.
+func AbilitiesOf(p Place) Abilities {
+	if stating, ok := p.(interface{ Abilities() Abilities }); ok {
+		return stating.Abilities()
+	}
+	return FileSystem
+}
+
+// Require returns an error unless the place has all abilities of need. Call it before the first write of the
+// operation, which purpose names: "a live backup". The error matches errors.ErrUnsupported, and ErrNotExclusive too if
+// exclusive creation is missing.
+func Require(p Place, need Abilities, purpose string) error {
+	missing := need &^ AbilitiesOf(p)
+	if missing == 0 {
+		return nil
+	}
+	kind := errors.ErrUnsupported
+	if missing.Has(CanCreateExclusively) {
+		kind = errors.Join(kind, ErrNotExclusive)
+	}
+	return fault.New(kind, "%s cannot %s, which %s needs", p, missing, purpose).Keeping("its files are unchanged").
+		Remedy("use a place that can, such as a directory")
+}
