@@ -43,7 +43,8 @@ func TestAFailedSweepIsAWarningOncePerCause(t *testing.T) {
 		log, said := logged()
 		o := m.to(dir)
 		o.Log = log
-		_, err = Ship(withPlace(t.Context(), func(p incremental.Place) incremental.Place { return keeping{p, err} }), o)
+		ctx := withPlace(t.Context(), func(p incremental.Place) incremental.Place { return keeping{p, err} })
+		_, err = Ship(ctx, o)
 		require.NoError(t, err)
 		require.Equal(t, 1, strings.Count(said.String(), "level="+c.level+` msg="temporary files`), "run %d: %s", run,
 			said)

@@ -251,8 +251,8 @@ func (t *Target) remove(ctx context.Context, name string) error {
 // Durable implements incremental.Place. It returns false when the server could not make a file of a Put durable.
 func (t *Target) Durable() bool { return !t.undurable.Load() }
 
-// Abilities states what SFTP can do: see [backend.AbilitiesOf]. Whether a particular server creates exclusively is left
-// to [backend.ProveExclusive].
+// Abilities states what SFTP can do: see [backend.AbilitiesOf]. Whether a particular server creates exclusively is
+// left to [backend.ProveExclusive].
 func (t *Target) Abilities() backend.Abilities { return backend.FileSystem }
 
 // Close implements incremental.Place.
