@@ -159,5 +159,5 @@ func localPath(where string) (string, error) {
 	}
 	next := fmt.Sprintf("a directory of another host is written sftp://%s%s; a directory of that name here ./%s",
 		before, after, where)
-	return "", &fault.Error{What: what, Next: fault.Text(next)}
+	return "", &fault.Error{What: what, Next: next}
 }

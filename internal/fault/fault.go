@@ -31,8 +31,10 @@ type Error struct {
 	Kind error  // one of the kinds above; nil for a plain failure
 	What string // the failure and its place: file, offset, tid
 	Kept string // a sentence about the data that is unchanged, without a full stop; may be empty
-	Next Step   // the next step; may be empty
+	Next string // the next step, which Remedy sets; may be empty
 	Err  error  // the cause; may be nil
+
+	step Step // Next with its commands
 
 	origin  [1]uintptr // the call of New
 	subject string
@@ -81,7 +83,8 @@ func (e *Error) Keeping(format string, args ...any) *Error {
 
 // Remedy sets the next step, as Stepf formats it, and returns e.
 func (e *Error) Remedy(format string, args ...any) *Error {
-	e.Next = Stepf(format, args...)
+	e.step = Stepf(format, args...)
+	e.Next = e.step.String()
 	return e
 }
 
@@ -118,7 +121,14 @@ func Stopped(ctx context.Context, err error) error {
 func Kept(err error) string { return note(err, func(e *Error) string { return e.Kept }) }
 
 // NextStep returns the first next step in the chain of err, or the zero Step.
-func NextStep(err error) Step { return note(err, func(e *Error) Step { return e.Next }) }
+func NextStep(err error) Step {
+	return note(err, func(e *Error) Step {
+		if e.Next != e.step.String() { // a program has set the field
+			return Text(e.Next)
+		}
+		return e.step
+	})
+}
 
 // Next returns NextStep as text, for a log or a stored record. Its commands cannot be completed any more.
 func Next(err error) string { return NextStep(err).String() }
