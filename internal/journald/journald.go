@@ -26,7 +26,7 @@ func Stderr() io.Writer {
 }
 
 // Stream writes the priority of Level before each line, and each message to W in one call. A writer that is wrapped
-// around it hides it from At and Handler: wrap W instead.
+// around it hides it from At and Handler: see Wrap.
 type Stream struct {
 	W     io.Writer
 	Level slog.Level
@@ -61,6 +61,14 @@ func At(w io.Writer, level slog.Level) io.Writer {
 		return Stream{s.W, level}
 	}
 	return w
+}
+
+// Wrap returns w with its output passed through another writer. A Stream stays one.
+func Wrap(w io.Writer, wrap func(io.Writer) io.Writer) io.Writer {
+	if s, ok := w.(Stream); ok {
+		return Stream{wrap(s.W), s.Level}
+	}
+	return wrap(w)
 }
 
 // Handler returns a handler that writes each record to w with the priority of its level. newHandler sets the format.
