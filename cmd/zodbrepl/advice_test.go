@@ -1,9 +1,11 @@
 package main
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"path/filepath"
 	"regexp"
@@ -13,32 +15,40 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
 )
 
 func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
-	backup := advisor{"data": "/srv/Data.fs", "repository": "/backups", "blobs": "/srv/my blobs"}
-	recovery := advisor{"data": "out.fs", "copy": "/share"}
+	backup := advisor{data: "/srv/Data.fs", repository: "/backups", blobs: "/srv/my blobs"}
+	recovery := advisor{data: "out.fs", copy: "/share"}
 	for name, c := range map[string]struct {
-		of         advisor
-		text, want string
+		of      advisor
+		command fault.Command
+		want    string
 	}{
-		"a command": {backup, "say so once: zodbrepl backup --adopt; or stop",
-			"say so once: zodbrepl backup --adopt -f /srv/Data.fs -r /backups --blobs '/srv/my blobs'; or stop"},
-		"the same one": {recovery,
-			"recover it: zodbrepl recover --at 03f6 (yesterday); or: zodbrepl recover --discard",
-			"recover it: zodbrepl recover --at 03f6 -r /share -o out.fs (yesterday); or: zodbrepl recover --discard " +
-				"-r /share -o out.fs"},
-		"it has some": {backup, "zodbrepl recover -r '/a b' --at 03f6", "zodbrepl recover -r '/a b' --at 03f6 " +
-			"-o /srv/Data.fs --blobs '/srv/my blobs'"},
-		"it has all":         {backup, "zodbrepl list -r /x, then look", "zodbrepl list -r /x, then look"},
-		"a copy is no place": {recovery, "zodbrepl backup --full", "zodbrepl backup --full"},
-		"another host":       {backup, "run on the master: zodbrepl backup", "run on the master: zodbrepl backup"},
-		"a sentence":         {backup, "zodbrepl verify reads all", "zodbrepl verify reads all"},
-		"a configuration": {advisor{"storage": "main"}, "run zodbrepl backup --full, then zodbrepl log -r /x",
-			"run zodbrepl backup --full --storage main, then zodbrepl log -r /x"},
+		"a command": {backup, fault.Run("backup", "--adopt"),
+			"backup --adopt -f /srv/Data.fs -r /backups --blobs '/srv/my blobs'"},
+		"the same one": {recovery, fault.Run("recover", "--at", "03f6"), "recover --at 03f6 -r /share -o out.fs"},
+		"it has some": {backup, fault.Run("recover", "-r", "/a b", "--at", "03f6"),
+			"recover -r '/a b' --at 03f6 -o /srv/Data.fs --blobs '/srv/my blobs'"},
+		"a value like an option": {recovery, fault.Run("recover", "--at", "-r"),
+			"recover --at -r -r /share -o out.fs"},
+		"it has all":         {backup, fault.Run("list", "-r", "/x"), "list -r /x"},
+		"it takes arguments": {backup, fault.Run("inspect", "--tail"), "inspect --tail"},
+		"a copy is no place": {recovery, fault.Run("backup", "--full"), "backup --full"},
+		"a configuration": {advisor{storage: "main"}, fault.Run("backup", "--full"),
+			"backup --full --storage main"},
+		"another database": {advisor{storage: "main"}, fault.Run("log", "-r", "/x"), "log -r /x"},
 	} {
-		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, c.of.complete(c.text)) })
+		t.Run(name, func(t *testing.T) { require.Equal(t, "zodbrepl "+c.want, c.of.complete(c.command).String()) })
+	}
+}
+
+func TestTheWordsOfANextStepDoNotDecideWhatIsCompleted(t *testing.T) {
+	for _, words := range []string{"%s", "from now on run %s and wait", "on this host: %s; there: zodbrepl backup"} {
+		err := advisor{storage: "main"}.explain(fault.New(nil, "failed").Remedy(words, fault.Run("verify")))
+		require.Equal(t, fmt.Sprintf(words, "zodbrepl verify --storage main"), fault.Next(err))
 	}
 }
 
@@ -74,6 +84,12 @@ func textsOfTheProgram(t *testing.T) (texts map[string]string) {
 				return true
 			}
 			s := text(e)
+			if call, ok := e.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "fault.Run" {
+				s = "zodbrepl"
+				for _, arg := range call.Args {
+					s += " " + text(arg)
+				}
+			}
 			if strings.Contains(s, "zodbrepl ") {
 				texts[files.Position(e.Pos()).String()] = verb.ReplaceAllString(s, "WORD")
 			}
@@ -85,41 +101,46 @@ func textsOfTheProgram(t *testing.T) (texts map[string]string) {
 	return texts
 }
 
-// A command that names the place of its work does not read the configuration, and needs all of its options.
-func TestTheCommandsInTheTextsAreWhole(t *testing.T) {
-	commands := newApp(nil, nil).Commands
+// suggested matches a command with its options and their values. What follows is the rest of a sentence.
+var suggested = regexp.MustCompile(`zodbrepl ([a-z-]+)((?: +--?[a-z][a-z-]*(?: [^-\s,;:)][^\s,;)]*)?)+)`)
+
+// commandsOfTheProgram calls check with each command in the sources that has options, and with their names.
+func commandsOfTheProgram(t *testing.T, check func(where string, c *command, options []string)) {
 	for where, text := range textsOfTheProgram(t) {
-		for _, rest := range strings.Split(text, "zodbrepl ")[1:] {
-			_, cmd, given := commandIn(commands, rest)
-			if cmd == nil || !slices.ContainsFunc([]string{"data", "repository", "from"}, func(name string) bool {
-				return slices.Contains(given, name)
-			}) {
-				continue
-			}
-			for _, f := range cmd.Flags {
-				if f, ok := f.(needed); ok && !slices.Contains(given, f.Name) {
-					t.Errorf("%s: zodbrepl %s\n\tlacks --%s", where, rest, f.Name)
+		for _, m := range suggested.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", ""), -1) {
+			if c := findCommand(m[1]); c != nil && c.name != "repozo" {
+				var options []string
+				for _, option := range regexp.MustCompile(` --?([a-z][a-z-]*)`).FindAllStringSubmatch(m[2], -1) {
+					options = append(options, option[1])
 				}
+				check(where, c, options)
 			}
 		}
 	}
 }
 
-// The options in the texts are those of their commands.
-func TestTheOptionsInTheTextsExist(t *testing.T) {
-	commands := newApp(nil, nil).Commands
-	line := regexp.MustCompile(`zodbrepl ([a-z-]+)((?: +--?[a-z][a-z-]*(?: [A-Z'][A-Z'-]*)?)+)`)
-	for where, text := range textsOfTheProgram(t) {
-		for _, m := range line.FindAllStringSubmatch(text, -1) {
-			i := slices.IndexFunc(commands, func(c *cli.Command) bool { return c.Name == m[1] })
-			if m[1] == "repozo" || i < 0 {
-				continue
-			}
-			for _, option := range regexp.MustCompile(` --?([a-z][a-z-]*)`).FindAllStringSubmatch(m[2], -1) {
-				require.True(t, option[1] == "help" || slices.ContainsFunc(commands[i].Flags, func(f cli.Flag) bool {
-					return slices.Contains(f.Names(), option[1])
-				}), "%s: %s has no option %s", where, m[1], option[1])
+// A command that names the place of its work does not read the configuration, and needs all of its options.
+func TestTheCommandsInTheTextsAreWhole(t *testing.T) {
+	commandsOfTheProgram(t, func(where string, c *command, options []string) {
+		has := func(name string) bool { return slices.Contains(options, name) }
+		if !slices.ContainsFunc([]string{"data", "f", "repository", "r", "from"}, has) {
+			return
+		}
+		for _, f := range flagsOf(c) {
+			if f, ok := f.(needed); ok && !slices.ContainsFunc(f.Names(), has) {
+				t.Errorf("%s: zodbrepl %s %s lacks --%s", where, c.name, options, f.Name)
 			}
 		}
-	}
+	})
+}
+
+// The options in the texts are those of their commands.
+func TestTheOptionsInTheTextsExist(t *testing.T) {
+	commandsOfTheProgram(t, func(where string, c *command, options []string) {
+		for _, option := range options {
+			if option != "help" && findFlag(flagsOf(c), option) == nil {
+				t.Errorf("%s: %s has no option %s", where, c.name, option)
+			}
+		}
+	})
 }

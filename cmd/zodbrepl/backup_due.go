@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/urfave/cli/v2"
@@ -10,17 +11,36 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// fullPolicy returns when the backup writes a full by itself.
-func fullPolicy(c *cli.Context) (p incremental.FullPolicy, err error) {
-	if p.Above = c.Int("full-above"); p.Above < 0 {
+// fullOptions say when a backup writes a full backup.
+type fullOptions struct {
+	full              bool
+	fullEvery, fullAt string
+	fullAbove         int
+}
+
+func (o *fullOptions) fullFlags() []cli.Flag {
+	return []cli.Flag{
+		boolFlag(&o.full, "full F", "write a full, which begins a new chain"),
+		textFlag(&o.fullEvery, "full-every", "",
+			"write a full by itself when the newest chain has that `AGE`: 30d, 1m, 1y5m7d2h"),
+		intFlag(&o.fullAbove, "full-above", 0, "write a full by itself when the deltas of the newest chain take more "+
+			"than `PERCENT` of the size of its full"),
+		textFlag(&o.fullAt, "full-at", "", "write a full that is due by itself only at these `TIMES` of the day: "+
+			"02:00-05:00, in local time. If that was not possible for two days, it is written at any time"),
+	}
+}
+
+// policy returns when the backup writes a full by itself.
+func (o *fullOptions) policy() (p incremental.FullPolicy, err error) {
+	if p.Above = o.fullAbove; p.Above < 0 {
 		return p, fault.New(fault.Usage, "backup: --full-above %d is less than 0", p.Above)
 	}
-	if age := c.String("full-every"); age != "" {
+	if age := o.fullEvery; age != "" {
 		if p.Every, err = incremental.ParseAge(age); err != nil {
 			return p, err
 		}
 	}
-	if times := c.String("full-at"); times != "" {
+	if times := o.fullAt; times != "" {
 		p.At, err = incremental.ParseTimeOfDay(times)
 	}
 	return p, err
@@ -35,16 +55,30 @@ type fullTurn struct {
 	come    bool // the backup of that database makes it now
 }
 
-type fullTurnKey struct{}
-
-func withFullTurn(ctx context.Context) (context.Context, *fullTurn) {
-	turn := &fullTurn{}
-	return context.WithValue(ctx, fullTurnKey{}, turn), turn
+// backupAll backs up each database, and then makes the full backup whose turn it is.
+func backupAll(ctx context.Context, r *request) error {
+	var turn *fullTurn
+	do := actionOf(func(ctx context.Context, o *backupOptions, out *console) (any, error) {
+		return runBackup(ctx, o, out, turn)
+	})
+	if !r.isForSeveral() {
+		return r.forEach(ctx, do)
+	}
+	turn = &fullTurn{}
+	b := newBatch(r)
+	b.run(ctx, r.jobs, do)
+	if turn.come = turn.storage != "" && ctx.Err() == nil; turn.come {
+		i := slices.IndexFunc(r.jobs, func(j job) bool { return j.storage == turn.storage })
+		b.run(ctx, r.jobs[i:i+1], do)
+	}
+	return b.end(ctx)
 }
 
 // withDueFull runs a backup, which ships what it has made, and another one for the full that is due then.
-func withDueFull(c *cli.Context, backup func(incremental.DueFull) (backupDocument, error)) (backupDocument, error) {
-	turn, several := c.Context.Value(fullTurnKey{}).(*fullTurn)
+// A nil turn is that of the only database.
+func (turn *fullTurn) withDueFull(storage string,
+	backup func(incremental.DueFull) (backupDocument, error)) (backupDocument, error) {
+	several := turn != nil
 	var out backupDocument
 	if !several || !turn.come {
 		var err error
@@ -55,7 +89,7 @@ func withDueFull(c *cli.Context, backup func(incremental.DueFull) (backupDocumen
 			turn.mu.Lock()
 			defer turn.mu.Unlock()
 			if turn.storage == "" || out.Due.Since.Before(turn.due.Since) {
-				turn.due, turn.storage = out.Due, c.String("storage")
+				turn.due, turn.storage = out.Due, storage
 			}
 			return out, nil
 		}

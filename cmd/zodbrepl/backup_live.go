@@ -1,144 +1,172 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/hook"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 	"zodbrepl/transport/live"
-	"zodbrepl/transport/ssh"
 )
 
-func liveFlags() []cli.Flag {
+// liveOptions are those of backup --live.
+type liveOptions struct {
+	httpOptions
+	live                                 bool
+	incrementSize                        string
+	incrementEvery, durableEvery, maxLag time.Duration
+}
+
+func (o *liveOptions) liveFlags() []cli.Flag {
 	return append([]cli.Flag{
-		&cli.BoolFlag{Name: "live",
-			Usage: "stay, and bring each commit to the repository and the targets at once (service)"},
-		&cli.DurationFlag{Name: "increment-every", Value: live.DefaultEvery,
-			Usage: "with --live: make an increment after `TIME`"},
-		&cli.StringFlag{Name: "increment-size", Value: "16M",
-			Usage: "with --live: make an increment when `SIZE` was committed since the last one"},
-		&cli.DurationFlag{Name: "durable-every", Value: live.DefaultDurableEvery,
-			Usage: "with --live: of many commits, a repository makes those of `TIME` durable at once; 0: each"},
-		&cli.DurationFlag{Name: "max-lag", Value: monitor.DefaultMaxLag,
-			Usage: "with --live: it is unhealthy if commits do not arrive at a target for longer than this `TIME`"},
-	}, httpFlags(&cli.StringFlag{Name: "http",
-		Usage: "with --live: answer as zodbrepl serve does at `HOST:PORT`; without HOST on the loopback interface " +
-			"only"})...)
+		boolFlag(&o.live, "live", "stay, and bring each commit to the repository and the targets at once (service)"),
+		timeFlag(&o.incrementEvery, "increment-every", live.DefaultEvery,
+			"with --live: make an increment after `TIME`"),
+		textFlag(&o.incrementSize, "increment-size", "16M",
+			"with --live: make an increment when `SIZE` was committed since the last one"),
+		timeFlag(&o.durableEvery, "durable-every", live.DefaultDurableEvery,
+			"with --live: of many commits, a repository makes those of `TIME` durable at once; 0: each"),
+		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
+			"with --live: it is unhealthy if commits do not arrive at a target for longer than this `TIME`"),
+	}, o.httpFlags("",
+		"with --live: answer as zodbrepl serve does at `HOST:PORT`; without HOST on the loopback interface only")...)
 }
 
 // asService is the result of a service: a signal is its end and no failure, also before it has begun.
-func asService(c *cli.Context, err error) error {
-	if c.Context.Err() != nil && errors.Is(err, context.Canceled) {
+func asService(ctx context.Context, err error) error {
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil
 	}
 	return err
 }
 
-// backupLive runs until a signal ends it, or this master has handed over.
-func backupLive(c *cli.Context, o incremental.BackupOptions, targets []string, to ssh.Options) error {
-	if _, several := c.Context.Value(fullTurnKey{}).(*fullTurn); several {
-		return fault.New(fault.Usage, "backup --live is for one database").Keeping("nothing was backed up").
-			Remedy("name it with --storage, and run one service for each")
+// runLive runs until a signal ends it, or this master has handed over.
+func (b *backup) runLive(ctx context.Context) error {
+	size, err := transport.ParseRate(b.incrementSize)
+	if err != nil || size > live.MaxSize || b.incrementEvery <= 0 {
+		return fault.New(fault.Usage, "--increment-size %s, --increment-every %s", b.incrementSize, b.incrementEvery).
+			Because(err).Remedy("give a size up to 32MiB, and a time, as 5m")
 	}
-	size, err := transport.ParseRate(c.String("increment-size"))
-	if err != nil || size > live.MaxSize || c.Duration("increment-every") <= 0 {
-		return fault.New(fault.Usage, "--increment-size %s, --increment-every %s", c.String("increment-size"),
-			c.Duration("increment-every")).Because(err).Remedy("give a size up to 32MiB, and a time, as 5m")
-	}
-	log := logTo(c, c.App.ErrWriter, slog.LevelInfo)
-	o.Log = log
-	lo := live.Options{Data: o.Data, Repository: o.Repository, Every: c.Duration("increment-every"), Size: size,
-		DurableEvery: c.Duration("durable-every"), Blobs: o.Blobs, Replaced: o.Replaced, Log: log}
-	observer := &monitor.Live{MaxLag: c.Duration("max-lag"), Places: 1 + len(targets)}
-	lo.Observer = observer
-	o.Moved = observer.Moved
-	var pruning sync.Mutex
-	prune := func() { // the journal goes on meanwhile
-		if !pruning.TryLock() {
-			return
-		}
-		go func() {
-			defer pruning.Unlock()
-			if c.Bool("prune") {
-				if err := pruneRepository(c, o.Repository); err != nil && c.Context.Err() == nil {
-					log.Error("the daily prune failed", "repository", o.Repository, "err", err, "next",
-						fault.Next(err))
-				}
-			}
-			var shipped []transport.TargetResult
-			for _, where := range targets {
-				shipped = append(shipped, transport.TargetResult{Target: where})
-			}
-			pruneTargets(c, o.Repository, shipped)
-		}()
-	}
-	hooks := newTrail(c)
-	defer hooks.end()
-	lo.Backup = func(ctx context.Context, delivered history.Boundary) error {
-		due := incremental.DueFull{}
-		o.Delivered = delivered
-		for {
-			o.Due = due
-			res, err := node.Backup(ctx, o)
-			if ctx.Err() == nil {
-				hooks.add(hook{"after", "backup", backupDocument{BackupResult: res}, err})
-			}
-			if err != nil {
-				if !live.IsFinal(err) { // else it is that of the command
-					countFailure(c, err)
-				}
-				return err
-			}
-			tellFull(log, res)
-			if res.Due.Reason == "" || due.Reason != "" {
-				prune()
-				return res.Damage
-			}
-			due = res.Due
-		}
-	}
-	for _, where := range targets {
-		place, err := transport.Open(where, to)
+	log, repo := b.out.serviceLogger(), b.base.Repository
+	observer := &monitor.Live{MaxLag: b.maxLag, Places: 1 + len(b.targets)}
+	b.base.Log, b.base.Moved = log, observer.Moved
+	hooks := b.out.notifier.Hooks.Trail(ctx)
+	defer hooks.End()
+	o := live.Options{Data: b.data, Repository: repo, Every: b.incrementEvery, Size: size,
+		DurableEvery: b.durableEvery, Blobs: b.base.Blobs, Replaced: b.replaced, Log: log, Observer: observer,
+		Backup: b.liveIncrements(ctx, hooks)}
+	for _, where := range b.targets {
+		place, err := transport.OpenWith(where, b.to)
 		if err != nil {
 			return err
 		}
 		defer place.Close()
-		so := transport.ShipOptions{Repository: o.Repository, Targets: []string{where}, Options: to, Log: logger(c),
-			Replaced: o.Replaced, Blobs: o.Blobs.Directory}
-		lo.Targets = append(lo.Targets, live.Target{Place: place, Ship: func(ctx context.Context, known bool) error {
-			so := so
-			so.Known = known
-			_, err := transport.Ship(ctx, so)
+		o.Targets = append(o.Targets, live.Target{Place: place, Ship: func(ctx context.Context, known bool) error {
+			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: repo, Targets: []string{where},
+				Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known})
 			return err
 		}})
 	}
-	stop, err := serveLive(c, observer, log)
+	stop, err := b.serveLive(ctx, observer, log)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	log.Info("backing up live", "data", o.Data, "repository", o.Repository)
-	before, _, err := node.ReadState(o.Data)
+	log.Info("backing up live", "data", b.data, "repository", repo)
+	before, _, err := node.ReadState(b.data)
 	if err != nil {
 		return err
 	}
-	end := lookOutLive(c, observer, log)
-	err = live.Run(c.Context, lo)
+	end := lookOutLive(ctx, b.out.notifier, observer, log)
+	err = live.Run(ctx, o)
 	end()
-	after, _, failed := node.ReadState(o.Data)
+	after, _, failed := node.ReadState(b.data)
 	if errors.Is(err, fault.Refused) && failed == nil && after.Role == node.Standby && before.Role != node.Standby {
-		log.Info("this host was the master and is a standby now: the backup ends", "data", o.Data, "next",
+		log.Info("this host was the master and is a standby now: the backup ends", "data", b.data, "next",
 			"start zodbrepl watch here")
 		return nil
 	}
 	return err
+}
+
+// liveIncrements returns the function that makes an increment, and a full backup if one is due then. service is the
+// context of the command: the daily prune outlives the call that starts it.
+func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(context.Context,
+	history.Boundary) error {
+	var pruning sync.Mutex
+	return func(ctx context.Context, delivered history.Boundary) error {
+		o := b.base
+		for o.Delivered = delivered; ; {
+			res, err := node.Backup(ctx, o)
+			if ctx.Err() == nil {
+				hooks.Add(hook.Spec{Name: "after", Operation: "backup", Command: b.after,
+					Result: backupDocument{BackupResult: res}, Err: err})
+			}
+			if err != nil {
+				if !live.IsFinal(err) { // else it is that of the command
+					countFailure(service, b.backupOptions, err)
+				}
+				return err
+			}
+			tellFull(o.Log, res)
+			if res.Due.Reason != "" && o.Due.Reason == "" {
+				o.Due = res.Due
+				continue
+			}
+			if pruning.TryLock() {
+				go func() { // the journal goes on meanwhile
+					defer pruning.Unlock()
+					b.pruneLive(service)
+				}()
+			}
+			return res.Damage
+		}
+	}
+}
+
+func (b *backup) pruneLive(ctx context.Context) {
+	daily, log := dailyPrune{&b.common, b.out, b.base.Repository}, b.base.Log
+	if b.prune {
+		if err := daily.ofRepository(ctx); err != nil && ctx.Err() == nil {
+			log.Error("the daily prune failed", "repository", daily.repo, "err", err, "next", fault.Next(err))
+		}
+	}
+	if b.pruneTargets {
+		var shipped []transport.TargetResult
+		for _, where := range b.targets {
+			shipped = append(shipped, transport.TargetResult{Target: where})
+		}
+		daily.ofTargets(ctx, shipped)
+	}
+}
+
+// serveLive answers over HTTP as serve does for this database, with the limits of the configuration, until stop is
+// called.
+func (b *backup) serveLive(ctx context.Context, l *monitor.Live, log *slog.Logger) (stop func(), err error) {
+	if b.http == "" {
+		return func() {}, nil
+	}
+	o, err := resolve[*serveOptions](serveCommand(), &b.common)
+	if err != nil {
+		return nil, err
+	}
+	o.data, o.repository, o.blobs = b.data, b.repository, cmp.Or(b.blobs, o.blobs)
+	o.targets, o.maxLag = b.targets, b.maxLag
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	board := newBoard(ctx, []observed{{&o.nodeOptions, new(timeout.Probes), b.to.Log}}, o.refresh)
+	board.Live = l
+	return board.serve(ctx, b.command, b.httpOptions, log)
 }

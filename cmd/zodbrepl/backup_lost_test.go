@@ -22,7 +22,7 @@ func TestARepositoryThatIsLostAsABackupStartsContinuesTheHistoryOfItsTarget(t *t
 	require.NoError(t, os.Mkdir(target, 0o755))
 	backup := []string{"zodbrepl", "backup", "-f", data, "-r", repo, "--ship", target}
 	require.NoError(t, grow(data, true, 2, 300, "", false))
-	require.NoError(t, execute(t.Context(), backup, io.Discard, io.Discard, ""))
+	require.NoError(t, execute(t.Context(), backup, io.Discard, io.Discard))
 	require.NoError(t, grow(data, false, 1, 300, "", false))
 
 	lose := sync.OnceFunc(func() {
@@ -34,7 +34,7 @@ func TestARepositoryThatIsLostAsABackupStartsContinuesTheHistoryOfItsTarget(t *t
 		return opened
 	})
 	var errs strings.Builder
-	require.NoError(t, execute(ctx, backup, io.Discard, &errs, ""))
+	require.NoError(t, execute(ctx, backup, io.Discard, &errs))
 	require.Contains(t, errs.String(), "it continues the history that a target holds")
 	recovered := filepath.Join(dir, "recovered.fs")
 	zodbrepl(t, "recover", "-r", target, "-o", recovered)

@@ -6,28 +6,28 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/urfave/cli/v2"
 	"github.com/vbauerster/mpb/v8"
 	"github.com/vbauerster/mpb/v8/decor"
 
 	"zodbrepl/incremental"
+	"zodbrepl/internal/units"
 )
 
 // bars are the progress bars on a terminal, one below the other.
 type bars struct{ *mpb.Progress }
 
 // newBars returns nil, for no bars, unless standard error is a terminal.
-func newBars(c *cli.Context) *bars {
-	if !isTerminal(c.App.ErrWriter) || c.Bool("json") {
+func (c *console) newBars() *bars {
+	if !isTerminal(c.stderr) || c.json {
 		return nil
 	}
-	return &bars{mpb.New(mpb.WithOutput(c.App.ErrWriter), mpb.WithRefreshRate(barTick))}
+	return &bars{mpb.New(mpb.WithOutput(c.stderr), mpb.WithRefreshRate(barTick))}
 }
 
 // logWriter writes log lines above the bars while bars are shown.
-func (b *bars) logWriter(c *cli.Context) io.Writer {
+func (b *bars) logWriter(c *console) io.Writer {
 	if b == nil {
-		return c.App.ErrWriter
+		return c.stderr
 	}
 	return b.Progress
 }
@@ -110,14 +110,14 @@ func (r *rate) add(now time.Time, done, total int64) string {
 	left := time.Duration(float64(total-done) / (moved / took) * float64(time.Second))
 	text := r.text
 	if text == nil {
-		text = bytesText
+		text = units.Bytes
 	}
 	return " " + text(int64(moved/took)) + "/s, " + left.Round(time.Second).String() + " left"
 }
 
 // progress shows a bar on a terminal, and nothing elsewhere. Call done at the end.
-func progress(c *cli.Context, what string) (tell incremental.Progress, done func()) {
-	b := newBars(c)
+func (c *console) progress(what string) (tell incremental.Progress, done func()) {
+	b := c.newBars()
 	if b == nil {
 		return nil, func() {}
 	}
@@ -126,9 +126,9 @@ func progress(c *cli.Context, what string) (tell incremental.Progress, done func
 }
 
 // siteProgress is progress for a Data.fs and its blobs. Their bar is there when the first of them is.
-func siteProgress(c *cli.Context, what string) (data incremental.Progress, blobs func(done, total, bytes int64),
+func (c *console) siteProgress(what string) (data incremental.Progress, blobs func(done, total, bytes int64),
 	done func()) {
-	b := newBars(c)
+	b := c.newBars()
 	if b == nil {
 		return nil, nil, func() {}
 	}
@@ -139,7 +139,7 @@ func siteProgress(c *cli.Context, what string) (data incremental.Progress, blobs
 			all = append(all, b.add("blobs"))
 			all[1].rate.text = func(n int64) string { return fmt.Sprint(n) }
 		}
-		all[1].set(n, total, func() string { return fmt.Sprintf("%d of %d, %s", n, total, bytesText(bytes)) })
+		all[1].set(n, total, func() string { return fmt.Sprintf("%d of %d, %s", n, total, units.Bytes(bytes)) })
 	}
 	return data, blobs, func() { b.end(all...) }
 }

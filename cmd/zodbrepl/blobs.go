@@ -10,33 +10,34 @@ import (
 	"zodbrepl/restore/node"
 )
 
+// blobOptions say how a command treats blobs, besides their directory.
+type blobOptions struct{ noBlobs, skipMissingBlobs, blobLink bool }
+
 // blobFlags are the flags of a command that backs up.
-func blobFlags() []cli.Flag {
+func (o *blobOptions) blobFlags(dir *string) []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "blobs",
-			Usage: "also back up the blobs that the transactions name, from the blob directory `DIR`"},
-		&cli.BoolFlag{Name: "no-blobs", Usage: "do not warn that blobs are not backed up: other means keep them"},
-		&cli.BoolFlag{Name: "skip-missing-blobs",
-			Usage: "back up without the blobs that the directory lacks; the repository names them as missing"},
-		&cli.BoolFlag{Name: "blob-link",
-			Usage: "give blobs a second name (hard link) in the repository, where it is on their file system, in " +
-				"place of a copy. Damage to one is damage to both"},
+		textFlag(dir, "blobs", "", "also back up the blobs that the transactions name, from the blob directory `DIR`"),
+		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not backed up: other means keep them"),
+		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
+			"back up without the blobs that the directory lacks; the repository names them as missing"),
+		boolFlag(&o.blobLink, "blob-link", "give blobs a second name (hard link) in the repository, where it is on "+
+			"their file system, in place of a copy. Damage to one is damage to both"),
 	}
 }
 
-// blobOptions returns what the flags say. watched is the blob directory of a node that was a standby: the backups of a
-// promoted one have its blobs, also if nobody thinks of them during a failover. nil: none is known.
-func blobOptions(c *cli.Context, watched *node.Blobs) (incremental.BlobOptions, error) {
-	o := incremental.BlobOptions{Directory: c.String("blobs"), None: c.Bool("no-blobs"), Link: c.Bool("blob-link"),
-		SkipMissing: c.Bool("skip-missing-blobs"), Told: new(sync.Once)}
-	if watched != nil && o.Directory == "" && !o.None {
-		o.Directory = watched.Directory
+// blobsIn returns what the options say about the blob directory dir. watched is that of a node that was a standby: the
+// backups of a promoted one have its blobs, also if nobody thinks of them during a failover. nil: none is known.
+func (o *blobOptions) blobsIn(dir string, watched *node.Blobs) (incremental.BlobOptions, error) {
+	b := incremental.BlobOptions{Directory: dir, None: o.noBlobs, Link: o.blobLink, SkipMissing: o.skipMissingBlobs,
+		Told: new(sync.Once)}
+	if watched != nil && b.Directory == "" && !b.None {
+		b.Directory = watched.Directory
 	}
 	switch {
-	case o.Directory != "" && o.None:
-		return o, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
-	case o.Directory == "" && (o.Link || o.SkipMissing):
-		return o, fault.New(fault.Usage, "--blob-link and --skip-missing-blobs need --blobs")
+	case b.Directory != "" && b.None:
+		return b, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
+	case b.Directory == "" && (b.Link || b.SkipMissing):
+		return b, fault.New(fault.Usage, "--blob-link and --skip-missing-blobs need --blobs")
 	}
-	return o, nil
+	return b, nil
 }

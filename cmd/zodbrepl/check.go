@@ -2,39 +2,27 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"slices"
+	"log/slog"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/monitor"
-	"zodbrepl/transport"
 )
 
-func checkCommand() *cli.Command {
-	textfile := &cli.StringFlag{Name: "textfile",
-		Usage: "write the result as metrics to `FILE`, for Prometheus' node_exporter, and print none"}
-	flags := judgedFlags()
-	flags[0] = flags[0].(needed).StringFlag // a host may see a repository only
-	cmd := command(&cli.Command{
-		Name:  "check",
-		Usage: "report the protection of a database to monitoring",
-		Flags: withPlace(append(flags,
-			&cli.BoolFlag{Name: "preflight",
-				Usage: "before going live: try everything that this host will need, as the master or as a standby"},
-			textfile, jsonFlag)...),
-		Action: checkAction,
-	}, nil, `Prints one line, as the plug-ins of Nagios, Icinga, Checkmk and Xymon do, and
+func checkCommand() *command {
+	return &command{
+		name:  "check",
+		usage: "report the protection of a database to monitoring",
+		text: `Prints one line, as the plug-ins of Nagios, Icinga, Checkmk and Xymon do, and
 behind it a line for each problem with its remedy. On a master it compares
 Data.fs with its repository, with each target and with the standbys that
 follow them. On a standby it compares Data.fs with the repository that watch
@@ -49,210 +37,60 @@ repository it writes a small file, and removes it.
 
 With --textfile, for cron, it ends with 0 when FILE is written, whatever the
 result is. FILE has all databases, and its name ends in .prom.`,
-		"zodbrepl check -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb")
-	text, _, _ := strings.Cut(cmd.Description, "\n\nExit codes:")
-	cmd.Description = text + "\n\nExit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
-		"    3  UNKNOWN, also when the command line is wrong"
-	configure := cmd.Before
-	cmd.Before = func(c *cli.Context) error {
-		file := c.String(textfile.Name)
-		if file != "" && !strings.HasSuffix(file, ".prom") {
-			return fault.New(fault.Usage, "check: --textfile %s: node_exporter reads only files that end in .prom",
-				file)
-		}
-		if file != "" && c.Bool("preflight") {
-			return fault.New(fault.Usage, "check: --textfile is for cron, and --preflight for a person")
-		}
-		run := c.Context.Value(checkKey{}).(*check)
-		run.textfile = file // also when configure fails
-		err := configure(c)
-		if names, ok := c.App.Metadata["storages"].([]string); ok {
-			run.storages = names
-		}
-		return err
-	}
-	return cmd
-}
-
-// judgedFlags are the options that name a node and its limits.
-func judgedFlags() []cli.Flag {
-	return append([]cli.Flag{
-		dataFlag("the node's `DATA.FS`"),
-		&cli.StringFlag{Name: "from",
-			Usage: "the `REPOSITORY` that a standby follows; by default the one that watch followed"},
-		&cli.StringFlag{Name: "blobs", Usage: "the blob directory `DIR` of the Data.fs"},
-		&cli.DurationFlag{Name: "max-age", Value: 15 * time.Minute,
-			Usage: "CRITICAL when a transaction is older than `TIME`, and a repository lacks it"},
-		&cli.DurationFlag{Name: "max-lag", Value: monitor.DefaultMaxLag,
-			Usage: "CRITICAL when a standby has lacked something for longer than `TIME`"},
-		&cli.StringFlag{Name: "max-drill-age",
-			Usage: "CRITICAL when no zodbrepl drill has succeeded for that `AGE`: 30d. By default none is needed"},
-		&cli.StringFlag{Name: "max-verify-age",
-			Usage: "CRITICAL when zodbrepl verify --max-time has not read all of the repository for that " +
-				"`AGE`. By default it need not"},
-		&cli.StringFlag{Name: "min-free", Value: "1G",
-			Usage: "CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"},
-		&cli.StringFlag{Name: "min-free-for", Value: "7d",
-			Usage: "WARNING when a disk with a repository is full within `AGE`, at the rate of the last days"},
-	}, masterFlags()...)
-}
-
-// masterFlags are the options that name what a master writes to.
-func masterFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: "repository", Aliases: []string{"r"},
-			Usage: "the `REPOSITORY` that a master backs up into"},
-		&cli.StringSliceFlag{Name: "target", Usage: "a `TARGET` that a master ships to; may be repeated"},
+		example: "zodbrepl check -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb",
+		ownCodes: "Exit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
+			"    3  UNKNOWN, also when the command line is wrong",
+		options: func() options { return &checkOptions{} },
 	}
 }
 
-// withPlaces calls do with the places that the options name. Each is asked for a short time only.
-func withPlaces(c *cli.Context, do func([]monitor.Place) error) error {
-	o, err := targetOptions(c)
-	if err != nil {
-		return err
-	}
-	var places []monitor.Place
-	for i, where := range slices.Concat([]string{c.String("repository")}, c.StringSlice("target")) {
-		if i == 0 && where == "" {
-			continue
-		}
-		place, err := openBriefly(c, where, o)
-		if err != nil {
-			return err
-		}
-		defer place.Close()
-		places = append(places, monitor.Place{Source: place, Local: transport.LocalDir(where)})
-	}
-	return do(places)
+type checkOptions struct {
+	nodeOptions
+	preflight bool
+	textfile  string
 }
 
-// checked is the result of check for one database.
-type checked struct {
-	Storage string `json:"storage,omitempty"`
-	monitor.Verdict
-	status *monitor.Status // nil: it could not be read
-	err    error           // why
-	label  string          // the database in the metrics
+func (o *checkOptions) flags() []cli.Flag {
+	return o.withPlace(append(o.nodeFlags(),
+		boolFlag(&o.preflight, "preflight",
+			"before going live: try everything that this host will need, as the master or as a standby"),
+		textFlag(&o.textfile, "textfile", "",
+			"write the result as metrics to `FILE`, for Prometheus' node_exporter, and print none"),
+		o.jsonFlag())...)
 }
 
-// check is a run of the command for one or several databases.
-type check struct {
-	mu       sync.Mutex // guards results and json: several databases may be checked at the same time
-	results  []checked
-	storages []string // the databases in their order, if there are several
-	json     bool     // they are printed already
-	textfile string   // "" for none
-}
-
-// checkKey is the key of the context under which the check is.
-type checkKey struct{}
-
-// mustNameNode returns an error unless the options name a node, or else a repository alone.
-func mustNameNode(c *cli.Context) error {
-	if c.String("data") != "" || c.String("repository") != "" && c.String("from") == "" {
+func (o *checkOptions) checkTextfile() error {
+	switch {
+	case o.textfile == "":
 		return nil
-	}
-	return fault.New(fault.Usage, "%s: --data is required", c.Command.Name).
-		Remedy("give it, or only --repository to see what a repository has")
-}
-
-// storageLabel returns the label of a database in the metrics: its name, or its path if it has none.
-func storageLabel(c *cli.Context) string {
-	return cmp.Or(c.String("storage"), c.String("data"), c.String("repository"))
-}
-
-func checkAction(c *cli.Context) error {
-	read := readChecked
-	if c.Bool("preflight") {
-		read = preflight
-	}
-	var result checked
-	err := mustNameNode(c)
-	if err == nil {
-		result, err = read(c)
-	}
-	if err != nil {
-		return err
-	}
-	run := c.Context.Value(checkKey{}).(*check)
-	run.mu.Lock()
-	defer run.mu.Unlock()
-	run.results = append(run.results, result)
-	if run.json = c.Bool("json"); run.json {
-		return report(c, result, nil)
+	case !strings.HasSuffix(o.textfile, ".prom"):
+		return fault.New(fault.Usage, "check: --textfile %s: node_exporter reads only files that end in .prom",
+			o.textfile)
+	case o.preflight:
+		return fault.New(fault.Usage, "check: --textfile is for cron, and --preflight for a person")
 	}
 	return nil
 }
 
-// readChecked reads the status of the node that the judgedFlags name, and judges it. The error is one of the options:
-// a status that cannot be read is a result.
-func readChecked(c *cli.Context) (checked, error) {
-	result := checked{Storage: c.String("storage"), label: storageLabel(c)}
-	at, err := incremental.Now()
-	if err != nil {
-		return result, err
-	}
-	limits, err := limitsOf(c, at)
-	if err != nil {
-		return result, err
-	}
-	var s monitor.Status
-	err = withPlaces(c, func(places []monitor.Place) error {
-		return onFollowed(func(c *cli.Context, from incremental.Place) error {
-			var err error
-			s, err = readStatus(c, from, places)
-			return err
-		})(c)
-	})
-	if err != nil {
-		result.err, result.Verdict = err, unknownVerdict(err)
-	} else {
-		result.status = &s
-		result.Verdict = s.Check(limits, at)
-	}
-	a := advisorOf(c)
-	for i, f := range result.Findings {
-		result.Findings[i].Next = a.complete(f.Next)
-	}
-	return result, nil
-}
-
-// unknownVerdict is the verdict on a database whose status cannot be read.
-func unknownVerdict(err error) monitor.Verdict {
-	return monitor.Verdict{Level: monitor.Unknown, Summary: err.Error(),
-		Findings: []monitor.Finding{{Level: monitor.Unknown, Text: err.Error(), Next: fault.Advice(err).String()}}}
-}
-
-func limitsOf(c *cli.Context, at time.Time) (monitor.Limits, error) {
-	limits := monitor.Limits{Age: c.Duration("max-age"), Lag: c.Duration("max-lag")}
-	var err error
-	if limits.Free, err = transport.ParseRate(c.String("min-free")); err != nil {
-		return limits, fault.New(fault.Usage, "%s: --min-free %q", c.Command.Name, c.String("min-free")).Because(err)
-	}
-	for option, limit := range map[string]*time.Duration{"max-drill-age": &limits.Drill,
-		"max-verify-age": &limits.Verified, "min-free-for": &limits.Full} {
-		if age := c.String(option); age != "" {
-			oldest, err := incremental.ParseAge(age)
-			if err != nil {
-				return limits, err
-			}
-			*limit = at.Sub(oldest.Before(at))
+// checkMain runs a command line of check. As a plug-in, check has its own exit codes, and prints its failure as a
+// result.
+func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
+	var failure bytes.Buffer
+	r, err := newRequest(args, stdout, &failure)
+	o := &checkOptions{}
+	if given, ok := r.options.(*checkOptions); ok {
+		if wrong := given.checkTextfile(); wrong != nil {
+			err = wrong
+		} else {
+			o = given // the text file also reports that the settings cannot be resolved
 		}
 	}
-	return limits, nil
-}
-
-// runCheck runs check, and returns its own exit codes.
-func runCheck(ctx context.Context, args []string, stdout io.Writer) int {
-	var run check
-	var failure bytes.Buffer
-	err := execute(context.WithValue(ctx, checkKey{}, &run), args, stdout, &failure, "")
-	slices.SortFunc(run.results, func(a, b checked) int {
-		return slices.Index(run.storages, a.Storage) - slices.Index(run.storages, b.Storage)
-	})
-	if run.textfile != "" {
-		if failed := run.writeTextfile(err); err == nil && failed == nil {
+	var results []checked
+	if err == nil && r.command != nil {
+		results, err = checkAll(ctx, r)
+	}
+	if err = r.fail(ctx, err); o.textfile != "" {
+		if failed := writeTextfile(o.textfile, results, err); err == nil && failed == nil {
 			return 0
 		} else if err == nil {
 			fmt.Fprintf(&failure, "zodbrepl: %s\n", fault.Explain(failed))
@@ -264,23 +102,54 @@ func runCheck(ctx context.Context, args []string, stdout io.Writer) int {
 		return int(monitor.Unknown)
 	}
 	level := monitor.OK
-	for _, r := range run.results {
-		level = monitor.Worst(level, r.Level)
+	for _, result := range results {
+		level = monitor.Worst(level, result.Level)
 	}
-	if len(run.results) > 0 && !run.json {
-		printChecked(&plain.Writer{W: stdout}, level, run.results)
+	if len(results) > 0 && !o.json {
+		printChecked(&plain.Writer{W: stdout}, level, results)
 	}
 	return int(level)
 }
 
+// checkAll returns the results of the databases in their order, without those that have an error.
+func checkAll(ctx context.Context, r *request) (results []checked, err error) {
+	var done sync.Map // by options: several databases may be checked at the same time
+	err = each(func(ctx context.Context, o *checkOptions, out *console) error {
+		result, err := runCheck(ctx, o, out.logger())
+		if err != nil {
+			return err
+		}
+		if done.Store(o, result); o.json {
+			return out.report(result, nil)
+		}
+		return nil
+	})(ctx, r)
+	for _, j := range r.jobs {
+		if result, ok := done.Load(j.options); ok {
+			results = append(results, result.(checked))
+		}
+	}
+	return results, err
+}
+
+func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (checked, error) {
+	if err := o.mustNameNode(); err != nil {
+		return checked{}, err
+	}
+	if o.preflight {
+		return preflight(ctx, &o.nodeOptions, log)
+	}
+	return observed{nodeOptions: &o.nodeOptions, log: log}.read(ctx)
+}
+
 // writeTextfile writes the metrics of all databases. If the check itself has failed, they are followed by its level.
-func (run *check) writeTextfile(checkErr error) error {
-	now, err := incremental.Now()
+func writeTextfile(path string, results []checked, checkErr error) error {
+	now, err := clock.Now()
 	if err != nil {
 		return err
 	}
 	m := monitor.Metrics{}
-	for _, r := range run.results {
+	for _, r := range results {
 		m.SetVerdict(r.label, r.Verdict, now)
 		if r.status != nil {
 			m.SetStatus(r.label, *r.status, r.Verdict)
@@ -289,8 +158,8 @@ func (run *check) writeTextfile(checkErr error) error {
 	if checkErr != nil {
 		m.SetVerdict("", monitor.Verdict{Level: monitor.Unknown}, now)
 	}
-	if err := durable.WritePublic(run.textfile, []byte(m.String())); err != nil {
-		return fault.New(nil, "check: --textfile").Because(err).Keeping("%s is unchanged", run.textfile).
+	if err := durable.WritePublic(path, []byte(m.String())); err != nil {
+		return fault.New(nil, "check: --textfile").Because(err).Keeping("%s is unchanged", path).
 			Remedy("give the directory of node_exporter's --collector.textfile.directory, and run check as a user " +
 				"that may write to it")
 	}

@@ -2,21 +2,21 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/units"
 )
 
-func checkFSCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:   "check-fs",
-		Usage:  "check the structure of a Data.fs",
-		Flags:  []cli.Flag{dataFlag("the `DATA.FS` to check"), jsonFlag},
-		Action: checkFSAction,
-	}, nil, `Reads every header and applies the rules of ZODB's fstest and more: lengths,
+func checkFSCommand() *command {
+	return &command{
+		name:  "check-fs",
+		usage: "check the structure of a Data.fs",
+		text: `Reads every header and applies the rules of ZODB's fstest and more: lengths,
 positions, the order of the tids, and back pointers, which must lead to
 records of the same object. It prints the first fault with its offset and
 tid, and a summary. It does not read the data of the records.
@@ -29,22 +29,32 @@ record is wrong causes a warning only, since packs leave such records.
 A pack by ZODB can change the current data of an object if two undos were
 made in one transaction and a later undo goes back to it. check-fs names such
 objects, and the time from which on a pack is safe. This is no fault.`,
-		"zodbrepl check-fs -f /srv/zeo/Data.fs", 4)
+		example: "zodbrepl check-fs -f /srv/zeo/Data.fs",
+		codes:   []int{4},
+		options: func() options { return &checkFSOptions{} },
+		run:     each(runCheckFS),
+	}
 }
 
-func checkFSAction(c *cli.Context) error {
-	f, closer, err := filestorage.Open(c.String("data"))
+type checkFSOptions struct{ common }
+
+func (o *checkFSOptions) flags() []cli.Flag {
+	return []cli.Flag{o.dataFlag("the `DATA.FS` to check"), o.jsonFlag()}
+}
+
+func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
+	f, closer, err := filestorage.Open(o.data)
 	if err != nil {
 		return unreadable(err)
 	}
 	defer closer.Close()
-	tell, done := progress(c, "check-fs")
-	h, err := f.CheckFile(c.Context, tell)
+	tell, done := out.progress("check-fs")
+	h, err := f.CheckFile(ctx, tell)
 	done()
-	if c.Context.Err() != nil {
+	if ctx.Err() != nil {
 		return err
 	}
-	return unreadable(cmp.Or(err, report(c, h, func(w io.Writer) { printHealth(w, h) })))
+	return unreadable(cmp.Or(err, out.report(h, func(w io.Writer) { printHealth(w, h) })))
 }
 
 // shownChanges is the number of objects that a pack changes which are printed.
@@ -62,7 +72,7 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 	if !h.OK {
 		good = "BAD"
 	}
-	fmt.Fprintf(w, "%s: %s, magic %s, %s; checked up to position %d\n", h.File, good, h.Magic, bytesText(h.Size),
+	fmt.Fprintf(w, "%s: %s, magic %s, %s; checked up to position %d\n", h.File, good, h.Magic, units.Bytes(h.Size),
 		h.End)
 	fmt.Fprintf(w, "%d transactions (%d packed), %d records (%d back pointers, %d deletions), %d objects\n",
 		h.Transactions, h.Packed, h.Records, h.BackPointers, h.Deletions, h.Objects)

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -17,178 +19,180 @@ import (
 
 const defaultConfig = "/etc/zodbrepl/zodbrepl.yaml"
 
-func configFlag() cli.Flag {
-	return &cli.StringFlag{Name: "config", EnvVars: []string{"ZODBREPL_CONFIG"}, Value: defaultConfig,
-		Usage: "the configuration `FILE`"}
+func (c *common) configFlag() cli.Flag {
+	f := textFlag(&c.config, "config", defaultConfig, "the configuration `FILE`")
+	f.EnvVars = []string{"ZODBREPL_CONFIG"}
+	return f
 }
 
-func storageFlag() cli.Flag {
-	return &cli.StringFlag{Name: "storage", EnvVars: []string{"ZODBREPL_STORAGE"},
-		Usage: "take the options that are not given from the database `NAME` of the configuration"}
+func (c *common) storageFlag() cli.Flag {
+	f := textFlag(&c.storage, "storage", "",
+		"take the options that are not given from the database `NAME` of the configuration")
+	f.EnvVars = []string{"ZODBREPL_STORAGE"}
+	return f
 }
 
-// isConfigurable reports whether a command has settings.
-func isConfigurable(command string) bool {
-	return slices.ContainsFunc(settings, func(s setting) bool { return s.option(command) != "" })
+// configFile is the configuration of a process. It is parsed once for all databases, and again only after a change.
+type configFile struct {
+	path string
+
+	mu     sync.Mutex
+	parsed fs.FileInfo // of the file before it was parsed; nil: it was not
+	file   config.File
+	index  map[string]int // of the databases in file, by name
+	odd    []oddity       // nil until oddities is called
 }
 
-// configurable gives a command the options for a configuration and for hooks, if it has settings.
-func configurable(cmd *cli.Command) {
-	if !isConfigurable(cmd.Name) {
-		return
+// read returns the configuration as it is now. A service must not prune by a retention that the operator has since
+// raised.
+func (c *configFile) read() (config.File, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.refresh()
+	return c.file, err
+}
+
+func (c *configFile) refresh() error {
+	now, _ := os.Stat(c.path) // readConfig reports the error
+	if was := c.parsed; was != nil && now != nil && os.SameFile(was, now) && was.ModTime().Equal(now.ModTime()) &&
+		was.Size() == now.Size() && was.Mode() == now.Mode() {
+		return nil
 	}
-	cmd.Flags = slices.Concat(cmd.Flags, hookFlags(cmd.Name), []cli.Flag{storageFlag(), configFlag()})
-	if slices.Contains(strings.Fields(forSeveral), cmd.Name) {
-		cmd.Flags = append(cmd.Flags, parallelFlag)
+	file, err := readConfig(c.path)
+	if err != nil {
+		return err
 	}
-	action := cmd.Action
-	cmd.Action = func(c *cli.Context) error {
-		if names, _ := c.App.Metadata["storages"].([]string); names != nil {
-			return onEach(c, names)
-		}
-		return withHooks(c, action)
+	c.parsed, c.file, c.index, c.odd = now, file, map[string]int{}, nil
+	for i, s := range file.Storages {
+		c.index[s.Name] = i
 	}
+	return nil
+}
+
+// storage returns the settings of a database as they are now.
+func (c *configFile) storage(name string) (config.Storage, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.refresh(); err != nil {
+		return config.Storage{}, err
+	}
+	i, ok := c.index[name]
+	if !ok {
+		return config.Storage{}, fault.New(fault.Usage, "%s has no database %q", c.path, name).
+			Remedy("zodbrepl config show lists them")
+	}
+	return c.file.Storages[i], nil
 }
 
 // configure sets the options that are not on the command line, from the environment, then from the configuration. That
 // is read if a database is named, or if the command line does not say where to work. If it has several databases, and
-// the command is for all of them, configure returns their names.
-func configure(c *cli.Context) (names []string, err error) {
-	if !isConfigurable(c.Command.Name) {
+// the command is for all of them, configure returns them instead.
+func (v *values) configure() (several []config.Storage, err error) {
+	if !isConfigurable(v.command.name) {
 		return nil, nil
 	}
-	if err := setFromEnvironment(c); err != nil {
+	if err := v.setFromEnvironment(); err != nil {
 		return nil, err
 	}
-	name := c.String("storage")
-	if name == "" && slices.ContainsFunc([]string{"data", "repository", "from"}, c.IsSet) {
+	o := v.options.shared()
+	if o.storage == "" && slices.ContainsFunc([]string{"data", "repository", "from"}, v.isSet) {
 		return nil, nil
 	}
-	path := c.String("config")
-	file, err := readConfig(cmp.Or(path, defaultConfig))
-	if errors.Is(err, fs.ErrNotExist) && name == "" && (path == "" || !c.IsSet("config")) {
+	file := &configFile{path: cmp.Or(o.config, defaultConfig)}
+	selected, err := v.selectFrom(file)
+	switch {
+	case err != nil || len(selected) == 0:
+		return nil, err
+	case len(selected) == 1:
+		return nil, v.setStorage(file, selected[0])
+	case hasWord(forAll, v.command.name):
+		return selected, v.setFrom(file, selected[0], "parallel")
+	}
+	var names []string
+	for _, s := range selected {
+		names = append(names, s.Name)
+	}
+	return nil, fault.New(fault.Usage, "%s has several databases: %s", file.path, strings.Join(names, ", ")).
+		Remedy("name one of them: --storage %s", names[0])
+}
+
+func (v *values) setStorage(file *configFile, s config.Storage) error {
+	return cmp.Or(v.assign("storage", s.Name), v.setFrom(file, s))
+}
+
+// selectFrom returns the database that --storage names, or else those that the command can work on.
+func (v *values) selectFrom(file *configFile) (selected []config.Storage, err error) {
+	o := v.options.shared()
+	if o.storage != "" {
+		s, err := file.storage(o.storage)
+		if err == nil {
+			s, err = v.withFollowed(s)
+		}
+		return []config.Storage{s}, err
+	}
+	all, err := file.read()
+	if errors.Is(err, fs.ErrNotExist) && (o.config == "" || !v.isSet("config")) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	var able []config.Storage
-	for _, s := range file.Storages {
-		if (s.Name == name || name == "") && slices.Contains([]string{"verify", "drill"}, c.Command.Name) {
-			if err := readFollowed(s); err != nil {
-				return nil, err
-			}
+	missing := v.missingSettings()
+	for _, s := range all.Storages {
+		if s, err = v.withFollowed(s); err != nil {
+			return nil, err
 		}
-		if s.Name == name || name == "" && gives(s, c) {
-			able = append(able, s)
-			names = append(names, s.Name)
+		if !slices.ContainsFunc(missing, func(name string) bool { return s.Settings[name].Values == nil }) {
+			selected = append(selected, s)
 		}
 	}
-	switch {
-	case len(able) == 1:
-		return nil, cmp.Or(c.Set("storage", able[0].Name), setFrom(c, file.Path, able[0]))
-	case name != "":
-		return nil, fault.New(fault.Usage, "%s has no database %q", file.Path, name).
-			Remedy("zodbrepl config show lists them")
-	case len(able) == 0:
-		return nil, nil
-	case slices.Contains(strings.Fields(forAll), c.Command.Name):
-		return names, setFrom(c, file.Path, able[0], parallelFlag.Name)
-	}
-	return nil, fault.New(fault.Usage, "%s has several databases: %s", file.Path, strings.Join(names, ", ")).
-		Remedy("name one of them: --storage %s", names[0])
+	return selected, nil
 }
 
-// readFollowed lets a command that proves backups read the repository that a standby follows, from which a failover
+// withFollowed lets a command that verifies backups read the repository that a standby follows, from which a failover
 // happens: the setting "repository" is for the time when that node is the master.
-func readFollowed(s config.Storage) error {
+func (v *values) withFollowed(s config.Storage) (config.Storage, error) {
 	from, follows := s.Settings["from"]
-	if data := first(s, "data"); data != "" && follows {
-		st, _, err := node.ReadState(data)
-		if err != nil {
-			return err
-		}
-		if st.Role == node.Standby {
-			s.Settings["repository"] = from
-		}
+	data := first(s, "data")
+	if !hasWord("verify drill", v.command.name) || data == "" || !follows {
+		return s, nil
 	}
-	return nil
+	st, _, err := node.ReadState(data)
+	if err == nil && st.Role == node.Standby {
+		s.Settings = maps.Clone(s.Settings)
+		s.Settings["repository"] = from
+	}
+	return s, err
 }
 
-// gives reports whether a database has a value for each option that the command needs.
-func gives(s config.Storage, c *cli.Context) bool {
-	for _, set := range settings {
-		option := set.option(c.Command.Name)
-		is := func(f cli.Flag) bool {
-			n, ok := f.(needed)
-			return ok && n.Name == option || option == "to" && f.Names()[0] == "to"
-		}
-		_, has := s.Settings[set.name]
-		if option != "" && !has && !c.IsSet(option) && slices.ContainsFunc(c.Command.Flags, is) {
-			return false
+// missingSettings returns the settings for the options that the command needs and does not have yet.
+func (v *values) missingSettings() (names []string) {
+	for _, s := range settingsOf(v.command.name) {
+		option := s.option(v.command.name)
+		if _, isNeeded := findFlag(v.flags, option).(needed); (isNeeded || option == "to") && !v.isSet(option) {
+			names = append(names, s.name)
 		}
 	}
-	return true
+	return names
 }
 
-func setFromEnvironment(c *cli.Context) error {
-	for _, s := range settings {
-		name := "ZODBREPL_" + strings.ToUpper(strings.ReplaceAll(s.name, "-", "_"))
-		values := []string{os.Getenv(name)}
-		if s.isList() {
-			values = strings.Fields(values[0])
-		}
-		if len(values) == 0 || values[0] == "" {
-			continue
-		}
-		if err := s.set(c, values); err != nil {
-			return fault.New(fault.Usage, "environment variable %s", name).Because(err)
+// resolve returns the options that another command has for the database of c: its defaults, the environment and the
+// configuration. The options of the connection and of the log are those of c.
+func resolve[O options](other *command, c *common) (o O, err error) {
+	v, err := other.newValues()
+	if err == nil {
+		err = v.setFromEnvironment()
+	}
+	if err == nil && c.file != nil {
+		var s config.Storage
+		if s, err = c.file.storage(c.storage); err == nil {
+			err = v.setStorage(c.file, s)
 		}
 	}
-	return nil
-}
-
-// setFrom sets the options that a database has, or only those with the given names.
-func setFrom(c *cli.Context, path string, storage config.Storage, only ...string) error {
-	for _, s := range settings {
-		value, ok := storage.Settings[s.name]
-		if !ok || len(only) > 0 && !slices.Contains(only, s.name) {
-			continue
-		}
-		if err := s.set(c, value.Values); err != nil {
-			return misplaced(path, s, value, err)
-		}
+	if err == nil {
+		err = v.cleanPaths()
 	}
-	return nil
-}
-
-// set sets the option of the command, unless it is set.
-func (s setting) set(c *cli.Context, values []string) error {
-	option := s.option(c.Command.Name)
-	if option == "" || c.IsSet(option) || c.Bool("offline") && s.name != "data" || isMoot(c, option) {
-		return nil
-	}
-	for _, v := range values {
-		if err := cmp.Or(s.accepts(v), c.Set(option, v)); err != nil {
-			return explained(c.Command.Flags, option, err)
-		}
-	}
-	return nil
-}
-
-// isMoot reports whether the options that are set leave nothing to do for another one.
-func isMoot(c *cli.Context, option string) bool {
-	switch option {
-	case "exec":
-		return c.Command.Name == "watch" && !c.Bool("accept-handover")
-	case "from":
-		return c.Command.Name == "check" && !c.Bool("preflight") // it asks the one that watch follows
-	case "http", "zeo":
-		return c.Bool("once")
-	case "blobs", "blob-link":
-		return c.Bool("no-blobs")
-	case "no-blobs":
-		return c.String("blobs") != ""
-	}
-	return false
+	shared := v.options.shared()
+	shared.placeOptions, shared.outputOptions = c.placeOptions, c.outputOptions
+	return v.options.(O), cmp.Or(err, shared.checkShared())
 }

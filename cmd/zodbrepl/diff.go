@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"strings"
 
@@ -19,19 +20,12 @@ import (
 // diffCount is the default of -n.
 const diffCount = 50
 
-func diffCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "diff",
-		Usage: "compare two copies of a database",
-		Flags: withPlace(
-			&cli.Uint64Flag{Name: "count", Aliases: []string{"n"},
-				Usage: "show at most `N` transactions of each side, and N objects; 0 means all", Value: diffCount},
-			&cli.BoolFlag{Name: "json",
-				Usage: "print a JSON object on each line: the transactions, the objects, then one of type " +
-					"\"summary\""},
-		),
-		Action: diffAction,
-	}, []string{"A", "B"}, `A and B are each a Data.fs, a file that rejoin has saved
+func diffCommand() *command {
+	return &command{
+		name:      "diff",
+		usage:     "compare two copies of a database",
+		arguments: []string{"A", "B"},
+		text: `A and B are each a Data.fs, a file that rejoin has saved
 (DATA.FS.diverged-TID), or a repository (a directory or
 sftp://user@host/path), of which the newest chain is compared.
 
@@ -47,13 +41,31 @@ those that the pack may have removed.
 
 The exit code is 1 if the two differ, also if only a pack made them differ.
 If they cannot be compared, the exit code is another one, never 1.`,
-		"zodbrepl diff /srv/zeo/Data.fs.diverged-040d0bfa00000000 /srv/zeo/Data.fs", 4, 6)
+		example: "zodbrepl diff /srv/zeo/Data.fs.diverged-040d0bfa00000000 /srv/zeo/Data.fs",
+		codes:   []int{4, 6},
+		options: func() options { return &diffOptions{} },
+		run:     each(runDiff),
+	}
 }
 
-func diffAction(c *cli.Context) error {
-	d := &comparison{c: c, out: bufio.NewWriter(resultWriter(c)), limit: int64(c.Uint64("count")),
+type diffOptions struct {
+	common
+	count uint64
+}
+
+func (o *diffOptions) flags() []cli.Flag {
+	return o.withPlace(
+		&cli.Uint64Flag{Destination: &o.count, Name: "count", Aliases: []string{"n"}, Value: diffCount,
+			Usage: "show at most `N` transactions of each side, and N objects; 0 means all"},
+		boolFlag(&o.json, "json",
+			"print a JSON object on each line: the transactions, the objects, then one of type \"summary\""),
+	)
+}
+
+func runDiff(ctx context.Context, o *diffOptions, out *console) error {
+	d := &comparison{options: o, log: out.logger(), out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count),
 		shown: map[string]int64{}}
-	res, err := d.run()
+	res, err := d.run(ctx)
 	if err == nil {
 		err = d.end(res)
 	}
@@ -92,34 +104,35 @@ type (
 
 // comparison prints each difference when it is found.
 type comparison struct {
-	c     *cli.Context
-	out   *bufio.Writer
-	limit int64 // 0: none
-	shown map[string]int64
+	options *diffOptions
+	log     *slog.Logger
+	out     *bufio.Writer
+	limit   int64 // 0: none
+	shown   map[string]int64
 }
 
-func (d *comparison) run() (res diff.Result, err error) {
+func (d *comparison) run(ctx context.Context) (res diff.Result, err error) {
 	var sides [2]*diff.Side
 	for i := range sides {
-		if sides[i], err = d.open(d.c.Args().Get(i)); err != nil {
+		if sides[i], err = d.open(ctx, d.options.arguments[i]); err != nil {
 			return res, err
 		}
 		defer sides[i].Close()
 	}
-	return diff.Compare(d.c.Context, diff.Options{A: sides[0], B: sides[1], Transaction: d.transaction,
+	return diff.Compare(ctx, diff.Options{A: sides[0], B: sides[1], Transaction: d.transaction,
 		Object: d.object})
 }
 
-func (d *comparison) open(where string) (*diff.Side, error) {
+func (d *comparison) open(ctx context.Context, where string) (*diff.Side, error) {
 	fi, err := os.Stat(where)
 	if !strings.Contains(where, "://") && (err != nil || !fi.IsDir()) {
-		return diff.OpenFileSide(d.c.Context, where)
+		return diff.OpenFileSide(ctx, where)
 	}
-	source, err := openPlace(d.c, where)
+	source, err := d.options.open(where, d.log)
 	if err != nil {
 		return nil, err
 	}
-	side, err := diff.OpenRepository(d.c.Context, source)
+	side, err := diff.OpenRepository(ctx, source)
 	if err != nil {
 		source.Close()
 		return nil, err
@@ -137,7 +150,7 @@ func (d *comparison) full(kind string) bool {
 var signs = map[string]string{"a": "<", "b": ">", "both": "<>"}
 
 func (d *comparison) transaction(t diff.OnlyTransaction) error {
-	if d.c.Bool("json") {
+	if d.options.json {
 		return printLine(d.out, transactionLine{"transaction", t})
 	}
 	if d.full(t.Side) {
@@ -155,7 +168,7 @@ func unsure(yes bool) string {
 }
 
 func (d *comparison) object(o diff.ChangedObject) error {
-	if d.c.Bool("json") {
+	if d.options.json {
 		return printLine(d.out, objectLine{"object", o})
 	}
 	if d.full("object") {
@@ -181,7 +194,7 @@ func revision(tid filestorage.TID, deleted bool) string {
 }
 
 func (d *comparison) end(r diff.Result) error {
-	if d.c.Bool("json") {
+	if d.options.json {
 		return printLine(d.out, summaryLine{"summary", r})
 	}
 	w := d.out

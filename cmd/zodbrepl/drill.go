@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"time"
@@ -10,26 +11,15 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore"
 )
 
-func drillCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "drill",
-		Usage: "prove that a repository can be recovered",
-		Flags: withPlace(
-			repositoryFlag,
-			&cli.StringFlag{Name: "scratch", Value: "/var/tmp",
-				Usage: "recover to a new directory in `DIR`, which needs room for the database and its blobs"},
-			&cli.StringFlag{Name: "python",
-				Usage: "also open the Data.fs with ZODB, by the `PYTHON` of the site, and read every object"},
-			&cli.BoolFlag{Name: "no-blobs", Usage: "recover no blobs: other means keep them"},
-			&cli.BoolFlag{Name: "skip-missing-blobs",
-				Usage: "recover without the blobs that the repository lacks, and count them"},
-			jobsFlag, niceFlag, jsonFlag, verboseFlag,
-		),
-		Action: onPlace("repository", drillAction),
-	}, nil, `Recovers the newest moment with its blobs, and then a random earlier one.
+func drillCommand() *command {
+	return &command{
+		name:  "drill",
+		usage: "prove that a repository can be recovered",
+		text: `Recovers the newest moment with its blobs, and then a random earlier one.
 It checks every blob, the structure of the Data.fs and its index, and
 compares the Data.fs with the log and with the standbys that follow the
 repository. With --python, ZODB opens it and reads every object, too. Then it
@@ -40,31 +30,61 @@ the time that the recovery took. zodbrepl status and check show it.
 
 Run it by cron, for instance once a week. It prints nothing on success. It
 first removes the files that a killed run has left in DIR.`,
-		"zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch", 4, 5, 6, 75)
+		example: "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
+		codes:   []int{4, 5, 6, 75},
+		options: func() options { return &drillOptions{} },
+		run:     each(runDrill),
+	}
 }
 
-func drillAction(c *cli.Context, place incremental.Place) error {
-	if err := lowerPriority(c); err != nil {
+type drillOptions struct {
+	common
+	scratch, python, nice     string
+	noBlobs, skipMissingBlobs bool
+}
+
+func (o *drillOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.repositoryFlag(),
+		textFlag(&o.scratch, "scratch", "/var/tmp",
+			"recover to a new directory in `DIR`, which needs room for the database and its blobs"),
+		textFlag(&o.python, "python", "",
+			"also open the Data.fs with ZODB, by the `PYTHON` of the site, and read every object"),
+		boolFlag(&o.noBlobs, "no-blobs", "recover no blobs: other means keep them"),
+		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
+			"recover without the blobs that the repository lacks, and count them"),
+		o.jobsFlag(), niceFlag(&o.nice), o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+func runDrill(ctx context.Context, o *drillOptions, out *console) error {
+	place, err := o.open(o.repository, out.logger())
+	if err != nil {
 		return err
 	}
-	tell, tellBlobs, done := siteProgress(c, "drill")
-	o := restore.DrillOptions{Place: place, Scratch: c.String("scratch"), Python: c.String("python")}
-	o.Jobs, o.Log, o.Progress = c.Int("jobs"), logger(c), tell
-	o.Blobs = restore.BlobOptions{None: c.Bool("no-blobs"), SkipMissing: c.Bool("skip-missing-blobs"),
+	defer place.Close()
+	if err := lowerPriority(o.command, o.nice, out.logger()); err != nil {
+		return err
+	}
+	tell, tellBlobs, done := out.siteProgress("drill")
+	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python}
+	drill.Complete = o.advisor().complete
+	drill.Jobs, drill.Log, drill.Progress = o.jobs, out.logger(), tell
+	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,
 		Progress: tellBlobs}
-	res, err := restore.Drill(c.Context, o)
+	res, err := restore.Drill(ctx, drill)
 	done()
 	if !res.OK && res.Problem == "" {
 		return err // it proves nothing
 	}
-	return cmp.Or(err, quietly(c, res, func(w io.Writer) { printDrill(w, res) }))
+	return cmp.Or(err, out.quietly(res, func(w io.Writer) { printDrill(w, res) }))
 }
 
 func printDrill(w io.Writer, d incremental.Drill) {
 	for _, m := range d.Moments {
 		fmt.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %d transactions, %d objects, %s (%s)\n", m.LastTID,
-			tidTimeText(m.LastTID), secondsText(m.Seconds), bytesText(m.Position), m.Transactions, m.Objects,
-			fault.Count(m.Blobs, "blob"), bytesText(m.BlobBytes))
+			tidTimeText(m.LastTID), secondsText(m.Seconds), units.Bytes(m.Position), m.Transactions, m.Objects,
+			fault.Count(m.Blobs, "blob"), units.Bytes(m.BlobBytes))
 		if m.LackingBlobs > 0 {
 			fmt.Fprintf(w, "  the repository lacks %s\n", fault.Count(m.LackingBlobs, "blob"))
 		}

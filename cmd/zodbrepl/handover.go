@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,28 +17,13 @@ import (
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 	"zodbrepl/transport/live"
-	"zodbrepl/transport/ssh"
 )
 
-func handoverCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "handover",
-		Usage: "exchange the roles of this master and a standby",
-		Flags: append(withPlace(
-			dataFlag("the master's `DATA.FS`; its ZEO server must be stopped"),
-			dirFlag,
-			&cli.StringFlag{Name: "to",
-				Usage: "the `TARGET` that the standby follows; by default the first one with a standby that accepts " +
-					"the role: of each --target, then the repository itself"},
-			&cli.StringSliceFlag{Name: "target", Usage: "a `TARGET` of the backups; may be repeated"},
-			&cli.StringFlag{Name: "standby", Usage: "the `HOST` that takes over, if several standbys are willing"},
-			&cli.DurationFlag{Name: "wait", Usage: "wait at most `TIME` for the standby, then withdraw the offer",
-				Value: handover.DefaultWait},
-			&cli.BoolFlag{Name: "cancel", Usage: "withdraw an offer that the standby has not accepted yet"},
-			dryRunFlag, jsonFlag, verboseFlag,
-		), blobFlags()...),
-		Action: handoverAction,
-	}, nil, `On the standby, watch must run with --accept-handover; its --exec starts the
+func handoverCommand() *command {
+	return &command{
+		name:  "handover",
+		usage: "exchange the roles of this master and a standby",
+		text: `On the standby, watch must run with --accept-handover; its --exec starts the
 new ZEO server. On this host, stop ZEO, then run handover.
 
 handover takes ZODB's lock, makes the last backup, ships it, offers the role
@@ -54,74 +40,104 @@ If the standby does not accept in time, handover withdraws the offer, and
 this host is still the master. If the connection breaks at that moment, the
 outcome is unknown. handover reports this, and ZEO must not be started here
 until another run has settled it. It is always safe to run handover again.`,
-		"zodbrepl handover --data /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --to /mnt/zodb", 3, 4, 5, 6, 75)
+		example: "zodbrepl handover --data /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --to /mnt/zodb",
+		codes:   []int{3, 4, 5, 6, 75},
+		options: func() options { return &handoverOptions{} },
+		run:     eachWithResult(runHandover),
+	}
 }
 
-func handoverAction(c *cli.Context) error {
-	if c.Bool("cancel") && c.Bool("dry-run") {
-		return fault.New(fault.Usage, "handover: --cancel and --dry-run exclude each other")
+type handoverOptions struct {
+	common
+	blobOptions
+	to, standby string
+	targets     []string
+	wait        time.Duration
+	cancel      bool
+}
+
+func (o *handoverOptions) flags() []cli.Flag {
+	return append(o.withPlace(
+		o.dataFlag("the master's `DATA.FS`; its ZEO server must be stopped"),
+		o.dirFlag(),
+		textFlag(&o.to, "to", "", "the `TARGET` that the standby follows; by default the first one with a standby "+
+			"that accepts the role: of each --target, then the repository itself"),
+		listFlag(&o.targets, "target", "a `TARGET` of the backups"),
+		textFlag(&o.standby, "standby", "", "the `HOST` that takes over, if several standbys are willing"),
+		timeFlag(&o.wait, "wait", handover.DefaultWait,
+			"wait at most `TIME` for the standby, then withdraw the offer"),
+		boolFlag(&o.cancel, "cancel", "withdraw an offer that the standby has not accepted yet"),
+		o.dryRunFlag(), o.jsonFlag(), o.verboseFlag(),
+	), o.blobFlags(&o.blobs)...)
+}
+
+func (o *handoverOptions) mode() mode { return mode{plan: o.dryRun || o.cancel} }
+
+func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, error) {
+	if o.cancel && o.dryRun {
+		return nil, fault.New(fault.Usage, "handover: --cancel and --dry-run exclude each other")
 	}
-	st, _, err := node.ReadState(c.String("data"))
+	st, _, err := node.ReadState(o.data)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	blobs, err := blobOptions(c, st.Blobs)
+	blobs, err := o.blobsIn(o.blobs, st.Blobs)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	dir, err := localRepository(c.String("repository"))
+	dir, err := localRepository(o.repository)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	repo := dir.String()
-	to, err := targetOptions(c)
+	log := out.logger()
+	to, err := o.connect(log)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	where := c.String("to")
+	where := o.to
 	if where == "" {
-		if where, err = accepting(c.Context, append(c.StringSlice("target"), repo), to); err != nil {
-			return keeping(err, "nothing was handed over")
+		if where, err = accepting(ctx, append(slices.Clone(o.targets), repo), to); err != nil {
+			return nil, keeping(err, "nothing was handed over")
 		}
 	}
-	place, err := transport.Open(where, to)
+	place, err := transport.OpenWith(where, to)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer place.Close()
-	log := logger(c)
-	o := handover.Options{Data: c.String("data"), Repository: incremental.Dir(repo), Place: place, Blobs: blobs,
+	h := handover.Options{Data: o.data, Repository: incremental.Dir(repo), Place: place, Blobs: blobs,
 		Alone: func(ctx context.Context) (func(), error) {
 			release, err := live.StepAside(ctx, dir)
 			return release, keeping(err, "nothing was handed over")
 		},
-		Standby: c.String("standby"), Wait: c.Duration("wait"), DryRun: c.Bool("dry-run"), Version: version, Log: log}
+		Standby: o.standby, Wait: o.wait, DryRun: o.dryRun, Version: version, Log: log}
 	if !sameDir(repo, where) {
-		o.Ship = func(ctx context.Context) error {
+		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: incremental.Dir(repo),
-				Targets: []string{where}, Options: to, Blobs: blobs.Directory, Log: log})
+				Targets: []string{where}, Connect: to, Blobs: blobs.Directory, Log: log})
 			return keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}
 	do := handover.Run
-	if c.Bool("cancel") {
+	if o.cancel {
 		do = handover.Cancel
 	}
-	res, err := do(c.Context, o)
+	res, err := do(ctx, h)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return report(c, res, func(w io.Writer) { printHandover(w, res, c.String("blobs")) })
+	return res, out.report(res, func(w io.Writer) { printHandover(w, res, o.blobs) })
 }
 
 // accepting returns the first of several places with a standby that accepts the role; if there is none, the first one.
-func accepting(ctx context.Context, places []string, to ssh.Options) (string, error) {
+func accepting(ctx context.Context, places []string, to transport.Options) (string, error) {
 	if len(places) == 1 {
 		return places[0], nil
 	}
 	var unknown error
 	for _, where := range places {
-		place, err := transport.Open(where, to)
+		place, err := transport.OpenWith(where, to)
 		if err == nil {
 			var standbys []incremental.StandbyStatus
 			standbys, _, err = incremental.ReadStandbyStatuses(ctx, place)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -14,25 +13,16 @@ const (
 	optionColumn = 32 // where the description of an option begins
 )
 
-// prepareHelp formats the help of the commands that args mention. Formatting all of them takes longer than a backup
-// that finds nothing new.
-func prepareHelp(app *cli.App, args []string) {
-	for _, cmd := range app.Commands {
-		if !cmd.HideHelp && slices.Contains(args, cmd.Name) { // repozo has its own
-			cmd.CustomHelpTemplate = helpTemplate(cmd)
-		}
-	}
-}
-
-// helpTemplate returns the help text of a command, complete. cli would print each option and its description on one
+// help returns the help text of a command, complete. cli would print each option and its description on one
 // line, however long.
-func helpTemplate(cmd *cli.Command) string {
+func (c *command) help() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "NAME:\n   zodbrepl %s - %s\n\n", cmd.Name, cmd.Usage)
-	fmt.Fprintf(&b, "USAGE:\n   %s\n\n", strings.TrimSpace("zodbrepl "+cmd.Name+" [options] "+cmd.ArgsUsage))
-	fmt.Fprintf(&b, "DESCRIPTION:\n%s\n\nOPTIONS:\n", indent(cmd.Description, 3))
+	fmt.Fprintf(&b, "NAME:\n   zodbrepl %s - %s\n\n", c.name, c.usage)
+	fmt.Fprintf(&b, "USAGE:\n   %s\n\n",
+		strings.TrimSpace("zodbrepl "+c.name+" [options] "+strings.Join(c.arguments, " ")))
+	fmt.Fprintf(&b, "DESCRIPTION:\n%s\n\nOPTIONS:\n", indent(c.description(), 3))
 	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show help"} // cli writes into its own
-	for _, f := range append(cmd.Flags, help) {
+	for _, f := range append(c.flagsOf(c.options()), help) {
 		b.WriteString(optionHelp(f))
 	}
 	return b.String()

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -37,15 +38,17 @@ var required = map[string][]string{
 }
 
 // commands are those with the exit codes of zodbrepl. repozo has those of repozo, and check those of a plug-in.
-func commands() []*cli.Command {
-	var own []*cli.Command
-	for _, c := range newApp(nil, nil).Commands {
-		if c.Name != "repozo" && c.Name != "check" {
+func commands() []*command {
+	var own []*command
+	for _, c := range allCommands() {
+		if c.name != "repozo" && c.name != "check" {
 			own = append(own, c)
 		}
 	}
 	return own
 }
+
+func flagsOf(c *command) []cli.Flag { return c.flagsOf(c.options()) }
 
 // runHere runs a command in an empty directory and returns what came of it. Help, and a command line that is refused,
 // must leave nothing there.
@@ -63,38 +66,27 @@ func runHere(t *testing.T, args ...string) (code int, stdout, stderr string) {
 
 func TestHelpHasAnExampleAndTheExitCodes(t *testing.T) {
 	for _, c := range commands() {
-		t.Run(c.Name, func(t *testing.T) {
-			code, stdout, stderr := runHere(t, c.Name, "--help")
+		t.Run(c.name, func(t *testing.T) {
+			code, stdout, stderr := runHere(t, c.name, "--help")
 			require.Zero(t, code)
 			require.Empty(t, stderr)
-			require.Contains(t, stdout, "Example:\n      zodbrepl "+c.Name)
+			require.Contains(t, stdout, "Example:\n      zodbrepl "+c.name)
 			_, codes, ok := strings.Cut(stdout, "Exit codes:\n")
 			require.True(t, ok)
 			for _, want := range []string{"0  done", "1  failed", "2  usage"} {
 				require.Contains(t, codes, want)
 			}
-			require.NotEmpty(t, c.Usage)
-			require.NotRegexp(t, `\.$`, c.Usage)
-			for _, f := range c.Flags {
+			require.NotEmpty(t, c.usage)
+			require.NotRegexp(t, `\.$`, c.usage)
+			for _, f := range flagsOf(c) {
 				doc := f.(cli.DocGenerationFlag)
 				require.NotEmpty(t, doc.GetUsage(), "%s", f.Names())
 				require.Regexp(t, "(?m)^   (-[a-zA-Z], |    )--"+f.Names()[0]+"( |$)", stdout)
-				if slice, ok := f.(cli.DocGenerationSliceFlag); ok && slice.IsSliceFlag() {
+				if g, ok := f.(*cli.GenericFlag); ok && reflect.TypeOf(g.Value) == reflect.TypeFor[*list]() {
 					require.Contains(t, doc.GetUsage(), "may be repeated")
 				}
 			}
 		})
-	}
-}
-
-func TestOnlyTheHelpOfTheCommandIsFormatted(t *testing.T) {
-	var out bytes.Buffer
-	app := newApp(&out, &out)
-	app.Metadata = map[string]any{}
-	require.NoError(t, runApp(t.Context(), app, []string{"zodbrepl", "help", "ship"}))
-	require.Contains(t, out.String(), "\n   -r, --repository ")
-	for _, c := range app.Commands {
-		require.Equal(t, c.Name == "ship", c.CustomHelpTemplate != "", c.Name)
 	}
 }
 
@@ -106,7 +98,7 @@ func TestHelpIsPlainAndNarrow(t *testing.T) {
 		checkHelp(t, vague, args...)
 	}
 	for _, c := range commands() {
-		checkHelp(t, vague, c.Name, "--help")
+		checkHelp(t, vague, c.name, "--help")
 	}
 }
 
@@ -150,12 +142,12 @@ func TestExamplesAreCommandLines(t *testing.T) {
 	require.NoError(t, err)
 	defer taken.Close()
 	for _, c := range commands() {
-		_, rest, _ := strings.Cut(c.Description, "Example:\n")
+		_, rest, _ := strings.Cut(c.description(), "Example:\n")
 		examples, _, _ := strings.Cut(rest, "\n\nExit codes:")
 		for _, line := range strings.Split(strings.ReplaceAll(examples, "\\\n", ""), "\n") {
 			args := regexp.MustCompile(`'[^']*'|\S+`).FindAllString(strings.TrimSpace(line), -1)
 			t.Run(strings.Join(args, " "), func(t *testing.T) {
-				require.Equal(t, []string{"zodbrepl", c.Name}, args[:2])
+				require.Equal(t, []string{"zodbrepl", c.name}, args[:2])
 				for i, a := range args {
 					args[i] = strings.Trim(a, "'")
 					if filepath.IsAbs(args[i]) {
@@ -165,7 +157,7 @@ func TestExamplesAreCommandLines(t *testing.T) {
 				if strings.Contains(line, "sftp://") { // the host of an example is never contacted
 					args = slices.Insert(args, 2, "--ssh-command", "false")
 				}
-				switch c.Name { // what has no end of its own
+				switch c.name { // what has no end of its own
 				case "watch":
 					args = append(args, "--once")
 				case "serve":
@@ -182,8 +174,8 @@ func TestExamplesAreCommandLines(t *testing.T) {
 
 func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 	for _, c := range commands() {
-		good := append([]string{c.Name}, required[c.Name]...)
-		arguments := len(strings.Fields(c.ArgsUsage))
+		good := append([]string{c.name}, required[c.name]...)
+		arguments := len(c.arguments)
 		for range arguments {
 			good = append(good, "missing.fs")
 		}
@@ -196,22 +188,22 @@ func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 			require.Contains(t, stderr, "\n  nothing was done\n")
 			require.Contains(t, stderr, "\n  next: ")
 		}
-		t.Run(c.Name+" with arguments left over", func(t *testing.T) {
+		t.Run(c.name+" with arguments left over", func(t *testing.T) {
 			refused(t, `"left-over"`, append(good, "left-over")...)
 		})
-		t.Run(c.Name+" with an option behind an argument", func(t *testing.T) {
+		t.Run(c.name+" with an option behind an argument", func(t *testing.T) {
 			refused(t, "options come before arguments", append(good, "left-over", "--json")...)
 		})
-		t.Run(c.Name+" with an unknown option", func(t *testing.T) {
-			refused(t, "zodbrepl "+c.Name+" --help", append([]string{c.Name, "--no-such-option"}, good[1:]...)...)
+		t.Run(c.name+" with an unknown option", func(t *testing.T) {
+			refused(t, "zodbrepl "+c.name+" --help", append([]string{c.name, "--no-such-option"}, good[1:]...)...)
 		})
 		for i := 1; i < len(good); i++ {
 			name, _, _ := strings.Cut(good[i], "=")
-			t.Run(fmt.Sprintf("%s without %s", c.Name, name), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s without %s", c.name, name), func(t *testing.T) {
 				says := name
 				if arguments > 0 {
-					says = "takes " + c.ArgsUsage
-				} else if c.Name == "recover" && name == "--output" {
+					says = "takes " + strings.Join(c.arguments, " ")
+				} else if c.name == "recover" && name == "--output" {
 					says = "--output or --stdout is required"
 				}
 				refused(t, says, append(append([]string{}, good[:i]...), good[i+1:]...)...)
@@ -246,28 +238,28 @@ func TestTheDataFsHasOneFlag(t *testing.T) {
 		"prune": true, "inspect": true, "diff": true, "version": true, "config": true}
 	for _, c := range commands() {
 		names := [][]string{}
-		for _, f := range c.Flags {
+		for _, f := range flagsOf(c) {
 			if f.Names()[0] == "data" || slices.Contains(f.Names(), "f") {
 				names = append(names, f.Names())
 			}
 		}
-		if without[c.Name] {
-			require.Empty(t, names, c.Name)
+		if without[c.name] {
+			require.Empty(t, names, c.name)
 		} else {
-			require.Equal(t, [][]string{{"data", "f"}}, names, c.Name)
+			require.Equal(t, [][]string{{"data", "f"}}, names, c.name)
 		}
 	}
 }
 
 func TestEveryResultCanBeJSON(t *testing.T) {
 	for _, c := range commands() {
-		if c.Name == "serve" { // it has none
+		if c.name == "serve" { // it has none
 			continue
 		}
 		names := []string{}
-		for _, f := range c.Flags {
+		for _, f := range flagsOf(c) {
 			names = append(names, f.Names()...)
 		}
-		require.Contains(t, names, "json", c.Name)
+		require.Contains(t, names, "json", c.name)
 	}
 }

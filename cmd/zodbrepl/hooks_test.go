@@ -15,19 +15,6 @@ import (
 	"zodbrepl/incremental"
 )
 
-func TestAHookThatPrintsMegabytesDoesNotFillTheLog(t *testing.T) {
-	data := fixturetest.Copy(t, "blobs-lawn.fs")
-	for _, hook := range []string{"--before", "--after"} {
-		t.Run(hook, func(t *testing.T) {
-			var out, err bytes.Buffer
-			run([]string{"zodbrepl", "backup", "-f", data, "-r", t.TempDir(), hook,
-				"yes | head -c 3000000; echo the end; exit 1"}, &out, &err)
-			require.Contains(t, err.String(), "the end")
-			require.Less(t, err.Len(), 20_000)
-		})
-	}
-}
-
 // The processes of the hook hold a pipe open until they end.
 func TestSIGTERMEndsAHookWithAllItsProcesses(t *testing.T) {
 	data := fixturetest.Copy(t, "blobs-lawn.fs")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,23 +12,31 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-func indexCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:   "index",
-		Usage:  "write a new Data.fs.index",
-		Flags:  []cli.Flag{dataFlag("the `DATA.FS` to read"), jsonFlag},
-		Action: indexAction,
-	}, nil, `Reads Data.fs up to its last commit and writes DATA.FS.index, so that a
+func indexCommand() *command {
+	return &command{
+		name:  "index",
+		usage: "write a new Data.fs.index",
+		text: `Reads Data.fs up to its last commit and writes DATA.FS.index, so that a
 server opens it without a scan. It holds the lock of Data.fs meanwhile, and
 refuses if a server or watch holds it. The new index replaces the old one
 when it is complete. Data.fs is only read.`,
-		"zodbrepl index -f /srv/zeo/Data.fs", 4, 75)
+		example: "zodbrepl index -f /srv/zeo/Data.fs",
+		codes:   []int{4, 75},
+		options: func() options { return &indexOptions{} },
+		run:     each(runIndex),
+	}
 }
 
-func indexAction(c *cli.Context) error {
-	path := c.String("data")
-	tell, done := progress(c, "index")
-	r, err := filestorage.Reindex(c.Context, path, tell)
+type indexOptions struct{ common }
+
+func (o *indexOptions) flags() []cli.Flag {
+	return []cli.Flag{o.dataFlag("the `DATA.FS` to read"), o.jsonFlag()}
+}
+
+func runIndex(ctx context.Context, o *indexOptions, out *console) error {
+	path := o.data
+	tell, done := out.progress("index")
+	r, err := filestorage.Reindex(ctx, path, tell)
 	done()
 	var locked *filestorage.LockedError
 	switch {
@@ -39,7 +48,7 @@ func indexAction(c *cli.Context) error {
 	case err != nil:
 		return unreadable(fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
 	}
-	return report(c, r, func(w io.Writer) {
+	return out.report(r, func(w io.Writer) {
 		fmt.Fprintf(w, "%s.index: %d objects, up to position %d (transaction %s)\n", path, r.Objects, r.End, r.LastTID)
 		printTail(w, r.End, r.InFlight, r.Tail, r.TailReason)
 		if r.Magic == "FS21" {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -11,40 +12,58 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 )
 
-func listCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "list",
-		Usage: "list the chains and increments of a repository",
-		Flags: withPlace(
-			repositoryFlag,
-			&cli.BoolFlag{Name: "increments", Aliases: []string{"i"},
-				Usage: "a line for every increment of each chain"},
-			&cli.StringFlag{Name: "chain", Usage: "only the chain of the full with that `STAMP`, with its increments"},
-			jsonFlag,
-		),
-		Action: onPlace("repository", listAction),
-	}, nil, `Lists every chain, the oldest first: a full and the deltas that continue it.
+func listCommand() *command {
+	return &command{
+		name:  "list",
+		usage: "list the chains and increments of a repository",
+		text: `Lists every chain, the oldest first: a full and the deltas that continue it.
 recover can build the state after each of their transactions. It reads only
 the log and the .dat files.`,
-		"zodbrepl list -r /var/backups/zodb", 4)
+		example: "zodbrepl list -r /var/backups/zodb",
+		codes:   []int{4},
+		options: func() options { return &listOptions{} },
+		run:     each(runList),
+	}
 }
 
-func listAction(c *cli.Context, source incremental.Place) error {
-	listing, err := incremental.List(c.Context, source)
+type listOptions struct {
+	common
+	increments bool
+	chain      string
+}
+
+func (o *listOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.repositoryFlag(),
+		boolFlag(&o.increments, "increments i", "a line for every increment of each chain"),
+		textFlag(&o.chain, "chain", "", "only the chain of the full with that `STAMP`, with its increments"),
+		o.jsonFlag(),
+	)
+}
+
+func runList(ctx context.Context, o *listOptions, out *console) error {
+	source, err := o.open(o.repository, out.logger())
 	if err != nil {
 		return err
 	}
-	all := c.Bool("increments")
-	if stamp := c.String("chain"); stamp != "" {
+	defer source.Close()
+	listing, err := incremental.List(ctx, source)
+	if err != nil {
+		return err
+	}
+	all := o.increments
+	if stamp := o.chain; stamp != "" {
 		other := func(l incremental.ListedChain) bool { return string(l.Chain) != stamp }
 		if listing.Chains = slices.DeleteFunc(listing.Chains, other); len(listing.Chains) == 0 {
-			return fault.New(fault.Gap, "%s has no chain %s", source, stamp).Remedy("zodbrepl list -r %s", source)
+			return fault.New(fault.Gap, "%s has no chain %s", source, stamp).
+				Remedy("%s", fault.Run("list", "-r", source))
 		}
 		all = true
 	}
-	return report(c, listing, func(w io.Writer) { printListing(w, listing, all) })
+	return out.report(listing, func(w io.Writer) { printListing(w, listing, all) })
 }
 
 func printListing(w io.Writer, l incremental.Listing, all bool) {
@@ -82,7 +101,7 @@ func printChains(w io.Writer, chains []incremental.ListedChain) {
 			blobs += i.BlobBytes
 		}
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, entries, len(c.Increments),
-			bytesText(last.End), bytesText(stored), bytesText(blobs), tid, at)
+			units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at)
 	}
 	t.Flush()
 }
@@ -92,12 +111,12 @@ func printIncrements(w io.Writer, increments []incremental.ListedIncrement) {
 	fmt.Fprintln(t, "  FILE\tENTRY\tEND\tRAW\tSTORED\tTRANSACTIONS\tLAST TID\tLAST TIME")
 	for _, i := range increments {
 		if i.Entry == (history.Ref{}) {
-			fmt.Fprintf(t, "  %s\t-\t%d\t%s\t%s\t-\t-\tmade by repozo\n", i.File, i.End, bytesText(i.End-i.Start),
-				bytesText(i.StoredSize))
+			fmt.Fprintf(t, "  %s\t-\t%d\t%s\t%s\t-\t-\tmade by repozo\n", i.File, i.End, units.Bytes(i.End-i.Start),
+				units.Bytes(i.StoredSize))
 			continue
 		}
-		fmt.Fprintf(t, "  %s\t%s\t%d\t%s\t%s\t%d\t%s\t%s\n", i.File, i.Entry.Name, i.End, bytesText(i.End-i.Start),
-			bytesText(i.StoredSize), i.Transactions, i.LastTID, timeText(i.LastTID.Time()))
+		fmt.Fprintf(t, "  %s\t%s\t%d\t%s\t%s\t%d\t%s\t%s\n", i.File, i.Entry.Name, i.End, units.Bytes(i.End-i.Start),
+			units.Bytes(i.StoredSize), i.Transactions, i.LastTID, timeText(i.LastTID.Time()))
 	}
 	t.Flush()
 }

@@ -18,17 +18,11 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-func logCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "log",
-		Usage: "show the history of a repository, with its promotions",
-		Flags: withPlace(
-			repositoryFlag,
-			&cli.BoolFlag{Name: "entries", Usage: "print a line for each delta, too"},
-			jsonFlag,
-		),
-		Action: onPlace("repository", logAction),
-	}, nil, `Every backup, promotion and handover is an entry in the log of the
+func logCommand() *command {
+	return &command{
+		name:  "log",
+		usage: "show the history of a repository, with its promotions",
+		text: `Every backup, promotion and handover is an entry in the log of the
 repository. The name of an entry is its epoch and its number. A promotion
 begins the next epoch, and names the last entry that the promoted host had.
 Later entries of the old epoch are stale: they are no part of the history.
@@ -36,7 +30,21 @@ They stay in the repository.
 
 Without --entries, deltas in a row are one line. A repository may lack
 entries before a full: retention removed them, or they were never sent there.`,
-		"zodbrepl log -r /var/backups/zodb", 4, 5)
+		example: "zodbrepl log -r /var/backups/zodb",
+		codes:   []int{4, 5},
+		options: func() options { return &logOptions{} },
+		run:     each(runLog),
+	}
+}
+
+type logOptions struct {
+	common
+	entries bool
+}
+
+func (o *logOptions) flags() []cli.Flag {
+	return o.withPlace(o.repositoryFlag(), boolFlag(&o.entries, "entries", "print a line for each delta, too"),
+		o.jsonFlag())
 }
 
 // loggedEntry is an entry of the log for people and programs.
@@ -66,12 +74,17 @@ type logDocument struct {
 	damaged error // of the first entries that are damaged; these are not among Entries
 }
 
-func logAction(c *cli.Context, place incremental.Place) error {
-	doc, err := readHistory(c.Context, place)
+func runLog(ctx context.Context, o *logOptions, out *console) error {
+	place, err := o.open(o.repository, out.logger())
 	if err != nil {
 		return err
 	}
-	err = report(c, doc, func(w io.Writer) { printHistory(w, doc, c.Bool("entries")) })
+	defer place.Close()
+	doc, err := readHistory(ctx, place)
+	if err != nil {
+		return err
+	}
+	err = out.report(doc, func(w io.Writer) { printHistory(w, doc, o.entries) })
 	return cmp.Or(err, doc.damaged)
 }
 

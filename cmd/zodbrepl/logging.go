@@ -4,68 +4,84 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/journald"
+	"zodbrepl/internal/plain"
 )
 
 // logFlags are the flags of a command that logs.
-func logFlags() []cli.Flag {
+func (o *outputOptions) logFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.GenericFlag{Name: "log-format", Value: &choice{of: []string{"text", "json"}},
-			Usage: "write the log, and the error of the command, as `FORMAT`: text (the default) or json"},
-		&cli.GenericFlag{Name: "log-level", Value: &choice{of: []string{"debug", "info", "warn", "error"}},
-			Usage: "log from `LEVEL` on: debug, info, warn or error; --verbose includes info"},
+		choiceFlag(&o.logFormat, "log-format", []string{"text", "json"},
+			"write the log, and the error of the command, as `FORMAT`: text (the default) or json"),
+		choiceFlag(&o.logLevel, "log-level", []string{"debug", "info", "warn", "error"},
+			"log from `LEVEL` on: debug, info, warn or error; --verbose includes info"),
 	}
-}
-
-// choice is the value of an option that is one of some words, or "".
-type choice struct {
-	word string
-	of   []string
-}
-
-func (c *choice) String() string { return c.word }
-
-// Set implements cli.Generic.
-func (c *choice) Set(word string) error {
-	if !slices.Contains(c.of, word) {
-		return fmt.Errorf("it is none of %s", strings.Join(c.of, ", "))
-	}
-	c.word = word
-	return nil
 }
 
 // logger writes to standard error: warnings and errors, and each step with --verbose.
-func logger(c *cli.Context) *slog.Logger { return logTo(c, c.App.ErrWriter, slog.LevelWarn) }
+func (c *console) logger() *slog.Logger { return c.logTo(c.stderr, slog.LevelWarn) }
+
+// serviceLogger is logger for a command that runs until it is stopped, which logs each step by default.
+func (c *console) serviceLogger() *slog.Logger { return c.logTo(c.stderr, slog.LevelInfo) }
 
 // logTo returns a logger as the options of the command want it. usual is its level without them.
-func logTo(c *cli.Context, w io.Writer, usual slog.Level) *slog.Logger {
+func (c *console) logTo(w io.Writer, usual slog.Level) *slog.Logger {
 	level := usual
-	if name := c.String("log-level"); name != "" {
-		_ = level.UnmarshalText([]byte(name)) // a choice
+	if c.logLevel != "" {
+		_ = level.UnmarshalText([]byte(c.logLevel)) // a choice
 	}
-	if c.Bool("verbose") {
+	if c.verbose {
 		level = min(level, slog.LevelInfo)
 	}
-	log := newLog(w, c.String("log-format"), level)
-	if name, _ := c.App.Metadata["storage"].(string); name != "" { // one of several
-		log = log.With("storage", name)
+	h := newHandler(w, c.logFormat, level)
+	for _, filter := range c.filters {
+		h = filter(h)
+	}
+	log := slog.New(h)
+	if c.storage != "" {
+		return log.With("storage", c.storage)
 	}
 	return log
 }
 
-func newLog(w io.Writer, format string, level slog.Level) *slog.Logger {
-	if format != "json" {
-		return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
-	}
-	// A value is the same text in both formats, not the fields of its type.
-	asText := func(_ []string, a slog.Attr) slog.Attr {
-		if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
-			a.Value = slog.StringValue(s.String())
+func newHandler(w io.Writer, format string, level slog.Level) slog.Handler {
+	return journald.Handler(w, func(w io.Writer) slog.Handler {
+		if format == "json" {
+			return slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: asText})
 		}
-		return a
+		return slog.NewTextHandler(w, &slog.HandlerOptions{Level: level})
+	})
+}
+
+// asText makes a value the same text in both formats, not the fields of its type.
+func asText(_ []string, a slog.Attr) slog.Attr {
+	if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
+		a.Value = slog.StringValue(s.String())
 	}
-	return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
+	return a
+}
+
+// errorText returns the output for the error of a command: a line of its log if that is in JSON.
+func (c console) errorText(err error) string {
+	var b strings.Builder
+	text := fault.Explain(err)
+	if c.logFormat == "json" {
+		c.filters = nil
+		c.logTo(&b, slog.LevelError).Error(text)
+		return b.String()
+	}
+	if c.storage != "" {
+		text = c.storage + ": " + text
+	}
+	fmt.Fprintf(&plain.Writer{W: &b}, "zodbrepl: %s\n", text)
+	return b.String()
+}
+
+func (c *console) printError(err error) {
+	fmt.Fprint(journald.At(c.stderr, slog.LevelError), c.errorText(err))
 }

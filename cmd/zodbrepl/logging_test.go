@@ -16,7 +16,8 @@ import (
 
 func TestAValueIsTheSameTextInJSON(t *testing.T) {
 	var out bytes.Buffer
-	newLog(&out, "json", slog.LevelInfo).Info("current", "target", &url.URL{Scheme: "sftp", Host: "bms2", Path: "/x"},
+	slog.New(newHandler(&out, "json", slog.LevelInfo)).Info("current",
+		"target", &url.URL{Scheme: "sftp", Host: "bms2", Path: "/x"},
 		"tid", filestorage.TID(1), "position", 4, "waiting", time.Minute, "address", &net.TCPAddr{Port: 80})
 	var line map[string]any
 	require.NoError(t, json.Unmarshal(out.Bytes(), &line), out.String())
@@ -38,13 +39,13 @@ func TestNoPasswordIsShown(t *testing.T) {
 	}
 	hides("diff", place, place)
 	for _, c := range commands() {
-		for _, f := range c.Flags {
+		for _, f := range flagsOf(c) {
 			switch name := f.Names()[0]; name {
 			case "repository", "from", "to", "ship":
-				args := append([]string{c.Name, "--log-level=debug", "--log-format=json"}, required[c.Name]...)
+				args := append([]string{c.name, "--log-level=debug", "--log-format=json"}, required[c.name]...)
 				hides(append(args, "--"+name+"="+place)...)
 				hides(append(args, place)...)
-				hides(c.Name, place, "--json")
+				hides(c.name, place, "--json")
 			}
 		}
 	}

@@ -29,6 +29,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/internal/nice"
+	"zodbrepl/internal/notify"
 )
 
 // The test binary is also the programs that the scripts in testdata/script run: started as zodbrepl or repozo, it is
@@ -55,11 +56,12 @@ func TestMain(m *testing.M) {
 // on a busy machine a healthy step may take longer than any of them. A script that waits for one of them to expire
 // sets REAL_TIME_LIMITS.
 func liftTimeLimits() {
-	for _, limit := range []*time.Duration{&adviceLimit, &hookFarewell, &hookGrace, &postLimit, &reportedLimit,
-		&shortPatience} {
+	for _, limit := range []*time.Duration{&adviceLimit, &reportedLimit, &shortPatience} {
 		*limit = patience
 	}
-	postAgain = time.Millisecond
+	adjustLimits = func(c *notify.Config) {
+		c.Hooks.Grace, c.Hooks.Farewell, c.PostLimit, c.PostPause = patience, patience, patience, time.Millisecond
+	}
 	// A backup with a tenth of its share of a busy machine would not beat even those.
 	applyNice = func(nice.Level) error { return nil }
 }

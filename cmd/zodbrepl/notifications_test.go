@@ -17,6 +17,7 @@ import (
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/internal/notify"
 	"zodbrepl/internal/testkit"
 )
 
@@ -281,29 +282,6 @@ func TestARunningWatchNotifiesOfItsTroubles(t *testing.T) {
 	require.NoError(t, p.Process.Kill())
 }
 
-func TestATroubleIsTheSameWithOtherNumbers(t *testing.T) {
-	for _, c := range []struct {
-		a, b string
-		same bool
-	}{
-		{"repository /srv/a is full", "repository /srv/b is full", false},
-		{"ship to sftp://bms1/zodb: timeout", "ship to sftp://bms2/zodb: timeout", false},
-		{"dial tcp 10.1.0.5:22: timeout", "dial tcp 10.2.0.5:22: timeout", false},
-		{"mount /mnt/1 is missing", "mount /mnt/2 is missing", false},
-		{"zodb-1 hangs", "zodb-2 hangs", false},
-		{"read tcp 10.1.0.5:4711->10.1.0.6:22: reset", "read tcp 10.1.0.5:815->10.1.0.6:22: reset", true},
-		{"no room for 5 increments (12.5 MiB)", "no room for 17 increments (1 GiB)", false},
-		{"no room for 5 increments (12.5 MiB)", "no room for 17 increments (13 MiB)", true},
-		{"write /r/2024-03-01-10-30-00.fsz: EIO", "write /r/2024-03-01-10-31-00.fsz: EIO", true},
-		{"entry 00001-0000000042, tid 03f6ed1b10000000", "entry 00002-0000000001, tid 03f6ed1b1abcdef0", true},
-		{"since 2024-03-01T10:30:00Z = 11:30:00 CET", "since 2024-03-01T10:31:00.5Z = 11:31:00 CET", true},
-		{`{"time":"2024-03-01T10:30:00Z","waiting":"5m0s","n":5}`,
-			`{"time":"2025-03-01T10:30:00Z","waiting":"6m0s","n":6}`, true},
-	} {
-		require.Equal(t, c.same, gist(c.a) == gist(c.b), "%s / %s", gist(c.a), gist(c.b))
-	}
-}
-
 func TestTheURLOfANotificationIsNotShown(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	for config, want := range map[string]string{
@@ -325,3 +303,6 @@ func TestTheURLOfANotificationIsNotShown(t *testing.T) {
 	require.Contains(t, stderr, "verify: --ping: it is no URL")
 	require.NotContains(t, stderr, secret)
 }
+
+// notification has the name that the schema gives it.
+type notification notify.Notification

@@ -2,28 +2,20 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"log/slog"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"zodbrepl/incremental"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )
 
 // pastReader reads what only the page shows of a database. It has a connection of its own.
-func pastReader(c *cli.Context) *monitor.PastReader {
+func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) *monitor.PastReader {
 	return &monitor.PastReader{Read: func() monitor.Past {
-		var p monitor.Past
-		err := withHistory(c, func(src incremental.Source, where string) error {
-			var next incremental.PruneOptions // of what another host has shipped here, that one decides
-			var err error
-			if where != "" && where == c.String("repository") {
-				next, err = nextPrune(c)
-			}
-			p = monitor.ReadPast(c.Context, c.String("data"), src, next, time.Now())
-			return err
-		})
+		p, err := readPast(ctx, c, probes, log)
 		if err != nil {
 			p.Problem = err.Error()
 		}
@@ -31,27 +23,38 @@ func pastReader(c *cli.Context) *monitor.PastReader {
 	}}
 }
 
-// withHistory calls do with the repository that a master backs up into, or that a standby follows; nil: none is known.
-func withHistory(c *cli.Context, do func(src incremental.Source, where string) error) error {
-	st, _, err := node.ReadState(c.String("data"))
+// readPast reads the repository that a master backs up into, or that a standby follows.
+func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) (monitor.Past, error) {
+	st, _, err := node.ReadState(c.data)
 	if err != nil {
-		return err
+		return monitor.Past{}, err
 	}
-	where := c.String("repository")
+	where := c.repository
 	if where == "" || st.Role == node.Standby {
-		where = cmp.Or(c.String("from"), st.Source)
+		where = cmp.Or(c.from, st.Source)
 	}
+	var next incremental.PruneOptions // of what another host has shipped here, that one decides
 	if where == "" {
-		return do(nil, "")
+		return monitor.ReadPast(ctx, c.data, nil, next, time.Now()), nil
 	}
-	o, err := targetOptions(c)
+	place, err := c.openBriefly(ctx, where, probes, log)
 	if err != nil {
-		return err
-	}
-	place, err := openBriefly(c, where, o)
-	if err != nil {
-		return err
+		return monitor.Past{}, err
 	}
 	defer place.Close()
-	return do(place, where)
+	if where == c.repository {
+		next, err = nextPrune(c)
+	}
+	return monitor.ReadPast(ctx, c.data, place, next, time.Now()), err
+}
+
+// nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says
+// what to keep.
+func nextPrune(c *common) (incremental.PruneOptions, error) {
+	o, err := pruneOptionsFor(c, c.repository)
+	if err != nil {
+		return incremental.PruneOptions{}, err
+	}
+	o.dryRun = true
+	return o.policy()
 }

@@ -6,28 +6,26 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"zodbrepl/internal/fault"
 )
 
 // cleanPaths makes the paths clean that options name, wherever their values come from. The placeholder of an option
 // says that it names a directory or a file of this host. The package transport does the same for repositories.
-func cleanPaths(c *cli.Context) error {
-	for _, f := range c.Command.Flags {
+func (v *values) cleanPaths() error {
+	clean := map[string]func(string) (string, error){"DIR": cleanPath, "FILE": cleanFile, "DATA.FS": cleanFile}
+	for _, f := range v.flags {
 		name := f.Names()[0]
-		clean := map[string]func(string) (string, error){"DIR": cleanPath, "FILE": cleanFile, "DATA.FS": cleanFile}
 		_, placeholder := usageOf(f)
-		value, do := c.String(name), clean[placeholder]
+		value, do := v.text(name), clean[placeholder]
 		if value == "" || do == nil || strings.Contains(value, "://") {
 			continue
 		}
 		path, err := do(value)
 		if err == nil && path != value {
-			err = c.Set(name, path)
+			err = v.assign(name, path)
 		}
 		if err != nil {
-			return fault.New(fault.Usage, "%s: --%s %s", c.Command.Name, name, value).Because(err)
+			return fault.New(fault.Usage, "%s: --%s %s", v.command.name, name, value).Because(err)
 		}
 	}
 	return nil

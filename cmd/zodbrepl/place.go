@@ -1,58 +1,109 @@
 package main
 
 import (
+	"context"
+	"io"
+	"io/fs"
+	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
-	"zodbrepl/transport/ssh"
 )
 
-// placeFlags are the flags of a command that opens a place, which may be on another host.
-func placeFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "accept-new-host-key",
-			Usage: "accept the key of a host that is not in known_hosts yet, and write it there"},
-		&cli.StringFlag{Name: "ssh-command",
-			Usage: "reach sftp:// through `COMMAND` (ssh, perhaps with options) instead of the built-in SSH"},
-		&cli.StringFlag{Name: "limit-rate",
-			Usage: "send or receive at most `RATE` bytes a second at each repository or target: 200000, 500K, 2M"},
-	}
+// placeOptions are the options of a command that opens a place, which may be on another host.
+type placeOptions struct {
+	acceptNewHostKey      bool
+	sshCommand, limitRate optional
 }
 
-// withPlace adds placeFlags to the flags of a command, and logFlags: whatever opens a place logs.
-func withPlace(flags ...cli.Flag) []cli.Flag { return slices.Concat(flags, placeFlags(), logFlags()) }
+// withPlace adds the flags of placeOptions to those of a command, and those of the log: whatever opens a place logs.
+func (c *common) withPlace(flags ...cli.Flag) []cli.Flag {
+	return slices.Concat(flags, []cli.Flag{
+		boolFlag(&c.acceptNewHostKey, "accept-new-host-key",
+			"accept the key of a host that is not in known_hosts yet, and write it there"),
+		optionalFlag(&c.sshCommand, "ssh-command",
+			"reach sftp:// through `COMMAND` (ssh, perhaps with options) instead of the built-in SSH"),
+		optionalFlag(&c.limitRate, "limit-rate",
+			"send or receive at most `RATE` bytes a second at each repository or target: 200000, 500K, 2M"),
+	}, c.logFlags())
+}
 
-// targetOptions returns the values of placeFlags.
-func targetOptions(c *cli.Context) (ssh.Options, error) {
-	o := ssh.Options{AcceptNew: c.Bool("accept-new-host-key"),
-		Command: strings.TrimSpace(c.String("ssh-command")), Log: logger(c)}
-	if c.IsSet("ssh-command") && o.Command == "" {
-		return o, fault.New(fault.Usage, "%s: --ssh-command is empty", c.Command.Name).
+// connect returns the options for transport.
+func (c *common) connect(log *slog.Logger) (o transport.Options, err error) {
+	o.Log, o.SSH.AcceptNew, o.SSH.Command = log, c.acceptNewHostKey, strings.TrimSpace(c.sshCommand.text)
+	if c.sshCommand.given && o.SSH.Command == "" {
+		return o, fault.New(fault.Usage, "%s: --ssh-command is empty", c.command).
 			Remedy("omit it, or give a command: --ssh-command ssh")
 	}
-	if s := c.String("limit-rate"); c.IsSet("limit-rate") {
-		var err error
-		if o.LimitRate, err = transport.ParseRate(s); err != nil {
-			return o, fault.New(fault.Usage, "%s: --limit-rate %q", c.Command.Name, s).Because(err).
+	if c.limitRate.given {
+		if o.LimitRate, err = transport.ParseRate(c.limitRate.text); err != nil {
+			return o, fault.New(fault.Usage, "%s: --limit-rate %q", c.command, c.limitRate.text).Because(err).
 				Remedy("give bytes a second: 200000, 500K, 2M")
 		}
 	}
 	return o, nil
 }
 
-// openPlace returns the place at where, for the options of the command.
-func openPlace(c *cli.Context, where string) (incremental.Place, error) {
-	o, err := targetOptions(c)
+// open returns the place at where.
+func (c *common) open(where string, log *slog.Logger) (incremental.Place, error) {
+	o, err := c.connect(log)
 	if err != nil {
 		return nil, err
 	}
-	return transport.Open(where, o)
+	return transport.OpenWith(where, o)
+}
+
+// shortPatience is the timeout of a command for which a person waits. Tests change it.
+var shortPatience = 10 * time.Second
+
+// openBriefly is open for such a command. One that asks repeatedly has probes, and others nil.
+func (c *common) openBriefly(ctx context.Context, where string, probes *timeout.Probes,
+	log *slog.Logger) (incremental.Place, error) {
+	o, err := c.connect(log)
+	if err != nil {
+		return nil, err
+	}
+	o.Timeout = shortPatience
+	place, err := transport.OpenWith(where, o)
+	dir := transport.LocalDir(where)
+	if err == nil && probes != nil && dir != "" && !probes.Responds(ctx, dir, shortPatience) {
+		return unresponsive{place}, nil
+	}
+	return place, err
+}
+
+// unresponsive is a directory whose probe has timed out. It refuses at once to be read.
+type unresponsive struct{ incremental.Place }
+
+func (u unresponsive) err() error {
+	return fault.New(fault.Unreachable, "%s does not answer", u).Remedy("check the mount, and the host behind it")
+}
+
+// Abilities returns those of the place: see backend.AbilitiesOf.
+func (u unresponsive) Abilities() backend.Abilities { return backend.AbilitiesOf(u.Place) }
+
+// List implements incremental.Source.
+func (u unresponsive) List(context.Context, string) ([]fs.DirEntry, error) { return nil, u.err() }
+
+// Open implements incremental.Source.
+func (u unresponsive) Open(context.Context, string) (io.ReadCloser, error) { return nil, u.err() }
+
+// followed returns what --from names, or else the repository that this node follows; "" if there is none.
+func (c *common) followed() (string, error) {
+	if c.from != "" || c.data == "" {
+		return c.from, nil
+	}
+	st, _, err := node.ReadState(c.data)
+	return st.Source, err
 }
 
 // localRepository returns the repository of a command that reads or writes it on this host. A URL is no path: it would
@@ -70,44 +121,4 @@ func localRepository(where string) (incremental.Dir, error) {
 	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
 		Remedy("give a directory of this host, from which backup --ship and ship --to send to others; to bring what " +
 			"the other host has, run on that host: zodbrepl ship -r DIR --all --to sftp://THIS-HOST/DIR")
-}
-
-// onPlace is the action of a command that works on the place which an option names.
-func onPlace(option string, do func(*cli.Context, incremental.Place) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		place, err := openPlace(c, c.String(option))
-		if err != nil {
-			return err
-		}
-		defer place.Close()
-		return do(c, place)
-	}
-}
-
-// onFollowed is the action of a command for which a person waits: it works on the place that --from names, or else on
-// the one that this node follows. place is nil if there is none.
-func onFollowed(do func(c *cli.Context, place incremental.Place) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		from := c.String("from")
-		if from == "" && !c.Bool("offline") && c.String("data") != "" {
-			st, _, err := node.ReadState(c.String("data"))
-			if err != nil {
-				return err
-			}
-			from = st.Source
-		}
-		if from == "" {
-			return do(c, nil)
-		}
-		o, err := targetOptions(c)
-		if err != nil {
-			return err
-		}
-		place, err := openBriefly(c, from, o)
-		if err != nil {
-			return err
-		}
-		defer place.Close()
-		return do(c, place)
-	}
 }

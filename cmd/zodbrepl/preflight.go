@@ -2,11 +2,10 @@ package main
 
 import (
 	"context"
+	"log/slog"
 	"path/filepath"
 	"sync"
 	"time"
-
-	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
@@ -16,23 +15,23 @@ import (
 )
 
 // preflight runs check --preflight for one database.
-func preflight(c *cli.Context) (checked, error) {
-	result := checked{Storage: c.String("storage")}
-	if c.String("data") == "" {
+func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, error) {
+	result := checked{Storage: o.storage}
+	if o.data == "" {
 		return result, fault.New(fault.Usage, "check --preflight: --data is required").
 			Remedy("name the Data.fs that this host has, or will have as a standby")
 	}
-	limits, err := limitsOf(c, time.Now())
+	limits, err := o.limits(time.Now())
 	if err != nil {
 		return result, err
 	}
-	to, err := targetOptions(c)
+	to, err := o.connect(log)
 	if err != nil {
 		return result, err
 	}
-	to.Patience = shortPatience
-	to.Timing = ssh.Timing{Handshake: shortPatience, Stall: shortPatience, Flush: shortPatience}
-	data, err := filepath.Abs(c.String("data"))
+	to.Timeout, to.WriteTimeout = shortPatience, shortPatience
+	to.SSH.Timing = ssh.Timing{Handshake: shortPatience, Stall: shortPatience}
+	data, err := filepath.Abs(o.data)
 	if err != nil {
 		return result, err
 	}
@@ -44,18 +43,18 @@ func preflight(c *cli.Context) (checked, error) {
 		given[transport.TargetName(where)] = where
 		return transport.TargetName(where)
 	}
-	o := monitor.PreflightOptions{Data: data, Blobs: c.String("blobs"), Repository: name(c.String("repository")),
-		From: name(c.String("from")), Free: limits.Free, Limit: 2 * shortPatience}
-	for _, target := range c.StringSlice("target") {
-		o.Targets = append(o.Targets, name(target))
+	p := monitor.PreflightOptions{Data: data, Blobs: o.blobs, Repository: name(o.repository),
+		From: name(o.from), Free: limits.Free, Limit: 2 * shortPatience}
+	for _, target := range o.targets {
+		p.Targets = append(p.Targets, name(target))
 	}
 	var mu sync.Mutex
 	var places []incremental.Place
-	o.Open = func(where string) (incremental.Place, string, error) {
+	p.Open = func(where string) (incremental.Place, string, error) {
 		if as, ok := given[where]; ok {
 			where = as
 		}
-		place, err := transport.Open(where, to)
+		place, err := transport.OpenWith(where, to)
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
@@ -63,36 +62,29 @@ func preflight(c *cli.Context) (checked, error) {
 		}
 		return place, transport.LocalDir(where), err
 	}
-	o.Shares = func(ctx context.Context, where string) (bool, error) {
-		return transport.Shares(ctx, transport.ContinueOptions{Repository: incremental.Dir(o.Repository), Data: data,
-			Options: to}, where)
+	p.Shares = func(ctx context.Context, where string) (bool, error) {
+		return transport.Shares(ctx, transport.ContinueOptions{Repository: incremental.Dir(p.Repository), Data: data,
+			Connect: to}, where)
 	}
-	if o.Known, err = configFindings(c); err != nil {
-		return result, err
-	}
-	result.Verdict = monitor.Preflight(c.Context, o)
+	p.Known = configFindings(ctx, &o.common)
+	result.Verdict = monitor.Preflight(ctx, p)
 	mu.Lock()
 	defer mu.Unlock()
-	for _, p := range places {
-		p.Close()
+	for _, place := range places {
+		place.Close()
 	}
 	return result, nil
 }
 
 // configFindings returns what config check warns of for the database of the command.
-func configFindings(c *cli.Context) (found []monitor.Finding, err error) {
-	storage := c.String("storage")
-	if storage == "" {
-		return nil, nil
+func configFindings(ctx context.Context, c *common) (found []monitor.Finding) {
+	if c.file == nil {
+		return nil
 	}
-	file, err := readConfig(c.String("config"))
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range oddities(file) {
-		if o.storage == storage && !o.missing { // what is missing is found where it is needed
-			found = append(found, monitor.Finding{Level: monitor.Warning, Text: file.Path + ": " + o.text})
+	for _, o := range c.file.oddities(ctx) {
+		if o.storage == c.storage && !o.missing { // what is missing is found where it is needed
+			found = append(found, monitor.Finding{Level: monitor.Warning, Text: c.file.path + ": " + o.text})
 		}
 	}
-	return found, nil
+	return found
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -9,34 +10,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/restore/standby"
 )
 
-func promoteCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "promote",
-		Usage: "make a standby the master",
-		Flags: withPlace(
-			dataFlag("the standby's `DATA.FS`"),
-			&cli.StringFlag{Name: "from",
-				Usage: "first apply everything in this `REPOSITORY`; by default the one that watch followed"},
-			&cli.BoolFlag{Name: "no-drain", Usage: "promote the standby as it is: apply nothing, and " +
-				"keep what a ZEO server has written to it by mistake"},
-			&cli.BoolFlag{Name: "most-advanced", Usage: "refuse if another standby has more transactions"},
-			&cli.DurationFlag{Name: "drain-limit",
-				Usage: "read the repository for at most `TIME`, then promote without the rest of it",
-				Value: standby.DefaultDrainLimit},
-			&cli.StringFlag{Name: "repository", Aliases: []string{"r"},
-				Usage: "for a master whose successor is lost while the role is offered: the `DIR` that it is backed " +
-					"up into"},
-			&cli.StringFlag{Name: "exec", Usage: "the shell `COMMAND` that starts the ZEO server, run at the end"},
-			&cli.DurationFlag{Name: "wait", Usage: "wait at most `TIME` for a running watch to end",
-				Value: standby.DefaultWait},
-			jsonFlag, verboseFlag,
-		),
-		Action: onFollowed(promoteAction),
-	}, nil, `Ends the epoch of the old master in the repository, so that the old master
+func promoteCommand() *command {
+	return &command{
+		name:  "promote",
+		usage: "make a standby the master",
+		text: `Ends the epoch of the old master in the repository, so that the old master
 can add nothing there. Applies every increment that has arrived, writes
 Data.fs.index, begins the next epoch, records the role, releases the lock and
 runs COMMAND. A running watch ends by itself. From then on watch refuses on
@@ -49,29 +30,66 @@ this node notifies it.
 
 A ZEO client whose cache is newer than the last transaction refuses to
 connect until its cache file is removed.`,
-		"zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'", 3, 4, 5, 6, 75)
+		example: "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
+		codes:   []int{3, 4, 5, 6, 75},
+		options: func() options { return &promoteOptions{} },
+		run:     eachWithResult(runPromote),
+	}
 }
 
-func promoteAction(c *cli.Context, place incremental.Place) error {
-	data, err := filepath.Abs(c.String("data"))
+type promoteOptions struct {
+	common
+	noDrain, mostAdvanced bool
+	drainLimit, wait      time.Duration
+	exec                  string
+}
+
+func (o *promoteOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.dataFlag("the standby's `DATA.FS`"),
+		textFlag(&o.from, "from", "",
+			"first apply everything in this `REPOSITORY`; by default the one that watch followed"),
+		boolFlag(&o.noDrain, "no-drain",
+			"promote the standby as it is: apply nothing, and keep what a ZEO server has written to it by mistake"),
+		boolFlag(&o.mostAdvanced, "most-advanced", "refuse if another standby has more transactions"),
+		timeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
+			"read the repository for at most `TIME`, then promote without the rest of it"),
+		textFlag(&o.repository, "repository r", "",
+			"for a master whose successor is lost while the role is offered: the `DIR` that it is backed up into"),
+		textFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
+		timeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to end"),
+		o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, error) {
+	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
+		Version: version, Log: out.logger()}
+	from, err := o.followed()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	o := standby.PromoteOptions{Data: data, Exec: c.String("exec"), Wait: c.Duration("wait"),
-		DrainLimit: c.Duration("drain-limit"), MostAdvanced: c.Bool("most-advanced"), Version: version, Log: logger(c)}
-	if r := c.String("repository"); r != "" {
-		if o.Repository, err = localRepository(r); err != nil {
-			return err
+	if from != "" {
+		place, err := o.openBriefly(ctx, from, nil, p.Log)
+		if err != nil {
+			return nil, err
+		}
+		defer place.Close()
+		p.Source, p.NoDrain = place, o.noDrain
+	}
+	if p.Data, err = filepath.Abs(o.data); err != nil {
+		return nil, err
+	}
+	if o.repository != "" {
+		if p.Repository, err = localRepository(o.repository); err != nil {
+			return nil, err
 		}
 	}
-	if place != nil {
-		o.Source, o.NoDrain = place, c.Bool("no-drain")
-	}
-	res, err := standby.Promote(c.Context, o)
+	res, err := standby.Promote(ctx, p)
 	if res.Epoch == 0 {
-		return err
+		return nil, err
 	}
-	return cmp.Or(err, report(c, res, func(w io.Writer) { printPromotion(w, res) }))
+	return res, cmp.Or(err, out.report(res, func(w io.Writer) { printPromotion(w, res) }))
 }
 
 func printPromotion(w io.Writer, r standby.PromoteResult) {

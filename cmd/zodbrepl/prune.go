@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -11,39 +12,15 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
 
-func pruneCommand() *cli.Command {
-	word := func(name, what string) cli.Flag {
-		return &cli.IntFlag{Name: "keep-" + name, Usage: "keep " + what + "; -1: all"}
-	}
-	return command(&cli.Command{
-		Name:  "prune",
-		Usage: "remove old chains from a repository",
-		Flags: withPlace(
-			repositoryFlag,
-			word("last", "the newest `N` moments"),
-			word("hourly", "the newest moment of each of the last `N` hours that have one"),
-			word("daily", "the same for `N` days"),
-			word("weekly", "the same for `N` weeks"),
-			word("monthly", "the same for `N` months"),
-			word("yearly", "the same for `N` years"),
-			&cli.StringFlag{Name: "keep-within",
-				Usage: "keep all moments of that `AGE` before the newest: 14d, 1y5m7d2h"},
-			&cli.BoolFlag{Name: "cut-chains",
-				Usage: "also remove the deltas behind the last moment that is kept of a chain"},
-			&cli.BoolFlag{Name: "orphans",
-				Usage: "also remove what is left of a chain after others have removed a part of it, and blobs " +
-					"that no list names"},
-			&cli.StringFlag{Name: "quarantine-age",
-				Usage: "also remove files that have been in quarantine for that `AGE`: 90d. By default they stay"},
-			&cli.BoolFlag{Name: "ignore-standbys",
-				Usage: "also remove what a standby has not applied yet: it applies the newest full"},
-			dryRunFlag, jobsFlag, jsonFlag, verboseFlag,
-		),
-		Action: onPlace("repository", pruneAction),
-	}, nil, `Every increment is a moment that can be recovered. The options say which of
+func pruneCommand() *command {
+	return &command{
+		name:  "prune",
+		usage: "remove old chains from a repository",
+		text: `Every increment is a moment that can be recovered. The options say which of
 them stay, in the words and the meaning of restic. A chain stays as long as
 one of its moments does. With --cut-chains, the deltas behind the last of
 those go. The blobs that only the removed increments list go with them.
@@ -60,55 +37,87 @@ Neither needs a --keep option.
 
 Run it after the backups, for instance once a day. A run that is killed is
 continued by the next.`,
-		"zodbrepl prune -r /var/backups/zodb --keep-within 14d --keep-monthly 12", 4, 6, 75)
+		example: "zodbrepl prune -r /var/backups/zodb --keep-within 14d --keep-monthly 12",
+		codes:   []int{4, 6, 75},
+		options: func() options { return &pruneOptions{} },
+		run:     each(runPrune),
+	}
 }
 
-func pruneAction(c *cli.Context, place incremental.Place) error {
-	shown := c.Bool("dry-run") || isShown(c) // else cron would mail it
-	o := incremental.PruneOptions{CutChains: c.Bool("cut-chains"), IgnoreStandbys: c.Bool("ignore-standbys"),
-		Orphans: c.Bool("orphans"), DryRun: c.Bool("dry-run"), Jobs: c.Int("jobs"), Log: logger(c),
-		Brief: !shown && c.Context.Value(briefKey{}) != nil,
-		Local: incremental.Dir(transport.LocalDir(c.String("repository")))}
-	var err error
-	if o.Keep, err = keepOptions(c); err != nil {
-		return err
+type pruneOptions struct {
+	common
+	keep                               incremental.Keep // without Within
+	keepWithin, quarantineAge          optional
+	cutChains, orphans, ignoreStandbys bool
+	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
+}
+
+func (o *pruneOptions) flags() []cli.Flag {
+	word := func(to *int, name, what string) cli.Flag {
+		return intFlag(to, "keep-"+name, 0, "keep "+what+"; -1: all")
 	}
-	if age := c.String("quarantine-age"); c.IsSet("quarantine-age") {
-		if o.Quarantine, err = incremental.ParseAge(age); err != nil {
-			return err
-		}
-	}
-	if next, ok := c.Context.Value(nextKey{}).(*incremental.PruneOptions); ok {
-		*next = o
-		return nil
-	}
-	tell, done := progress(c, "verify")
-	o.Progress = tell
-	res, err := incremental.Prune(c.Context, place, o)
-	done()
+	return o.withPlace(
+		o.repositoryFlag(),
+		word(&o.keep.Last, "last", "the newest `N` moments"),
+		word(&o.keep.Hourly, "hourly", "the newest moment of each of the last `N` hours that have one"),
+		word(&o.keep.Daily, "daily", "the same for `N` days"),
+		word(&o.keep.Weekly, "weekly", "the same for `N` weeks"),
+		word(&o.keep.Monthly, "monthly", "the same for `N` months"),
+		word(&o.keep.Yearly, "yearly", "the same for `N` years"),
+		optionalFlag(&o.keepWithin, "keep-within", "keep all moments of that `AGE` before the newest: 14d, 1y5m7d2h"),
+		boolFlag(&o.cutChains, "cut-chains", "also remove the deltas behind the last moment that is kept of a chain"),
+		boolFlag(&o.orphans, "orphans", "also remove what is left of a chain after others have removed a part of "+
+			"it, and blobs that no list names"),
+		optionalFlag(&o.quarantineAge, "quarantine-age",
+			"also remove files that have been in quarantine for that `AGE`: 90d. By default they stay"),
+		boolFlag(&o.ignoreStandbys, "ignore-standbys",
+			"also remove what a standby has not applied yet: it applies the newest full"),
+		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
+	place, err := o.open(o.repository, out.logger())
 	if err != nil {
 		return err
 	}
-	if !shown {
-		return nil
+	defer place.Close()
+	p, err := o.policy()
+	if err != nil {
+		return err
 	}
-	return report(c, res, func(w io.Writer) { printPrune(w, res) })
+	shown := o.dryRun || out.isShown() // else cron would mail it
+	tell, done := out.progress("verify")
+	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
+	res, err := incremental.Prune(ctx, place, p)
+	done()
+	if err != nil || !shown {
+		return err
+	}
+	return out.report(res, func(w io.Writer) { printPrune(w, res) })
 }
 
-// keepOptions returns the words of the repository's URL, or else those of the options.
-func keepOptions(c *cli.Context) (incremental.Keep, error) {
-	keep, err := transport.KeepOf(c.String("repository"))
-	if err != nil || keep != (incremental.Keep{}) {
-		return keep, err
-	}
-	for _, f := range c.Command.Flags {
-		if name := f.Names()[0]; strings.HasPrefix(name, "keep-") && c.IsSet(name) {
-			if err := keep.Set(name, fmt.Sprint(c.Value(name))); err != nil {
-				return keep, err
-			}
+// policy returns what to keep and to remove. The words of the repository's URL take precedence.
+func (o *pruneOptions) policy() (p incremental.PruneOptions, err error) {
+	p = incremental.PruneOptions{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
+		DryRun: o.dryRun, Jobs: o.jobs, Local: incremental.Dir(transport.LocalDir(o.repository))}
+	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (incremental.Keep{}) {
+		if p.Keep = o.keep; o.keepWithin.given {
+			p.Keep.Within, err = incremental.ParseAge(o.keepWithin.text)
 		}
 	}
-	return keep, nil
+	if err == nil && o.quarantineAge.given {
+		p.Quarantine, err = incremental.ParseAge(o.quarantineAge.text)
+	}
+	return p, err
+}
+
+// pruneOptionsFor returns the options that zodbrepl prune would have now for a repository or a target of the database
+// of another command. What to keep is in the environment or in the configuration.
+func pruneOptionsFor(c *common, where string) (*pruneOptions, error) {
+	o, err := resolve[*pruneOptions](pruneCommand(), c)
+	o.repository = where
+	return o, err
 }
 
 func printPrune(w io.Writer, r incremental.PruneResult) {
@@ -122,7 +131,7 @@ func printPrune(w io.Writer, r incremental.PruneResult) {
 			gone = fmt.Sprintf("the last %d", c.Removed)
 		}
 		fmt.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, timeText(c.First), timeText(c.Last),
-			bytesText(c.Stored), gone, cmp.Or(strings.Join(c.Reasons, ", "), "-"))
+			units.Bytes(c.Stored), gone, cmp.Or(strings.Join(c.Reasons, ", "), "-"))
 	}
 	t.Flush()
 	if r.Expired > 0 {
@@ -132,5 +141,5 @@ func printPrune(w io.Writer, r incremental.PruneResult) {
 	if r.DryRun {
 		was = "would be freed; nothing was changed"
 	}
-	fmt.Fprintf(w, "%s (%s) %s\n", bytesText(r.Freed), fault.Count(r.Blobs, "blob"), was)
+	fmt.Fprintf(w, "%s (%s) %s\n", units.Bytes(r.Freed), fault.Count(r.Blobs, "blob"), was)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport"
 )
@@ -21,44 +22,49 @@ const pruneHint = "prune"
 // and systemd begins no backup meanwhile. The targets that are left have their turn in the next run.
 const targetsLimit = 10 * time.Minute
 
-// briefKey is the key of the context under which a prune reads no more than it has to.
-type briefKey struct{}
+func pruneTargetsFlag(to *bool) cli.Flag {
+	return boolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once "+
+		"a day. A target may have its own words: sftp://bms2/x?keep-daily=7")
+}
 
-var pruneTargetsFlag = &cli.BoolFlag{Name: "prune-targets",
-	Usage: "then remove old chains from the targets as zodbrepl prune does, once a day. A target may have its own " +
-		"words: sftp://bms2/x?keep-daily=7"}
+// dailyPrune is the prune that follows a backup or a shipment.
+type dailyPrune struct {
+	after *common // the options of that command
+	out   *console
+	repo  incremental.Dir
+}
 
-// pruneRepository is the daily prune of the repository after a backup.
-func pruneRepository(c *cli.Context, repo incremental.Dir) error {
-	err := pruneDaily(c.Context, c, repo, string(repo))
+// ofRepository is the daily prune of the repository after a backup.
+func (d dailyPrune) ofRepository(ctx context.Context) error {
+	log, err := d.out.logger(), d.run(ctx, ctx, string(d.repo), false)
 	switch {
-	case errors.Is(err, fault.Busy) || c.Context.Err() != nil:
-		logger(c).Info("no prune: the next backup tries again", "repository", repo, "err", err)
-		return c.Context.Err()
+	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
+		log.Info("no prune: the next backup tries again", "repository", d.repo, "err", err)
+		return ctx.Err()
 	case errors.Is(err, fault.Usage): // of prune; the exit code would say that nothing was done
 		return fault.New(nil, "the backup is done, and no prune: %s", err).Keeping("nothing was removed").
-			Remedy("%s", fault.Next(err))
+			Remedy("%s", fault.NextStep(err))
 	case err != nil:
 		return fault.New(nil, "the backup is done, but not its prune").Because(err)
 	}
 	return nil
 }
 
-// pruneTargets is the daily prune of the targets that have everything. A failure is only logged: the shipment is done.
-func pruneTargets(c *cli.Context, repo incremental.Dir, shipped []transport.TargetResult) {
-	ctx, cancel := within(context.WithValue(c.Context, briefKey{}, true), targetsLimit)
+// ofTargets is the daily prune of the targets that have everything. A failure is only logged: the shipment is done.
+func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetResult) {
+	limited, cancel := clock.Within(ctx, targetsLimit)
 	defer cancel()
-	log := logger(c)
+	log := d.out.logger()
 	for _, r := range shipped {
-		if !c.Bool("prune-targets") || r.Error != "" || ctx.Err() != nil {
+		if r.Error != "" || limited.Err() != nil {
 			continue
 		}
-		err := pruneDaily(ctx, c, repo, r.Target)
-		if err != nil && ctx.Err() != nil {
-			err = context.Cause(ctx)
+		err := d.run(ctx, limited, r.Target, true)
+		if err != nil && limited.Err() != nil {
+			err = context.Cause(limited)
 		}
 		switch {
-		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), c.Context.Err() != nil:
+		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
 			log.Info("no prune of a target: the next run tries again", "target", r.Target, "err", err)
 		case err != nil:
 			log.Warn("a target was not pruned: zodbrepl prune -r on its own host shows why", "target", r.Target,
@@ -67,10 +73,22 @@ func pruneTargets(c *cli.Context, repo incremental.Dir, shipped []transport.Targ
 	}
 }
 
+// prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
+func (d dailyPrune) prune(ctx context.Context, where string, brief bool) error {
+	o, err := pruneOptionsFor(d.after, where)
+	if err != nil {
+		return err
+	}
+	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
+	o.brief, out.stdout, out.json = brief, io.Discard, false
+	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
+}
+
 // pruneDaily runs zodbrepl prune on the repository, or on a target of it, unless it has run there today. The
 // environment and the configuration say what stays. If the place is busy or away, the next run tries again.
-func pruneDaily(ctx context.Context, c *cli.Context, repo incremental.Dir, where string) error {
-	now, err := incremental.Now()
+func (d dailyPrune) run(outer, ctx context.Context, where string, brief bool) error {
+	repo, out := d.repo, d.out
+	now, err := clock.Now()
 	if err != nil {
 		return err
 	}
@@ -90,49 +108,19 @@ func pruneDaily(ctx context.Context, c *cli.Context, repo incremental.Dir, where
 	if isDone() {
 		return nil
 	}
-	err = runPrune(ctx, c, where, c.App.ErrWriter)
+	err = d.prune(ctx, where, brief)
 	isAway := errors.Is(err, fault.Busy) || errors.Is(err, fault.Unreachable)
-	if isAway && ctx.Err() == nil || c.Context.Err() != nil {
+	if isAway && ctx.Err() == nil || outer.Err() != nil {
 		return err
 	}
-	hint := incremental.ReadHint(c.Context, repo, pruneHint)
+	hint := incremental.ReadHint(outer, repo, pruneHint)
 	hint.Pruned = maps.Clone(hint.Pruned)
 	if hint.Pruned == nil {
 		hint.Pruned = map[string]time.Time{}
 	}
 	hint.Pruned[place] = now.UTC()
-	if err := incremental.WriteHint(c.Context, repo, pruneHint, hint); err != nil {
-		logger(c).Info("the hint could not be recorded: the next run prunes again", "repository", repo, "err", err)
+	if err := incremental.WriteHint(outer, repo, pruneHint, hint); err != nil {
+		out.logger().Info("the hint could not be recorded: the next run prunes again", "repository", repo, "err", err)
 	}
 	return err
-}
-
-// runPrune runs zodbrepl prune on a repository, with the options that the command of c shares with it. What to keep is
-// in the environment or in the configuration.
-func runPrune(ctx context.Context, c *cli.Context, where string, log io.Writer, more ...string) error {
-	args := append([]string{"zodbrepl", "prune", "--repository", where}, more...)
-	for _, option := range []string{"storage", "config", "ssh-command", "limit-rate", "log-format", "log-level"} {
-		if c.IsSet(option) {
-			args = append(args, "--"+option, c.String(option))
-		}
-	}
-	for _, option := range []string{"accept-new-host-key", "verbose"} {
-		if c.Bool(option) {
-			args = append(args, "--"+option)
-		}
-	}
-	app := newApp(io.Discard, log)
-	app.Metadata = map[string]any{"args": args, "storage": c.App.Metadata["storage"]}
-	return runApp(ctx, app, args)
-}
-
-// nextKey is the key of the context under which prune only returns its options.
-type nextKey struct{}
-
-// nextPrune returns the options that zodbrepl prune would have now for the repository of a command; without a Keep if
-// nothing says what to keep.
-func nextPrune(c *cli.Context) (o incremental.PruneOptions, err error) {
-	ctx := context.WithValue(c.Context, nextKey{}, &o)
-	err = runPrune(ctx, c, c.String("repository"), io.Discard, "--dry-run") // which notifies nobody
-	return o, err
 }

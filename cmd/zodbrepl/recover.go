@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,44 +11,18 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore"
 	"zodbrepl/transport"
 )
 
-func recoverCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "recover",
-		Usage: "build the Data.fs of any moment, to the transaction",
-		Flags: withPlace(
-			repositoryFlag,
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"},
-				Usage: "write `DATA.FS`. An existing file is replaced after everything was verified; an earlier " +
-					"recovery is extended"},
-			&cli.StringFlag{Name: "at",
-				Usage: "the `MOMENT`: a tid; a time in UTC such as 2024-03-01 or \"2024-03-01 10:30\"; an RFC 3339 " +
-					"time; yesterday; latest. Without it, recover takes the latest, or asks at a terminal"},
-			&cli.BoolFlag{Name: "discard",
-				Usage: "also replace a DATA.FS with committed transactions that are not backed up: they are lost"},
-			&cli.StringFlag{Name: "blobs",
-				Usage: "also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"},
-			&cli.BoolFlag{Name: "no-blobs", Usage: "do not warn that blobs are not recovered: other means bring them"},
-			&cli.BoolFlag{Name: "deep",
-				Usage: "read the blobs that DIR has already, and replace those with another content than the " +
-					"repository lists; without it, their sizes are compared"},
-			&cli.BoolFlag{Name: "skip-missing-blobs",
-				Usage: "recover without the blobs that the repository lacks, and name them"},
-			&cli.BoolFlag{Name: "blob-link",
-				Usage: "give blobs a second name (hard link) in DIR, where it is on the file system of the " +
-					"repository, in place of a copy. They are not read, and damage to one is damage to both"},
-			dryRunFlag,
-			&cli.BoolFlag{Name: "stdout", Usage: "write the Data.fs to standard output"},
-			jobsFlag, jsonFlag, verboseFlag,
-		),
-		Action: onPlace("repository", recoverAction),
-	}, nil, `Writes every transaction up to the moment, including it. A time means the
+func recoverCommand() *command {
+	return &command{
+		name:  "recover",
+		usage: "build the Data.fs of any moment, to the transaction",
+		text: `Writes every transaction up to the moment, including it. A time means the
 end of that day, hour, minute or second. Everything is verified while it is
 written. The output gets its name, and its Data.fs.index, only after
 everything was verified; until then an existing file is unchanged. If that
@@ -62,61 +37,110 @@ has with the right size are not copied, and only --deep reads them. If the
 repository lacks one, nothing is replaced (4).
 Blobs that only the replaced DATA.FS named are moved to DIR.replaced. Without
 --output, recover only brings the blobs that DIR lacks; a server may use it.`,
-		"zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n   --at 2024-03-01-10-30", 3, 4, 5, 6, 75)
+		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n   --at 2024-03-01-10-30",
+		codes:   []int{3, 4, 5, 6, 75},
+		options: func() options { return &recoverOptions{} },
+		run:     eachWithResult(runRecover),
+	}
 }
 
-func recoverAction(c *cli.Context, source incremental.Place) error {
-	toStdout, dry := c.Bool("stdout"), c.Bool("dry-run")
-	switch output := c.String("output"); {
+type recoverOptions struct {
+	common
+	blobOptions
+	output, at            string
+	discard, deep, stdout bool
+}
+
+func (o *recoverOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.repositoryFlag(),
+		textFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
+			"verified; an earlier recovery is extended"),
+		textFlag(&o.at, "at", "", "the `MOMENT`: a tid; a time in UTC such as 2024-03-01 or \"2024-03-01 10:30\"; an "+
+			"RFC 3339 time; yesterday; latest. Without it, recover takes the latest, or asks at a terminal"),
+		boolFlag(&o.discard, "discard",
+			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
+		textFlag(&o.blobs, "blobs", "",
+			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
+		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not recovered: other means bring them"),
+		boolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those with another content than "+
+			"the repository lists; without it, their sizes are compared"),
+		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
+			"recover without the blobs that the repository lacks, and name them"),
+		boolFlag(&o.blobLink, "blob-link", "give blobs a second name (hard link) in DIR, where it is on the file "+
+			"system of the repository, in place of a copy. They are not read, and damage to one is damage to both"),
+		o.dryRunFlag(),
+		boolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
+		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+func (o *recoverOptions) advisor() advisor {
+	a := o.common.advisor()
+	if a.storage != "" {
+		return a
+	}
+	a.data = o.output
+	return a.afterRecovery()
+}
+
+func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, error) {
+	source, err := o.open(o.repository, out.logger())
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
+	toStdout, dry := o.stdout, o.dryRun
+	switch output := o.output; {
 	case output != "" && toStdout:
-		return fault.New(fault.Usage, "recover: --output and --stdout exclude each other")
-	case output == "" && !toStdout && !dry && c.String("blobs") == "":
-		return fault.New(fault.Usage, "recover: --output or --stdout is required")
-	case c.Bool("deep") && c.String("blobs") == "":
-		return fault.New(fault.Usage, "recover: --deep needs --blobs")
-	case toStdout && !dry && c.Bool("json"):
-		return fault.New(fault.Usage, "recover: --json and --stdout both write to standard output").
+		return nil, fault.New(fault.Usage, "recover: --output and --stdout exclude each other")
+	case output == "" && !toStdout && !dry && o.blobs == "":
+		return nil, fault.New(fault.Usage, "recover: --output or --stdout is required")
+	case o.deep && o.blobs == "":
+		return nil, fault.New(fault.Usage, "recover: --deep needs --blobs")
+	case toStdout && !dry && o.json:
+		return nil, fault.New(fault.Usage, "recover: --json and --stdout both write to standard output").
 			Remedy("leave out --json: the result is printed on standard error")
-	case toStdout && !dry && isTerminal(c.App.Writer):
-		return fault.New(fault.Usage, "recover: standard output is a terminal").
+	case toStdout && !dry && isTerminal(out.stdout):
+		return nil, fault.New(fault.Usage, "recover: standard output is a terminal").
 			Remedy("redirect it, or use --output")
 	}
-	at, err := restore.ParseMoment(c.String("at"))
+	at, err := restore.ParseMoment(o.at)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	blobs, err := blobOptions(c, nil)
+	blobs, err := o.blobsIn(o.blobs, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if isAsking(c) {
-		if at, err = askMoment(c, source); err != nil {
-			return err
+	if o.isAsking(out) {
+		if at, err = askMoment(ctx, source, out.resultWriter()); err != nil {
+			return nil, err
 		}
 	}
 	local := ""
-	if !c.IsSet("limit-rate") {
-		local = transport.LocalDir(c.String("repository"))
+	if !o.limitRate.given {
+		local = transport.LocalDir(o.repository)
 	}
-	tell, tellBlobs, done := siteProgress(c, "recover")
-	o := restore.RecoverOptions{Source: source, Output: c.String("output"), At: at, DryRun: dry, Jobs: c.Int("jobs"),
-		Discard: c.Bool("discard"), Log: logger(c), Progress: tell,
+	tell, tellBlobs, done := out.siteProgress("recover")
+	r := restore.RecoverOptions{Source: source, Output: o.output, At: at, DryRun: dry, Jobs: o.jobs,
+		Discard: o.discard, Log: out.logger(), Progress: tell,
 		Blobs: restore.BlobOptions{Directory: blobs.Directory, None: blobs.None, Link: blobs.Link,
-			Deep: c.Bool("deep"), SkipMissing: blobs.SkipMissing, Local: local, Progress: tellBlobs}}
+			Deep: o.deep, SkipMissing: blobs.SkipMissing, Local: local, Progress: tellBlobs}}
 	if toStdout {
-		o.Stdout = c.App.Writer
+		r.Stdout = out.stdout
 	}
-	res, err := restore.Recover(c.Context, o)
+	res, err := restore.Recover(ctx, r)
 	done()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	warnOfRoot(o, res)
+	warnOfRoot(r, res)
 	if toStdout && !dry {
-		printRecovery(&plain.Writer{W: c.App.ErrWriter}, res)
-		return nil
+		printRecovery(&plain.Writer{W: out.stderr}, res)
+		return nil, nil
 	}
-	return report(c, res, func(w io.Writer) { printRecovery(w, res) })
+	return res, out.report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
 // warnOfRoot warns if what root has recovered belongs to root, as the directory around it does: a ZEO server that runs
@@ -167,15 +191,15 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	}
 	switch {
 	case r.DryRun:
-		fmt.Fprintf(w, "at most %s, %d transactions\n", bytesText(r.Size), r.Transactions)
+		fmt.Fprintf(w, "at most %s, %d transactions\n", units.Bytes(r.Size), r.Transactions)
 	case r.Appended > 0:
 		fmt.Fprintf(w, "%d bytes, %d transactions; %s were appended to an earlier recovery\n", r.Size, r.Transactions,
-			bytesText(r.Appended))
+			units.Bytes(r.Appended))
 	default:
 		fmt.Fprintf(w, "%d bytes, %d transactions\n", r.Size, r.Transactions)
 	}
 	if r.BlobBytes > 0 {
-		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), bytesText(r.BlobBytes))
+		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}
 	if r.UnreadBlobs > 0 {
 		fmt.Fprintf(w, "%s had %d of them with the right size, and they were not read: --deep compares their "+

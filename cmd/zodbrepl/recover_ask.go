@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -23,29 +21,28 @@ const (
 )
 
 // isAsking reports whether recover asks for the moment: a person is there to answer, and has not named it.
-func isAsking(c *cli.Context) bool {
+func (o *recoverOptions) isAsking(out *console) bool {
 	for _, option := range []string{"at", "json", "dry-run", "stdout"} {
-		if c.IsSet(option) {
+		if o.given[option] {
 			return false
 		}
 	}
-	return c.String("output") != "" && isTerminal(os.Stdin) && isTerminal(c.App.Writer)
+	return o.output != "" && isTerminal(os.Stdin) && isTerminal(out.stdout)
 }
 
 // askMoment shows what can be recovered and returns the moment that a person chooses. An answer that is not understood
 // is asked for again.
-func askMoment(c *cli.Context, source incremental.Place) (at restore.Moment, err error) {
-	m, err := restore.FindMoments(c.Context, source, shownMoments)
+func askMoment(ctx context.Context, source incremental.Place, w io.Writer) (at restore.Moment, err error) {
+	m, err := restore.FindMoments(ctx, source, shownMoments)
 	if err != nil {
 		return at, err
 	}
-	w := resultWriter(c)
 	printMoments(w, m)
 	in := bufio.NewReader(os.Stdin)
 	for {
 		fmt.Fprint(w, "Recover up to and including which one? Enter takes the newest; or a number, or a moment as "+
 			"for --at: ")
-		answer, err := readLine(c.Context, in)
+		answer, err := readLine(ctx, in)
 		if err != nil {
 			fmt.Fprintln(w)
 			return at, err

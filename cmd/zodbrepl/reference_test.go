@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -35,7 +34,6 @@ file, and 'zodbrepl config example' prints one with every setting.
 func reference(t *testing.T) string {
 	file, err := config.Parse("example", []byte(fullExample()), settingNames())
 	require.NoError(t, err)
-	commands := newApp(nil, nil).Commands
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(referenceHead, "'", "`"))
 	for _, s := range settings {
@@ -43,8 +41,7 @@ func reference(t *testing.T) string {
 		var order []string
 		for use := range strings.FieldsSeq(s.options) {
 			name, _, _ := strings.Cut(use, ":")
-			i := slices.IndexFunc(commands, func(c *cli.Command) bool { return c.Name == name })
-			for _, f := range commands[i].Flags {
+			for _, f := range flagsOf(findCommand(name)) {
 				if f.Names()[0] == s.option(name) {
 					meaning = cmp.Or(meaning, f.(cli.DocGenerationFlag).GetUsage())
 				}

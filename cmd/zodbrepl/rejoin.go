@@ -1,33 +1,23 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/rejoin"
+	"zodbrepl/transport"
 )
 
-func rejoinCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "rejoin",
-		Usage: "make a former master a standby of the new one",
-		Flags: withPlace(
-			dataFlag("the former master's `DATA.FS`"),
-			needed{&cli.StringFlag{Name: "from",
-				Usage: "the `REPOSITORY` that the new master backs up into: a directory, or sftp://user@host/path"}},
-			&cli.StringFlag{Name: "blobs",
-				Usage: "the blob directory `DIR` of this host; by default the one that watch filled"},
-			dryRunFlag,
-			&cli.BoolFlag{Name: "yield-promotion",
-				Usage: "if both nodes were promoted to the same epoch: give up the promotion of this node"},
-			jsonFlag, verboseFlag,
-		),
-		Action: onPlace("from", rejoinAction),
-	}, nil, `Finds the last transaction that both nodes have. Saves everything that only
+func rejoinCommand() *command {
+	return &command{
+		name:  "rejoin",
+		usage: "make a former master a standby of the new one",
+		text: `Finds the last transaction that both nodes have. Saves everything that only
 this node has in DATA.FS.diverged-TID (TID is the last common transaction)
 and lists it in DATA.FS.diverged-TID.txt. After that, it cuts Data.fs back to
 the end of an increment, so that watch continues with deltas. No transaction
@@ -50,17 +40,44 @@ promoted after this one, or if a server has Data.fs open. It is 5 if both
 nodes were promoted to the same epoch: a person must decide which is the
 master (--yield-promotion). It is another code if another host was promoted,
 or may have been, but cannot be followed yet.`,
-		"zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run", 3, 4, 5, 6, 75)
+		example: "zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run",
+		codes:   []int{3, 4, 5, 6, 75},
+		options: func() options { return &rejoinOptions{} },
+		run:     eachWithResult(runRejoin),
+	}
 }
 
-func rejoinAction(c *cli.Context, source incremental.Place) error {
-	res, err := rejoin.Run(c.Context, rejoin.Options{Data: c.String("data"), Source: source,
-		Blobs: c.String("blobs"), DryRun: c.Bool("dry-run"), YieldPromotion: c.Bool("yield-promotion"),
-		Log: logger(c)})
+type rejoinOptions struct {
+	common
+	yieldPromotion bool
+}
+
+func (o *rejoinOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.dataFlag("the former master's `DATA.FS`"),
+		needed{textFlag(&o.from, "from", "",
+			"the `REPOSITORY` that the new master backs up into: a directory, or "+transport.RemoteForms())},
+		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of this host; by default the one that watch filled"),
+		o.dryRunFlag(),
+		boolFlag(&o.yieldPromotion, "yield-promotion",
+			"if both nodes were promoted to the same epoch: give up the promotion of this node"),
+		o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error) {
+	source, err := o.open(o.from, out.logger())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return report(c, res, func(w io.Writer) { printRejoin(w, res) })
+	defer source.Close()
+	res, err := rejoin.Run(ctx, rejoin.Options{Data: o.data, Source: source,
+		Blobs: o.blobs, DryRun: o.dryRun, YieldPromotion: o.yieldPromotion,
+		Log: out.logger()})
+	if err != nil {
+		return nil, err
+	}
+	return res, out.report(res, func(w io.Writer) { printRejoin(w, res) })
 }
 
 func printRejoin(w io.Writer, r rejoin.Result) {
@@ -105,13 +122,14 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		fmt.Fprintf(w, "Data.fs %s cut to position %d, where entry %s ends", were, r.Applied.Position,
 			r.Applied.Entry.Name)
 		if r.Again > 0 {
-			fmt.Fprintf(w, "; watch applies %s of the common bytes again, with the next increment", bytesText(r.Again))
+			fmt.Fprintf(w, "; watch applies %s of the common bytes again, with the next increment",
+				units.Bytes(r.Again))
 		}
 		fmt.Fprintln(w)
 	default:
 		fmt.Fprintf(w, "no increment's end is in Data.fs (the new master was packed, or has made a full): watch "+
 			"builds it from the full, which needs %s; %s are free\n",
-			bytesText(r.Needed), bytesText(r.Free))
+			units.Bytes(r.Needed), units.Bytes(r.Free))
 		if r.Needed > r.Free {
 			fmt.Fprintln(w, "THAT IS TOO LITTLE: make space first")
 		}
@@ -129,7 +147,7 @@ func printOnly(w io.Writer, r rejoin.Result) {
 		fmt.Fprintln(w, "only here: nothing")
 		return
 	}
-	fmt.Fprintf(w, "only here: %d transactions, %s", o.Transactions, bytesText(o.Bytes))
+	fmt.Fprintf(w, "only here: %d transactions, %s", o.Transactions, units.Bytes(o.Bytes))
 	if o.Blobs > 0 {
 		fmt.Fprintf(w, ", %s", fault.Count(o.Blobs, "blob"))
 	}

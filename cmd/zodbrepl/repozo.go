@@ -11,38 +11,26 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/urfave/cli/v2"
-
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/journald"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
 )
 
-// repozoCommand is repozo's entry in the list of commands. run parses its command line before cli sees it, because
-// getopt has other rules than cli.
-func repozoCommand() *cli.Command {
-	return &cli.Command{
-		Name:            "repozo",
-		Usage:           "what ZODB's repozo does, with its options and exit codes",
-		ArgsUsage:       "-B|-R|-V [repozo's options]",
-		Description:     repozoHelp + "\n\nExample:\n   " + repozoExample + "\n\n" + repozoExits,
-		SkipFlagParsing: true,
-		HideHelp:        true,
-		Action: func(c *cli.Context) error {
-			if runRepozo(c.Context, c.Args().Slice(), c.App.Writer, c.App.ErrWriter) != 0 {
-				return &shownError{errors.New("repozo failed")}
-			}
-			return nil
-		},
-	}
+// repozoCommand is repozo's entry in the list of commands. run passes its command line to runRepozo before cli sees
+// it, because getopt has other rules than cli.
+func repozoCommand() *command {
+	return &command{name: "repozo", usage: "what ZODB's repozo does, with its options and exit codes",
+		arguments: []string{"-B|-R|-V"}, text: repozoHelp, example: repozoExample, ownCodes: repozoExits,
+		options: func() options { return &common{} }}
 }
 
 // runRepozo runs repozo. It returns 0, or 1 with the message on stderr; repozo has no other exit code.
 func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	stderr = &plain.Writer{W: stderr}
+	stderr = journald.Wrap(stderr, func(w io.Writer) io.Writer { return &plain.Writer{W: w} })
 	o, err := parseRepozo(args)
 	if err == nil && o.help {
 		_, err = fmt.Fprintf(stdout, "%s\n\nExample:\n   %s\n\n%s\n", repozoHelp, repozoExample, repozoExits)
@@ -51,7 +39,8 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		if o.verbose {
 			level = slog.LevelInfo
 		}
-		r := &repozo{repozoOptions: o, stdout: stdout, stderr: stderr, log: newLog(stderr, "text", level)}
+		r := &repozo{repozoOptions: o, stdout: stdout, stderr: stderr,
+			log: slog.New(newHandler(stderr, "text", level))}
 		if err = worksOn(runtime.GOOS, "repozo", os.Geteuid()); err == nil {
 			r.dir, err = localRepository(o.repository)
 		}
@@ -65,11 +54,12 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		err = errors.New("stopped by a signal")
 	}
-	a := advisor{"data": cmp.Or(o.file, o.output), "repository": o.repository, "blobs": o.blobs}
+	a := advisor{data: cmp.Or(o.file, o.output), repository: o.repository, blobs: o.blobs}
 	if o.recover {
-		a.recovered()
+		a = a.afterRecovery()
 	}
-	fmt.Fprintf(stderr, "repozo: %s\n", fault.Explain(a.explain(complete(err, "repozo"))))
+	fmt.Fprintf(journald.At(stderr, slog.LevelError), "repozo: %s\n",
+		fault.Explain(a.explain(complete(err, "repozo"))))
 	return 1
 }
 

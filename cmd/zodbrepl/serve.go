@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -10,29 +9,15 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore/monitor"
-	"zodbrepl/restore/node"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
 )
 
-func serveCommand() *cli.Command {
-	flags := judgedFlags()
-	flags[0] = flags[0].(needed).StringFlag // a host may see a repository only
-	cmd := command(&cli.Command{
-		Name:  "serve",
-		Usage: "answer with the status of all databases over HTTP (daemon)",
-		Flags: withPlace(append(append(flags, httpFlags(&cli.StringFlag{Name: "http",
-			Value: "127.0.0.1:8230",
-			Usage: "answer at `HOST:PORT`; without HOST on the loopback interface only"})...),
-			append(zeoFlags(),
-				&cli.StringFlag{Name: "at", Usage: "with --zeo: recover the `MOMENT` from the repository, as " +
-					"recover --at does, and let clients read that"},
-				&cli.StringFlag{Name: "scratch", Value: "/var/tmp",
-					Usage: "with --at: recover to a new directory in `DIR`"},
-				&cli.DurationFlag{Name: "refresh", Value: 30 * time.Second,
-					Usage: "read the status again after `TIME`"})...)...),
-		Action: addServed,
-	}, nil, `Answers GET requests: / is a page for people, /status is JSON, /metrics is
+func serveCommand() *command {
+	return &command{
+		name:  "serve",
+		usage: "answer with the status of all databases over HTTP (daemon)",
+		text: `Answers GET requests: / is a page for people, /status is JSON, /metrics is
 for Prometheus, /role is the role of a database. /healthz returns 200 if
 zodbrepl check would be OK or WARNING for all databases, else 503.
 
@@ -47,40 +32,44 @@ With --zeo, the command answers ZEO clients instead. They can only read. They
 see the Data.fs in its state at the start, or the moment of --at, which is
 recovered with its blobs to a scratch directory. The directory is removed at
 the end.`,
-		"zodbrepl serve --http :8230\nzodbrepl serve --zeo :8101 -r /var/backups/zodb --at yesterday", 3, 4, 5, 75)
-	each := cmd.Action // calls addServed for each database
-	cmd.Action = func(c *cli.Context) error {
-		if c.Context.Value(servedKey{}) != nil {
-			return each(c)
-		}
-		var databases []*cli.Context
-		c.Context = askingAgain(context.WithValue(c.Context, servedKey{}, &databases))
-		if err := each(c); err != nil {
-			return err
-		}
-		if c.String("zeo") != "" {
-			return serveZEO(c, databases)
-		}
-		return serve(c, databases)
+		example: "zodbrepl serve --http :8230\nzodbrepl serve --zeo :8101 -r /var/backups/zodb --at yesterday",
+		codes:   []int{3, 4, 5, 75},
+		options: func() options { return &serveOptions{} },
+		run:     serveAll,
 	}
-	return cmd
 }
 
-// servedKey is the key of the context under which serve collects its databases, each with its options.
-type servedKey struct{}
+type serveOptions struct {
+	nodeOptions
+	httpOptions
+	zeoOptions
+	at, scratch string
+	refresh     time.Duration
+}
 
-func addServed(c *cli.Context) error {
-	if c.String("data") == "" && c.String("repository") == "" {
+func (o *serveOptions) flags() []cli.Flag {
+	return o.withPlace(slices.Concat(o.nodeFlags(),
+		o.httpFlags("127.0.0.1:8230", "answer at `HOST:PORT`; without HOST on the loopback interface only"),
+		o.zeoFlags(), []cli.Flag{
+			textFlag(&o.at, "at", "", "with --zeo: recover the `MOMENT` from the repository, as recover --at does, "+
+				"and let clients read that"),
+			textFlag(&o.scratch, "scratch", "/var/tmp", "with --at: recover to a new directory in `DIR`"),
+			timeFlag(&o.refresh, "refresh", 30*time.Second, "read the status again after `TIME`"),
+		})...)
+}
+
+func (o *serveOptions) validate() error {
+	if o.data == "" && o.repository == "" {
 		return fault.New(fault.Usage, "serve: --data is required").
 			Remedy("give it, or only --repository to see what a repository has")
 	}
-	if _, err := limitsOf(c, time.Now()); err != nil {
+	if _, err := o.limits(time.Now()); err != nil {
 		return err
 	}
-	if c.Duration("refresh") <= 0 {
-		return fault.New(fault.Usage, "serve: --refresh %s is not more than 0", c.Duration("refresh"))
+	if o.refresh <= 0 {
+		return fault.New(fault.Usage, "serve: --refresh %s is not more than 0", o.refresh)
 	}
-	for _, where := range append(c.StringSlice("target"), c.String("repository"), c.String("from")) {
+	for _, where := range append(slices.Clone(o.targets), o.repository, o.from) {
 		if where == "" {
 			continue
 		}
@@ -88,18 +77,71 @@ func addServed(c *cli.Context) error {
 			return err
 		}
 	}
-	all := c.Context.Value(servedKey{}).(*[]*cli.Context)
-	*all = append(*all, c)
 	return nil
 }
 
-// serve answers until a signal comes.
-func serve(c *cli.Context, databases []*cli.Context) error {
-	if err := setShared(c, databases); err != nil {
+// served is a database of serve.
+type served struct {
+	*serveOptions
+	out *console
+}
+
+// serveAll runs one server for all databases.
+func serveAll(ctx context.Context, r *request) error {
+	var databases []served
+	err := collect(ctx, r, func(o *serveOptions, out *console) error {
+		databases = append(databases, served{o, out})
+		return o.validate()
+	})
+	if err != nil {
 		return err
 	}
-	log := logTo(c, c.App.ErrWriter, slog.LevelInfo)
-	stop, err := serveBoard(c, databases, nil, log)
+	if shared := r.options.(*serveOptions); shared.zeo != "" {
+		return runServeZEO(ctx, &shared.zeoOptions, databases, r.console())
+	}
+	if err := mustAgree(databases); err != nil {
+		return err
+	}
+	out := r.console()
+	out.outputOptions = databases[0].outputOptions
+	return runServe(ctx, databases, out)
+}
+
+// mustAgree returns an error unless the databases have the same options for the server itself.
+func mustAgree(databases []served) error {
+	a := databases[0]
+	for _, b := range databases[1:] {
+		for _, s := range []struct {
+			setting, option string
+			agree           bool
+		}{
+			{"serve-http", "http", a.http == b.http},
+			{"http-names", "http-name", slices.Equal(a.httpNames, b.httpNames)},
+			{"http-users", "http-users", a.httpUsers == b.httpUsers},
+			{"tls-cert", "tls-cert", a.tlsCert == b.tlsCert},
+			{"tls-key", "tls-key", a.tlsKey == b.tlsKey},
+			{"refresh", "refresh", a.refresh == b.refresh},
+			{"log-format", "log-format", a.logFormat == b.logFormat},
+			{"log-level", "log-level", a.logLevel == b.logLevel},
+		} {
+			if !s.agree {
+				return fault.New(fault.Usage, "serve: the databases differ in %s, and there is one server", s.setting).
+					Remedy("write %s above storages in the configuration file, or give --%s", s.setting, s.option)
+			}
+		}
+	}
+	return nil
+}
+
+// runServe answers over HTTP until a signal comes.
+func runServe(ctx context.Context, databases []served, out *console) error {
+	var nodes []observed
+	var probes timeout.Probes
+	for _, d := range databases {
+		nodes = append(nodes, observed{&d.nodeOptions, &probes, d.out.logger()})
+	}
+	o, log := databases[0], out.serviceLogger()
+	stop, err := newBoard(ctx, nodes, o.refresh).serve(ctx, o.command, o.httpOptions, log)
 	if err != nil {
 		return err
 	}
@@ -107,75 +149,6 @@ func serve(c *cli.Context, databases []*cli.Context) error {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		log.Warn("systemd cannot be notified", "err", err)
 	}
-	<-c.Context.Done()
+	<-ctx.Done()
 	return nil
-}
-
-// serveBoard answers for the databases until stop is called. live is the live backup of the only one, if there is one.
-func serveBoard(c *cli.Context, databases []*cli.Context, live *monitor.Live, log *slog.Logger) (stop func(),
-	err error) {
-	board := &monitor.Board{MaxAge: 2*databases[0].Duration("refresh") + time.Minute,
-		Pasts: map[string]*monitor.PastReader{}, Live: live}
-	for _, d := range databases {
-		board.Pasts[storageLabel(d)] = pastReader(d)
-		board.Set(withLists(monitor.Site{Storage: storageLabel(d)}).(monitor.Site))
-	}
-	if stop, err = serveHTTP(c, board.Handler(), log); err != nil {
-		return nil, err
-	}
-	for _, d := range databases {
-		go func() { // for each: one that hangs keeps no other from being read
-			for again := true; again; again = node.Pause(d.Context, d.Duration("refresh")) == nil {
-				board.Set(readSite(d))
-			}
-		}()
-	}
-	return stop, nil
-}
-
-func readSite(c *cli.Context) monitor.Site {
-	begun := time.Now().UTC()
-	r, err := readChecked(c)
-	if err != nil {
-		r.Verdict = unknownVerdict(err)
-	}
-	return withLists(monitor.Site{Storage: r.label, Read: begun, Verdict: r.Verdict, Status: r.status}).(monitor.Site)
-}
-
-// setShared sets the options of the server itself from the configuration of the databases, which must agree.
-func setShared(c *cli.Context, databases []*cli.Context) error {
-	names := []string{"refresh"}
-	for _, f := range append(httpFlags(&cli.StringFlag{Name: "http"}), logFlags()...) {
-		names = append(names, f.Names()[0])
-	}
-	for _, s := range settings {
-		name := s.option("serve")
-		if !slices.Contains(names, name) {
-			continue
-		}
-		values := optionValues(databases[0], name)
-		for _, d := range databases[1:] {
-			if !slices.Equal(values, optionValues(d, name)) {
-				return fault.New(fault.Usage, "serve: the databases differ in %s, and there is one server", s.name).
-					Remedy("write %s above storages in the configuration file, or give --%s", s.name, name)
-			}
-		}
-		if c.IsSet(name) || values[0] == "" {
-			continue
-		}
-		for _, v := range values {
-			if err := c.Set(name, v); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// optionValues returns the values of an option as text; there is at least one.
-func optionValues(c *cli.Context, name string) []string {
-	if all := c.StringSlice(name); len(all) > 0 {
-		return all
-	}
-	return []string{c.String(name)}
 }

@@ -1,39 +1,37 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path/filepath"
 
-	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/zeo"
 )
 
-// serveZEO lets ZEO clients read the databases until a signal comes.
-func serveZEO(c *cli.Context, databases []*cli.Context) (err error) {
-	server, err := newZEOServer(c, nil, logTo(c, c.App.ErrWriter, slog.LevelInfo))
+// runServeZEO lets ZEO clients read the databases until a signal comes.
+func runServeZEO(ctx context.Context, o *zeoOptions, databases []served, out *console) (err error) {
+	server := &zeo.Server{Storages: map[string]*zeo.Storage{}, Log: out.serviceLogger()}
+	listen, err := o.listenOptions("serve", server.Log)
 	if err != nil {
 		return err
 	}
-	clear(server.Storages)
 	scratch, remove := "", func() error { return nil }
-	defer func() { err = errors.Join(asService(c, err), remove()) }()
+	defer func() { err = errors.Join(asService(ctx, err), remove()) }()
 	for i, d := range databases {
-		name := d.String("zeo-storage")
+		name := d.zeoStorage
 		if server.Storages[name] != nil {
 			return fault.New(fault.Usage, "serve: two databases have the storage name %s", name).
 				Remedy("give each its own zeo-storage in the configuration, or choose one with --storage")
 		}
-		data, blobs := d.String("data"), d.String("blobs")
-		if d.String("at") != "" || data == "" {
+		data, blobs := d.data, d.blobs
+		if d.at != "" || data == "" {
 			if scratch == "" { // one for all: its lock keeps other commands away
-				dir, clean, err := restore.MakeScratch(d.String("scratch"), "serve")
+				dir, clean, err := restore.MakeScratch(d.scratch, "serve")
 				if err != nil {
 					return err
 				}
@@ -41,7 +39,7 @@ func serveZEO(c *cli.Context, databases []*cli.Context) (err error) {
 			}
 			data = filepath.Join(scratch, fmt.Sprintf("%d.fs", i))
 			blobs = filepath.Join(scratch, fmt.Sprintf("%d.blobs", i))
-			err := recoverTo(d, data, blobs)
+			err := d.recoverTo(ctx, data, blobs)
 			if errors.Is(err, unix.ENOSPC) {
 				return fault.New(nil, "").Because(err).Remedy("give a directory with more room: --scratch DIR")
 			}
@@ -49,27 +47,30 @@ func serveZEO(c *cli.Context, databases []*cli.Context) (err error) {
 				return err
 			}
 		}
-		if server.Storages[name], err = zeo.Open(c.Context, data, blobs); err != nil {
+		if server.Storages[name], err = zeo.Open(ctx, data, blobs); err != nil {
 			return err
 		}
 	}
-	return server.run(c.Context)
+	return server.ListenAndServe(ctx, listen)
 }
 
 // recoverTo recovers the moment that --at names, with its blobs.
-func recoverTo(c *cli.Context, data, blobs string) error {
-	if c.String("repository") == "" {
+func (o served) recoverTo(ctx context.Context, data, blobs string) error {
+	if o.repository == "" {
 		return fault.New(fault.Usage, "serve: --at needs a repository").Remedy("give it with --repository")
 	}
-	at, err := restore.ParseMoment(c.String("at"))
+	at, err := restore.ParseMoment(o.at)
 	if err != nil {
 		return err
 	}
-	tell, tellBlobs, done := siteProgress(c, "recover")
-	defer done()
-	return onPlace("repository", func(c *cli.Context, source incremental.Place) error {
-		_, err := restore.Recover(c.Context, restore.RecoverOptions{Source: source, Output: data, At: at,
-			Log: logger(c), Progress: tell, Blobs: restore.BlobOptions{Directory: blobs, Progress: tellBlobs}})
+	source, err := o.open(o.repository, o.out.logger())
+	if err != nil {
 		return err
-	})(c)
+	}
+	defer source.Close()
+	tell, tellBlobs, done := o.out.siteProgress("recover")
+	defer done()
+	_, err = restore.Recover(ctx, restore.RecoverOptions{Source: source, Output: data, At: at, Log: o.out.logger(),
+		Progress: tell, Blobs: restore.BlobOptions{Directory: blobs, Progress: tellBlobs}})
+	return err
 }

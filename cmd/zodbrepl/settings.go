@@ -3,12 +3,10 @@ package main
 import (
 	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/urfave/cli/v2"
+	"sync"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/codec"
@@ -107,27 +105,20 @@ func isSize(text string) error {
 	return nil
 }
 
-// explained returns the error about the value of an option, with the values that are possible in place of "parse
-// error", which the package flag reports.
-func explained(flags []cli.Flag, option string, err error) error {
-	i := slices.IndexFunc(flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), option) })
-	if err == nil || i < 0 {
-		return err
+// settingsOf returns the settings of a command.
+func settingsOf(command string) []setting {
+	if known, ok := settingsByCommand.Load(command); ok {
+		return known.([]setting)
 	}
-	text, ok := strings.CutSuffix(err.Error(), "parse error")
-	if !ok {
-		return err
-	}
-	switch flags[i].(type) {
-	case *cli.DurationFlag:
-		return errors.New(text + "give a time, such as 30s, 5m or 24h")
-	case *cli.BoolFlag:
-		return errors.New(text + "give true or false")
-	case *cli.IntFlag, *cli.Uint64Flag:
-		return errors.New(text + "give a whole number, without a unit")
-	}
-	return err
+	own := slices.DeleteFunc(slices.Clone(settings), func(s setting) bool { return s.option(command) == "" })
+	settingsByCommand.Store(command, own)
+	return own
 }
+
+var settingsByCommand sync.Map
+
+// isConfigurable reports whether a command has settings.
+func isConfigurable(command string) bool { return len(settingsOf(command)) > 0 }
 
 // option returns the name of the option that the setting gives to a command, "" if that has none.
 func (s setting) option(command string) string {
@@ -167,7 +158,7 @@ func (s setting) isList() bool {
 func readConfig(path string) (config.File, error) {
 	file, err := config.Read(path, settingNames())
 	if err == nil {
-		err = checkValues(file, newApp(nil, nil).Commands)
+		err = checkValues(file)
 	}
 	return file, withExample(err)
 }
@@ -181,14 +172,15 @@ func settingNames() []string {
 }
 
 // checkValues returns an error when a command would not accept a value for its option.
-func checkValues(file config.File, commands []*cli.Command) error {
+func checkValues(file config.File) error {
+	trials := map[string]*values{} // by command: options that only serve to try values
 	for _, storage := range file.Storages {
 		for _, s := range settings {
 			value, ok := storage.Settings[s.name]
 			if !ok {
 				continue
 			}
-			if err := s.validate(commands, value.Values); err != nil {
+			if err := s.validate(trials, value.Values); err != nil {
 				return misplaced(file.Path, s, value, err)
 			}
 		}
@@ -196,27 +188,25 @@ func checkValues(file config.File, commands []*cli.Command) error {
 	return nil
 }
 
-// validate returns an error when a command would not accept the values for its option.
-func (s setting) validate(commands []*cli.Command, values []string) error {
-	if len(values) > 1 && !s.isList() {
+// validate returns an error when a command would not accept the values for its option. All commands of a setting
+// accept the same values, so it asks the first one.
+func (s setting) validate(trials map[string]*values, all []string) (err error) {
+	if len(all) > 1 && !s.isList() {
 		return errors.New("only one value is possible")
 	}
-	for _, command := range commands {
-		i := slices.IndexFunc(command.Flags, func(f cli.Flag) bool { return f.Names()[0] == s.option(command.Name) })
-		if i < 0 {
-			continue
-		}
-		set := flag.NewFlagSet("", flag.ContinueOnError)
-		if err := command.Flags[i].Apply(set); err != nil {
+	use, _, _ := strings.Cut(s.options, " ")
+	command, _, _ := strings.Cut(use, ":")
+	if trials[command] == nil {
+		if trials[command], err = findCommand(command).newValues(); err != nil {
 			return err
 		}
-		for _, v := range values {
-			if err := set.Set(s.option(command.Name), v); err != nil {
-				return fmt.Errorf("%q is not possible: %w", v, explained(command.Flags, s.option(command.Name), err))
-			}
-			if err := s.accepts(v); err != nil {
-				return err
-			}
+	}
+	for _, value := range all {
+		if err := trials[command].assign(s.option(command), value); err != nil {
+			return fmt.Errorf("%q is not possible: %w", value, err)
+		}
+		if err := s.accepts(value); err != nil {
+			return err
 		}
 	}
 	return nil

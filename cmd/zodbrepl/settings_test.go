@@ -2,32 +2,36 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 )
 
-func TestEverySettingIsAnOption(t *testing.T) {
-	all := newApp(nil, nil).Commands
+// The configuration is checked against the first command of each setting alone.
+func TestEverySettingIsAnOptionOfOneType(t *testing.T) {
 	for _, s := range settings {
+		types := map[string]bool{}
 		for use := range strings.FieldsSeq(s.options) {
 			name, _, _ := strings.Cut(use, ":")
-			i := slices.IndexFunc(all, func(c *cli.Command) bool { return c.Name == name })
-			require.GreaterOrEqual(t, i, 0, use)
-			is := func(f cli.Flag) bool { return f.Names()[0] == s.option(name) }
-			require.True(t, slices.ContainsFunc(all[i].Flags, is), "%s has no --%s", name, s.option(name))
+			require.NotNil(t, findCommand(name), use)
+			f := findFlag(flagsOf(findCommand(name)), s.option(name))
+			require.NotNil(t, f, "%s has no --%s", name, s.option(name))
+			if n, ok := f.(needed); ok {
+				f = n.StringFlag
+			}
+			types[fmt.Sprintf("%T", f)] = true
 		}
+		require.Len(t, types, 1, s.name)
 	}
 }
 
@@ -101,7 +105,7 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 		file, err := readConfig(path)
 		require.NoError(t, err)
 		warnings := ""
-		for _, o := range oddities(file) {
+		for _, o := range oddities(t.Context(), file) {
 			warnings += o.text + "\n"
 		}
 		if want == "" {
@@ -119,7 +123,7 @@ func FuzzConfiguration(f *testing.F) {
 	f.Add([]byte("a: &a [*a]\n"))
 	f.Add([]byte("? [a]\n: b\n"))
 	f.Add([]byte("storages: {a: {targets: ['sftp://x:y@z/?keep-last=1'], full: {at: 25:00-}, keep: {within: 1y}}}"))
-	names, commands := settingNames(), newApp(nil, nil).Commands
+	names := settingNames()
 	placed := regexp.MustCompile(`^z\.yaml:[1-9]\d*:[1-9]\d*: `)
 	f.Fuzz(func(t *testing.T, content []byte) {
 		file, err := config.Parse("z.yaml", content, names)
@@ -129,7 +133,7 @@ func FuzzConfiguration(f *testing.F) {
 					require.NotEmpty(t, v.Values)
 				}
 			}
-			err = checkValues(file, commands)
+			err = checkValues(file)
 		}
 		if err == nil {
 			return
@@ -140,4 +144,25 @@ func FuzzConfiguration(f *testing.F) {
 			require.Regexp(t, placed, err.Error())
 		}
 	})
+}
+
+// A live backup prunes for months, and the status page shows what the next prune keeps.
+func TestAServicePrunesByTheConfigurationAsItIsNow(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "z.yaml")
+	keep := func(last string) {
+		content := "storages: {main: {data: /x/Data.fs, repository: /r, keep: {last: " + last + "}}}"
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
+	}
+	keep("3")
+	r, err := newRequest([]string{"zodbrepl", "backup", "--live", "--config", path}, io.Discard, io.Discard)
+	require.NoError(t, err)
+	for last, text := range map[int]string{30: "30", 300: "300"} {
+		keep(text)
+		next, err := nextPrune(r.options.shared())
+		require.NoError(t, err)
+		require.Equal(t, last, next.Keep.Last)
+	}
+	keep("none")
+	_, err = nextPrune(r.options.shared())
+	require.ErrorIs(t, err, fault.Usage, "a file that cannot be read is no permission to prune as before")
 }

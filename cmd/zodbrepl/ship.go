@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,27 +14,15 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
 
-func shipCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "ship",
-		Usage: "send the increments of a repository to targets",
-		Flags: withPlace(
-			dirFlag,
-			&cli.StringSliceFlag{Name: "to",
-				Usage: "send to `TARGET`: a directory (a path or file:///path) or sftp://user@host/path; may be " +
-					"repeated"},
-			&cli.BoolFlag{Name: "all",
-				Usage: "send the whole history to a new target; by default it gets the newest chain"},
-			&cli.BoolFlag{Name: "anew",
-				Usage: "if a target holds another history, begin it anew: everything there is renamed to quarantine"},
-			pruneTargetsFlag,
-			jsonFlag, verboseFlag,
-		),
-		Action: shipAction,
-	}, nil, `Sends each entry of the log that a target lacks, the oldest first. The data
+func shipCommand() *command {
+	return &command{
+		name:  "ship",
+		usage: "send the increments of a repository to targets",
+		text: `Sends each entry of the log that a target lacks, the oldest first. The data
 of an increment is sent before its entry, so that a target never shows an
 incomplete increment. A partly sent file is resumed. All targets are served
 at the same time: a slow or dead target does not delay the others. The output
@@ -50,34 +39,57 @@ An sftp:// target needs an ordinary OpenSSH server. ship reads ~/.ssh/config.
 Keys come from the agent and from files; passwords are not supported. The key
 of the host must be in known_hosts. If the connection breaks, ship retries
 for a while; the next run resumes.`,
-		"zodbrepl ship -r /var/backups/zodb \\\n   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb", 3, 4, 5,
-		6, 75)
+		example: "zodbrepl ship -r /var/backups/zodb \\\n   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb",
+		codes:   []int{3, 4, 5, 6, 75},
+		options: func() options { return &shipOptions{} },
+		run:     eachWithResult(runShip),
+	}
 }
 
-func shipAction(c *cli.Context) error {
-	targets := c.StringSlice("to")
-	if len(targets) == 0 {
-		return fault.New(fault.Usage, "ship: --to is required")
+type shipOptions struct {
+	common
+	targets                 []string
+	all, anew, pruneTargets bool
+}
+
+func (o *shipOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.dirFlag(),
+		listFlag(&o.targets, "to",
+			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
+		boolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
+		boolFlag(&o.anew, "anew",
+			"if a target holds another history, begin it anew: everything there is renamed to quarantine"),
+		pruneTargetsFlag(&o.pruneTargets),
+		o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
+	if len(o.targets) == 0 {
+		return nil, fault.New(fault.Usage, "ship: --to is required")
 	}
-	if err := checkTargets(targets); err != nil {
-		return err
+	if err := checkTargets(o.targets); err != nil {
+		return nil, err
 	}
-	repo, err := localRepository(c.String("repository"))
+	repo, err := localRepository(o.repository)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	o, err := targetOptions(c)
+	to, err := o.connect(out.logger())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	results, err := ship(c, transport.ShipOptions{Repository: repo,
-		Targets: targets, Options: o, All: c.Bool("all"), Anew: c.Bool("anew")})
+	results, err := ship(ctx, out, transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all,
+		Anew: o.anew})
 	if results == nil {
-		return err
+		return nil, err
 	}
-	err = cmp.Or(err, quietly(c, results, func(w io.Writer) { printShip(w, results) }))
-	pruneTargets(c, repo, results)
-	return err
+	err = cmp.Or(err, out.quietly(results, func(w io.Writer) { printShip(w, results) }))
+	if o.pruneTargets {
+		dailyPrune{&o.common, out, repo}.ofTargets(ctx, results)
+	}
+	return results, err
 }
 
 func checkTargets(targets []string) error {
@@ -93,9 +105,9 @@ func checkTargets(targets []string) error {
 	return nil
 }
 
-func ship(c *cli.Context, so transport.ShipOptions) ([]transport.TargetResult, error) {
-	bars := newBars(c)
-	so.Log, so.Statuses = logTo(c, bars.logWriter(c), slog.LevelWarn), isShown(c)
+func ship(ctx context.Context, out *console, so transport.ShipOptions) ([]transport.TargetResult, error) {
+	bars := out.newBars()
+	so.Log, so.Statuses = out.logTo(bars.logWriter(out), slog.LevelWarn), out.isShown()
 	if bars != nil {
 		each := make(map[string]*bar)
 		for _, t := range so.Targets {
@@ -105,13 +117,13 @@ func ship(c *cli.Context, so transport.ShipOptions) ([]transport.TargetResult, e
 		}
 		so.Progress = func(p transport.ShipProgress) {
 			each[p.Target].set(p.RunDone, p.RunTotal, func() string {
-				return fmt.Sprintf("%s %s of %s, files left: %d", p.File, bytesText(p.Done), bytesText(p.Total),
+				return fmt.Sprintf("%s %s of %s, files left: %d", p.File, units.Bytes(p.Done), units.Bytes(p.Total),
 					p.Files)
 			})
 		}
 		defer bars.end(slices.Collect(maps.Values(each))...)
 	}
-	return transport.Ship(c.Context, so)
+	return transport.Ship(ctx, so)
 }
 
 func printShip(w io.Writer, results []transport.TargetResult) {
@@ -122,7 +134,7 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 		case len(r.Increments) == 0:
 			fmt.Fprintf(w, "%s: up to date\n", r.Target)
 		default:
-			fmt.Fprintf(w, "%s: %d increments, %s sent\n", r.Target, len(r.Increments), bytesText(r.Sent))
+			fmt.Fprintf(w, "%s: %d increments, %s sent\n", r.Target, len(r.Increments), units.Bytes(r.Sent))
 		}
 		for _, a := range r.Standbys {
 			fmt.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,

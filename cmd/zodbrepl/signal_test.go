@@ -145,7 +145,7 @@ func TestASignalBeforeAServiceHasBegunIsNoFailure(t *testing.T) {
 		"serve --zeo ./socket -r repo --at latest --scratch .",
 	} {
 		var errs bytes.Buffer
-		require.NoError(t, execute(ctx, strings.Fields("zodbrepl "+line), io.Discard, &errs, ""), line)
+		require.NoError(t, execute(ctx, strings.Fields("zodbrepl "+line), io.Discard, &errs), line)
 		require.NotContains(t, errs.String(), "stopped by a signal", line)
 	}
 }
@@ -205,7 +205,7 @@ func cancelled(t *testing.T, dir string, args []string) (code int, told string) 
 		}
 	}
 	var errs bytes.Buffer
-	err := execute(consulted{ctx, check}, append([]string{"zodbrepl"}, args...), io.Discard, &errs, "")
+	err := execute(consulted{ctx, check}, append([]string{"zodbrepl"}, args...), io.Discard, &errs)
 	return fault.ExitCode(err), errs.String()
 }
 

@@ -10,28 +10,16 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore/monitor"
-	"zodbrepl/restore/node"
-	"zodbrepl/transport"
+	"zodbrepl/internal/timeout"
 )
 
-func statusCommand() *cli.Command {
-	flags := judgedFlags()
-	flags[0] = flags[0].(needed).StringFlag // a host may see a repository only
-	cmd := command(&cli.Command{
-		Name:  "status",
-		Usage: "show role, position and condition of a node",
-		Flags: withPlace(append(flags,
-			&cli.BoolFlag{Name: "offline",
-				Usage: "read only the files of this host: it ends at once, also if the repository cannot be reached"},
-			&cli.BoolFlag{Name: "watch", Usage: "show it again and again, until Ctrl-C"},
-			&cli.DurationFlag{Name: "interval", Value: 2 * time.Second,
-				Usage: "with --watch: read it again after `TIME`"},
-			jsonFlag)...),
-		Action: addShown,
-	}, nil, `Shows what zodbrepl check finds, each problem with the next step. Below are
+func statusCommand() *command {
+	return &command{
+		name:  "status",
+		usage: "show role, position and condition of a node",
+		text: `Shows what zodbrepl check finds, each problem with the next step. Below are
 the role, the last transaction, the condition, and the entries of the
 repository that are not applied yet. Of several databases it shows a line
 each, and one for each copy; --storage shows everything of one. It takes no
@@ -45,81 +33,94 @@ With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.
 
 A terminal gets colours, unless the environment variable NO_COLOR is set.`,
-		"zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments")
-	each := cmd.Action // calls addShown for each database
-	cmd.Action = func(c *cli.Context) error {
-		if c.Context.Value(shownKey{}) != nil || c.Bool("json") {
-			return each(c)
-		}
-		var databases []*cli.Context
-		ctx := c.Context
-		c.Context = askingAgain(context.WithValue(ctx, shownKey{}, &databases))
-		// They are collected in their order, and read at the same time.
-		if err := cmp.Or(c.Set(parallelFlag.Name, "1"), each(c)); err != nil {
-			return err
-		}
-		return showStatus(ctx, c, databases)
+		example: "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
+		options: func() options { return &statusOptions{} },
+		run:     statusAll,
 	}
-	return cmd
 }
 
-// shownKey is the key of the context under which status collects its databases, each with its options.
-type shownKey struct{}
+type statusOptions struct {
+	nodeOptions
+	watch    bool
+	interval time.Duration
+}
 
-func addShown(c *cli.Context) error {
-	if err := mustNameNode(c); err != nil {
+func (o *statusOptions) flags() []cli.Flag {
+	return o.withPlace(append(o.nodeFlags(),
+		boolFlag(&o.offline, "offline",
+			"read only the files of this host: it ends at once, also if the repository cannot be reached"),
+		boolFlag(&o.watch, "watch", "show it again and again, until Ctrl-C"),
+		timeFlag(&o.interval, "interval", 2*time.Second, "with --watch: read it again after `TIME`"),
+		o.jsonFlag())...)
+}
+
+func (o *statusOptions) validate() error {
+	if err := o.mustNameNode(); err != nil {
 		return err
 	}
-	switch from := c.String("from"); {
-	case c.Bool("offline") && from != "":
-		return fault.New(fault.Usage, "status: --offline reads no repository, --from reads %s", from).
+	switch {
+	case o.offline && o.from != "":
+		return fault.New(fault.Usage, "status: --offline reads no repository, --from reads %s", o.from).
 			Remedy("give one of the two")
-	case c.Duration("interval") <= 0:
-		return fault.New(fault.Usage, "status: --interval %s is not more than 0", c.Duration("interval"))
+	case o.interval <= 0:
+		return fault.New(fault.Usage, "status: --interval %s is not more than 0", o.interval)
 	}
-	if all, ok := c.Context.Value(shownKey{}).(*[]*cli.Context); ok {
-		*all = append(*all, c)
-		return nil
+	return nil
+}
+
+// statusAll prints one table for all databases, or in JSON a result for each.
+func statusAll(ctx context.Context, r *request) error {
+	shared := r.options.(*statusOptions)
+	if shared.json {
+		return each(runStatusJSON)(ctx, r)
 	}
-	r, err := readChecked(c)
+	var databases []observed
+	var probes timeout.Probes
+	err := collect(ctx, r, func(o *statusOptions, out *console) error {
+		databases = append(databases, observed{&o.nodeOptions, &probes, out.logger()})
+		return o.validate()
+	})
+	if err != nil {
+		return err
+	}
+	return runStatus(ctx, shared, databases, r.stdout)
+}
+
+func runStatusJSON(ctx context.Context, o *statusOptions, out *console) error {
+	if err := o.validate(); err != nil {
+		return err
+	}
+	r, err := observed{nodeOptions: &o.nodeOptions, log: out.logger()}.read(ctx)
 	if err := cmp.Or(err, r.err); err != nil {
 		return err
 	}
-	return report(c, *r.status, nil)
+	return out.report(*r.status, nil)
 }
 
-func readStatus(c *cli.Context, from incremental.Place, places []monitor.Place) (monitor.Status, error) {
-	o := monitor.StatusOptions{Data: c.String("data"), Blobs: c.String("blobs"), Places: places}
-	if from != nil {
-		o.Source, o.Local = from, transport.LocalDir(from.String())
-	}
-	return monitor.ReadStatus(c.Context, o)
-}
-
-// showStatus prints the status of the databases once, or with --watch until a signal comes.
-func showStatus(ctx context.Context, c *cli.Context, databases []*cli.Context) error {
-	t := screenOf(c.App.Writer)
-	if !c.Bool("watch") {
-		rows, err := statusOf(databases)
+// runStatus prints the status of the databases once, or with --watch until a signal comes.
+func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdout io.Writer) error {
+	t := screenOf(stdout)
+	if !o.watch {
+		rows, err := statusOf(ctx, databases)
 		if err != nil && len(databases) == 1 {
 			return err
 		}
-		if _, failed := io.WriteString(c.App.Writer, t.text(rows)); err == nil || failed != nil {
+		if _, failed := io.WriteString(stdout, t.text(rows)); err == nil || failed != nil {
 			return failed
 		}
 		return &shownError{err}
 	}
 	defer t.occupy()()
 	for {
-		rows, err := statusOf(databases)
+		rows, err := statusOf(ctx, databases)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if rows == nil {
 			return err
 		}
-		head := row{time.Now().Format("15:04:05"), fmt.Sprintf("every %s; Ctrl-C ends", c.Duration("interval")), ""}
-		if t.replace(append([]row{head}, rows...)); node.Pause(ctx, c.Duration("interval")) != nil {
+		head := row{time.Now().Format("15:04:05"), fmt.Sprintf("every %s; Ctrl-C ends", o.interval), ""}
+		if t.replace(append([]row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {
 			return nil
 		}
 	}
@@ -127,15 +128,15 @@ func showStatus(ctx context.Context, c *cli.Context, databases []*cli.Context) e
 
 // statusOf reads the databases at the same time, so that one that hangs delays no other. The error is the first one of
 // a database that cannot be read; without rows it is one of the options.
-func statusOf(databases []*cli.Context) ([]row, error) {
-	now, err := incremental.Now()
+func statusOf(ctx context.Context, databases []observed) ([]row, error) {
+	now, err := clock.Now()
 	if err != nil {
 		return nil, err
 	}
 	all, errs := make([]checked, len(databases)), make([]error, len(databases))
 	var reads sync.WaitGroup
 	for i, d := range databases {
-		reads.Go(func() { all[i], errs[i] = readChecked(d) })
+		reads.Go(func() { all[i], errs[i] = d.read(ctx) })
 	}
 	reads.Wait()
 	if err := cmp.Or(errs...); err != nil {
@@ -146,7 +147,7 @@ func statusOf(databases []*cli.Context) ([]row, error) {
 		unread = cmp.Or(unread, r.err)
 	}
 	var rows []row
-	if !databases[0].Bool("offline") {
+	if !databases[0].offline {
 		rows = findingRows(all)
 	}
 	for _, r := range all {

@@ -81,12 +81,3 @@ func TestStatusWatchLeavesTheTerminalAsItWas(t *testing.T) {
 		require.Equal(t, 3, strings.Count(frame, "\n"), "%q", frame)
 	}
 }
-
-func TestALengthOfTimeHasTheUnitThatPeopleUse(t *testing.T) {
-	for d, want := range map[time.Duration]string{
-		0: "0s", 119 * time.Second: "119s", 2 * time.Minute: "2m", 3 * time.Hour: "3h", 48 * time.Hour: "2 days",
-		21 * 24 * time.Hour: "3 weeks", 70 * 24 * time.Hour: "2 months", 800 * 24 * time.Hour: "2 years",
-	} {
-		require.Equal(t, want, span(d))
-	}
-}

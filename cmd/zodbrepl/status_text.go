@@ -9,6 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )
@@ -56,7 +57,7 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 	}
 	rows := []row{{name, text, bold}}
 	for _, c := range s.Copies {
-		text := copyText(c, "for "+span(now.Sub(c.Since)))
+		text := copyText(c, "for "+units.Duration(now.Sub(c.Since)))
 		if s.Role == string(node.Standby) {
 			text = appliedText(s, c, now)
 		}
@@ -64,7 +65,7 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 			text += "; " + room
 		}
 		if !c.Verified.IsZero() {
-			text += "; verified " + span(now.Sub(c.Verified)) + " ago"
+			text += "; verified " + units.Duration(now.Sub(c.Verified)) + " ago"
 		}
 		rows = append(rows, row{label: "  " + copyLabel(s, c), text: c.Where + ": " + text})
 	}
@@ -79,9 +80,9 @@ func runsText(s monitor.Status, now time.Time) string {
 		if at.IsZero() || incremental.IsAhead(at, now) {
 			return
 		}
-		text := name + " " + span(max(now.Sub(at), 0))
+		text := name + " " + units.Duration(max(now.Sub(at), 0))
 		if d := time.Duration(took * float64(time.Second)); d >= 10*time.Second {
-			text += " (took " + span(d) + ")"
+			text += " (took " + units.Duration(d) + ")"
 		}
 		texts = append(texts, text)
 	}
@@ -121,7 +122,7 @@ func copyText(c monitor.Copy, since string) string {
 	case c.Problem != "":
 		text = c.Problem
 	case c.Missing > 0:
-		text = fmt.Sprintf("lacks %s, %s, %s", fault.Count(c.Missing, "transaction"), bytesText(c.Bytes), since)
+		text = fmt.Sprintf("lacks %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
 	case !c.Since.IsZero():
 		text = "lacks the newest full, " + since
 	}
@@ -137,13 +138,13 @@ func appliedText(s monitor.Status, repository monitor.Copy, now time.Time) strin
 	case repository.Problem != "":
 		return repository.Problem
 	case s.Pending > 0:
-		text := fmt.Sprintf("%d entries, %s, are not applied", s.Pending, bytesText(s.PendingBytes))
+		text := fmt.Sprintf("%d entries, %s, are not applied", s.Pending, units.Bytes(s.PendingBytes))
 		if !s.BehindSince.IsZero() {
-			text += " for " + span(now.Sub(s.BehindSince))
+			text += " for " + units.Duration(now.Sub(s.BehindSince))
 		}
 		return text
 	case !s.BehindSince.IsZero():
-		return s.Unapplied() + " for " + span(now.Sub(s.BehindSince))
+		return s.Unapplied() + " for " + units.Duration(now.Sub(s.BehindSince))
 	case !s.Follows():
 		return "is not followed now: " + s.Condition.Name
 	}
@@ -157,14 +158,14 @@ func roomText(c monitor.Copy, now time.Time) string {
 	}
 	text := ""
 	if c.Size != nil {
-		text = "size " + bytesText(*c.Size) + ", "
+		text = "size " + units.Bytes(*c.Size) + ", "
 	}
 	if c.Daily != nil && *c.Daily > 0 {
-		text += fmt.Sprintf("grows by %s a day, ", bytesText(*c.Daily))
+		text += fmt.Sprintf("grows by %s a day, ", units.Bytes(*c.Daily))
 	}
-	text += bytesText(*c.Free) + " free"
+	text += units.Bytes(*c.Free) + " free"
 	if !c.FullAt.IsZero() {
-		text += ", full in about " + span(c.FullAt.Sub(now))
+		text += ", full in about " + units.Duration(c.FullAt.Sub(now))
 	}
 	return text
 }
@@ -174,36 +175,20 @@ func moment(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	age := span(now.Sub(t)) + " ago"
+	age := units.Duration(now.Sub(t)) + " ago"
 	if now.Sub(t) <= -time.Second { // by the clock of another host
-		age = "in " + span(t.Sub(now))
+		age = "in " + units.Duration(t.Sub(now))
 	}
-	return fmt.Sprintf("%s (%s)", clock(t), age)
+	return fmt.Sprintf("%s (%s)", localTime(t), age)
 }
 
-func clock(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+func localTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
 func tidClock(tid filestorage.TID) string {
 	if tid == 0 {
 		return "-"
 	}
-	return clock(tid.Time())
-}
-
-// span returns a length of time in the unit that people would use.
-func span(d time.Duration) string {
-	const day = 24 * time.Hour
-	for _, u := range []struct {
-		unit time.Duration
-		name string
-		up   int // to so many
-	}{{time.Second, "s", 120}, {time.Minute, "m", 120}, {time.Hour, "h", 48}, {day, " days", 14},
-		{7 * day, " weeks", 9}, {30 * day, " months", 24}} {
-		if n := int(d / u.unit); n < u.up {
-			return fmt.Sprintf("%d%s", n, u.name)
-		}
-	}
-	return fmt.Sprintf("%d years", int(d/(365*day)))
+	return localTime(tid.Time())
 }
 
 // nodeRows are everything that is known of one database. v has the problems that were told.
@@ -213,7 +198,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 	}
 	role := roleText(s)
 	if s.Data != "" {
-		add("data", "%s, %s", s.Data, bytesText(s.Size))
+		add("data", "%s, %s", s.Data, units.Bytes(s.Size))
 		add("role", "%s", role)
 	}
 	if s.Lineage != "" {
@@ -247,7 +232,8 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("lock", "free: nothing has this Data.fs open for writing")
 	}
 	if s.Pending > 0 {
-		add("pending", "%d entries, %s; newest transaction %s", s.Pending, bytesText(s.PendingBytes), s.Newest.LastTID)
+		add("pending", "%d entries, %s; newest transaction %s", s.Pending, units.Bytes(s.PendingBytes),
+			s.Newest.LastTID)
 	}
 	for _, c := range s.Copies {
 		text := copyText(c, "since "+moment(c.Since, now))

@@ -10,7 +10,7 @@ import (
 
 func TestACommandThatNeedsLinuxSaysSo(t *testing.T) {
 	for _, c := range append(commands(), repozoCommand()) {
-		require.NoError(t, worksOn("linux", c.Name, 0))
+		require.NoError(t, worksOn("linux", c.name, 0))
 	}
 	require.NoError(t, worksOn("darwin", "recover", 501))
 	for _, err := range []error{worksOn("darwin", "backup", 501), worksOn("darwin", "repozo", 501),

@@ -2,33 +2,24 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
 
-func verifyCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "verify",
-		Usage: "verify every increment of a repository",
-		Flags: withPlace(
-			repositoryFlag,
-			&cli.BoolFlag{Name: "quick",
-				Usage: "check stored sizes and SHA-256, and of blobs the sizes; decompress only what has no hash"},
-			&cli.StringFlag{Name: "blobs",
-				Usage: "also check that the blob directory `DIR` has the blobs of the newest chain, and read " +
-					"them; with --quick, compare their sizes"},
-			&cli.DurationFlag{Name: "max-time",
-				Usage: "begin nothing more after `TIME`; the next run with this option continues there"},
-			jobsFlag, jsonFlag, verboseFlag,
-		),
-		Action: onPlace("repository", verifyAction),
-	}, nil, `Decompresses every increment of every chain and checks hashes, positions,
+func verifyCommand() *command {
+	return &command{
+		name:  "verify",
+		usage: "verify every increment of a repository",
+		text: `Decompresses every increment of every chain and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
 every blob that the repository lists. It changes no backup, and works on any
 copy of a repository. If it finds damage where this host backs up, or with
@@ -37,24 +28,55 @@ copy of a repository. If it finds damage where this host backs up, or with
 With --max-time 30m, a run each night reads a large repository in turns. It
 always begins with what was not read for the longest time. The repository
 must be a directory of this host, which remembers that in hints/.`,
-		"zodbrepl verify -r /var/backups/zodb", 4, 5, 6)
+		example: "zodbrepl verify -r /var/backups/zodb",
+		codes:   []int{4, 5, 6},
+		options: func() options { return &verifyOptions{} },
+		run:     each(runVerify),
+	}
 }
 
-func verifyAction(c *cli.Context, source incremental.Place) error {
-	local, limit := incremental.Dir(transport.LocalDir(c.String("repository"))), c.Duration("max-time")
+type verifyOptions struct {
+	common
+	quick   bool
+	maxTime time.Duration
+}
+
+func (o *verifyOptions) flags() []cli.Flag {
+	return o.withPlace(
+		o.repositoryFlag(),
+		boolFlag(&o.quick, "quick",
+			"check stored sizes and SHA-256, and of blobs the sizes; decompress only what has no hash"),
+		textFlag(&o.blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest chain, "+
+			"and read them; with --quick, compare their sizes"),
+		timeFlag(&o.maxTime, "max-time", 0,
+			"begin nothing more after `TIME`; the next run with this option continues there"),
+		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+// A verify that finds a fault changes nothing, except with --max-time, when it has to remember its turn.
+func (o *verifyOptions) mode() mode { return mode{uncounted: !o.given["max-time"]} }
+
+func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
+	source, err := o.open(o.repository, out.logger())
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	local, limit := incremental.Dir(transport.LocalDir(o.repository)), o.maxTime
 	if limit < 0 || limit > 0 && local == "" {
 		return fault.New(fault.Usage, "verify: --max-time needs a time, and a directory of this host")
 	}
-	tell, done := progress(c, "verify")
-	res, err := incremental.Verify(c.Context, source,
-		incremental.VerifyOptions{Quick: c.Bool("quick"), Blobs: c.String("blobs"), Jobs: c.Int("jobs"),
+	tell, done := out.progress("verify")
+	res, err := incremental.Verify(ctx, source,
+		incremental.VerifyOptions{Quick: o.quick, Blobs: o.blobs, Jobs: o.jobs,
 			Local: local, MaxTime: limit, Progress: tell})
 	done()
 	if res.Repository == "" {
 		return err
 	}
-	return cmp.Or(err, report(c, res, func(w io.Writer) {
-		printVerification(w, res, c.Bool("verbose") || isTerminal(c.App.Writer))
+	return cmp.Or(err, out.report(res, func(w io.Writer) {
+		printVerification(w, res, o.verbose || isTerminal(out.stdout))
 	}))
 }
 
@@ -90,7 +112,7 @@ func printVerification(w io.Writer, r incremental.VerifyResult, verbose bool) {
 		}
 		blobs := ""
 		if r.Blobs > 0 {
-			blobs = fmt.Sprintf(", %s (%s)", fault.Count(r.Blobs, "blob"), bytesText(r.BlobBytes))
+			blobs = fmt.Sprintf(", %s (%s)", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 		}
 		if r.Partial {
 			how = ", the rest is left to the next run"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"runtime"
@@ -14,18 +15,26 @@ var (
 	commit  = "unknown"
 )
 
-func versionCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "version",
-		Usage: "print the version and the commit, as --version does",
-		Flags: []cli.Flag{jsonFlag},
-		Action: func(c *cli.Context) error {
-			v := versionDocument{version, commit, runtime.Version()}
-			return report(c, v, func(w io.Writer) {
-				fmt.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
-			})
-		},
-	}, nil, "Prints the version of the program, its commit, and the version of Go.", "zodbrepl version")
+func versionCommand() *command {
+	return &command{
+		name:    "version",
+		usage:   "print the version and the commit, as --version does",
+		text:    "Prints the version of the program, its commit, and the version of Go.",
+		example: "zodbrepl version",
+		options: func() options { return &versionOptions{} },
+		run:     each(runVersion),
+	}
+}
+
+type versionOptions struct{ common }
+
+func (o *versionOptions) flags() []cli.Flag { return []cli.Flag{o.jsonFlag()} }
+
+func runVersion(_ context.Context, _ *versionOptions, out *console) error {
+	v := versionDocument{version, commit, runtime.Version()}
+	return out.report(v, func(w io.Writer) {
+		fmt.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
+	})
 }
 
 // versionDocument is the result of version in JSON.

@@ -1,46 +1,27 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/hook"
+	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
 
-func watchCommand() *cli.Command {
-	return command(&cli.Command{
-		Name:  "watch",
-		Usage: "keep a standby's Data.fs current (daemon)",
-		Flags: append(withPlace(
-			needed{&cli.StringFlag{Name: "from",
-				Usage: "the `REPOSITORY` to follow: a directory, or sftp://user@host/path to pull from another host"}},
-			dataFlag("the standby's `DATA.FS`; it is created if it does not exist"),
-			&cli.BoolFlag{Name: "once", Usage: "apply everything that has arrived, then end"},
-			&cli.DurationFlag{Name: "interval", Usage: "the `TIME` between two polls of the repository",
-				Value: standby.DefaultInterval},
-			&cli.StringSliceFlag{Name: "refuse-if-address",
-				Usage: "refuse while this host has the master's `ADDRESS`, an IP address or a name, which is " +
-					"resolved at each poll; may be repeated"},
-			&cli.BoolFlag{Name: "accept-handover",
-				Usage: "become the master when the master hands over to this standby"},
-			&cli.StringFlag{Name: "exec", Usage: "with --accept-handover: the shell `COMMAND` that starts the ZEO " +
-				"server"},
-			&cli.StringFlag{Name: "blobs", Usage: "the standby's blob directory `DIR`, which gets the blobs of each " +
-				"increment first; by default the one of the run before"},
-			&cli.BoolFlag{Name: "no-blobs", Usage: "bring no blobs: other means do"},
-			&cli.DurationFlag{Name: "blob-grace", Usage: "remove a blob `TIME` after a pack of the master has",
-				Value: standby.DefaultBlobGrace},
-			jsonFlag, verboseFlag,
-		), append(healthFlags(), zeoFlags()...)...),
-		Action: onPlace("from", watchAction),
-	}, nil, `Verifies each increment completely, then appends it to the standby's Data.fs.
+func watchCommand() *command {
+	return &command{
+		name:  "watch",
+		usage: "keep a standby's Data.fs current (daemon)",
+		text: `Verifies each increment completely, then appends it to the standby's Data.fs.
 A new full is built beside Data.fs and then replaces it. watch holds ZODB's
 lock, so that no ZEO server opens Data.fs for writing. A read-only
 FileStorage may open it.
@@ -74,72 +55,123 @@ answers.
 
 As a systemd service of Type=notify, watch notifies systemd when it follows
 the repository, of its status, and, for the watchdog, of its progress.`,
-		"zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n   --refuse-if-address 10.0.0.5", 3, 4, 5,
-		6)
+		example: "zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n   --refuse-if-address 10.0.0.5",
+		codes:   []int{3, 4, 5, 6},
+		options: func() options { return &watchOptions{} },
+		run:     eachWithResult(runWatch),
+	}
 }
 
-func watchAction(c *cli.Context, place incremental.Place) error {
-	if c.Duration("interval") <= 0 {
-		return fault.New(fault.Usage, "watch: --interval %s is not more than 0", c.Duration("interval"))
-	}
-	data, err := filepath.Abs(c.String("data"))
+type watchOptions struct {
+	common
+	httpOptions
+	zeoOptions
+	once, acceptHandover, noBlobs         bool
+	interval, blobGrace, maxLag, maxQuiet time.Duration
+	refuseIfAddress                       []string
+	exec                                  string
+}
+
+func (o *watchOptions) flags() []cli.Flag {
+	return slices.Concat(o.withPlace(
+		needed{textFlag(&o.from, "from", "",
+			"the `REPOSITORY` to follow: a directory, or "+transport.RemoteForms()+" to pull from another host")},
+		o.dataFlag("the standby's `DATA.FS`; it is created if it does not exist"),
+		boolFlag(&o.once, "once", "apply everything that has arrived, then end"),
+		timeFlag(&o.interval, "interval", standby.DefaultInterval, "the `TIME` between two polls of the repository"),
+		listFlag(&o.refuseIfAddress, "refuse-if-address", "refuse while this host has the master's `ADDRESS`, an IP "+
+			"address or a name, which is resolved at each poll"),
+		boolFlag(&o.acceptHandover, "accept-handover", "become the master when the master hands over to this standby"),
+		textFlag(&o.exec, "exec", "", "with --accept-handover: the shell `COMMAND` that starts the ZEO server"),
+		textFlag(&o.blobs, "blobs", "", "the standby's blob directory `DIR`, which gets the blobs of each increment "+
+			"first; by default the one of the run before"),
+		boolFlag(&o.noBlobs, "no-blobs", "bring no blobs: other means do"),
+		timeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
+			"remove a blob `TIME` after a pack of the master has"),
+		o.jsonFlag(), o.verboseFlag(),
+	), o.httpFlags("",
+		"answer with a page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback interface only",
+	), []cli.Flag{
+		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
+			"the standby is unhealthy if it last had everything longer than this `TIME` ago"),
+		timeFlag(&o.maxQuiet, "max-quiet", 0, "the standby is unhealthy if nothing was applied for longer than this "+
+			"`TIME`, for a database that is never quiet so long; by default there is no limit"),
+	}, o.zeoFlags())
+}
+
+func (o *watchOptions) mode() mode { return mode{service: !o.once} }
+
+func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
+	place, err := o.open(o.from, out.logger())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	blobs := standby.BlobOptions{Directory: c.String("blobs"), None: c.Bool("no-blobs"),
-		Grace: c.Duration("blob-grace")}
-	if blobs.Directory != "" && blobs.None {
-		return fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
-	}
-	hint := transport.LocalDir(c.String("from"))
-	if !c.IsSet("limit-rate") {
-		blobs.Store = hint
-	}
-	once := c.Bool("once")
-	health, err := healthOf(c)
+	defer place.Close()
+	w, err := o.replayOptions()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	log := logger(c)
-	if !once {
-		log = logTo(c, c.App.ErrWriter, slog.LevelInfo)
-	}
-	readers, err := readersOf(c, health, log)
+	health, err := o.health(ctx, out.logger())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	stop, err := serveHTTP(c, health.Handler(), log)
+	log := out.logger()
+	if !o.once {
+		log = out.serviceLogger()
+	}
+	if w.Readers, err = o.readers(health, log); err != nil {
+		return nil, err
+	}
+	stop, err := o.serveHTTP(ctx, o.command, health.Handler(), log)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer stop()
-	ended := notify(c.Context, health, log)
-	replays, lookedOut := replayed{health, newTrail(c)}, lookOut(c, health)
-	res, err := standby.Watch(c.Context, standby.WatchOptions{
-		Source: place, Data: data, Once: once, Interval: c.Duration("interval"),
-		Hint: hint, Blobs: blobs, RefuseIfAddress: c.StringSlice("refuse-if-address"),
-		AcceptHandover: c.Bool("accept-handover"), Exec: c.String("exec"),
-		Version: version, Log: log, Observer: replays, BeforeReplay: beforeReplay(c), Readers: readers,
-	})
+	ended, hooks := notifySystemd(ctx, health, log), out.notifier.Hooks
+	replays, lookedOut := replayed{health, hooks.Trail(ctx), o.afterReplay}, lookOut(ctx, out.notifier, health)
+	w.Source, w.Log, w.Observer = place, log, replays
+	if o.beforeReplay != "" {
+		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.beforeReplay) }
+	}
+	res, err := standby.Watch(ctx, w)
 	ended(err)
-	replays.end()
+	replays.End()
 	lookedOut()
+	var result any
 	if res.TookOver {
-		c.App.Metadata["result"] = res
-		hook{"after-promote", "promote", res.State, err}.follow(c)
+		result = res
+		_ = hooks.Follow(ctx, hook.Spec{Name: "after-promote", Operation: "promote", Command: o.afterPromote,
+			Result: res.State, Err: err})
 	}
-	if err != nil {
-		return err
+	if err != nil || !o.once && !o.json {
+		return result, err
 	}
-	if !once && !c.Bool("json") {
-		return nil
+	return res, out.quietly(res, func(w io.Writer) { printWatch(w, res) })
+}
+
+// replayOptions checks the options of the replay itself.
+func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
+	if o.interval <= 0 {
+		return w, fault.New(fault.Usage, "watch: --interval %s is not more than 0", o.interval)
 	}
-	return quietly(c, res, func(w io.Writer) {
-		fmt.Fprintf(w, "%d increments applied; at position %d, transaction %s (%s)\n", res.Increments,
-			res.State.Applied.Position, res.State.Applied.LastTID, timeText(res.State.Applied.LastTID.Time()))
-		if res.TookOver {
-			fmt.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n",
-				res.State.Epoch())
-		}
-	})
+	if o.blobs != "" && o.noBlobs {
+		return w, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
+	}
+	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: transport.LocalDir(o.from),
+		Blobs:           standby.BlobOptions{Directory: o.blobs, None: o.noBlobs, Grace: o.blobGrace},
+		RefuseIfAddress: o.refuseIfAddress, AcceptHandover: o.acceptHandover, Exec: o.exec, Version: version}
+	if !o.limitRate.given {
+		w.Blobs.Store = w.Hint
+	}
+	w.Data, err = filepath.Abs(o.data)
+	return w, err
+}
+
+func printWatch(w io.Writer, r standby.WatchResult) {
+	at := r.State.Applied
+	fmt.Fprintf(w, "%d increments applied; at position %d, transaction %s (%s)\n", r.Increments, at.Position,
+		at.LastTID, timeText(at.LastTID.Time()))
+	if r.TookOver {
+		fmt.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n", r.State.Epoch())
+	}
 }

@@ -1,40 +1,64 @@
 package main
 
 import (
-	"github.com/urfave/cli/v2"
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/standby"
+	"zodbrepl/restore/zeo"
 )
 
-// healthFlags are the flags of the HTTP server in a running watch.
-func healthFlags() []cli.Flag {
-	return append(httpFlags(&cli.StringFlag{Name: "http",
-		Usage: "answer with a page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback " +
-			"interface only"}),
-		&cli.DurationFlag{Name: "max-lag",
-			Usage: "the standby is unhealthy if it last had everything longer than this `TIME` ago",
-			Value: monitor.DefaultMaxLag},
-		&cli.DurationFlag{Name: "max-quiet",
-			Usage: "the standby is unhealthy if nothing was applied for longer than this `TIME`, for a database " +
-				"that is never quiet so long; by default there is no limit"})
-}
-
-// healthOf checks the flags before anything is done.
-func healthOf(c *cli.Context) (*monitor.Health, error) {
-	h := &monitor.Health{MaxLag: c.Duration("max-lag"), MaxAge: c.Duration("max-quiet"), Storage: storageLabel(c),
-		Past: pastReader(c)}
+// health checks the options of the health endpoint before anything is done.
+func (o *watchOptions) health(ctx context.Context, log *slog.Logger) (*monitor.Health, error) {
+	h := &monitor.Health{MaxLag: o.maxLag, MaxAge: o.maxQuiet, Storage: o.label(),
+		Past: pastReader(ctx, &o.common, nil, log)}
 	switch {
 	case h.MaxLag <= 0, h.MaxAge < 0:
 		return nil, fault.New(fault.Usage, "watch: --max-lag and --max-quiet are lengths of time")
-	case c.String("http") == "":
+	case o.http == "":
 		return h, nil
-	case c.Bool("once"):
+	case o.once:
 		return nil, fault.New(fault.Usage, "watch: --http and --once exclude each other: with --once nothing "+
 			"answers for long")
-	case h.MaxLag <= c.Duration("interval"):
+	case h.MaxLag <= o.interval:
 		return nil, fault.New(fault.Usage, "watch: --max-lag %s is not longer than --interval %s: it would be "+
-			"unhealthy between two polls", h.MaxLag, c.Duration("interval"))
+			"unhealthy between two polls", h.MaxLag, o.interval)
 	}
 	return h, nil
+}
+
+// readers returns the ZEO clients that the options admit, nil without --zeo. The health of the watch counts them.
+func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Readers, error) {
+	if o.zeo == "" {
+		return nil, nil
+	}
+	listen, err := o.listenOptions(o.command, log)
+	if err != nil {
+		return nil, err
+	}
+	if o.once {
+		return nil, fault.New(fault.Usage, "watch: --zeo and --once exclude each other: with --once nothing "+
+			"answers for long")
+	}
+	if listen.Network == "tcp" && o.http != "" {
+		if http, err := tcpAddress(o.command, "http", o.http); err != nil || overlap(http, listen.Address) {
+			return nil, cmp.Or(err, error(fault.New(fault.Usage, "watch: --http and --zeo have the same port").
+				Remedy("give each a port of its own")))
+		}
+	}
+	r := zeo.NewReaders(zeo.ReadersOptions{Data: o.data, Storage: o.zeoStorage, Listen: listen, Log: log})
+	h.Clients = r.Clients
+	return r, nil
+}
+
+// overlap reports whether only one server can listen at both addresses.
+func overlap(a, b string) bool {
+	hostA, portA, _ := net.SplitHostPort(a)
+	hostB, portB, _ := net.SplitHostPort(b)
+	all := net.ParseIP(hostA).IsUnspecified() || net.ParseIP(hostB).IsUnspecified()
+	return portA == portB && portA != "0" && (hostA == hostB || all)
 }

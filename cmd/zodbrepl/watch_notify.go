@@ -1,77 +1,49 @@
 package main
 
 import (
+	"context"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/hook"
+	"zodbrepl/internal/notify"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
+	"zodbrepl/restore/standby"
 )
 
-// lookEvery is how often a lookout notifies the dead man's switch, and at least looks at the health of the watch.
-const lookEvery = time.Minute
-
-// lookout notifies of the troubles of a running service, and of their end.
-type lookout struct {
-	sender
-	operation string
-	pinged    time.Time
-}
-
-// signal notifies the dead man's switch, once a minute.
-func (l *lookout) signal(trouble error, text string) {
-	if time.Since(l.pinged) < lookEvery {
-		return
-	}
-	signal := ""
-	if trouble != nil {
-		signal = "fail"
-	}
-	l.pinged = time.Now()
-	l.ping(signal, text)
-}
-
-func (l *lookout) report(trouble error) { news{operation: l.operation, err: trouble}.report(l.sender) }
-
-// every calls do again and again, until end is called.
-func every(pause time.Duration, do func()) (end func()) {
-	done, ended := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(ended)
-		tick := time.NewTicker(pause)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				do()
-			case <-done:
-				return
-			}
-		}
-	}()
-	return func() {
-		close(done)
-		<-ended
-	}
-}
-
-// lookOut notifies of the troubles of a watch, which are those of /healthz, until end is called.
-func lookOut(c *cli.Context, h *monitor.Health) (end func()) {
-	if !notifies(c) || c.Bool("once") {
+// lookOut notifies of the problems of a watch, which are those of /healthz, until end is called.
+func lookOut(ctx context.Context, n *notify.Notifier, h *monitor.Health) (end func()) {
+	if !n.Enabled() || !n.Service {
 		return func() {}
 	}
-	out, begun := lookout{sender: sender{c, logger(c)}, operation: "watch"}, time.Now()
-	return every(min(lookEvery, max(h.MaxLag/2, time.Millisecond)), func() {
+	out, begun := n.Lookout(), time.Now()
+	return clock.Every(min(notify.LookEvery, max(h.MaxLag/2, time.Millisecond)), func() {
 		r := h.Report()
 		if r.Lag == nil && time.Since(begun) < h.MaxLag {
 			return // it has not had the time to become healthy
 		}
 		var trouble error
 		if !r.Healthy {
-			trouble = fault.New(nil, "%s: %s", r.Reason, r.Message).Remedy("%s", r.Next)
+			trouble = fault.New(nil, "%s: %s", r.Reason, r.Message).About(r.Reason).Remedy("%s", r.Next)
 		}
-		out.signal(trouble, r.String())
-		out.report(trouble)
+		out.Ping(ctx, trouble, r.String())
+		out.Report(ctx, trouble)
 	})
+}
+
+// replayed runs the hook of watch after increments are applied.
+type replayed struct {
+	standby.Observer
+	hook.Trail
+	command string
+}
+
+// Applied implements standby.Observer.
+func (r replayed) Applied(st node.State, increments int, bytes int64) {
+	r.Observer.Applied(st, increments, bytes)
+	if increments > 0 { // else it is of a live backup: that would be as often as the master commits
+		r.Add(hook.Spec{Name: "after-replay", Operation: "replay", Command: r.command, Result: st.Applied})
+	}
 }

@@ -89,7 +89,7 @@ func TestEveryWrapperPassesTheAbilitiesOn(t *testing.T) {
 		}
 		return nil
 	}
-	for _, tree := range []string{"../../incremental", "../../transport"} {
+	for _, tree := range []string{"../../incremental", "../../transport", "../../restore", "../../cmd"} {
 		require.NoError(t, filepath.WalkDir(tree, scan))
 	}
 	require.Contains(t, wrappers, "../../incremental/backend.answering")

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // RefuseStatus is a StatusRecorder.Sent of a place that cannot be written.
@@ -20,6 +21,9 @@ type StatusRecorder struct {
 	// Sent, when set, is called with each status; its error is returned in place of writing the status.
 	Sent func(incremental.StandbyStatus) error
 }
+
+// Abilities returns those of the place.
+func (p *StatusRecorder) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 // Put remembers the content when it is a standby status, and passes it on.
 func (p *StatusRecorder) Put(ctx context.Context, name string, content io.ReaderAt, size int64,

@@ -60,11 +60,11 @@ var allowed = []struct{ from, to string }{
 	{"restore/monitor", "internal/... filestorage incremental incremental/history restore/node restore/standby"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/blob incremental/history " +
-		"incremental/journal fixtures " +
+		"incremental/backend incremental/journal fixtures " +
 		"restore restore/node restore/standby restore/handover restore/diff restore/rejoin"},
 
-	{"cmd/...", "internal/... filestorage incremental incremental/codec incremental/history transport " +
-		"transport/live transport/ssh " +
+	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/history " +
+		"transport transport/live transport/ssh " +
 		"restore restore/node restore/standby restore/handover restore/diff restore/rejoin restore/monitor " +
 		"restore/zeo"},
 	{"fixtures/...", "filestorage fixtures"},

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
 )
 
 // databases makes databases with a configuration, and returns the path of that.
@@ -52,4 +54,31 @@ func TestSeveralDatabasesAtTheSameTime(t *testing.T) {
 	require.Equal(t, 3, run([]string{"zodbrepl", "check", "--parallel", "4"}, &out, &errs), out.String())
 	require.Regexp(t, `UNKNOWN - a: .* 'd .* 'c .* 'b `, out.String())
 	require.Equal(t, 2, run([]string{"zodbrepl", "verify", "--parallel", "0"}, &out, &errs))
+}
+
+// allocations returns how often a command line allocates, which follows its work and not the load of the machine.
+func allocations(t *testing.T, args ...string) float64 {
+	return testing.AllocsPerRun(1, func() {
+		var out bytes.Buffer
+		code := run(append([]string{"zodbrepl"}, args...), &out, &out)
+		require.True(t, code == 0 || args[0] == "check" && code < 3, out.String())
+	})
+}
+
+func TestTheCostOfSeveralDatabasesIsLinear(t *testing.T) {
+	const few = 4
+	many, configs := testkit.Size(40, 200), map[int]string{}
+	for _, n := range []int{few, many} {
+		names := make([]string, n)
+		for i := range names {
+			names[i] = fmt.Sprint("db", i)
+		}
+		configs[n] = databases(t, names...)
+	}
+	for _, line := range []string{"backup", "status", "status --json", "check", "check --preflight", "verify"} {
+		each := func(n int) float64 {
+			return allocations(t, append(strings.Fields(line), "--config", configs[n])...) / float64(n)
+		}
+		require.Less(t, each(many), 1.1*each(few), line)
+	}
 }

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"zodbrepl/internal/fault"
 )
 
@@ -15,15 +13,15 @@ import (
 type unused struct {
 	options string
 	why     string
-	when    func(*cli.Context) bool
+	when    func(*values) bool
 }
 
-func with(name string) func(*cli.Context) bool {
-	return func(c *cli.Context) bool { return c.String(name) != "" }
+func with(name string) func(*values) bool {
+	return func(v *values) bool { return v.text(name) != "" }
 }
 
-func without(name string) func(*cli.Context) bool {
-	return func(c *cli.Context) bool { return c.String(name) == "" }
+func without(name string) func(*values) bool {
+	return func(v *values) bool { return v.text(name) == "" }
 }
 
 const (
@@ -37,28 +35,25 @@ var unusedOptions = map[string][]unused{
 	"watch": {
 		{forZEO, "goes with --zeo", without("zeo")},
 		{forHTTP, "goes with --http", without("http")},
-		{"exec", "goes with --accept-handover", func(c *cli.Context) bool { return !c.Bool("accept-handover") }},
+		{"exec", "goes with --accept-handover", func(v *values) bool { return !v.isOn("accept-handover") }},
 	},
 	"serve": {
 		{forZEO + " at scratch blobs", "goes with --zeo", without("zeo")},
 		{forHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age min-free min-free-for",
 			"is not possible with --zeo, which answers ZEO clients alone", with("zeo")},
 		{"data blobs", "is not possible with --at, which recovers the Data.fs and its blobs", with("at")},
-		{"repository scratch", "needs --at with --data, which is served as it is", func(c *cli.Context) bool {
-			return with("zeo")(c) && with("data")(c) && !with("at")(c)
+		{"repository scratch", "needs --at with --data, which is served as it is", func(v *values) bool {
+			return with("zeo")(v) && with("data")(v) && !with("at")(v)
 		}},
 	},
 }
 
 // checkUsed returns an error if the command would not look at one of the options of its command line.
-func checkUsed(c *cli.Context, line []string) error {
-	if c.Context.Value(servedKey{}) != nil { // the options are those of a live backup, or were checked
-		return nil
-	}
-	for _, u := range unusedOptions[c.Command.Name] {
+func (l commandLine) checkUsed(v *values) error {
+	for _, u := range unusedOptions[l.command.name] {
 		for name := range strings.FieldsSeq(u.options) {
-			if slices.Contains(line, name) && u.when(c) {
-				return fault.New(fault.Usage, "%s: --%s %s", c.Command.Name, name, u.why)
+			if slices.ContainsFunc(l.given, func(o givenOption) bool { return o.name == name }) && u.when(v) {
+				return fault.New(fault.Usage, "%s: --%s %s", l.command.name, name, u.why)
 			}
 		}
 	}

@@ -24,8 +24,8 @@ type notifier struct {
 	seen     uint64
 }
 
-// notify starts to notify systemd if systemd asks for it. Call ended with the error of the watch.
-func notify(ctx context.Context, h *monitor.Health, log *slog.Logger) (ended func(error)) {
+// notifySystemd starts to notify systemd if systemd asks for it. Call ended with the error of the watch.
+func notifySystemd(ctx context.Context, h *monitor.Health, log *slog.Logger) (ended func(error)) {
 	if ok, err := daemon.SdNotify(false, "STATUS=starting"); !ok {
 		if err != nil {
 			log.Warn("systemd cannot be notified", "err", err)

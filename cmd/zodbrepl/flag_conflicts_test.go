@@ -4,12 +4,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"github.com/urfave/cli/v2"
 )
 
 func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
@@ -46,11 +44,10 @@ func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
 }
 
 func TestTheOptionsThatMayHaveNoEffectExist(t *testing.T) {
-	for _, cmd := range newApp(nil, nil).Commands {
-		for _, u := range unusedOptions[cmd.Name] {
+	for _, cmd := range allCommands() {
+		for _, u := range unusedOptions[cmd.name] {
 			for name := range strings.FieldsSeq(u.options) {
-				is := func(f cli.Flag) bool { return f.Names()[0] == name }
-				require.True(t, slices.ContainsFunc(cmd.Flags, is), name)
+				require.NotNil(t, findFlag(flagsOf(cmd), name), name)
 			}
 		}
 	}

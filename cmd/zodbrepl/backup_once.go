@@ -1,0 +1,117 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/node"
+	"zodbrepl/transport"
+	"zodbrepl/transport/live"
+)
+
+// runOnce backs up, ships and prunes.
+func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, error) {
+	repo := b.base.Repository
+	lock, err := live.Lock(repo)
+	if errors.Is(err, fault.Busy) {
+		from := slices.Concat(b.targets, []string{repo.String()})[0]
+		err = fault.New(nil, "").Because(err).Remedy("wait for that run to end. If it is a live backup, it brings "+
+			"every commit, and this ends when a standby has them: %s. To back up by hand, stop it first: systemctl "+
+			"stop zodbrepl-live@%s", fault.Run("wait", "--from", from, "--data", b.data), cmp.Or(b.storage, "NAME"))
+	}
+	if err != nil {
+		return backupDocument{}, err
+	}
+	defer lock.Close()
+	doc, err := turn.withDueFull(b.storage, func(due incremental.DueFull) (backupDocument, error) {
+		return b.backUpAndShip(ctx, due)
+	})
+	if doc.Action == "" {
+		return doc, err
+	}
+	err = cmp.Or(err, b.out.quietly(doc, func(w io.Writer) { printBackup(w, doc.BackupResult) }))
+	daily := dailyPrune{&b.common, b.out, repo}
+	if err == nil && b.prune {
+		err = daily.ofRepository(ctx)
+	}
+	if b.pruneTargets {
+		daily.ofTargets(ctx, doc.Ship)
+	}
+	return doc, err
+}
+
+func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (doc backupDocument, err error) {
+	o := b.base
+	var done func()
+	o.Progress, o.Blobs.Progress, done = b.out.siteProgress("backup")
+	o.Due = due
+	doc.BackupResult, err = node.Backup(ctx, o)
+	done()
+	if err != nil {
+		return doc, err
+	}
+	tellFull(o.Log, doc.BackupResult)
+	if len(b.targets) > 0 {
+		doc.Ship, err = ship(ctx, b.out, transport.ShipOptions{Repository: o.Repository, Targets: b.targets,
+			Connect: b.to, Replaced: o.Replaced, Blobs: o.Blobs.Directory})
+	}
+	return doc, cmp.Or(doc.Damage, err)
+}
+
+// waitForStandbys waits until enough standbys of the repository and the targets have a transaction.
+func (b *backup) waitForStandbys(ctx context.Context, tid filestorage.TID) error {
+	o := transport.WaitOptions{TID: tid, Data: b.data, Standbys: b.waitFor, Timeout: b.timeout}
+	for _, where := range append([]string{b.base.Repository.String()}, b.targets...) {
+		place, err := transport.OpenWith(where, b.to)
+		if err != nil {
+			return err
+		}
+		defer place.Close()
+		o.Places = append(o.Places, place)
+	}
+	_, err := transport.Wait(ctx, o)
+	return keeping(err, "everything is backed up")
+}
+
+// backupDocument is the result of backup in JSON.
+type backupDocument struct {
+	incremental.BackupResult
+	Ship []transport.TargetResult `json:"ship,omitempty"`
+}
+
+func printBackup(w io.Writer, r incremental.BackupResult) {
+	if r.Action == "none" {
+		fmt.Fprintf(w, "nothing was committed since the last backup (position %d, last transaction %s)\n",
+			r.Position, r.LastTID)
+		return
+	}
+	if r.Transactions == 0 && r.Action == string(history.Delta) {
+		also := "this host and path continue the history now"
+		if r.Blobs > 0 {
+			also = fmt.Sprintf("%s of earlier transactions, %s", fault.Count(r.Blobs, "blob"),
+				units.Bytes(r.BlobBytes))
+		}
+		fmt.Fprintf(w, "nothing was committed since the last backup; %s\n", also)
+		return
+	}
+	fmt.Fprintf(w, "%s %s: %d transactions up to %s (%s), %s of Data.fs in %s\n", r.Action, r.File, r.Transactions,
+		r.LastTID, timeText(r.LastTID.Time()), units.Bytes(r.Position-r.Start), units.Bytes(r.StoredSize))
+	if r.BlobBytes > 0 {
+		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
+	}
+	if r.OldFile != "" {
+		fmt.Fprintf(w, "delta %s before it: what was committed before the pack, from Data.fs.old\n", r.OldFile)
+	}
+	if r.Reason != "" {
+		fmt.Fprintf(w, "a full, because: %s\n", r.Reason)
+	}
+}

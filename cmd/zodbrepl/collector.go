@@ -1,0 +1,49 @@
+package main
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+// gcPercent is the GOGC of a process that uses much memory: garbage is at most a quarter of that. Commands reuse large
+// buffers, so this costs little time, and it keeps every command under 100 MiB with any number of cores.
+const gcPercent = 25
+
+// roomyHeap is the size up to which the heap grows, in bytes, however little of it is in use. A long history has many
+// small values, which would be scanned with every few MiB that are allocated.
+const roomyHeap = 48 << 20
+
+// roomyPercent is the GOGC with which the heap grows to roomyHeap when next to nothing is in use: the runtime never
+// collects below 4 MiB times GOGC/100.
+const roomyPercent = roomyHeap / (4 << 20) * 100
+
+// startPercent is the GOGC before the first collection, which thus happens at 32 MiB instead of 4 MiB. A small
+// increment is made without any collection; otherwise its growing buffers would be scanned half a dozen times.
+const startPercent = 800
+
+// collectLater sets startPercent, and after each collection the GOGC that follows from what is in use.
+func collectLater() {
+	debug.SetGCPercent(startPercent)
+	afterCollection(func() {
+		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		metrics.Read(live)
+		debug.SetGCPercent(percentFor(int(live[0].Value.Uint64())))
+	})
+}
+
+// percentFor returns the GOGC when so many bytes are in use: the heap may grow to roomyHeap, or by gcPercent.
+func percentFor(used int) int {
+	if used < roomyHeap/(100+roomyPercent)*100 {
+		return roomyPercent
+	}
+	return max(gcPercent, (roomyHeap-used)*100/used)
+}
+
+// afterCollection calls do after each collection.
+func afterCollection(do func()) {
+	runtime.AddCleanup(new([64]byte), func(int) { // the next collection frees it
+		do()
+		afterCollection(do)
+	}, 0)
+}

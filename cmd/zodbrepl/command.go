@@ -1,0 +1,129 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+)
+
+// command is the definition of a command. Its file has this definition, its options struct with the flags, and the
+// function that does the work.
+type command struct {
+	name, usage   string
+	arguments     []string // it takes exactly these
+	text, example string
+	codes         []int  // its exit codes besides 0, 1 and 2
+	ownCodes      string // the help on its exit codes, if they are not those of zodbrepl
+	// options returns new options. Flags are built only for the command that runs.
+	options func() options
+	run     func(context.Context, *request) error
+}
+
+// allCommands returns the commands in the order of the help.
+func allCommands() []*command {
+	return []*command{
+		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
+		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), drillCommand(), verifyCommand(),
+		listCommand(), logCommand(), pruneCommand(), waitCommand(),
+		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
+		configCommand(), versionCommand(),
+	}
+}
+
+// findCommand returns nil if no command has the name.
+func findCommand(name string) *command {
+	for _, c := range allCommands() {
+		if c.name == name {
+			return c
+		}
+	}
+	return nil
+}
+
+// options is the options struct of a command. Each embeds common.
+type options interface {
+	// flags returns the command's own flags, which write to the struct.
+	flags() []cli.Flag
+	shared() *common
+	advisor() advisor
+	mode() mode
+}
+
+// common has the options that many commands share. Those for which a command has no flag stay zero.
+type common struct {
+	data, repository, from, blobs string
+	dryRun                        bool
+	jobs, parallel                int
+	storage, config               string
+
+	outputOptions
+	placeOptions
+	hookOptions
+
+	command   string
+	arguments []string
+	given     map[string]bool // the options that the command line, the environment or the configuration has set
+	file      *configFile     // nil: no configuration was read
+}
+
+func (c *common) flags() []cli.Flag { return nil }
+
+func (c *common) shared() *common { return c }
+
+// label returns the label of the database in the metrics: its name, or its path if it has none.
+func (c *common) label() string { return cmp.Or(c.storage, c.data, c.repository) }
+
+// mode is what hooks, notifications and metrics must know about a run.
+type mode struct {
+	plan      bool // it changes nothing: no hook runs, and nobody is notified
+	service   bool // it runs until it is stopped
+	uncounted bool // the metrics do not count its failure
+}
+
+func (c *common) mode() mode { return mode{plan: c.dryRun, uncounted: c.dryRun} }
+
+// flagsOf returns all flags of a command, which write to o: its own, and those of hooks and of the configuration.
+func (c *command) flagsOf(o options) []cli.Flag {
+	flags, shared := o.flags(), o.shared()
+	if !isConfigurable(c.name) {
+		return flags
+	}
+	flags = slices.Concat(flags, shared.hookFlags(c.name), []cli.Flag{shared.storageFlag(), shared.configFlag()})
+	if hasWord(forSeveral, c.name) {
+		flags = append(flags, intFlag(&shared.parallel, "parallel", 1,
+			"work on `N` databases of the configuration at the same time"))
+	}
+	return flags
+}
+
+// hasWord reports whether a list of words, separated by spaces, contains one.
+func hasWord(list, word string) bool { return strings.Contains(" "+list+" ", " "+word+" ") }
+
+// description returns the help text with the example and the exit codes.
+func (c *command) description() string {
+	return c.text + "\n\nExample:\n   " + strings.ReplaceAll(c.example, "\n", "\n   ") + "\n\n" +
+		cmp.Or(c.ownCodes, exitCodes(c.codes))
+}
+
+// exitCodes returns the lines of a help text for 0, 1, 2 and the given codes.
+func exitCodes(codes []int) string {
+	meanings := [...]string{
+		0:  "done",
+		1:  "failed",
+		2:  "usage: the command line is wrong; nothing was done",
+		3:  "refused: this node's role forbids it",
+		4:  "verification failed: stored bytes are damaged",
+		5:  "divergence: the two histories differ",
+		6:  "gap: an increment is missing or incomplete",
+		75: "busy: another run holds the lock; try again later",
+	}
+	text := "Exit codes:"
+	for _, code := range append([]int{0, 1, 2}, codes...) {
+		text += fmt.Sprintf("\n   %2d  %s", code, meanings[code])
+	}
+	return text
+}

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"zodbrepl/internal/config"
+	"zodbrepl/internal/timeout"
+	"zodbrepl/transport"
+)
+
+// oddity is something in a configuration that is possible but hardly meant.
+type oddity struct {
+	storage, text string
+	missing       bool // a directory is not there, or cannot be read
+	wrong         bool // it cannot work
+}
+
+// oddities returns those of a configuration.
+func oddities(ctx context.Context, file config.File) []oddity {
+	all, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(file.Path), After: shortPatience},
+		func() ([]oddity, error) { return suspicious(file), nil }, nil)
+	if err != nil {
+		return []oddity{{text: "a directory in it does not answer: check the mounts"}}
+	}
+	return all
+}
+
+// oddities returns those of the configuration as it was read. It looks for them once, for all databases.
+func (c *configFile) oddities(ctx context.Context) []oddity {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.odd == nil {
+		c.odd = append([]oddity{}, oddities(ctx, c.file)...)
+	}
+	return c.odd
+}
+
+func suspicious(file config.File) (warnings []oddity) {
+	if len(file.Storages) == 0 {
+		return []oddity{{text: "there is no database: zodbrepl config example shows how to write one"}}
+	}
+	used := map[string]string{} // directories and files, by who has them
+	for _, s := range file.Storages {
+		warn := func(name, format string, args ...any) {
+			warnings = append(warnings, oddity{storage: s.Name, text: fmt.Sprintf("line %d: %s of %s: %s",
+				s.Settings[name].Line, name, s.Name, fmt.Sprintf(format, args...))})
+		}
+		if first(s, "repository") == "" && first(s, "from") == "" {
+			warnings = append(warnings, oddity{storage: s.Name,
+				text: s.Name + " has neither repository nor from: it has no backups and follows none"})
+		}
+		for _, name := range []string{"prune", "prune-targets"} {
+			if prune, _ := strconv.ParseBool(first(s, name)); prune && !keeps(s) {
+				warn(name, "it needs keep, such as keep: {within: 14d}")
+			}
+		}
+		for _, command := range pinging {
+			name := "ping-" + command
+			if url := first(s, name); url != "" {
+				if other := used[url]; other != "" {
+					warn(name, "%s has the same URL: the success of one hides the failure of the other", other)
+				}
+				used[url] = name + " of " + s.Name
+			}
+		}
+		for _, name := range []string{"http", "zeo"} { // each database has a watch of its own
+			address := first(s, name)
+			if other := used[address]; other != "" {
+				warn(name, "%s has the same address: only one of them can answer", other)
+			}
+			if address != "" {
+				used[address] = name + " of " + s.Name
+			}
+		}
+		for _, name := range []string{"data", "blobs", "repository", "targets", "from"} {
+			for _, path := range s.Settings[name].Values {
+				dir := transport.LocalDir(path)
+				if dir != "" && !filepath.IsAbs(path) && !strings.Contains(path, "://") {
+					warn(name, "%s is not a whole path: cron and systemd run in other directories", path)
+				}
+				if name == "from" { // it is a target of the master
+					continue
+				}
+				place := resolved(path)
+				if other := used[place]; other != "" {
+					warn(name, "%s is that of %s, too", path, other)
+					isCopy := name == "repository" || name == "targets"
+					warnings[len(warnings)-1].wrong = isCopy && other != s.Name
+				}
+				used[place] = s.Name
+				if name == "targets" && isInside(place, first(s, "repository")) {
+					warn(name, "%s is in the repository itself", path)
+				}
+				if dir == "" { // on another host
+					continue
+				}
+				if name == "data" { // a standby's Data.fs may be about to be made
+					dir = filepath.Dir(dir)
+				}
+				fi, err := os.Stat(dir)
+				if err != nil {
+					warn(name, "%s", err)
+					warnings[len(warnings)-1].missing = true
+				} else if fi.Mode()&0o002 != 0 {
+					warn(name, "everybody may write to %s", dir)
+				}
+			}
+		}
+	}
+	return warnings
+}
+
+// keeps reports whether prune finds out what to keep.
+func keeps(s config.Storage) bool {
+	for name := range s.Settings {
+		if strings.HasPrefix(name, "keep-") {
+			return true
+		}
+	}
+	return false
+}
+
+// resolved returns the same name for every spelling of a place, also through symbolic links.
+func resolved(path string) string {
+	dir := transport.LocalDir(path)
+	if dir == "" {
+		return transport.TargetName(path)
+	}
+	if path, err := filepath.EvalSymlinks(dir); err == nil {
+		return path
+	}
+	if parent := filepath.Dir(dir); parent != dir {
+		return filepath.Join(resolved(parent), filepath.Base(dir))
+	}
+	return dir
+}
+
+// isInside reports whether a resolved place is a directory or in it.
+func isInside(place, dir string) bool {
+	rel, err := filepath.Rel(resolved(dir), place)
+	return dir != "" && err == nil && !strings.HasPrefix(rel, "..")
+}
+
+// first returns the only value of a setting, "" if it has none.
+func first(s config.Storage, name string) string {
+	if v := s.Settings[name].Values; len(v) > 0 {
+		return v[0]
+	}
+	return ""
+}

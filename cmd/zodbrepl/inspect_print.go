@@ -1,0 +1,298 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/strictjson"
+	"zodbrepl/restore/diff"
+)
+
+// inspection prints transactions one by one: its memory does not depend on the file.
+type inspection struct {
+	json, records bool
+	description   string // only transactions whose description contains it
+	file          *filestorage.File
+	out           *bufio.Writer
+	from, to      filestorage.TID   // both included
+	oids          []filestorage.OID // only transactions that changed one of them; none: all
+	limit         int64             // 0: none
+	shown         int64
+	kept          *diff.Diverged // nil for a Data.fs
+}
+
+func (in *inspection) forwards(ctx context.Context) error {
+	if err := in.head(); err != nil {
+		return err
+	}
+	end := in.file.First()
+	for t, err := range in.file.Transactions(end) {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		if end = t.End(); t.TID > in.to || in.full() {
+			return nil
+		}
+		if t.TID < in.from {
+			continue
+		}
+		if err := in.show(t); err != nil {
+			return err
+		}
+	}
+	e, err := in.file.Committed(ctx, end)
+	if err != nil {
+		return err
+	}
+	return in.end(e)
+}
+
+func (in *inspection) backwards(ctx context.Context) error {
+	e, err := in.file.LastCommit(ctx)
+	damage := error(nil)
+	if errors.As(err, new(*filestorage.CorruptError)) {
+		damage, err = err, nil // the transactions before the damage can be shown
+	}
+	if err != nil {
+		return err
+	}
+	for t, err := range in.file.Backwards(e.End) {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return errors.Join(damage, err)
+		}
+		if t.TID < in.from || in.full() {
+			break
+		}
+		if t.TID > in.to {
+			continue
+		}
+		if err := in.show(t); err != nil {
+			return errors.Join(damage, err)
+		}
+	}
+	if damage != nil {
+		return damage
+	}
+	return in.end(e)
+}
+
+// head prints the head of a file of diverged bytes.
+func (in *inspection) head() error {
+	switch d := in.kept; {
+	case d == nil:
+	case in.json:
+		return printLine(in.out, divergedLine{"diverged", d})
+	default:
+		fmt.Fprintf(in.out, "what %s on %s (epoch %d) had alone, behind transaction %s; positions are those of that "+
+			"file\n", d.Data, d.Host, d.Epoch, d.LastTID)
+	}
+	return nil
+}
+
+func (in *inspection) full() bool { return in.limit > 0 && in.shown == in.limit }
+
+// divergedLine is the head of a file of diverged bytes in JSON.
+type divergedLine struct {
+	Type string `json:"type"` // "diverged"
+	*diff.Diverged
+}
+
+// endLine is the end of a Data.fs in JSON.
+type endLine struct {
+	Type     string `json:"type"` // "end"
+	Position int64  `json:"position"`
+	Tail     string `json:"tail"`
+	InFlight int64  `json:"in_flight_bytes"`
+	Reason   string `json:"tail_reason,omitempty"`
+}
+
+// shownTransaction is a transaction in JSON. The hexadecimal forms are set if the text is not UTF-8.
+type shownTransaction struct {
+	Type           string          `json:"type"` // "transaction"
+	Position       int64           `json:"position"`
+	TID            filestorage.TID `json:"tid"`
+	Time           time.Time       `json:"time,omitzero"`
+	Status         string          `json:"status"`
+	Length         int64           `json:"length_bytes"`
+	User           string          `json:"user"`
+	UserHex        string          `json:"user_hex,omitempty"`
+	Description    string          `json:"description"`
+	DescriptionHex string          `json:"description_hex,omitempty"`
+	Extension      int             `json:"extension_bytes"`
+	Records        *[]shownRecord  `json:"records,omitempty"`
+}
+
+// shownRecord is a data record in JSON.
+type shownRecord struct {
+	Position int64           `json:"record_position"`
+	OID      filestorage.OID `json:"oid"`
+	Size     uint64          `json:"data_bytes"` // of the data in this record; 0 for a back pointer
+	Previous uint64          `json:"previous_position"`
+	Back     uint64          `json:"back_position,omitempty"` // position of the record that holds the data
+	Deleted  bool            `json:"deleted,omitempty"`
+	Blob     bool            `json:"blob,omitempty"`
+}
+
+// changed reports whether the transaction changed one of the objects that are asked for.
+func (in *inspection) changed(t filestorage.Transaction) (bool, error) {
+	if len(in.oids) == 0 {
+		return true, nil
+	}
+	if t.Status == filestorage.StatusUndone { // FileStorage skips its records
+		return false, nil
+	}
+	for rec, err := range t.Records() {
+		if err != nil || slices.Contains(in.oids, rec.OID) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// show prints the transaction if it is asked for.
+func (in *inspection) show(t filestorage.Transaction) error {
+	if changed, err := in.changed(t); !changed || err != nil {
+		return err
+	}
+	user, description, extension, err := t.Meta()
+	if err != nil || !bytes.Contains(description, []byte(in.description)) {
+		return err
+	}
+	in.shown++
+	s := shownTransaction{Type: "transaction", Position: t.Pos, TID: t.TID, Time: t.TID.Time(),
+		Status: statusText(t.Status), Length: t.RecordLen(), Extension: len(extension)}
+	s.User, s.UserHex = textOf(user)
+	s.Description, s.DescriptionHex = textOf(description)
+	asJSON := in.json
+	if !asJSON {
+		// All nine digits, so that --at and --to with this time include this transaction.
+		fmt.Fprintf(in.out, "%12d  %s  %s%s  %-9s %9d  %s  %s\n", s.Position, s.TID,
+			s.Time.Format("2006-01-02T15:04:05.000000000Z"), fault.LocalTime(s.Time),
+			s.Status, s.Length, strconv.Quote(string(user)), strconv.Quote(string(description)))
+	}
+	if in.records {
+		s.Records = &[]shownRecord{}
+		for rec, err := range t.Records() {
+			if err != nil {
+				return err
+			}
+			r, err := in.record(rec)
+			if err != nil {
+				return err
+			}
+			if asJSON {
+				*s.Records = append(*s.Records, r)
+			} else {
+				fmt.Fprintf(in.out, "%16d  oid %s  %s\n", r.Position, r.OID, recordText(r))
+			}
+		}
+	}
+	if asJSON {
+		return printLine(in.out, s)
+	}
+	return nil
+}
+
+func (in *inspection) record(rec filestorage.Record) (shownRecord, error) {
+	r := shownRecord{Position: rec.Pos, OID: rec.OID, Size: rec.DataLen, Previous: rec.Prev, Back: rec.Back,
+		Deleted: rec.DataLen == 0 && rec.Back == 0}
+	holder, ok, err := in.file.Resolve(rec)
+	if errors.Is(err, filestorage.ErrBeforePart) {
+		return r, nil // the data is not in this file, so it is unknown whether it belongs to a blob
+	}
+	if !ok || err != nil {
+		return r, err
+	}
+	var head [filestorage.HeadSize]byte
+	n, err := io.ReadFull(in.file.Data(holder), head[:])
+	if err != nil && err != io.ErrUnexpectedEOF {
+		return r, err
+	}
+	r.Blob = filestorage.IsBlob(head[:n])
+	return r, nil
+}
+
+func recordText(r shownRecord) string {
+	text := fmt.Sprintf("%d bytes", r.Size)
+	switch {
+	case r.Deleted:
+		text = "deleted"
+	case r.Back != 0:
+		text = fmt.Sprintf("as at %d", r.Back)
+	}
+	if r.Blob {
+		text += ", blob"
+	}
+	return text
+}
+
+// end prints what follows the last commit.
+func (in *inspection) end(e filestorage.Extent) error {
+	if in.json {
+		return printLine(in.out, endLine{"end", e.End, e.Tail.String(), e.InFlight, tailReason(e)})
+	}
+	printTail(in.out, e.End, e.InFlight, e.Tail.String(), e.Reason)
+	return nil
+}
+
+// printLine prints a JSON object on one line.
+func printLine(w io.Writer, v any) error {
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	return enc.Encode(strictjson.WithLists(v))
+}
+
+func tailReason(e filestorage.Extent) string {
+	if e.Tail == filestorage.TailClean {
+		return ""
+	}
+	return e.Reason
+}
+
+// printTail prints what follows the last commit, if anything does.
+func printTail(w io.Writer, end, inFlight int64, state, reason string) {
+	switch state {
+	case filestorage.TailInFlight.String():
+		fmt.Fprintf(w, "after the last commit, at %d: %d bytes in flight, %s; normal while a server runs\n", end,
+			inFlight, reason)
+	case filestorage.TailTorn.String():
+		fmt.Fprintf(w, "after the last commit, at %d: %d bytes that are no transaction (%s); a server that opens "+
+			"the file cuts them off\n", end, inFlight, reason)
+	case filestorage.TailDamaged.String():
+		fmt.Fprintf(w, "after the last commit, at %d: %d damaged bytes (%s); check-fs has the next step\n", end,
+			inFlight, reason)
+	}
+}
+
+func statusText(status byte) string {
+	switch status {
+	case filestorage.StatusCommitted:
+		return "committed"
+	case filestorage.StatusPacked:
+		return "packed"
+	case filestorage.StatusUndone:
+		return "undone"
+	}
+	return strconv.QuoteRune(rune(status))
+}
+
+// textOf returns b as text, and also in hexadecimal if b is not UTF-8.
+func textOf(b []byte) (text, hexadecimal string) {
+	if utf8.Valid(b) {
+		return string(b), ""
+	}
+	return string(b), hex.EncodeToString(b)
+}

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/incremental"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
+	"zodbrepl/restore/monitor"
+	"zodbrepl/transport"
+)
+
+// nodeOptions name a node and its limits, for status, check and serve.
+type nodeOptions struct {
+	common
+	targets                                        []string
+	maxAge, maxLag                                 time.Duration
+	maxDrillAge, maxVerifyAge, minFree, minFreeFor string
+	offline                                        bool // only status has its flag
+}
+
+func (o *nodeOptions) nodeFlags() []cli.Flag {
+	return []cli.Flag{
+		o.dataFlag("the node's `DATA.FS`").StringFlag, // not needed: a host may see a repository only
+		textFlag(&o.from, "from", "",
+			"the `REPOSITORY` that a standby follows; by default the one that watch followed"),
+		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of the Data.fs"),
+		timeFlag(&o.maxAge, "max-age", 15*time.Minute,
+			"CRITICAL when a transaction is older than `TIME`, and a repository lacks it"),
+		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
+			"CRITICAL when a standby has lacked something for longer than `TIME`"),
+		textFlag(&o.maxDrillAge, "max-drill-age", "",
+			"CRITICAL when no zodbrepl drill has succeeded for that `AGE`: 30d. By default none is needed"),
+		textFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read "+
+			"all of the repository for that `AGE`. By default it need not"),
+		textFlag(&o.minFree, "min-free", "1G",
+			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
+		textFlag(&o.minFreeFor, "min-free-for", "7d",
+			"WARNING when a disk with a repository is full within `AGE`, at the rate of the last days"),
+		textFlag(&o.repository, "repository r", "", "the `REPOSITORY` that a master backs up into"),
+		listFlag(&o.targets, "target", "a `TARGET` that a master ships to"),
+	}
+}
+
+// mustNameNode returns an error unless the options name a node, or else a repository alone.
+func (o *nodeOptions) mustNameNode() error {
+	if o.data != "" || o.repository != "" && o.from == "" {
+		return nil
+	}
+	return fault.New(fault.Usage, "%s: --data is required", o.command).
+		Remedy("give it, or only --repository to see what a repository has")
+}
+
+func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {
+	limits := monitor.Limits{Age: o.maxAge, Lag: o.maxLag}
+	var err error
+	if limits.Free, err = transport.ParseRate(o.minFree); err != nil {
+		return limits, fault.New(fault.Usage, "%s: --min-free %q", o.command, o.minFree).Because(err)
+	}
+	for limit, age := range map[*time.Duration]string{&limits.Drill: o.maxDrillAge, &limits.Verified: o.maxVerifyAge,
+		&limits.Full: o.minFreeFor} {
+		if age != "" {
+			oldest, err := incremental.ParseAge(age)
+			if err != nil {
+				return limits, err
+			}
+			*limit = at.Sub(oldest.Before(at))
+		}
+	}
+	return limits, nil
+}
+
+// checked is the result of check for one database.
+type checked struct {
+	Storage string `json:"storage,omitempty"`
+	monitor.Verdict
+	status *monitor.Status // nil: it could not be read
+	err    error           // why
+	label  string          // the database in the metrics
+}
+
+// observed is a node whose status a command reads.
+type observed struct {
+	*nodeOptions
+	probes *timeout.Probes // nil unless the command reads it repeatedly
+	log    *slog.Logger
+}
+
+// read reads the status and judges it. The error is one of the options: a status that cannot be read is a result.
+func (o observed) read(ctx context.Context) (checked, error) {
+	result := checked{Storage: o.storage, label: o.label()}
+	at, err := clock.Now()
+	if err != nil {
+		return result, err
+	}
+	limits, err := o.limits(at)
+	if err != nil {
+		return result, err
+	}
+	if s, err := o.readStatus(ctx); err != nil {
+		result.err, result.Verdict = err, monitor.Unreadable(err)
+	} else {
+		result.status, result.Verdict = &s, s.Check(limits, at)
+	}
+	result.Complete(o.advisor().complete)
+	return result, nil
+}
+
+// readStatus asks each place for a short time only.
+func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) {
+	if _, err := o.connect(o.log); err != nil {
+		return s, err
+	}
+	status := monitor.StatusOptions{Data: o.data, Blobs: o.blobs}
+	for i, where := range append([]string{o.repository}, o.targets...) {
+		if i == 0 && where == "" {
+			continue
+		}
+		place, err := o.openBriefly(ctx, where, o.probes, o.log)
+		if err != nil {
+			return s, err
+		}
+		defer place.Close()
+		status.Places = append(status.Places, monitor.Place{Source: place, Local: transport.LocalDir(where)})
+	}
+	from := ""
+	if !o.offline {
+		if from, err = o.followed(); err != nil {
+			return s, err
+		}
+	}
+	if from != "" {
+		place, err := o.openBriefly(ctx, from, o.probes, o.log)
+		if err != nil {
+			return s, err
+		}
+		defer place.Close()
+		status.Source, status.Local = place, transport.LocalDir(place.String())
+	}
+	return monitor.ReadStatus(ctx, status)
+}

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"unicode"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+)
+
+// commandLine is a command line after parsing.
+type commandLine struct {
+	command   *command // nil: there is nothing to run, as help was asked for
+	words     []string // as they were typed
+	given     []givenOption
+	arguments []string
+}
+
+// givenOption is an option of a command line, by its long name.
+type givenOption struct {
+	name   string
+	values []string
+}
+
+// parsing is held while cli reads a command line: it writes into a --help that all callers in a process share.
+var parsing sync.Mutex
+
+// parse reads a command line, or prints the help that it asks for. Only this file knows cli's App and Context.
+func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
+	line, commands := commandLine{words: args}, allCommands()
+	if len(args) > 1 {
+		if only := findCommand(args[1]); only != nil {
+			commands = []*command{only}
+		}
+	}
+	app := &cli.App{
+		Name:  "zodbrepl",
+		Usage: "a promotable copy of a ZODB Data.fs, and every moment of its past",
+		UsageText: "zodbrepl COMMAND [options]\n\nzodbrepl COMMAND --help shows the options,\nan example and the " +
+			"exit codes of a command.",
+		Writer: stdout, ErrWriter: stderr,
+		HideVersion:    true,
+		ExitErrHandler: func(*cli.Context, error) {},
+		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
+			return fault.New(fault.Usage, "command line").Because(err).Remedy("zodbrepl --help lists the commands")
+		},
+		Action: noCommand,
+	}
+	for _, c := range commands {
+		app.Commands = append(app.Commands, c.forParser(&line, asksForHelp(args)))
+	}
+	parsing.Lock()
+	defer parsing.Unlock()
+	err := app.Run(args)
+	return line, err
+}
+
+// asksForHelp reports whether cli may take one of the words for a request for help.
+func asksForHelp(args []string) bool {
+	return slices.ContainsFunc(args, func(word string) bool {
+		name, _, _ := strings.Cut(strings.TrimLeft(word, "-"), "=")
+		return name == "help" || name == "h"
+	})
+}
+
+func noCommand(c *cli.Context) error {
+	if c.NArg() > 0 {
+		return fault.New(fault.Usage, "unknown command %q", c.Args().First()).
+			Remedy("zodbrepl --help lists the commands")
+	}
+	if err := cli.ShowAppHelp(c); err != nil {
+		return err
+	}
+	return &shownError{fault.Usage}
+}
+
+// forParser returns the command for cli. Its action only fills in line.
+func (c *command) forParser(line *commandLine, withHelp bool) *cli.Command {
+	flags := c.flagsOf(c.options())
+	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: flags,
+		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
+			text := strings.TrimSuffix(err.Error(), ": parse error")
+			option := strings.Trim(text[strings.LastIndex(text, " -")+1:], "-")
+			return fault.New(fault.Usage, "command line").Because(explained(findFlag(flags, option), err))
+		},
+		Action: func(given *cli.Context) error {
+			line.command, line.arguments = c, given.Args().Slice()
+			for _, f := range flags {
+				name := f.Names()[0]
+				if !given.IsSet(name) {
+					continue
+				}
+				values := []string{given.String(name)}
+				if all, ok := given.Generic(name).(*list); ok {
+					values = *all
+				}
+				line.given = append(line.given, givenOption{name, values})
+			}
+			return nil
+		}}
+	if withHelp {
+		parsed.CustomHelpTemplate = c.help()
+	}
+	return parsed
+}
+
+// checkArguments returns an error unless the command has exactly its arguments, and its needed options.
+func (l commandLine) checkArguments(v *values) error {
+	name, n := l.command.name, len(l.command.arguments)
+	if len(l.arguments) != n {
+		got := make([]string, len(l.arguments))
+		for i, argument := range l.arguments {
+			got[i] = plain.WithoutPassword(argument)
+		}
+		want := cmp.Or(strings.Join(l.command.arguments, " "), "no argument")
+		e := fault.New(fault.Usage, "%s takes %s, got %q", name, want, got)
+		if line := l.reordered(v); line != "" {
+			return e.Remedy("options come before arguments: %s", line)
+		}
+		if len(l.arguments) > n {
+			return e.Remedy("options come before arguments; zodbrepl %s --help shows them", name)
+		}
+		return e
+	}
+	for _, f := range v.flags {
+		if f, ok := f.(needed); ok && v.text(f.Name) == "" {
+			return fault.New(fault.Usage, "%s: --%s is required", name, f.Name)
+		}
+	}
+	return nil
+}
+
+// reordered returns the command line with the options before its arguments, and the only argument of a command that
+// takes none as its --data or --repository; "" when that would not be right either.
+func (l commandLine) reordered(v *values) string {
+	rest, n := l.arguments, len(l.command.arguments)
+	i := slices.IndexFunc(rest, func(arg string) bool { return strings.HasPrefix(arg, "-") })
+	if i < 0 {
+		i = len(rest)
+	}
+	arguments, options := rest[:i], rest[i:]
+	for _, name := range []string{"data", "repository"} {
+		if n == 0 && len(arguments) == 1 && findFlag(v.flags, name) != nil && !v.isSet(name) {
+			arguments, options = nil, append([]string{"--" + name, arguments[0]}, options...)
+		}
+	}
+	if len(arguments) != n {
+		return ""
+	}
+	words := slices.Concat([]string{"zodbrepl"}, l.words[1:len(l.words)-len(rest)], options, arguments)
+	for i, word := range words {
+		w := plain.WithoutPassword(word)
+		if words[i] = w; w == "" || strings.ContainsFunc(w, func(r rune) bool {
+			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_./:=@,+%", r)
+		}) {
+			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}

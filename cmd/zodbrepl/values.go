@@ -1,0 +1,129 @@
+package main
+
+import (
+	"cmp"
+	"flag"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/config"
+	"zodbrepl/internal/fault"
+)
+
+// values are the options of one command for one database while they are resolved: the options struct, and access to
+// its fields by the names of their flags. A command sees the struct alone.
+type values struct {
+	command *command
+	options options
+	flags   []cli.Flag
+	set     *flag.FlagSet
+}
+
+// newValues returns the defaults of a command, with the given options.
+func (c *command) newValues(given ...givenOption) (*values, error) {
+	v := &values{command: c, options: c.options(), set: flag.NewFlagSet(c.name, flag.ContinueOnError)}
+	v.flags = c.flagsOf(v.options)
+	shared := v.options.shared()
+	shared.command, shared.given = c.name, map[string]bool{}
+	for _, f := range v.flags {
+		if err := f.Apply(v.set); err != nil {
+			return v, err
+		}
+	}
+	for _, option := range given {
+		if err := v.assign(option.name, option.values...); err != nil {
+			return v, err
+		}
+	}
+	return v, nil
+}
+
+// assign sets an option, or adds to a list.
+func (v *values) assign(name string, values ...string) error {
+	for _, value := range values {
+		if err := v.set.Set(name, value); err != nil {
+			return explained(findFlag(v.flags, name), err)
+		}
+	}
+	v.options.shared().given[name] = true
+	return nil
+}
+
+func (v *values) isSet(name string) bool { return v.options.shared().given[name] }
+
+// text returns the value of an option, "" if the command does not have the option.
+func (v *values) text(name string) string {
+	if f := v.set.Lookup(name); f != nil {
+		return f.Value.String()
+	}
+	return ""
+}
+
+func (v *values) isOn(name string) bool { return v.text(name) == "true" }
+
+// setFromEnvironment sets the options that are not set yet and have a variable.
+func (v *values) setFromEnvironment() error {
+	for _, s := range settingsOf(v.command.name) {
+		name := "ZODBREPL_" + strings.ToUpper(strings.ReplaceAll(s.name, "-", "_"))
+		values := []string{os.Getenv(name)}
+		if s.isList() {
+			values = strings.Fields(values[0])
+		}
+		if len(values) == 0 || values[0] == "" {
+			continue
+		}
+		if err := v.setDefault(s, values); err != nil {
+			return fault.New(fault.Usage, "environment variable %s", name).Because(err)
+		}
+	}
+	return nil
+}
+
+// setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.
+func (v *values) setFrom(file *configFile, storage config.Storage, only ...string) error {
+	v.options.shared().file = file
+	for _, s := range settingsOf(v.command.name) {
+		value, ok := storage.Settings[s.name]
+		if !ok || len(only) > 0 && !slices.Contains(only, s.name) {
+			continue
+		}
+		if err := v.setDefault(s, value.Values); err != nil {
+			return misplaced(file.path, s, value, err)
+		}
+	}
+	return nil
+}
+
+// setDefault sets the option of a setting, unless it is set.
+func (v *values) setDefault(s setting, values []string) error {
+	option := s.option(v.command.name)
+	if v.isSet(option) || v.isOn("offline") && s.name != "data" || v.isMoot(option) {
+		return nil
+	}
+	for _, value := range values {
+		if err := cmp.Or(s.accepts(value), v.assign(option, value)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isMoot reports whether the options that are set leave nothing to do for another one.
+func (v *values) isMoot(option string) bool {
+	switch option {
+	case "exec":
+		return v.command.name == "watch" && !v.isOn("accept-handover")
+	case "from":
+		return v.command.name == "check" && !v.isOn("preflight") // it asks the one that watch follows
+	case "http", "zeo":
+		return v.isOn("once")
+	case "blobs", "blob-link":
+		return v.isOn("no-blobs")
+	case "no-blobs":
+		return v.text("blobs") != ""
+	}
+	return false
+}
