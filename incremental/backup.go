@@ -19,6 +19,8 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -72,7 +74,7 @@ type BackupResult struct {
 	Lineage string `json:"lineage"`
 	Epoch   int    `json:"epoch"`
 	Start   int64  `json:"start"`
-	Boundary
+	repository.Boundary
 	Transactions int64 `json:"transaction_count"`
 	StoredSize   int64 `json:"stored_bytes"`
 	InFlight     int64 `json:"in_flight_bytes"` // bytes after the boundary that are not committed
@@ -97,25 +99,25 @@ type backup struct {
 
 	log      *history.Log
 	hint     Hint
-	recalled Hint           // the hint as it was read
-	begin    *history.Entry // of a log that has no entry yet
-	head     history.Ref    // the last entry of the log, which this host may continue
-	moved    bool           // another host or path wrote it
-	last     *Increment     // the newest increment of the history; nil: none
-	files    files          // of the repository's own directory
-	repo     *Repository    // nil until the directory had to be listed
-	broken   string         // why the newest chain cannot be continued
+	recalled Hint                   // the hint as it was read
+	begin    *history.Entry         // of a log that has no entry yet
+	head     history.Ref            // the last entry of the log, which this host may continue
+	moved    bool                   // another host or path wrote it
+	last     *repository.Increment  // the newest increment of the history; nil: none
+	files    files                  // of the repository's own directory
+	repo     *repository.Repository // nil until the directory had to be listed
+	broken   string                 // why the newest chain cannot be continued
 
-	prev     *Increment // that the new one continues; nil for a full
-	reason   string     // why a full is made
-	unasked  bool       // Data.fs was packed, or the chain is broken
-	damage   error      // of the last transaction of Data.fs
-	old      string     // a delta of Data.fs.old, made before the full
-	named    []string   // paths of the new files that have their names
-	unstored idList     // blobs of the chain that the repository does not have: see findUnstored
-	searched bool       // by findUnstored
+	prev     *repository.Increment // that the new one continues; nil for a full
+	reason   string                // why a full is made
+	unasked  bool                  // Data.fs was packed, or the chain is broken
+	damage   error                 // of the last transaction of Data.fs
+	old      string                // a delta of Data.fs.old, made before the full
+	named    []string              // paths of the new files that have their names
+	unstored idlist.List           // blobs of the chain that the repository does not have: see findUnstored
+	searched bool                  // by findUnstored
 	// journaled is what a live backup has brought behind the last increment.
-	journaled Increment
+	journaled repository.Increment
 	held      filestorage.TID    // the last transaction that the repository had when the run began
 	known     *filestorage.Index // objects that are blobs; nil: data tells
 	brought   blob.ID            // one of the blobs that the repository got with the new increment; 0: none
@@ -152,11 +154,11 @@ var errNoLog = errors.New("the repository has no log")
 // backupLocked is one attempt of Backup, under the lock of the repository.
 func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	started := time.Now()
-	b := &backup{BackupOptions: o, id: randomID(), log: Log(o.Repository)}
+	b := &backup{BackupOptions: o, id: randomID(), log: repository.Log(o.Repository)}
 	if err := b.prepare(); err != nil {
 		return BackupResult{}, err
 	}
-	lock, err := LockRepository(b.Repository)
+	lock, err := repository.Lock(b.Repository)
 	if err != nil {
 		return BackupResult{}, err
 	}
@@ -336,7 +338,8 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 			return BackupResult{}, err
 		}
 	}
-	if b.prev != nil && ext.End == start && b.unstored.n == 0 && !b.moved { // only an entry makes this host the writer
+	// Only an entry makes this host the writer.
+	if b.prev != nil && ext.End == start && b.unstored.Len() == 0 && !b.moved {
 		res.Boundary = b.prev.Boundary()
 		res.Due = b.findDue(ctx)
 		b.bringEarlier(ctx)
@@ -386,7 +389,7 @@ func (b *backup) remember(ctx context.Context) {
 
 // list lists the repository, again after a change.
 func (b *backup) list(ctx context.Context) (err error) {
-	if b.repo, err = Open(ctx, b.Repository); err == nil {
+	if b.repo, err = repository.Open(ctx, b.Repository); err == nil {
 		b.repo.Jobs = b.Jobs
 	}
 	return err

@@ -9,8 +9,9 @@ import (
 	"sort"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/streams"
 )
 
@@ -19,11 +20,11 @@ import (
 // good.
 func (b *backup) adopt(ctx context.Context) error {
 	chains, _, err := b.repo.Chains(ctx)
-	files := b.repo.newestFiles()
+	files := b.repo.NewestFiles()
 	if err != nil || len(files) == 0 {
 		return err
 	}
-	i := slices.IndexFunc(chains, func(c Chain) bool { return c.Stamp == StampOf(files[0]) })
+	i := slices.IndexFunc(chains, func(c repository.Chain) bool { return c.Stamp == repository.StampOf(files[0]) })
 	if i < 0 {
 		return nil
 	}
@@ -63,17 +64,21 @@ func (b *backup) adopt(ctx context.Context) error {
 // notOurs returns the files of the newest chain that have no entry and are no part of this host's history. incs may
 // be: Data.fs has the same bytes then. Before the first promotion they can be nobody else's, also when Data.fs was
 // packed since; after one they may be a stale master's.
-func (b *backup) notOurs(ctx context.Context, incs []Increment) (files []string, err error) {
-	different, err := FirstDifferent(ctx, b.data, incs, nil)
+func (b *backup) notOurs(ctx context.Context, incs []repository.Increment) (files []string, err error) {
+	past, err := b.repo.Past(ctx)
+	if err != nil {
+		return nil, err
+	}
+	different, err := repository.FirstDifferent(ctx, b.data, incs, nil)
 	if err != nil {
 		return nil, err
 	}
 	if different >= 0 {
 		incs = incs[:different]
 	}
-	for _, f := range b.repo.newestFiles() {
-		ours := slices.ContainsFunc(incs, func(inc Increment) bool { return inc.File == f })
-		if !ours && !b.repo.past.named[f] {
+	for _, f := range b.repo.NewestFiles() {
+		ours := slices.ContainsFunc(incs, func(inc repository.Increment) bool { return inc.File == f })
+		if !ours && !past.Mentions(f) {
 			files = append(files, f)
 		}
 	}
@@ -81,7 +86,7 @@ func (b *backup) notOurs(ctx context.Context, incs []Increment) (files []string,
 }
 
 // adoptFrom verifies the increments from first on, and then creates an entry for each.
-func (b *backup) adoptFrom(ctx context.Context, c Chain, first int) (err error) {
+func (b *backup) adoptFrom(ctx context.Context, c repository.Chain, first int) (err error) {
 	incs := c.Increments
 	b.Log.Info("verifying increments that have no entry", "data", b.Data, "increments", len(incs)-first, "chain",
 		c.Stamp)
@@ -102,7 +107,11 @@ func (b *backup) adoptFrom(ctx context.Context, c Chain, first int) (err error) 
 		}
 		found = append(found, d)
 	}
-	taken := func(d *history.Data) bool { return d.Blobs != nil && b.repo.past.named[d.Blobs.File] }
+	past, err := b.repo.Past(ctx)
+	if err != nil {
+		return err
+	}
+	taken := func(d *history.Data) bool { return d.Blobs != nil && past.Mentions(d.Blobs.File) }
 	if slices.ContainsFunc(found, taken) { // an increment of the same second has that list: a full follows
 		return b.removeTemporary(found...)
 	}
@@ -133,10 +142,11 @@ func (b *backup) adoptFrom(ctx context.Context, c Chain, first int) (err error) 
 
 // before returns what the description of an increment needs of those before it: their end, as far as an end hash
 // covers it, and the objects that are blobs.
-func (b *backup) before(ctx context.Context, incs []Increment) (*EndHasher, *filestorage.Index, error) {
-	tail, known := &EndHasher{}, &filestorage.Index{}
+func (b *backup) before(ctx context.Context, incs []repository.Increment) (*repository.EndHasher, *filestorage.Index,
+	error) {
+	tail, known := &repository.EndHasher{}, &filestorage.Index{}
 	for _, inc := range incs {
-		for bl, err := range Blobs(ctx, b.Repository, inc) {
+		for bl, err := range repository.Blobs(ctx, b.Repository, inc) {
 			if err != nil {
 				return nil, nil, err
 			}
@@ -144,7 +154,7 @@ func (b *backup) before(ctx context.Context, incs []Increment) (*EndHasher, *fil
 		}
 	}
 	from := len(incs)
-	for from > 0 && incs[from-1].End > max(0, incs[len(incs)-1].End-EndHashSpan) {
+	for from > 0 && incs[from-1].End > max(0, incs[len(incs)-1].End-repository.EndHashSpan) {
 		from--
 	}
 	for _, inc := range incs[from:] {
@@ -157,7 +167,7 @@ func (b *backup) before(ctx context.Context, incs []Increment) (*EndHasher, *fil
 
 // describeStored reads an increment whole and describes it, except for its chain. What file it was read from is not
 // known, so the next backup compares all of Data.fs with the chain.
-func (b *backup) describeStored(ctx context.Context, inc Increment, tail *EndHasher,
+func (b *backup) describeStored(ctx context.Context, inc repository.Increment, tail *repository.EndHasher,
 	known *filestorage.Index) (*history.Data, error) {
 	where := b.Repository.String()
 	stored, err := b.Repository.Open(ctx, inc.File)
@@ -170,23 +180,23 @@ func (b *backup) describeStored(ctx context.Context, inc Increment, tail *EndHas
 	blobs := blobCollector{known: known}
 	check.OnRecord = blobs.add
 	var tree streams.Tree
-	if err := inc.decode(ctx, where, in, io.MultiWriter(check, tail, &tree), b.Jobs, false); err != nil {
+	if err := inc.Decode(ctx, where, in, io.MultiWriter(check, tail, &tree), b.Jobs); err != nil {
 		return nil, err
 	}
 	if err := check.Close(); err != nil {
-		return nil, inc.bad(where, err)
+		return nil, inc.Corrupt(where, err)
 	}
 	ext := check.Extent()
 	d := &history.Data{
-		File: inc.File, Codec: inc.codec.Name(), Start: inc.Start, FirstTID: ext.First,
+		File: inc.File, Codec: inc.Codec(), Start: inc.Start, FirstTID: ext.First,
 		Transactions: ext.Transactions, PackedTo: check.LastPacked(), MD5: inc.MD5, RawTreeSHA256: tree.Sum(),
 		StoredSize: in.N,
 		Boundary:   history.Boundary{Position: inc.End, LastTID: ext.Last, EndHash: tail.EndHash()},
 	}
 	in.Sum.Sum(d.StoredSHA256[:0])
-	if sort.Sort(&blobs.ids); blobs.ids.n > 0 { // the next increment brings them
-		listed := blobs.ids.described(blob.Each(b.journaled.blobs))
-		d.Blobs, err = b.writeList(ctx, string(inc.Stamp)+blobsExt, "", listed)
+	if sort.Sort(&blobs.ids); blobs.ids.Len() > 0 { // the next increment brings them
+		listed := blobs.ids.Described(repository.Blobs(ctx, b.Repository, b.journaled))
+		d.Blobs, err = b.writeList(ctx, string(inc.Stamp)+layout.BlobsExt, "", listed)
 	}
 	return d, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/internal/streams"
 )
 
@@ -38,7 +39,7 @@ type blobCollector struct {
 	// known holds the oids of the blobs so far. An object never changes its class, so this suffices for a chain that
 	// is read from its beginning, whose Data.fs may no longer exist.
 	known *filestorage.Index // used as a compact set of oids; the positions are unused
-	ids   idList
+	ids   idlist.List
 }
 
 // add adds a record in the form in which filestorage.Checker passes it.
@@ -55,7 +56,7 @@ func (c *blobCollector) add(r filestorage.Record, head []byte) error {
 		is = c.data.NamesBlob(r)
 	}
 	if is {
-		c.ids.add(blob.ID{OID: r.OID, TID: r.TID})
+		c.ids.Add(blob.ID{OID: r.OID, TID: r.TID})
 		if c.known != nil {
 			c.known.Set(r.OID, 0)
 		}
@@ -74,63 +75,5 @@ func NamedBlobs(ctx context.Context, data *filestorage.File, from, to int64) (it
 		return nil, err
 	}
 	sort.Sort(&named.ids)
-	return named.ids.all, check.Close()
-}
-
-// idList is a list that takes 16 bytes for each blob. It never copies them, unlike a slice that grows.
-type idList struct {
-	chunks []*[idChunk]blob.ID
-	n      int
-}
-
-const idChunk = 4096
-
-func (l *idList) add(id blob.ID) {
-	if l.n%idChunk == 0 {
-		l.chunks = append(l.chunks, new([idChunk]blob.ID))
-	}
-	l.n++
-	*l.at(l.n - 1) = id
-}
-
-func (l *idList) at(i int) *blob.ID { return &l.chunks[i/idChunk][i%idChunk] }
-
-// find returns the first place in a sorted list that does not lie before a blob.
-func (l *idList) find(id blob.ID) int {
-	return sort.Search(l.n, func(i int) bool { return l.at(i).Compare(id) >= 0 })
-}
-
-// Len, Less and Swap implement sort.Interface.
-func (l *idList) Len() int           { return l.n }
-func (l *idList) Less(i, j int) bool { return l.at(i).Compare(*l.at(j)) < 0 }
-func (l *idList) Swap(i, j int)      { a, b := l.at(i), l.at(j); *a, *b = *b, *a }
-
-// all yields the blobs of a sorted list, each once: a transaction may have two records of one object.
-func (l *idList) all(yield func(blob.Blob, error) bool) {
-	for i := range l.n {
-		if i > 0 && *l.at(i) == *l.at(i - 1) {
-			continue
-		}
-		if !yield(blob.Blob{ID: *l.at(i), State: blob.Elsewhere}, nil) {
-			return
-		}
-	}
-}
-
-// described yields the blobs of the sorted list with what is known of them.
-func (l *idList) described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
-	return func(yield func(blob.Blob, error) bool) {
-		i := 0
-		for b, err := range blob.Merge(l.all, known) {
-			for i < l.n && l.at(i).Compare(b.ID) < 0 {
-				i++
-			}
-			if err == nil && (i == l.n || *l.at(i) != b.ID) {
-				continue
-			}
-			if !yield(b, err) || err != nil {
-				return
-			}
-		}
-	}
+	return named.ids.All, check.Close()
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -44,7 +45,7 @@ func (b *backup) copyEarlier(ctx context.Context) (n int, err error) {
 	}
 	defer from.Close()
 	lacking := func(yield func(blob.Blob, error) bool) {
-		for bl, err := range AllBlobs(ctx, b.Repository, past.Increments) {
+		for bl, err := range repository.AllBlobs(ctx, b.Repository, past.Increments) {
 			if (err != nil || bl.State != blob.Stored) && !yield(bl, err) {
 				return
 			}

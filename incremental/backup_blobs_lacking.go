@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/internal/fault"
 )
 
@@ -98,12 +99,12 @@ func (d blobDirectory) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser,
 
 // lackingBlobs are blobs that the directory lacks, or has damaged.
 type lackingBlobs struct {
-	idList
+	ids     idlist.List
 	damaged map[blob.ID]error // at most namedLacking of them, with the reason
 }
 
 func (l *lackingBlobs) add(id blob.ID, err error) {
-	l.idList.add(id)
+	l.ids.Add(id)
 	if errors.Is(err, fault.Corrupt) && len(l.damaged) < namedLacking {
 		if l.damaged == nil {
 			l.damaged = make(map[blob.ID]error)
@@ -126,20 +127,20 @@ const bringBack = "bring the files back from a backup, or check that the directo
 // blobs. So a blob that the live Data.fs does not name was removed by a pack, and any other is missing: an error,
 // unless SkipMissing allows it, or a list says that it did so before.
 func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (iter.Seq2[blob.Blob, error], error) {
-	layout, err := filestorage.FindBlobLayout(b.Blobs.Directory)
+	paths, err := filestorage.FindBlobLayout(b.Blobs.Directory)
 	if err != nil {
 		return nil, err
 	}
-	sort.Sort(lacking)
+	sort.Sort(&lacking.ids)
 	allowed := make(map[int]bool)
-	for bl, err := range lacking.described(b.listedBefore(ctx)) {
+	for bl, err := range lacking.ids.Described(b.listedBefore(ctx)) {
 		if err == nil && bl.State == blob.Missing {
-			allowed[lacking.find(bl.ID)] = true
+			allowed[lacking.ids.Find(bl.ID)] = true
 		}
 	}
-	missing := make([]bool, lacking.n)
+	missing := make([]bool, lacking.ids.Len())
 	first, count := "", 0 // of the missing
-	err = b.findLacking(ctx, &lacking.idList, func(i int, t filestorage.Transaction) error {
+	err = b.findLacking(ctx, &lacking.ids, func(i int, t filestorage.Transaction) error {
 		if missing[i] {
 			return nil
 		}
@@ -153,8 +154,8 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 		if err != nil {
 			return err
 		}
-		id := *lacking.at(i)
-		path := filepath.Join(b.Blobs.Directory, layout.Path(id.OID, id.TID))
+		id := *lacking.ids.At(i)
+		path := filepath.Join(b.Blobs.Directory, paths.Path(id.OID, id.TID))
 		what := fmt.Sprintf("the %s, written at %s by %q", id, fault.Time(t.TID.Time()), user)
 		if first == "" {
 			first = what
@@ -186,13 +187,13 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 	}
 	for i, is := range missing {
 		if is && len(b.hint.Lacking) < namedLacking {
-			b.hint.Lacking = append(b.hint.Lacking, *lacking.at(i))
+			b.hint.Lacking = append(b.hint.Lacking, *lacking.ids.At(i))
 		}
 	}
 	return func(yield func(blob.Blob, error) bool) {
 		i := 0
-		for bl := range lacking.all {
-			for *lacking.at(i) != bl.ID {
+		for bl := range lacking.ids.All {
+			for *lacking.ids.At(i) != bl.ID {
 				i++
 			}
 			if bl.State = blob.Packed; missing[i] {
@@ -206,15 +207,16 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 }
 
 // findLacking calls found for each of the sorted blobs that the live Data.fs names, with its transaction.
-func (b *backup) findLacking(ctx context.Context, ids *idList, found func(int, filestorage.Transaction) error) error {
+func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
+	found func(int, filestorage.Transaction) error) error {
 	f, live, err := openLive(ctx, b.live, b.Moved)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	tids := make([]filestorage.TID, 0, ids.n)
-	for i := range ids.n {
-		tids = append(tids, ids.at(i).TID)
+	tids := make([]filestorage.TID, 0, ids.Len())
+	for i := range ids.Len() {
+		tids = append(tids, ids.At(i).TID)
 	}
 	slices.Sort(tids)
 	for t, err := range live.Transactions(filestorage.MagicSize) {
@@ -229,7 +231,7 @@ func (b *backup) findLacking(ctx context.Context, ids *idList, found func(int, f
 				return b.unreadable(err)
 			}
 			id := blob.ID{OID: r.OID, TID: t.TID}
-			if i := ids.find(id); i < ids.n && *ids.at(i) == id {
+			if i := ids.Find(id); i < ids.Len() && *ids.At(i) == id {
 				if err := found(i, t); err != nil {
 					return b.unreadable(err)
 				}

@@ -13,6 +13,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/blobstore"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
 )
@@ -47,15 +49,8 @@ const (
 )
 
 // LastBlobLook returns what the last backup of this host into the repository knows of its blob directory.
-func LastBlobLook(ctx context.Context, repository backend.Dir) BlobLook {
-	return ReadHint(ctx, repository, ownHint).Look
-}
-
-// BringBlobs returns the next step when a blob directory lacks blobs that a repository has.
-func BringBlobs(repository, dir string) string {
-	return fmt.Sprintf("mount %s, if it is not; if it is the blob directory of this database, and of no other, bring "+
-		"what the repository has: zodbrepl recover -r %s --blobs %[1]s --skip-missing-blobs", fault.Quote(dir),
-		fault.Quote(repository))
+func LastBlobLook(ctx context.Context, repo backend.Dir) BlobLook {
+	return ReadHint(ctx, repo, ownHint).Look
 }
 
 // lookAtBlobs warns of blobs that the repository has and the master does not. ZODB does not make blobs durable: a
@@ -101,7 +96,7 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	b.hint.Look = look
 	b.hint.Warn(b.Log, aboutLook, why, "the blob directory lacks blobs that Data.fs names and the repository has, or "+
 		"has them with another size", "data", b.Data, "blobs", look.Lacking, "file", first, "next",
-		BringBlobs(b.Repository.String(), look.Directory))
+		repository.BringBlobs(b.Repository.String(), look.Directory))
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have
@@ -111,7 +106,7 @@ func (b *backup) nameEmptied(ctx context.Context, from blobDirectory) {
 	if b.last.Entry.Data.LastTID <= b.held {
 		return
 	}
-	for bl, err := range Blobs(ctx, b.Repository, *b.last) {
+	for bl, err := range repository.Blobs(ctx, b.Repository, *b.last) {
 		if err != nil || named == maxEmptied {
 			return // verify reports a list that cannot be read
 		}
@@ -129,7 +124,7 @@ func (b *backup) nameEmptied(ctx context.Context, from blobDirectory) {
 // compareBlobs counts the blobs of the newest chain that the master does not have, the newest first, for at most
 // lookLimit.
 func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, look *BlobLook) error {
-	chain, missing, err := ChainTo(ctx, b.log, *b.last)
+	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
 		return errors.Join(err, errors.New(missing))
 	}
@@ -138,8 +133,8 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 	lacks := errors.New("it is not there")
 	recent := b.last.Entry.Data.LastTID - lookFirst
 	for _, newest := range []bool{true, false} {
-		part := func(yield func(blob.Blob, error) bool) {
-			for bl, err := range AllBlobs(limited, b.Repository, chain) {
+		some := func(yield func(blob.Blob, error) bool) {
+			for bl, err := range repository.AllBlobs(limited, b.Repository, chain) {
 				isPart := bl.State == blob.Stored && (bl.TID >= recent) == newest
 				if (err != nil || isPart) && !yield(bl, err) {
 					return
@@ -152,7 +147,7 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 			}
 			return lacks
 		}
-		for bl, err := range blob.Parallel(limited, part, blobJobs, find) {
+		for bl, err := range blob.Parallel(limited, some, blobstore.Jobs, find) {
 			switch {
 			case ctx.Err() != nil:
 				return ctx.Err()

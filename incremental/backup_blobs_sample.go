@@ -43,24 +43,24 @@ func (s *BlobSample) isOf(e history.Record) bool {
 // FindBlobProblem returns an error when the last backup of this host into the repository has failed because blobs are
 // missing on the master, or when the repository has lost blobs of its newest chain. It looks for a few of them. newest
 // is the last increment.
-func FindBlobProblem(ctx context.Context, repository backend.Dir, newest history.Record) error {
-	hint := ReadHint(ctx, repository, ownHint)
+func FindBlobProblem(ctx context.Context, repo backend.Dir, newest history.Record) error {
+	hint := ReadHint(ctx, repo, ownHint)
 	if missing := hint.Told[aboutMissing]; missing != "" {
 		return fault.New(fault.Corrupt, "the last backup has failed: %s", missing).Remedy(bringBack)
 	}
-	return hint.Sample.check(repository, newest)
+	return hint.Sample.check(repo, newest)
 }
 
-func (s *BlobSample) check(repository backend.Dir, newest history.Record) error {
+func (s *BlobSample) check(repo backend.Dir, newest history.Record) error {
 	if !s.isOf(newest) {
 		return nil
 	}
 	for _, id := range s.Blobs {
-		path := repository.Path(blob.Store.Path(id.OID, id.TID))
+		path := repo.Path(blob.Store.Path(id.OID, id.TID))
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-			return fault.New(fault.Gap, "%s has lost blobs that it had, %s for example", repository, path).
+			return fault.New(fault.Gap, "%s has lost blobs that it had, %s for example", repo, path).
 				Remedy("mount %s, if it is a disk of its own; if they are lost, bring them again: zodbrepl backup "+
-					"--full --blobs DIR", repository.Path("blobs"))
+					"--full --blobs DIR", repo.Path("blobs"))
 		}
 	}
 	return nil

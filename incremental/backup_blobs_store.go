@@ -13,6 +13,10 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/blobstore"
+	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -23,22 +27,22 @@ import (
 //
 // The list is written while the blobs are copied, into hints/. If the run dies or fails, the next one finds there
 // which blobs the repository has, and reads none of them again.
-func (b *backup) storeBlobs(ctx context.Context, stamp Stamp, ids *idList) (*history.BlobList, error) {
-	for i := range b.unstored.n {
-		ids.add(*b.unstored.at(i))
+func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *idlist.List) (*history.BlobList, error) {
+	for i := range b.unstored.Len() {
+		ids.Add(*b.unstored.At(i))
 	}
-	if ids.n == 0 {
+	if ids.Len() == 0 {
 		return nil, nil
 	}
 	sort.Sort(ids)
-	file := string(stamp) + blobsExt
+	file := string(stamp) + layout.BlobsExt
 	if b.Blobs.Directory == "" {
 		if b.Blobs.Required && !b.Blobs.None {
 			return nil, fault.New(fault.Usage, "Data.fs names new blobs, and no blob directory is given").
 				Keeping("nothing was published").
 				Remedy("give the blob directory with --blobs, or --no-blobs if other means bring the blobs")
 		}
-		return b.writeList(ctx, file, "", ids.described(b.listedBefore(ctx)))
+		return b.writeList(ctx, file, "", ids.Described(b.listedBefore(ctx)))
 	}
 	store, err := blob.Open(string(b.Repository), blob.Store)
 	if err != nil {
@@ -54,7 +58,7 @@ func (b *backup) storeBlobs(ctx context.Context, stamp Stamp, ids *idList) (*his
 	if err != nil {
 		return nil, err
 	}
-	want := ids.described(blob.Merge(append(known, b.listedBefore(ctx))...))
+	want := ids.Described(blob.Merge(append(known, b.listedBefore(ctx))...))
 	var lost, different atomic.Int64
 	o := blob.Options{Link: b.Blobs.Link, Progress: func(int64) { b.Moved() }, Have: func(bl blob.Blob) (bool, error) {
 		has, err := b.isStored(ctx, store, bl)
@@ -81,7 +85,7 @@ func (b *backup) storeBlobs(ctx context.Context, stamp Stamp, ids *idList) (*his
 			}
 			b.brought = bl.ID
 			if done, bytes = done+1, bytes+bl.Size; b.Blobs.Progress != nil {
-				b.Blobs.Progress(done, int64(ids.n), bytes)
+				b.Blobs.Progress(done, int64(ids.Len()), bytes)
 			}
 		}
 	}
@@ -90,7 +94,7 @@ func (b *backup) storeBlobs(ctx context.Context, stamp Stamp, ids *idList) (*his
 		b.Log.Warn("the repository had lost blobs, or had them damaged: what the blob directory has was brought again",
 			"repository", b.Repository, "blobs", n)
 	}
-	if err != nil || lacking.n == 0 {
+	if err != nil || lacking.ids.Len() == 0 {
 		return list, err
 	}
 	rest, err := b.explainLacking(ctx, &lacking)
@@ -129,7 +133,7 @@ func (b *backup) findUnstored(ctx context.Context) error {
 		return nil
 	}
 	b.searched = true
-	chain, _, err := ChainTo(ctx, b.log, *b.prev)
+	chain, _, err := repository.ChainTo(ctx, b.log, *b.prev)
 	if err != nil {
 		return err
 	}
@@ -160,10 +164,10 @@ func (b *backup) findUnstored(ctx context.Context) error {
 		return err
 	}
 	var lacking []blob.ID
-	for bl, err := range blob.Parallel(ctx, AllBlobs(ctx, b.Repository, chain), blobJobs, look) {
+	for bl, err := range blob.Parallel(ctx, repository.AllBlobs(ctx, b.Repository, chain), blobstore.Jobs, look) {
 		switch {
 		case err == unstored:
-			b.unstored.add(bl.ID)
+			b.unstored.Add(bl.ID)
 		case err != nil:
 			return err
 		case bl.State == blob.Missing && len(lacking) < namedLacking:
@@ -171,7 +175,7 @@ func (b *backup) findUnstored(ctx context.Context) error {
 		}
 	}
 	b.hint.Lacking = lacking
-	if b.unstored.n == 0 {
+	if b.unstored.Len() == 0 {
 		b.hint.Blobs = last
 	}
 	return nil
@@ -193,14 +197,14 @@ func (b *backup) isBack() bool {
 // listedBefore returns what the lists of the chain tell of the blobs that a new increment lists again. What cannot be
 // read now, is read in the blob directory.
 func (b *backup) listedBefore(ctx context.Context) iter.Seq2[blob.Blob, error] {
-	if b.last == nil || b.prev != nil && b.unstored.n == 0 {
+	if b.last == nil || b.prev != nil && b.unstored.Len() == 0 {
 		return blob.Each(nil)
 	}
-	chain, missing, err := ChainTo(ctx, b.log, *b.last)
+	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
 		return blob.Each(nil)
 	}
-	return b.asFarAsGood(AllBlobs(ctx, b.Repository, chain))
+	return b.asFarAsGood(repository.AllBlobs(ctx, b.Repository, chain))
 }
 
 // uncopied returns the error of a blob as that of the blob directory or of the repository.
@@ -229,21 +233,21 @@ func (b *backup) asFarAsGood(list iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Bl
 }
 
 // listName returns the name of a list until it is published.
-func (b *backup) listName(file string) string { return hintsDir + "/" + b.temporary(file) }
+func (b *backup) listName(file string) string { return layout.HintsDir + "/" + b.temporary(file) }
 
 // unpublishedLists returns the lists that runs have left that died or failed, and that of the journal behind the last
 // increment. They are removed when an increment is published.
 func (b *backup) unpublishedLists(ctx context.Context, store *blob.Tree) (lists []iter.Seq2[blob.Blob, error],
 	err error) {
-	entries, err := b.Repository.List(ctx, hintsDir)
+	entries, err := b.Repository.List(ctx, layout.HintsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	b.oldLists = nil
-	lists = append(lists, blob.Each(b.journaled.blobs))
+	lists = append(lists, repository.Blobs(ctx, b.Repository, b.journaled))
 	for _, e := range entries {
-		name := hintsDir + "/" + e.Name()
-		if !strings.Contains(name, blobsExt+".") {
+		name := layout.HintsDir + "/" + e.Name()
+		if !strings.Contains(name, layout.BlobsExt+".") {
 			continue
 		}
 		b.oldLists = append(b.oldLists, b.Repository.Path(name))
@@ -272,7 +276,7 @@ func (b *backup) unpublishedLists(ctx context.Context, store *blob.Tree) (lists 
 // blobs so far are there.
 func (b *backup) writeList(ctx context.Context, file, part string, blobs iter.Seq2[blob.Blob, error]) (
 	*history.BlobList, error) {
-	if err := b.Repository.MakeDir(ctx, hintsDir); err != nil {
+	if err := b.Repository.MakeDir(ctx, layout.HintsDir); err != nil {
 		return nil, err
 	}
 	f, err := b.create(b.listName(file) + part)
@@ -317,7 +321,7 @@ func (b *backup) addToList(ctx context.Context, file string, more iter.Seq2[blob
 
 // tellBlobsOut warns when an increment was published without the blobs that it names, and when one before it was and
 // they are still not backed up. The hint keeps that for status and check.
-func (b *backup) tellBlobsOut(inc Increment) {
+func (b *backup) tellBlobsOut(inc repository.Increment) {
 	named := inc.Entry.Data.Blobs != nil || b.hint.Told[aboutBlobs] != ""
 	if !named || b.Blobs.Directory != "" || b.Blobs.None {
 		return
@@ -331,7 +335,7 @@ func (b *backup) tellBlobsOut(inc Increment) {
 
 // listsPublished is called for an increment that was published. It forgets what runs before this one have left, and
 // records whether the repository has all blobs of the chain, and one of the new ones.
-func (b *backup) listsPublished(inc Increment) {
+func (b *backup) listsPublished(inc repository.Increment) {
 	if err := durable.Remove(b.oldLists...); err != nil {
 		b.Log.Info("old lists of blobs could not be removed: the next run reads them again", "repository",
 			b.Repository, "err", err)
@@ -348,7 +352,7 @@ func (b *backup) listsPublished(inc Increment) {
 
 // keepList takes its name from a list that is not published, so that the next run need not read its blobs again.
 func (b *backup) keepList(ctx context.Context, file string) error {
-	to := hintsDir + "/" + file + "." + randomID() + durable.TempSuffix
+	to := layout.HintsDir + "/" + file + "." + randomID() + durable.TempSuffix
 	if err := b.Repository.Rename(ctx, file, to); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -21,7 +21,10 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -78,7 +81,7 @@ func (w *blobWorld) blobs(o *BackupOptions) { o.Blobs.Directory = w.dir }
 func (w *blobWorld) listed() map[blob.ID]blob.State {
 	w.t.Helper()
 	states := make(map[blob.ID]blob.State)
-	for b, err := range AllBlobs(w.t.Context(), w.repo, incrementsOf(w.t, w.repo)) {
+	for b, err := range repository.AllBlobs(w.t.Context(), w.repo, incrementsOf(w.t, w.repo)) {
 		require.NoError(w.t, err)
 		if states[b.ID] = b.State; b.State == blob.Stored {
 			got, err := os.ReadFile(w.repo.Path(blob.Store.Path(b.OID, b.TID)))
@@ -282,7 +285,7 @@ func TestARepositoryWithoutBlobsGetsThemWithTheNextIncrement(t *testing.T) {
 		{"of backups without a blob directory", func(w *blobWorld) {}},
 		{"of repozo", func(w *blobWorld) { w.byRepozo() }},
 		{"of a host that has lost its hints", func(w *blobWorld) {
-			require.NoError(w.t, os.RemoveAll(w.repo.Path(hintsDir)))
+			require.NoError(w.t, os.RemoveAll(w.repo.Path(layout.HintsDir)))
 		}},
 	} {
 		for _, idle := range testkit.Size([]bool{i != 1}, []bool{false, true}) {
@@ -360,10 +363,10 @@ func TestAFailedBackupLeavesTheListOfAnotherHost(t *testing.T) {
 	theirs := ""
 	ctx := crashpoint.With(t.Context(), func(point string) {
 		if point == "stored" {
-			ours, err := filepath.Glob(w.repo.Path("hints/*" + blobsExt + ".*"))
+			ours, err := filepath.Glob(w.repo.Path("hints/*" + layout.BlobsExt + ".*"))
 			require.NoError(t, err)
 			require.Len(t, ours, 1)
-			theirs = w.repo.Path(string(StampOf(filepath.Base(ours[0]))) + blobsExt)
+			theirs = w.repo.Path(string(repository.StampOf(filepath.Base(ours[0]))) + layout.BlobsExt)
 			writeFile(t, theirs, "of another host")
 		}
 	})
@@ -419,7 +422,7 @@ func TestABlobThatTheRepositoryHasLostIsBroughtAgain(t *testing.T) {
 				}
 				w.complete()
 				if damage.name != "lost" {
-					_, err = os.Lstat(path + quarantineExt)
+					_, err = os.Lstat(path + durable.QuarantineSuffix)
 					require.NoError(t, err)
 				}
 				if name == "deep" {
@@ -513,7 +516,7 @@ func (w *blobWorld) listedBy(res BackupResult) map[blob.ID]blob.State {
 	w.t.Helper()
 	states := make(map[blob.ID]blob.State)
 	for _, inc := range incrementsOf(w.t, w.repo) {
-		for b, err := range Blobs(w.t.Context(), w.repo, inc) {
+		for b, err := range repository.Blobs(w.t.Context(), w.repo, inc) {
 			require.NoError(w.t, err)
 			if inc.File == res.File {
 				states[b.ID] = b.State
@@ -536,7 +539,7 @@ func TestABackupOfBlobsAloneMayDieAnywhere(t *testing.T) {
 		res := w.backup(w.blobs)
 		w.complete()
 		w.whole()
-		require.Empty(t, names(t, w.repo, quarantineExt))
+		require.Empty(t, names(t, w.repo, durable.QuarantineSuffix))
 		if !died {
 			require.Equal(t, "none", res.Action)
 			require.Greater(t, nth, 10)
@@ -686,8 +689,8 @@ func TestABlobDirectoryCanBeBuiltWithoutUs(t *testing.T) {
 	w.backup(w.blobs)
 	out := filepath.Join(t.TempDir(), "blobs of today")
 	cmd := exec.Command("sh", "-euc", script+"\ndone")
-	cmd.Dir, cmd.Env = string(w.repo), append(os.Environ(), "LISTS="+strings.Join(names(t, w.repo, blobsExt), " "),
-		"BLOBS="+out)
+	cmd.Dir, cmd.Env = string(w.repo), append(os.Environ(),
+		"LISTS="+strings.Join(names(t, w.repo, layout.BlobsExt), " "), "BLOBS="+out)
 	text, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", text)
 	require.Empty(t, string(text))
@@ -715,7 +718,7 @@ func TestTheBlobsThatADataFSNamesAreThoseThatItsBackupLists(t *testing.T) {
 	w.write(blob.ID{OID: 5, TID: undone})
 	w.backup(w.blobs)
 
-	var named BlobNames
+	var named repository.BlobNames
 	check := filestorage.NewChecker(w.data, 0)
 	check.OnRecord = named.Add
 	raw, err := os.ReadFile(w.data)
@@ -723,7 +726,7 @@ func TestTheBlobsThatADataFSNamesAreThoseThatItsBackupLists(t *testing.T) {
 	_, err = check.Write(raw[:w.g.Size()])
 	require.NoError(t, err)
 	require.NoError(t, check.Close())
-	lists := AllBlobs(t.Context(), w.repo, incrementsOf(t, w.repo))
+	lists := repository.AllBlobs(t.Context(), w.repo, incrementsOf(t, w.repo))
 	want := blobsIn(t, lists)
 	require.Len(t, want, 5)
 	require.Equal(t, want, blobsIn(t, named.Described(lists)))

@@ -1,11 +1,14 @@
 package incremental
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
+	"io"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // choose decides between a delta and a full, and refuses a full that would lose transactions. Before a full it saves
@@ -45,15 +48,15 @@ func (b *backup) choose(ctx context.Context) error {
 		return nil
 	}
 	if b.Replaced {
-		left := LeftJournals{Data: b.Data, Blobs: b.Blobs.Directory, Replaced: true, Log: b.Log}
+		left := repository.LeftJournals{Data: b.Data, Blobs: b.Blobs.Directory, Replaced: true, Log: b.Log}
 		return left.Before(ctx, b.Repository, b.head.Name)
 	}
 	// A live backup may have brought more in a journal, of which this run makes an increment.
-	newest, err := LastInJournal(ctx, b.Repository, b.head.Name)
+	newest, err := repository.LastInJournal(ctx, b.Repository, b.head.Name)
 	if err != nil {
 		return err
 	}
-	newest = max(newest, b.journaled.lastTID())
+	newest = max(newest, b.journaled.LastJournalTID())
 	if b.prev != nil {
 		return b.mustKeepHistory(ctx, newest)
 	}
@@ -67,7 +70,7 @@ func (b *backup) choose(ctx context.Context) error {
 // constant time: the same inode, no shorter than it was, the last transaction where it was, and the same bytes
 // before its end. An inode that another file had before is as good when a run has compared that file whole. Without
 // this proof, or with Deep, every increment of the chain is compared.
-func (b *backup) unchanged(ctx context.Context, last Increment) (same bool, why string, err error) {
+func (b *backup) unchanged(ctx context.Context, last repository.Increment) (same bool, why string, err error) {
 	size, err := b.data.Size()
 	if err != nil {
 		return false, "", err
@@ -100,13 +103,13 @@ func (b *backup) unchanged(ctx context.Context, last Increment) (same bool, why 
 }
 
 // samePrefix compares Data.fs with every increment of last's chain.
-func (b *backup) samePrefix(ctx context.Context, last Increment) (same bool, why string, err error) {
-	chain, missing, err := ChainTo(ctx, b.log, last)
+func (b *backup) samePrefix(ctx context.Context, last repository.Increment) (same bool, why string, err error) {
+	chain, missing, err := repository.ChainTo(ctx, b.log, last)
 	if err != nil || missing != "" {
 		return false, missing, err
 	}
 	b.Log.Info("comparing Data.fs with all that is backed up", "data", b.Data, "bytes", last.End)
-	i, err := FirstDifferent(ctx, b.data, chain, b.Progress)
+	i, err := repository.FirstDifferent(ctx, b.data, chain, b.Progress)
 	if err != nil {
 		return false, "", err
 	}
@@ -117,23 +120,20 @@ func (b *backup) samePrefix(ctx context.Context, last Increment) (same bool, why
 	return true, "", nil
 }
 
-// ChainTo returns the increments from the full to last, for which it reads their entries. missing names the entry that
-// is not there.
-func ChainTo(ctx context.Context, log *history.Log, last Increment) (chain []Increment, missing string, err error) {
-	for inc := last; ; {
-		if chain = append(chain, inc); inc.Kind == history.Full {
-			slices.Reverse(chain)
-			return chain, "", nil
-		}
-		r, ok, err := log.NewestIncrement(ctx, *inc.Entry.Previous)
-		if err != nil {
-			return nil, "", err
-		}
-		if !ok || r.Data.Position != inc.Start {
-			return nil, fmt.Sprintf("the chain is broken: there is no entry before %s", inc.Entry.Name), nil
-		}
-		if inc, err = IncrementOf(r); err != nil {
-			return nil, "", err
+// continuesJournal reports whether Data.fs has what a live backup has brought behind its last increment. A pack may
+// leave everything as it was that the increments have, and change the rest: a standby that has the journal cannot take
+// a delta then.
+func (b *backup) continuesJournal() (bool, error) {
+	if b.Delivered.Position > b.last.End {
+		if holds, err := (repository.Boundary{Boundary: b.Delivered}).Holds(b.data); err != nil || !holds {
+			return false, err
 		}
 	}
+	journaled := b.journaled.JournalBytes()
+	own := make([]byte, len(journaled))
+	n, err := b.data.ReadAt(own, b.last.End)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return bytes.Equal(own[:n], journaled[:n]), err
 }

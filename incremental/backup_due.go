@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -124,7 +125,7 @@ func (p FullPolicy) reason(chain *weight, now time.Time) string {
 		begun = time.Date(year, month, day, 0, 0, 0, 0, time.Local)
 	}
 	switch percent := float64(p.Above); {
-	case p.Every != (Age{}) && IsAhead(begun, now):
+	case p.Every != (Age{}) && repository.IsAhead(begun, now):
 		return "the last full was made while the clock was ahead"
 	case p.Every != (Age{}) && !begun.After(p.Every.Before(now)):
 		return fmt.Sprintf("%s have passed since the full of %s", p.Every, begun.Format(time.DateOnly))

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -123,7 +124,7 @@ func TestAFullWaitsForItsTimeOfDayForTwoDays(t *testing.T) {
 // Where a full cannot be made, the transactions are backed up all the same, and not every run tries it.
 func TestADueFullThatFailsCostsNoBackup(t *testing.T) {
 	w := newWorld(t)
-	w.growBy(2 * EndHashSpan)
+	w.growBy(2 * repository.EndHashSpan)
 	w.backup()
 	fails := through(func(r filestorage.Reader) filestorage.Reader { return unreadableStart{r} })
 	policy := every(FullPolicy{Every: Age{Hours: 1}})
@@ -168,7 +169,7 @@ func (r unreadableStart) ReadAt(b []byte, at int64) (int, error) {
 
 func TestAPolicyForFullsReadsOnlyWhatIsNew(t *testing.T) {
 	w := newWorld(t)
-	w.growBy(4 * EndHashSpan)
+	w.growBy(4 * repository.EndHashSpan)
 	for range 20 {
 		w.grow(1)
 		w.backup()

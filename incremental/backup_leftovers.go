@@ -14,6 +14,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -26,14 +28,14 @@ import (
 func (b *backup) tidy(ctx context.Context) error {
 	b.files = b.hint.Tidy
 	if b.last != nil && b.hint.Tidy.unchanged(b.Repository) && b.recalled.Log.Head.Epoch == b.head.Epoch {
-		return b.settleCodec(map[codec.Family]string{codec.FamilyOf(b.last.codec): b.last.File})
+		return b.settleCodec(map[codec.Family]string{b.last.Family(): b.last.File})
 	}
 	b.files = files{}
 	was := mark(b.Repository) // first: so what changes while it is listed is seen by the next run
 	if err := b.list(ctx); err != nil {
 		return err
 	}
-	if err := b.settleCodec(b.repo.families()); err != nil {
+	if err := b.settleCodec(b.repo.Families()); err != nil {
 		return err
 	}
 	if err := b.removeDead(ctx); err != nil {
@@ -45,7 +47,7 @@ func (b *backup) tidy(ctx context.Context) error {
 		}
 	}
 	err := b.repair(ctx)
-	b.files.Last = b.repo.lastStamp()
+	b.files.Last = b.repo.LastStamp()
 	damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
 	switch {
 	case damaged && b.Full:
@@ -63,8 +65,8 @@ func (b *backup) tidy(ctx context.Context) error {
 		return err
 	}
 	b.files.directory, b.files.Listed = was, time.Now().UTC().Truncate(time.Second)
-	b.files.Chain = b.repo.fullOf(b.files.Last)
-	_, b.files.Dat, err = b.repo.dat(ctx, b.files.Chain)
+	b.files.Chain = b.repo.NewestFull()
+	_, b.files.Dat, err = b.repo.Dat(ctx, b.files.Chain)
 	return err
 }
 
@@ -87,41 +89,41 @@ func (b *backup) repair(ctx context.Context) (err error) {
 
 // disorder returns in what repozo's view differs from the newest chain of the log, "" when it does not.
 func (b *backup) disorder(ctx context.Context) (string, error) {
-	files := b.repo.newestFiles()
+	files := b.repo.NewestFiles()
 	if len(files) == 0 && b.last == nil {
 		return "", nil
 	}
 	if len(files) == 0 {
 		return fmt.Sprintf("the chain is broken: %s is missing", b.last.File), nil
 	}
-	full := StampOf(files[0])
+	full := repository.StampOf(files[0])
 	for _, f := range files {
-		if err := b.repo.regular(f); err != nil {
+		if err := b.repo.CheckRegular(f); err != nil {
 			return "", err
 		}
 	}
-	lines, size, err := b.repo.dat(ctx, full)
+	lines, size, err := b.repo.Dat(ctx, full)
 	switch {
 	case ctx.Err() != nil:
 		return "", ctx.Err()
 	case err != nil:
 		return err.Error(), nil
 	case size < 0:
-		return fmt.Sprintf("repozo cannot read %s%s", full, datExt), nil
+		return fmt.Sprintf("repozo cannot read %s%s", full, layout.DatExt), nil
 	}
 	end, last := int64(0), ""
 	listed := make(map[string]bool, len(lines))
 	for _, l := range lines {
-		listed[l.file] = true
-		if !b.repo.has(l.file) {
-			return fmt.Sprintf("the chain %s is broken: %s is missing", full, l.file), nil
+		listed[l.File] = true
+		if !b.repo.Has(l.File) {
+			return fmt.Sprintf("the chain %s is broken: %s is missing", full, l.File), nil
 		}
-		if l.start != end {
-			return fmt.Sprintf("the chain %s is broken: %s starts at %d, the one before it ends at %d", full, l.file,
-				l.start, end), nil
+		if l.Start != end {
+			return fmt.Sprintf("the chain %s is broken: %s starts at %d, the one before it ends at %d", full, l.File,
+				l.Start, end), nil
 		}
-		if end = l.end; l.end > l.start {
-			last = l.file
+		if end = l.End; l.End > l.Start {
+			last = l.File
 		}
 	}
 	for _, f := range files {
@@ -162,17 +164,18 @@ func (b *backup) removeDead(ctx context.Context) error {
 			dead = append(dead, b.Repository.Path(history.Dir+"/"+e.Name()))
 		}
 	}
-	newest := Stamp("") // of the increments, also of those in quarantine
-	for _, name := range slices.Backward(b.repo.names) {
+	newest := repository.Stamp("") // of the increments, also of those in quarantine
+	for _, name := range slices.Backward(b.repo.Names()) {
 		stem, temporary := strings.CutSuffix(name, durable.TempSuffix)
+		isNewer := repository.IsKnownName(name) && repository.StampOf(name) > newest
 		switch {
-		case strings.HasSuffix(name, blobsExt) && isOurs(name) && StampOf(name) > newest:
+		case strings.HasSuffix(name, layout.BlobsExt) && isNewer:
 			lists = append(lists, name)
-		case temporary && isOurs(ofRun.ReplaceAllString(stem, "")), backend.IsCreateTemp(name),
-			strings.HasSuffix(name, datExt) && isOurs(name) && StampOf(name) > newest:
+		case temporary && repository.IsKnownName(ofRun.ReplaceAllString(stem, "")), backend.IsCreateTemp(name),
+			strings.HasSuffix(name, layout.DatExt) && isNewer:
 			half = append(half, b.Repository.Path(name))
-		case !temporary && !strings.HasSuffix(name, datExt) && !strings.HasSuffix(name, blobsExt):
-			newest = max(newest, StampOf(name))
+		case !temporary && !strings.HasSuffix(name, layout.DatExt) && !strings.HasSuffix(name, layout.BlobsExt):
+			newest = max(newest, repository.StampOf(name))
 		}
 	}
 	if len(lists) > 0 { // one may be the only file of an increment; a damaged log does not tell which
@@ -181,7 +184,7 @@ func (b *backup) removeDead(ctx context.Context) error {
 			return ctx.Err()
 		}
 		lists = slices.DeleteFunc(lists, func(name string) bool {
-			return err != nil || len(past.Problems) > 0 || past.named[name]
+			return err != nil || len(past.Problems) > 0 || past.Mentions(name)
 		})
 	}
 	if len(dead)+len(half)+len(lists) == 0 {
@@ -204,7 +207,7 @@ func (b *backup) quarantineStale(ctx context.Context) error {
 	}
 	var stale []string
 	for _, inc := range past.Stale {
-		if b.repo.has(inc.File) && !inc.Empty() {
+		if b.repo.Has(inc.File) && !inc.Empty() {
 			stale = append(stale, inc.File)
 		}
 	}
@@ -217,7 +220,7 @@ func (b *backup) quarantine(ctx context.Context, why string, files ...string) er
 		return nil
 	}
 	b.announce()
-	renamed, err := quarantine(ctx, b.Repository, files)
+	renamed, err := repository.QuarantineFiles(ctx, b.Repository, files)
 	for _, name := range renamed {
 		b.Log.Warn("an increment is in quarantine; remove it when you are sure that nobody needs it", "increment",
 			b.Repository.Path(name), "reason", why)
@@ -229,22 +232,22 @@ func (b *backup) quarantine(ctx context.Context, why string, files ...string) er
 // the log has nothing.
 func (b *backup) mendDat(ctx context.Context) error {
 	past, err := b.repo.Past(ctx)
-	files := b.repo.newestFiles()
+	files := b.repo.NewestFiles()
 	if err != nil || len(files) == 0 {
 		return err
 	}
-	var want []datLine
-	full := StampOf(files[0])
+	var want repository.Dat
+	full := repository.StampOf(files[0])
 	chain := history.Name{}
 	for _, inc := range past.Increments {
 		if inc.Kind == history.Full && inc.Stamp == full { // repozo may have made a full in the same second
 			chain = inc.Entry.Name
 		}
 		if inc.Entry.Data.Chain == chain && !inc.Empty() {
-			want = append(want, inc.datLine())
+			want = append(want, inc.DatLine())
 		}
 	}
-	lines, size, err := b.repo.dat(ctx, full) // none when the file is damaged
+	lines, size, err := b.repo.Dat(ctx, full) // none when the file is damaged
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -253,12 +256,14 @@ func (b *backup) mendDat(ctx context.Context) error {
 	}
 	ours := want
 	for _, l := range lines {
-		contradicts := func(own datLine) bool { return l.file == own.file || l.start < own.end && own.start < l.end }
+		contradicts := func(own repository.DatLine) bool {
+			return l.File == own.File || l.Start < own.End && own.Start < l.End
+		}
 		if !slices.ContainsFunc(ours, contradicts) {
 			want = append(want, l)
 		}
 	}
-	slices.SortStableFunc(want, func(a, b datLine) int { return cmp.Compare(a.end, b.end) })
+	slices.SortStableFunc(want, func(a, b repository.DatLine) int { return cmp.Compare(a.End, b.End) })
 	if err == nil && size >= 0 && slices.Equal(want, lines) {
 		return nil
 	}
@@ -279,20 +284,20 @@ func (b *backup) completeOrphans(ctx context.Context) error {
 		return err
 	}
 	for {
-		files := b.repo.newestFiles()
+		files := b.repo.NewestFiles()
 		if len(files) == 0 {
 			return nil
 		}
-		full := StampOf(files[0])
-		lines, _, err := b.repo.dat(ctx, full)
+		full := repository.StampOf(files[0])
+		lines, _, err := b.repo.Dat(ctx, full)
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(files, func(f string) bool { return !lists(lines, f) && !past.named[f] })
+		i := slices.IndexFunc(files, func(f string) bool { return !lines.Lists(f) && !past.Mentions(f) })
 		if i < 0 {
 			return nil
 		}
-		more, gap, err := b.repo.insert(ctx, lines, files[i])
+		more, gap, err := b.repo.InsertLine(ctx, lines, files[i])
 		unfit := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
 		switch {
 		case unfit && gap: // it was there before; it is for people
@@ -308,4 +313,30 @@ func (b *backup) completeOrphans(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// settleCodec chooses the requested codec, or else the default of the families that the repository has. It refuses to
+// mix the two families, and writes nothing.
+func (b *backup) settleCodec(found map[codec.Family]string) error {
+	if _, ok := found[codec.ZstdFamily]; ok && b.Codec == "" {
+		b.codec = codec.Zstd{}
+	}
+	if len(found) > 1 {
+		return fault.New(nil, "repository %s holds %s, which this program wrote with zstd, and %s, which repozo wrote",
+			b.Repository, found[codec.ZstdFamily], found[codec.RepozoFamily]).
+			Keeping("nothing was written").
+			Remedy("stop the job that runs repozo; move the files that it wrote, with their .dat, to a directory of " +
+				"their own; then run this again")
+	}
+	for there, example := range found {
+		if there != codec.FamilyOf(b.codec) {
+			return fault.New(fault.Usage,
+				"codec %s: repository %s holds %s, and zstd is not mixed with repozo's codecs", b.codec.Name(),
+				b.Repository, example).
+				Keeping("nothing was written").
+				Remedy("leave the codec out to continue with this repository; another codec needs a directory of " +
+					"its own, and so do the files of one of the two, with their .dat, if both are here")
+		}
+	}
+	return codec.CheckLevel(b.codec, b.Level)
 }

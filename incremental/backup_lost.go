@@ -3,11 +3,11 @@ package incremental
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -28,7 +28,7 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 	if newest == 0 {
 		return nil
 	}
-	has, packed, err := Keeps(ctx, b.data, newest)
+	has, packed, err := repository.Keeps(ctx, b.data, newest)
 	switch {
 	case err != nil:
 		return b.unreadable(err)
@@ -54,30 +54,7 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 	if b.prev != nil {
 		kept = "nothing was backed up"
 	}
-	return WentBack(b.Data, b.Repository.String(), b.Blobs.Directory, lost).Keeping("%s", kept)
-}
-
-// ErrWentBack is the kind of the error of WentBack. It is a fault.Diverged.
-var ErrWentBack = fmt.Errorf("a Data.fs went back: %w", fault.Diverged)
-
-// WentBack returns the refusal of a Data.fs that lacks a transaction which a repository has: see Keeps. blobs is its
-// blob directory, "" if none is known.
-func WentBack(data, repository, blobs string, lost filestorage.TID) *fault.Error {
-	return fault.New(ErrWentBack, "%s was replaced or went back: it lacks transaction %s (%s), which %s has, and no "+
-		"pack explains it", data, lost, fault.Time(lost.Time()), repository).
-		Remedy("check that its volume is mounted; if the transactions are lost, stop the server and get them back: "+
-			"%s; if they are to stay away, or are those of a copy of this host, whose jobs you have stopped: "+
-			"zodbrepl backup --replaced", Recovery(repository, data, blobs))
-}
-
-// Recovery returns the command that recovers the newest moment of a repository, with the blobs if their directory is
-// known.
-func Recovery(repository, data, blobs string) string {
-	command := fmt.Sprintf("zodbrepl recover -r %s -o %s", fault.Quote(repository), fault.Quote(data))
-	if blobs != "" {
-		command += " --blobs " + fault.Quote(blobs)
-	}
-	return command
+	return repository.WentBack(b.Data, b.Repository.String(), b.Blobs.Directory, lost).Keeping("%s", kept)
 }
 
 // firstLost returns the first transaction of the newest chain that Data.fs lacks and that no pack can have removed.
@@ -96,12 +73,13 @@ func (b *backup) firstLost(ctx context.Context) (filestorage.TID, error) {
 		_, found := slices.BinarySearch(there, tid)
 		return !found && tid > packedTo
 	}
-	chain, missing, err := ChainTo(ctx, b.log, *b.last)
+	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
 		return b.last.Entry.Data.LastTID, ctx.Err()
 	}
 	inc := *b.last
-	if i := slices.IndexFunc(chain, func(inc Increment) bool { return lost(inc.Entry.Data.LastTID) }); i >= 0 {
+	endsLost := func(inc repository.Increment) bool { return lost(inc.Entry.Data.LastTID) }
+	if i := slices.IndexFunc(chain, endsLost); i >= 0 {
 		inc = chain[i]
 	}
 	if lost(inc.Entry.Data.FirstTID) {

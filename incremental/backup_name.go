@@ -9,6 +9,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -17,8 +19,8 @@ import (
 // place gives the stored files their names, and the increment its line in the .dat. A delta without a line is right
 // for repozo, but a full without a .dat makes its -V fail, so the .dat of a full comes first: without the full nobody
 // reads it.
-func (b *backup) place(ctx context.Context, stamp Stamp, d *history.Data) error {
-	line := datLine{file: d.File, start: d.Start, end: d.Position, md5: d.MD5}
+func (b *backup) place(ctx context.Context, stamp repository.Stamp, d *history.Data) error {
+	line := repository.DatLine{File: d.File, Start: d.Start, End: d.Position, MD5: d.MD5}
 	if d.Blobs != nil {
 		if err := b.name(ctx, b.listName(d.Blobs.File), d.Blobs.File); err != nil {
 			return err
@@ -29,7 +31,7 @@ func (b *backup) place(ctx context.Context, stamp Stamp, d *history.Data) error 
 		return nil
 	}
 	if d.Start == 0 {
-		if err := b.writeDat(ctx, stamp, []datLine{line}); err != nil {
+		if err := b.writeDat(ctx, stamp, repository.Dat{line}); err != nil {
 			return err
 		}
 		b.files.Chain, b.files.Dat = stamp, 0
@@ -64,7 +66,7 @@ func (b *backup) name(ctx context.Context, temp, file string) error {
 // withdraw takes back what place did. Data.fs has all that the increment held.
 func (b *backup) withdraw(ctx context.Context, d *history.Data) error {
 	if d.Start == 0 {
-		b.named = append(b.named, b.Repository.Path(string(StampOf(d.File))+datExt))
+		b.named = append(b.named, b.Repository.Path(string(repository.StampOf(d.File))+layout.DatExt))
 	} else if err := b.extendDat(context.WithoutCancel(ctx)); err != nil {
 		return err // the next run publishes the increment
 	}
@@ -77,13 +79,13 @@ func (b *backup) withdraw(ctx context.Context, d *history.Data) error {
 }
 
 // writeDat replaces the .dat of a chain as a whole.
-func (b *backup) writeDat(ctx context.Context, chain Stamp, lines []datLine) error {
+func (b *backup) writeDat(ctx context.Context, chain repository.Stamp, lines repository.Dat) error {
 	b.announce()
 	if b.repo != nil {
-		delete(b.repo.dats, chain)
+		b.repo.ForgetDat(chain)
 	}
 	err := b.change(func() error {
-		return backend.WriteFile(ctx, b.Repository, string(chain)+datExt, formatDat(lines))
+		return backend.WriteFile(ctx, b.Repository, string(chain)+layout.DatExt, lines.Bytes())
 	})
 	if err != nil {
 		return b.unwritable(err)
@@ -93,13 +95,13 @@ func (b *backup) writeDat(ctx context.Context, chain Stamp, lines []datLine) err
 }
 
 // extendDat makes lines the end of the newest chain's .dat, behind what this run has found there.
-func (b *backup) extendDat(ctx context.Context, lines ...datLine) error {
-	err := b.Repository.Extend(ctx, string(b.files.Chain)+datExt, b.files.Dat, formatDat(lines))
+func (b *backup) extendDat(ctx context.Context, lines ...repository.DatLine) error {
+	err := b.Repository.Extend(ctx, string(b.files.Chain)+layout.DatExt, b.files.Dat, repository.Dat(lines).Bytes())
 	if !errors.Is(err, fs.ErrPermission) {
 		return b.unwritable(err)
 	}
 	// It is of another account, which ships into this repository. In the directory, this one may replace it.
-	there, _, err := readDat(ctx, b.Repository, b.files.Chain, maxDatLines)
+	there, err := repository.ReadDat(ctx, b.Repository, b.files.Chain)
 	if err != nil {
 		return err
 	}
@@ -108,7 +110,7 @@ func (b *backup) extendDat(ctx context.Context, lines ...datLine) error {
 
 // mustBeAlone refuses to continue a chain that repozo has continued since this run has looked.
 func (b *backup) mustBeAlone() error {
-	dat := b.Repository.Path(string(b.files.Chain) + datExt)
+	dat := b.Repository.Path(string(b.files.Chain) + layout.DatExt)
 	if fi, err := os.Stat(dat); err != nil {
 		return b.unwritable(err)
 	} else if fi.Size() != b.files.Dat {

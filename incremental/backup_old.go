@@ -2,10 +2,10 @@ package incremental
 
 import (
 	"context"
-	"io"
 	"time"
 
-	"zodbrepl/filestorage"
+	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/repository"
 )
 
 // saveOld makes one more delta before the full that follows a pack: of the transactions that were committed after the
@@ -29,7 +29,7 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 	b.now = b.now.Add(-time.Second) // for repozo the full is the state at the time of this run
 	defer func() {
 		b.Data, b.now, b.file, b.data, b.src, b.known = live.Data, live.now, live.file, live.data, live.src, nil
-		b.prev, b.reason, b.unstored = nil, live.reason, idList{}
+		b.prev, b.reason, b.unstored = nil, live.reason, idlist.List{}
 	}()
 	if b.Data = live.Data + ".old"; b.openData(ctx) == nil {
 		defer b.file.Close()
@@ -60,14 +60,14 @@ func (b *backup) writeOld(ctx context.Context) (file string) {
 		return ""
 	}
 	if err == nil && b.findUnstored(ctx) != nil {
-		b.unstored = idList{} // the transactions count more
+		b.unstored = idlist.List{} // the transactions count more
 	}
-	if err == nil && ext.End == b.last.End && b.unstored.n == 0 {
+	if err == nil && ext.End == b.last.End && b.unstored.Len() == 0 {
 		return ""
 	}
 	if err == nil {
 		ext.Start = b.last.End
-		var inc Increment
+		var inc repository.Increment
 		if inc, err = b.write(ctx, ext); err == nil {
 			return inc.File
 		}
@@ -85,7 +85,7 @@ func (b *backup) warnOld(err error) {
 // covers.
 func (b *backup) openJournal(ctx context.Context) error {
 	b.Data = b.Repository.Path(b.journaled.File)
-	chain, missing, err := ChainTo(ctx, b.log, *b.last)
+	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
 		return err
 	}
@@ -93,30 +93,7 @@ func (b *backup) openJournal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	begin := tail.end()
 	b.known = known
-	b.data = filestorage.NewPart(part{b.last.End - int64(len(begin)), append(begin, b.journaled.raw...)}, b.Data,
-		b.last.End)
+	b.data = b.journaled.JournalFile(b.Data, tail.Tail())
 	return nil
-}
-
-// part has bytes of a Data.fs from a position on.
-type part struct {
-	from  int64
-	bytes []byte
-}
-
-// Size implements filestorage.Reader.
-func (p part) Size() (int64, error) { return p.from + int64(len(p.bytes)), nil }
-
-// ReadAt implements io.ReaderAt.
-func (p part) ReadAt(b []byte, pos int64) (int, error) {
-	if pos < p.from {
-		return 0, filestorage.ErrBeforePart
-	}
-	n := copy(b, p.bytes[min(pos-p.from, int64(len(p.bytes))):])
-	if n < len(b) {
-		return n, io.EOF
-	}
-	return n, nil
 }

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/testkit"
 )
 
@@ -39,7 +40,7 @@ func (w *world) saved(res BackupResult, before []byte) {
 	w.t.Helper()
 	require.Equal(w.t, "full", res.Action)
 	require.NotEmpty(w.t, res.OldFile)
-	repo, err := Open(w.t.Context(), w.repo)
+	repo, err := repository.Open(w.t.Context(), w.repo)
 	require.NoError(w.t, err)
 	chains, others, err := repo.Chains(w.t.Context())
 	require.NoError(w.t, err)
@@ -87,7 +88,7 @@ func TestWhatAPackRemovesIsBackedUpFromDataFsOld(t *testing.T) {
 			}
 			res := w.backup()
 			w.whole()
-			repo, err := Open(t.Context(), w.repo)
+			repo, err := repository.Open(t.Context(), w.repo)
 			require.NoError(t, err)
 			chains, _, err := repo.Chains(t.Context())
 			require.NoError(t, err)
@@ -136,7 +137,7 @@ func TestWhatPacksRemoveIsBackedUpFromTheJournal(t *testing.T) {
 			return
 		}
 		w.backup(w.blobs)
-		repo, err := Open(t.Context(), w.repo)
+		repo, err := repository.Open(t.Context(), w.repo)
 		require.NoError(t, err)
 		chains, _, err := repo.Chains(t.Context())
 		require.NoError(t, err)

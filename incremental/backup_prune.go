@@ -4,24 +4,26 @@ import (
 	"context"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // removeChainsBefore removes every chain before the full keep, and whatever else of ours is older.
-func (b *backup) removeChainsBefore(ctx context.Context, keep Increment) error {
+func (b *backup) removeChainsBefore(ctx context.Context, keep repository.Increment) error {
 	if err := b.list(ctx); err != nil {
 		return err
 	}
-	if _, err := b.repo.Past(ctx); err != nil {
+	past, err := b.repo.Past(ctx)
+	if err != nil {
 		return err
 	}
 	var older []string
-	for _, name := range b.repo.names {
-		if s := StampOf(name); s != "" && s < keep.Stamp && isOurs(name) {
+	for _, name := range b.repo.Names() {
+		if s := repository.StampOf(name); s != "" && s < keep.Stamp && repository.IsKnownName(name) {
 			older = append(older, name)
 		}
 	}
-	r := removal{place: b.Repository, repo: b.repo, log: b.Log}
-	err := r.find(ctx, func(n history.Name) bool { return n.Compare(keep.Entry.Name) < 0 }, older)
+	r := removal{place: b.Repository, repo: b.repo, past: past, log: b.Log}
+	err = r.find(ctx, func(n history.Name) bool { return n.Compare(keep.Entry.Name) < 0 }, older)
 	if err != nil {
 		return err
 	}

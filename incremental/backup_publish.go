@@ -8,12 +8,13 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 )
 
 // ledStamp returns the newest stamp of the increments that led here. The repository may lack a file with it.
-func (b *backup) ledStamp(ctx context.Context) (Stamp, error) {
+func (b *backup) ledStamp(ctx context.Context) (repository.Stamp, error) {
 	if b.last != nil && b.last.Entry.Epoch == b.head.Epoch {
 		return b.last.Stamp, nil
 	}
@@ -27,7 +28,7 @@ func (b *backup) ledStamp(ctx context.Context) (Stamp, error) {
 	if err != nil {
 		return "", err
 	}
-	return Stamp(zero.Promotion.NewestStamp), nil
+	return repository.Stamp(zero.Promotion.NewestStamp), nil
 }
 
 // write stores the bytes of ext as the next increment and publishes it. A crash leaves, at each point:
@@ -42,21 +43,22 @@ func (b *backup) ledStamp(ctx context.Context) (Stamp, error) {
 //	both        in either order: an increment as repozo makes them; the next run verifies it and publishes it
 //	begun       of the first full: the same, and a log with no increment
 //	published   nothing to do
-func (b *backup) write(ctx context.Context, ext filestorage.Extent) (Increment, error) {
+func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.Increment, error) {
 	if err := b.proveExclusive(ctx); err != nil {
-		return Increment{}, err
+		return repository.Increment{}, err
 	}
 	// No copy may be ahead of what the master has on disk: FileStorage makes a transaction visible before it is.
 	if err := b.file.Sync(); err != nil {
-		return Increment{}, fmt.Errorf("fsync %s: %w", b.Data, err)
+		return repository.Increment{}, fmt.Errorf("fsync %s: %w", b.Data, err)
 	}
 	led, err := b.ledStamp(ctx)
 	if err != nil {
-		return Increment{}, err
+		return repository.Increment{}, err
 	}
-	stamp := max(b.files.Last, led).next(b.now)
-	if _, err := ParseStamp(string(stamp)); err != nil {
-		return Increment{}, fault.New(nil, "repository %s: there is no stamp after %s", b.Repository, b.files.Last).
+	stamp := max(b.files.Last, led).Next(b.now)
+	if _, err := repository.ParseStamp(string(stamp)); err != nil {
+		return repository.Increment{}, fault.New(nil, "repository %s: there is no stamp after %s", b.Repository,
+			b.files.Last).
 			Keeping("nothing was backed up").Remedy("remove the file with that stamp, or use an empty directory")
 	}
 	b.files.Last, b.named = stamp, nil
@@ -69,19 +71,19 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (Increment, 
 	if b.prev != nil {
 		e.Kind, d.Chain = history.Delta, b.prev.Entry.Data.Chain
 	}
-	e.Data, d.File = d, fileName(stamp, e.Kind, b.codec)
+	e.Data, d.File = d, repository.FileName(stamp, e.Kind, b.codec)
 	b.announce()
 	err = b.store(ctx, stamp, d)
 	if err == nil && b.prev != nil {
 		err = b.mustBeAlone()
 	}
 	if err != nil {
-		return Increment{}, errors.Join(err, b.removeTemporary(d))
+		return repository.Increment{}, errors.Join(err, b.removeTemporary(d))
 	}
 	crashpoint.At(ctx, "stored")
 	if err := b.place(ctx, stamp, d); err != nil {
 		// Not left for the next run: on a full disk it needs the room.
-		return Increment{}, errors.Join(err, b.withdraw(ctx, d))
+		return repository.Increment{}, errors.Join(err, b.withdraw(ctx, d))
 	}
 	inc, err := b.publish(ctx, e)
 	if err == nil {
@@ -92,7 +94,7 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (Increment, 
 
 // publish creates the entry: from now on the increment exists for others. If another host was faster, the increment
 // stays where it is, as after a crash: the other host may have found it and published it.
-func (b *backup) publish(ctx context.Context, e *history.Entry) (inc Increment, err error) {
+func (b *backup) publish(ctx context.Context, e *history.Entry) (inc repository.Increment, err error) {
 	e.Adopted = b.moved
 	if e.Kind == history.Delta {
 		e.Data.Sum(b.last.Entry.Data)
@@ -126,11 +128,11 @@ func (b *backup) publish(ctx context.Context, e *history.Entry) (inc Increment, 
 			b.hint.Log = b.hint.Log.After(r)
 		}
 		b.head, b.moved = r.Ref(), false
-		if inc, err = IncrementOf(r); err != nil {
+		if inc, err = repository.IncrementOf(r); err != nil {
 			return inc, err
 		}
 	}
-	b.last, b.journaled = &inc, Increment{}
+	b.last, b.journaled = &inc, repository.Increment{}
 	b.tellBlobsOut(inc)
 	return inc, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 )
@@ -143,7 +144,7 @@ func (b *backup) entry(k history.Kind, previous history.Ref) *history.Entry {
 
 // findLast finds the newest increment of the history, and what a live backup has brought behind it.
 func (b *backup) findLast(ctx context.Context) error {
-	b.last, b.journaled = nil, Increment{}
+	b.last, b.journaled = nil, repository.Increment{}
 	r, ok, err := b.log.NewestIncrement(ctx, b.head)
 	if err != nil && b.Full && ctx.Err() == nil {
 		b.Log.Warn("the newest increment cannot be used", "repository", b.Repository, "err", err)
@@ -152,12 +153,12 @@ func (b *backup) findLast(ctx context.Context) error {
 	if err != nil || !ok {
 		return err
 	}
-	inc, err := IncrementOf(r)
+	inc, err := repository.IncrementOf(r)
 	if b.last = &inc; err != nil {
 		return err
 	}
 	b.held = inc.Entry.Data.LastTID
-	if b.journaled, err = JournalAfter(ctx, b.log, b.Repository, b.head, inc); err != nil {
+	if b.journaled, err = repository.JournalAfter(ctx, b.log, b.Repository, b.head, inc); err != nil {
 		b.Log.Info("a journal is no part of the history", "repository", b.Repository, "err", err)
 	}
 	return ctx.Err()

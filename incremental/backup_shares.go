@@ -2,12 +2,8 @@ package incremental
 
 import (
 	"context"
-	"io"
-	"log/slog"
-	"slices"
 
-	"zodbrepl/filestorage"
-	"zodbrepl/internal/fault"
+	"zodbrepl/incremental/repository"
 )
 
 // mustShareHistory refuses a Data.fs of another database than the one that the repository holds: every standby would
@@ -21,66 +17,5 @@ func (b *backup) mustShareHistory(ctx context.Context) error {
 	if err != nil || shares {
 		return b.unreadable(err)
 	}
-	return AnotherDatabase(b.Data, b.Repository.String()).Keeping("nothing was backed up")
-}
-
-// AnotherDatabase returns the refusal of a Data.fs that has no transaction in common with a repository: see
-// Repository.Shares.
-func AnotherDatabase(data, repository string) *fault.Error {
-	return fault.New(fault.Diverged, "%s shares no transaction with the repository %s, which holds another database",
-		data, repository).Remedy("give every database a repository and targets of its own")
-}
-
-// Shares reports whether a Data.fs and the newest chain have a transaction in common, or the repository has none. The
-// error is one of reading Data.fs, or that of Chains.
-//
-// A pack keeps the tids of what it keeps, so one tid is enough. The first and the last of each increment are compared
-// first. If no pack has changed Data.fs, it has the first one, or ends before it. Otherwise the chain is read; what
-// cannot be read holds none.
-func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *slog.Logger) (bool, error) {
-	chains, _, err := r.Chains(ctx)
-	if err != nil || len(chains) == 0 || chains[len(chains)-1].End() <= filestorage.MagicSize {
-		return err == nil, err
-	}
-	chain := chains[len(chains)-1]
-	known := make(map[filestorage.TID]bool)
-	mustRead := false
-	for _, inc := range chain.Increments {
-		if inc.Entry != nil {
-			known[inc.Entry.Data.FirstTID], known[inc.Entry.Data.LastTID] = true, true
-		} else {
-			mustRead = true
-		}
-	}
-	var tids []filestorage.TID
-	for t, err := range data.Transactions(filestorage.MagicSize) {
-		if err != nil {
-			return false, err
-		}
-		if known[t.TID] {
-			return true, nil
-		}
-		mustRead = mustRead || t.Status == filestorage.StatusPacked
-		tids = append(tids, t.TID)
-	}
-	if !mustRead {
-		return false, nil
-	}
-	slices.Sort(tids)
-	found := false
-	for _, inc := range chain.Increments {
-		check := filestorage.NewChecker(inc.File, inc.Start)
-		check.OnRecord = func(rec filestorage.Record, _ []byte) error {
-			if _, found = slices.BinarySearch(tids, rec.TID); found {
-				return io.EOF // enough
-			}
-			return nil
-		}
-		if err := r.Copy(ctx, inc, check); found || ctx.Err() != nil {
-			return found, ctx.Err()
-		} else if err != nil {
-			log.Warn("an increment cannot be read", "increment", inc.File, "err", err)
-		}
-	}
-	return false, nil
+	return repository.AnotherDatabase(b.Data, b.Repository.String()).Keeping("nothing was backed up")
 }

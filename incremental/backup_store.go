@@ -14,6 +14,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/streams"
 )
@@ -26,7 +28,7 @@ const (
 
 // store writes the raw bytes from d.Start to d.Position, encoded, into the temporary file of d.File, checks their
 // structure on the way, and sets what d says of them. It also writes the list of the blobs that they name.
-func (b *backup) store(ctx context.Context, stamp Stamp, d *history.Data) error {
+func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.Data) error {
 	if d.Empty() {
 		return b.storeBlobsAlone(ctx, stamp, d)
 	}
@@ -76,7 +78,7 @@ func (b *backup) store(ctx context.Context, stamp Stamp, d *history.Data) error 
 	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum.Sum(nil)), tree.Sum()
 	d.StoredSize = out.N
 	storedSum.Sum(d.StoredSHA256[:0])
-	if d.EndHash, err = HashEnd(b.data, d.Position); err != nil {
+	if d.EndHash, err = repository.HashEnd(b.data, d.Position); err != nil {
 		return b.unreadable(err)
 	}
 	d.Blobs, err = b.storeBlobs(ctx, stamp, &blobs.ids)
@@ -84,11 +86,11 @@ func (b *backup) store(ctx context.Context, stamp Stamp, d *history.Data) error 
 }
 
 // storeBlobsAlone is store for a delta without transactions.
-func (b *backup) storeBlobsAlone(ctx context.Context, stamp Stamp, d *history.Data) (err error) {
+func (b *backup) storeBlobsAlone(ctx context.Context, stamp repository.Stamp, d *history.Data) (err error) {
 	none := md5.Sum(nil)
 	d.MD5, d.RawTreeSHA256, d.StoredSHA256 = hex.EncodeToString(none[:]), new(streams.Tree).Sum(), sha256.Sum256(nil)
 	d.Boundary = b.prev.Entry.Data.Boundary
-	d.Blobs, err = b.storeBlobs(ctx, stamp, &idList{})
+	d.Blobs, err = b.storeBlobs(ctx, stamp, &idlist.List{})
 	return err
 }
 

@@ -14,6 +14,8 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -87,7 +89,7 @@ func TestTheLifeOfARepository(t *testing.T) {
 			require.Equal(t, "delta", w.backup(codec, deep).Action)
 			w.whole()
 			require.Len(t, incrementsOf(t, w.repo), 8)
-			require.Equal(t, 3, len(names(t, w.repo, datExt)))
+			require.Equal(t, 3, len(names(t, w.repo, layout.DatExt)))
 		})
 	}
 }
@@ -109,7 +111,7 @@ func TestWhenNothingChangedNothingIsWritten(t *testing.T) {
 		costs = append(costs, read.Load())
 	}
 	require.Equal(t, costs[0], costs[1], "bytes of Data.fs that were read, whatever its size")
-	require.Less(t, costs[0], int64(3*EndHashSpan))
+	require.Less(t, costs[0], int64(3*repository.EndHashSpan))
 }
 
 func TestADeltaReadsOnlyWhatIsNew(t *testing.T) {
@@ -187,14 +189,14 @@ func TestKillOldRemovesTheChainsBeforeTheFull(t *testing.T) {
 	res := w.backup(killOld)
 	require.Equal(t, "full", res.Action)
 	w.whole()
-	repo, err := Open(t.Context(), w.repo)
+	repo, err := repository.Open(t.Context(), w.repo)
 	require.NoError(t, err)
 	chains, others, err := repo.Chains(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, others)
 	require.Len(t, chains, 1)
-	require.ElementsMatch(t, append(own, res.File, string(StampOf(res.File))+datExt, lockName, history.Dir, prunedDir,
-		hintsDir), names(t, w.repo, ""))
+	require.ElementsMatch(t, append(own, res.File, string(repository.StampOf(res.File))+layout.DatExt, layout.LockName,
+		history.Dir, layout.PrunedDir, layout.HintsDir), names(t, w.repo, ""))
 	for _, name := range own {
 		require.FileExists(t, w.repo.Path(name))
 	}
@@ -218,11 +220,11 @@ func TestARunThatDiesWhileItRemovesOldChainsLeavesACleanRepository(t *testing.T)
 		require.NoError(t, err)
 		require.Len(t, res.Chains, 1)
 		require.Empty(t, slices.Concat(res.Warnings, res.Unpublished, res.Problems))
-		l, err := List(t.Context(), w.repo)
+		l, err := repository.List(t.Context(), w.repo)
 		require.NoError(t, err)
 		require.Len(t, l.Chains, 1)
 		require.Empty(t, l.Problems)
-		listing, err := Log(w.repo).Listing(t.Context())
+		listing, err := repository.Log(w.repo).Listing(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, []history.Range{{First: history.Name{Epoch: 1, Number: 1},
 			Last: history.Name{Epoch: 1, Number: 6}}}, listing.Pruned)
@@ -238,7 +240,7 @@ func TestARunThatDiesWhileItRemovesOldChainsLeavesACleanRepository(t *testing.T)
 		w.backup(killOld)
 		w.whole()
 		require.Len(t, names(t, w.repo, ".fsz"), 1, "the next one removes what was left")
-		require.Len(t, names(t, w.repo, datExt), 1)
+		require.Len(t, names(t, w.repo, layout.DatExt), 1)
 	}
 }
 
@@ -287,7 +289,7 @@ func TestAnEmptyDatabaseMayMove(t *testing.T) {
 
 func headEntry(t testing.TB, dir backend.Dir) history.Record {
 	t.Helper()
-	r, err := Log(dir).Read(t.Context(), headOf(t, dir).Head.Name)
+	r, err := repository.Log(dir).Read(t.Context(), headOf(t, dir).Head.Name)
 	require.NoError(t, err)
 	return r
 }
@@ -295,7 +297,7 @@ func headEntry(t testing.TB, dir backend.Dir) history.Record {
 func TestStampsGrowWhateverTheClockDoes(t *testing.T) {
 	w := newWorld(t)
 	noon := time.Date(2024, 7, 1, 12, 0, 0, 0, time.UTC)
-	var stamps []Stamp
+	var stamps []repository.Stamp
 	for _, now := range []time.Time{
 		noon,
 		noon,                                // the same second
@@ -310,7 +312,7 @@ func TestStampsGrowWhateverTheClockDoes(t *testing.T) {
 		w.grow(1)
 		res, err := w.try(at(now))
 		require.NoError(t, err)
-		stamp, ok := StampOf(res.File), true
+		stamp, ok := repository.StampOf(res.File), true
 		require.True(t, ok)
 		if len(stamps) > 0 {
 			require.Greater(t, stamp, stamps[len(stamps)-1])
@@ -318,7 +320,7 @@ func TestStampsGrowWhateverTheClockDoes(t *testing.T) {
 		}
 		stamps = append(stamps, stamp)
 	}
-	require.Equal(t, []Stamp{"2024-07-01-12-00-00", "2024-07-01-12-00-01", "2024-07-01-12-00-02",
+	require.Equal(t, []repository.Stamp{"2024-07-01-12-00-00", "2024-07-01-12-00-01", "2024-07-01-12-00-02",
 		"2024-07-01-12-00-03",
 		"2024-07-01-12-00-04", "2024-07-01-12-00-05", "2044-07-01-12-00-00", "2044-07-01-12-00-01",
 		"2044-07-01-12-00-02"}, stamps)

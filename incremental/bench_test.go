@@ -212,3 +212,14 @@ func BenchmarkVerify(b *testing.B) {
 		}
 	}
 }
+
+// encoded returns raw as a codec stores it.
+func encoded(t testing.TB, c codec.Codec, raw []byte) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	w := c.NewWriter(&b, codec.Effort{})
+	_, err := w.Write(raw)
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
+	return b.Bytes()
+}

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -50,7 +52,7 @@ func TestTwoHostsThatWriteAtOnceNeverWriteTheSameEntry(t *testing.T) {
 					return
 				}
 				point = p
-				require.NoError(t, os.Remove(w.repo.Path(lockName)), "the other host has a lock of its own")
+				require.NoError(t, os.Remove(w.repo.Path(layout.LockName)), "the other host has a lock of its own")
 				other.now = w.now
 				var err error
 				theirs, err = other.try(with)
@@ -78,11 +80,11 @@ func TestTwoHostsThatWriteAtOnceNeverWriteTheSameEntry(t *testing.T) {
 					}
 					require.False(t, byNumber[res.Entry.Name])
 					byNumber[res.Entry.Name] = true
-					r, err := Log(w.repo).Read(t.Context(), res.Entry.Name)
+					r, err := repository.Log(w.repo).Read(t.Context(), res.Entry.Name)
 					require.NoError(t, err)
 					require.Equal(t, res.Entry, r.Ref())
 				}
-				repo, err := Open(t.Context(), w.repo)
+				repo, err := repository.Open(t.Context(), w.repo)
 				require.NoError(t, err)
 				for _, inc := range incrementsOf(t, w.repo) {
 					require.NoError(t, repo.Copy(t.Context(), inc, io.Discard), "whatever has an entry is whole")
@@ -121,7 +123,7 @@ func TestTheHalfWrittenFileOfAnotherHostIsNeverPublished(t *testing.T) {
 	other.now = w.now
 	ctx := crashpoint.With(t.Context(), func(p string) {
 		if p == "stored" {
-			require.NoError(t, os.Remove(w.repo.Path(lockName)), "the other host has a lock of its own")
+			require.NoError(t, os.Remove(w.repo.Path(layout.LockName)), "the other host has a lock of its own")
 			require.True(t, other.dieAt("stored", 1, adopt))
 		}
 	})

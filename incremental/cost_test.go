@@ -16,6 +16,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/testkit"
 )
 
@@ -27,7 +29,7 @@ func opened(t testing.TB, dir backend.Dir, do func()) (names []string) {
 	require.NoError(t, err)
 	defer unix.Close(fd)
 	dirs := make(map[int32]string)
-	for _, sub := range []string{"", history.Dir, hintsDir, prunedDir, standbyDir} {
+	for _, sub := range []string{"", history.Dir, layout.HintsDir, layout.PrunedDir, layout.StandbyDir} {
 		wd, err := unix.InotifyAddWatch(fd, dir.Path(sub), unix.IN_OPEN|unix.IN_ACCESS)
 		if err == nil {
 			dirs[int32(wd)] = sub
@@ -50,7 +52,7 @@ func opened(t testing.TB, dir backend.Dir, do func()) (names []string) {
 			switch listed := mask&unix.IN_ISDIR != 0; {
 			case listed && mask&unix.IN_ACCESS != 0 && name == "": // a long one is read in pieces
 				names = slices.Compact(append(names, dirs[wd]+"/"))
-			case !listed && mask&unix.IN_OPEN != 0 && name != lockName:
+			case !listed && mask&unix.IN_OPEN != 0 && name != layout.LockName:
 				names = append(names, path.Join(dirs[wd], name))
 			}
 		}
@@ -72,7 +74,7 @@ func TestTheCostOfABackupDoesNotFollowTheHistory(t *testing.T) {
 	type cost struct{ quiet, delta, bytes, calls int }
 	var costs []cost
 	w := newWorld(t)
-	w.growBy(4 * EndHashSpan) // less has a shorter end to hash
+	w.growBy(4 * repository.EndHashSpan) // less has a shorter end to hash
 	made := 0
 	for _, increments := range []int{10, testkit.Size(150, 2000)} {
 		for ; made < increments; made++ {
@@ -139,7 +141,7 @@ func TestTheFirstDeltaCausesNoListing(t *testing.T) {
 	w := newWorld(t)
 	w.grow(2)
 	w.backup()
-	require.NoError(t, os.RemoveAll(w.repo.Path(hintsDir)))
+	require.NoError(t, os.RemoveAll(w.repo.Path(layout.HintsDir)))
 	for range 2 { // the first makes the directory of the hints
 		require.Equal(t, "none", w.backup().Action)
 	}

@@ -8,6 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -78,14 +81,14 @@ func TestARunThatDiesAtAnyPointLosesAndDoublesNothing(t *testing.T) {
 					w.backup()
 					w.whole()
 					require.Empty(t, names(t, w.repo, ".tmp"))
-					require.Empty(t, names(t, w.repo, quarantineExt))
+					require.Empty(t, names(t, w.repo, durable.QuarantineSuffix))
 					require.Equal(t, "none", w.backup().Action)
 					// Every transaction once: the chains are contiguous, and each is a history that Data.fs had.
-					repo, err := Open(t.Context(), w.repo)
+					repo, err := repository.Open(t.Context(), w.repo)
 					require.NoError(t, err)
 					chains, others, err := repo.Chains(t.Context())
 					require.NoError(t, err)
-					require.Empty(t, repo.unpublished(t.Context(), chains))
+					require.Empty(t, repo.Unpublished(t.Context(), chains))
 					require.Empty(t, others)
 					for _, c := range chains {
 						require.Empty(t, c.Problems)
@@ -107,7 +110,7 @@ func TestALineThatIsCutIsWrittenAnew(t *testing.T) {
 			w.backup()
 			w.grow(1)
 			require.True(t, w.dieAt(dies, 1))
-			dat := w.repo.Path(names(t, w.repo, datExt)[0])
+			dat := w.repo.Path(names(t, w.repo, layout.DatExt)[0])
 			fi, err := os.Stat(dat)
 			require.NoError(t, err)
 			require.NoError(t, os.Truncate(dat, fi.Size()-int64(cut)))

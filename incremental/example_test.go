@@ -19,8 +19,8 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	repository := backend.Dir(filepath.Join(dir, "repository"))
-	if err := os.Mkdir(string(repository), 0o755); err != nil {
+	repo := backend.Dir(filepath.Join(dir, "repository"))
+	if err := os.Mkdir(string(repo), 0o755); err != nil {
 		panic(err)
 	}
 	server, err := fixtures.Create(filepath.Join(dir, "Data.fs"), fixtures.Options{}) // a ZEO server, as it were
@@ -34,13 +34,13 @@ func Example() {
 		if _, err := server.CommitRandom(rng, 3, 400); err != nil {
 			panic(err)
 		}
-		res, err := incremental.Backup(ctx, incremental.BackupOptions{Data: server.Path(), Repository: repository})
+		res, err := incremental.Backup(ctx, incremental.BackupOptions{Data: server.Path(), Repository: repo})
 		fmt.Println(res.Action, err)
 	}
-	res, err := incremental.Backup(ctx, incremental.BackupOptions{Data: server.Path(), Repository: repository})
+	res, err := incremental.Backup(ctx, incremental.BackupOptions{Data: server.Path(), Repository: repo})
 	fmt.Println(res.Action, err)
 
-	verified, err := incremental.Verify(ctx, repository, incremental.VerifyOptions{})
+	verified, err := incremental.Verify(ctx, repo, incremental.VerifyOptions{})
 	fmt.Println(len(verified.Chains), len(verified.Chains[0].Increments), err)
 	// Output:
 	// full <nil>

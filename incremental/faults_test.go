@@ -18,6 +18,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -287,11 +289,11 @@ func TestAFullDisk(t *testing.T) {
 					} else {
 						testkit.RequireSame(t, w.committed(), repozoRecovers(t, dir))
 						repozoVerifies(t, dir)
-						repo, err := Open(t.Context(), dir)
+						repo, err := repository.Open(t.Context(), dir)
 						require.NoError(t, err)
 						chains, _, err := repo.Chains(t.Context())
 						require.NoError(t, err)
-						require.Empty(t, repo.unpublished(t.Context(), chains),
+						require.Empty(t, repo.Unpublished(t.Context(), chains),
 							"what could not be listed is removed: the next run needs the room")
 						failed["manifest"]++
 					}
@@ -334,9 +336,9 @@ func TestARepositoryThatMayNotBeWritten(t *testing.T) {
 			w.backup()
 			w.grow(1)
 			if lock {
-				require.NoError(t, os.Chmod(w.repo.Path(lockName), 0o666))
+				require.NoError(t, os.Chmod(w.repo.Path(layout.LockName), 0o666))
 			} else {
-				require.NoError(t, os.Remove(w.repo.Path(lockName)))
+				require.NoError(t, os.Remove(w.repo.Path(layout.LockName)))
 			}
 			require.NoError(t, os.Chmod(string(w.repo), 0o555))
 			t.Cleanup(func() { os.Chmod(string(w.repo), 0o755) })
@@ -374,7 +376,7 @@ func TestARepositoryThatIsNoDirectory(t *testing.T) {
 		require.Contains(t, fault.Next(err), tt.next)
 		_, err = Verify(t.Context(), backend.Dir(tt.path), VerifyOptions{})
 		require.EqualError(t, err, tt.want)
-		_, err = List(t.Context(), backend.Dir(tt.path))
+		_, err = repository.List(t.Context(), backend.Dir(tt.path))
 		require.EqualError(t, err, tt.want)
 	}
 	require.NoDirExists(t, filepath.Dir(missing), "an unmounted directory is not filled")
@@ -396,14 +398,14 @@ func TestAFileThatAppearsInThePlaceOfTheIncrement(t *testing.T) {
 	w := newWorld(t)
 	w.grow(1)
 	w.now = w.now.Add(1)
-	file := string(StampAt(w.now)) + ".fsz"
+	file := string(repository.StampAt(w.now)) + ".fsz"
 	ctx := crashpoint.With(t.Context(), func(string) {
 		_ = os.WriteFile(w.repo.Path(file), []byte("another's"),
 			0o644)
 	})
 	_, err := w.tryIn(ctx)
 	require.ErrorContains(t, err, file+" appeared while an increment was made")
-	require.Equal(t, []string{file, lockName}, names(t, w.repo, ""))
+	require.Equal(t, []string{file, layout.LockName}, names(t, w.repo, ""))
 	b, err := os.ReadFile(w.repo.Path(file))
 	require.NoError(t, err)
 	require.Equal(t, "another's", string(b))

@@ -28,6 +28,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/testkit"
 )
@@ -224,7 +226,7 @@ func (w *world) verifies() {
 
 func lastChain(t testing.TB, dir backend.Dir) []byte {
 	t.Helper()
-	repo, err := Open(context.Background(), dir)
+	repo, err := repository.Open(context.Background(), dir)
 	require.NoError(t, err)
 	chains, _, err := repo.Chains(context.Background())
 	require.NoError(t, err)
@@ -234,7 +236,7 @@ func lastChain(t testing.TB, dir backend.Dir) []byte {
 	return chainBytes(t, repo, chains[len(chains)-1])
 }
 
-func chainBytes(t testing.TB, repo *Repository, c Chain) []byte {
+func chainBytes(t testing.TB, repo *repository.Repository, c repository.Chain) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	for _, inc := range c.Increments {
@@ -313,9 +315,9 @@ func repozoKnowsAll(t testing.TB, dir backend.Dir) {
 	t.Helper()
 	files := repozoFiles(t, dir)
 	for _, file := range files {
-		lines, _, err := readDat(t.Context(), dir, StampOf(files[0]), maxDatLines)
+		lines, err := repository.ReadDat(t.Context(), dir, repository.StampOf(files[0]))
 		require.NoError(t, err)
-		require.True(t, lists(lines, file), "%s is not in %v", file, lines)
+		require.True(t, lines.Lists(file), "%s is not in %v", file, lines)
 	}
 }
 
@@ -325,7 +327,7 @@ func snapshot(t testing.TB, dir backend.Dir) map[string]string {
 	all := make(map[string]string)
 	require.NoError(t, filepath.WalkDir(string(dir), func(path string, e fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(string(dir), path)
-		if name == hintsDir && e.IsDir() {
+		if name == layout.HintsDir && e.IsDir() {
 			return fs.SkipDir
 		}
 		if err != nil {
@@ -354,7 +356,7 @@ func contents(t testing.TB, dir backend.Dir) map[string]string {
 	t.Helper()
 	all := snapshot(t, dir)
 	delete(all, ".")
-	delete(all, lockName)
+	delete(all, layout.LockName)
 	for name, what := range all {
 		f := strings.Fields(what)
 		all[name] = f[0] + " " + f[len(f)-1]
@@ -394,9 +396,9 @@ func copyDir(t testing.TB, from backend.Dir) backend.Dir {
 }
 
 // incrementsOf returns the increments of the log's timeline.
-func incrementsOf(t testing.TB, dir backend.Dir) []Increment {
+func incrementsOf(t testing.TB, dir backend.Dir) []repository.Increment {
 	t.Helper()
-	repo, err := Open(context.Background(), dir)
+	repo, err := repository.Open(context.Background(), dir)
 	require.NoError(t, err)
 	past, err := repo.Past(context.Background())
 	require.NoError(t, err)
@@ -431,9 +433,9 @@ func goldenBlobs(t testing.TB, name string) (f blobFacts) {
 	return f
 }
 
-func blobsOf(t testing.TB, src backend.Source, incs []Increment) (refs []blob.ID) {
+func blobsOf(t testing.TB, src backend.Source, incs []repository.Increment) (refs []blob.ID) {
 	for _, inc := range incs {
-		for b, err := range Blobs(t.Context(), src, inc) {
+		for b, err := range repository.Blobs(t.Context(), src, inc) {
 			require.NoError(t, err)
 			refs = append(refs, b.ID)
 		}
@@ -444,8 +446,8 @@ func blobsOf(t testing.TB, src backend.Source, incs []Increment) (refs []blob.ID
 // byRepozo makes the repository one that repozo wrote.
 func (w *world) byRepozo() {
 	w.t.Helper()
-	for _, name := range append(names(w.t, w.repo, blobsExt), history.Dir, prunedDir, hintsDir,
-		lockName) {
+	for _, name := range append(names(w.t, w.repo, layout.BlobsExt), history.Dir, layout.PrunedDir, layout.HintsDir,
+		layout.LockName) {
 		require.NoError(w.t, os.RemoveAll(w.repo.Path(name)))
 	}
 }

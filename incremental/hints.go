@@ -15,16 +15,16 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/strictjson"
 )
 
 // Hints are files in the directory hints/ of a repository. They only save work of the host that wrote them, and may be
 // lost at any time: one that is missing, damaged, of another host or of another log is ignored. repozo ignores the
 // directory, and ship does not send it.
-const (
-	hintsDir = "hints"
-	maxHint  = 1 << 20
-)
+const maxHint = 1 << 20
 
 // Hint is what a host remembers of a repository: the file hints/<name>.
 type Hint struct {
@@ -38,8 +38,8 @@ type Hint struct {
 	// Compared is the Data.fs that was compared whole with the chain, and has all of its bytes up to Boundary. It
 	// proves as much as the source in an entry: with the same inode and the same boundary, the file is taken for the
 	// one that was compared.
-	Compared SourceFile `json:"compared,omitzero"`
-	Boundary Boundary   `json:"boundary,omitzero"`
+	Compared SourceFile          `json:"compared,omitzero"`
+	Boundary repository.Boundary `json:"boundary,omitzero"`
 	// Blobs is the increment up to which the repository has the blobs of the newest chain.
 	Blobs history.Ref `json:"blobs,omitzero"`
 	// Lacking has blobs of that chain that the blob directory lacked, as many as are named. The next runs look whether
@@ -102,8 +102,8 @@ const aboutBlobs = "blobs"
 
 // LeavesBlobsOut reports whether the last backup of this host into the repository has left out blobs that Data.fs
 // names, and was not told that other means keep them.
-func LeavesBlobsOut(ctx context.Context, repository backend.Dir) bool {
-	return ReadHint(ctx, repository, ownHint).Told[aboutBlobs] != ""
+func LeavesBlobsOut(ctx context.Context, repo backend.Dir) bool {
+	return ReadHint(ctx, repo, ownHint).Told[aboutBlobs] != ""
 }
 
 // aboutLost is the last transaction of the repository that Data.fs lacked when a backup was refused for that.
@@ -111,8 +111,8 @@ const aboutLost = "lost"
 
 // LastLost returns the transaction without which the last backup of this host into the repository has refused Data.fs,
 // 0 when it did not. A pack of Data.fs since then explains nothing.
-func LastLost(ctx context.Context, repository backend.Dir) filestorage.TID {
-	return ReadHint(ctx, repository, ownHint).lost()
+func LastLost(ctx context.Context, repo backend.Dir) filestorage.TID {
+	return ReadHint(ctx, repo, ownHint).lost()
 }
 
 func (h Hint) lost() filestorage.TID {
@@ -124,17 +124,17 @@ func (h Hint) lost() filestorage.TID {
 const liveHint = "live"
 
 // RecordDelivered records what a live backup has brought each place in the journal behind an entry. See Delivered.
-func RecordDelivered(ctx context.Context, repository backend.Dir, behind history.Name,
+func RecordDelivered(ctx context.Context, repo backend.Dir, behind history.Name,
 	tids map[string]filestorage.TID) error {
-	h := ReadHint(ctx, repository, liveHint)
+	h := ReadHint(ctx, repo, liveHint)
 	h.Behind, h.Delivered = behind, tids
-	return WriteHint(ctx, repository, liveHint, h)
+	return WriteHint(ctx, repo, liveHint, h)
 }
 
 // Delivered returns the last transaction that a live backup of this host into the repository has brought a place in
 // the journal behind an entry, or in those that continue it, 0 when it has brought none.
-func Delivered(ctx context.Context, repository backend.Dir, behind history.Name, place string) filestorage.TID {
-	h := ReadHint(ctx, repository, liveHint)
+func Delivered(ctx context.Context, repo backend.Dir, behind history.Name, place string) filestorage.TID {
+	h := ReadHint(ctx, repo, liveHint)
 	if h.Behind.Compare(behind) < 0 {
 		return 0
 	}
@@ -149,12 +149,12 @@ type SourceFile struct {
 }
 
 // ReadHint returns the hint of that name, the zero Hint when there is none that can be used.
-func ReadHint(ctx context.Context, repository backend.Source, name string) Hint {
+func ReadHint(ctx context.Context, repo backend.Source, name string) Hint {
 	host, err := os.Hostname()
 	var h Hint
 	if err == nil {
 		var b []byte
-		if b, err = backend.ReadSmall(ctx, repository, hintsDir+"/"+name, maxHint); err == nil {
+		if b, err = backend.ReadSmall(ctx, repo, layout.HintsDir+"/"+name, maxHint); err == nil {
 			err = strictjson.Decode(b, &h)
 		}
 	}
@@ -170,16 +170,16 @@ func WriteHint(ctx context.Context, dir backend.Dir, name string, h Hint) error 
 	if err != nil {
 		return err
 	}
-	return backend.WriteFile(ctx, dir, hintsDir+"/"+name, append(b, '\n'))
+	return backend.WriteFile(ctx, dir, layout.HintsDir+"/"+name, append(b, '\n'))
 }
 
 // files is what a backup has to know of the repository's own directory to write there.
 type files struct {
 	directory
-	Listed time.Time `json:"listed_at"`
-	Last   Stamp     `json:"last"`      // the greatest stamp of any file
-	Chain  Stamp     `json:"full"`      // the newest full
-	Dat    int64     `json:"dat_bytes"` // size of its .dat, which lists the newest chain of the log and nothing else
+	Listed time.Time        `json:"listed_at"`
+	Last   repository.Stamp `json:"last"`      // the greatest stamp of any file
+	Chain  repository.Stamp `json:"full"`      // the newest full
+	Dat    int64            `json:"dat_bytes"` // size of its .dat, which lists exactly the newest chain of the log
 }
 
 // listAgain is how long a backup trusts what it knows of a directory that does not seem to change. A mount may report
@@ -192,7 +192,7 @@ func (f files) unchanged(dir backend.Dir) bool {
 	if err != nil || now != f.directory || time.Since(f.Listed).Abs() > listAgain {
 		return false
 	}
-	dat, err := os.Stat(dir.Path(string(f.Chain) + datExt)) // repozo appends to it
+	dat, err := os.Stat(dir.Path(string(f.Chain) + layout.DatExt)) // repozo appends to it
 	return err == nil && dat.Size() == f.Dat
 }
 
@@ -240,4 +240,28 @@ func mark(dir backend.Dir) directory {
 		return directory{}
 	}
 	return d
+}
+
+// CheckLost returns an error for a repository without a log if this host has seen an entry there. No standby would
+// follow a new history in its place, and a former master could take the place of its successor. The host backs up data
+// and blobs there; blobs may be "".
+func CheckLost(ctx context.Context, repo backend.Source, data, blobs string) error {
+	return ReadHint(ctx, repo, ownHint).checkLost(repo, data, blobs)
+}
+
+func (h Hint) checkLost(repo backend.Source, data, blobs string) error {
+	seen := h.Log.Head.Name
+	if seen == (history.Name{}) {
+		return nil
+	}
+	where := repo.String()
+	again := fmt.Sprintf("zodbrepl backup -f %s -r %s", fault.Quote(data), fault.Quote(where))
+	if blobs != "" {
+		again += " --blobs " + fault.Quote(blobs)
+	}
+	return fault.New(fault.Gap, "the log of %s is lost: there was an entry %s, and there is none now", where, seen).
+		Keeping("nothing was written").
+		Remedy("let a target that has this history bring it back: %s --ship TARGET; or bring %s back from a copy; "+
+			"only if there is none, begin a new history: rm -r %s, then back up again", again,
+			where+"/"+history.Dir, where+"/"+layout.HintsDir)
 }

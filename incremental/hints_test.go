@@ -16,10 +16,12 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 )
 
 // enough is more than a run reads of Data.fs that only proves that nothing changed, and less than the database.
-const enough = 4 * EndHashSpan
+const enough = 4 * repository.EndHashSpan
 
 // quiet is a world of 2 MiB whose Data.fs was exchanged for a copy since its last backup: another inode.
 func quiet(t *testing.T) *world {
@@ -115,7 +117,7 @@ func TestAHintThatProvesNothingIsNotTrusted(t *testing.T) {
 			w := quiet(t)
 			w.reads()
 			require.Less(t, w.reads(), int64(enough))
-			c.do(t, w, w.repo.Path(hintsDir+"/"+ownHint))
+			c.do(t, w, w.repo.Path(layout.HintsDir+"/"+ownHint))
 			require.Greater(t, w.reads(), int64(2<<20), "it is compared again")
 			require.Less(t, w.reads(), int64(enough), "and recorded again")
 		})
@@ -138,8 +140,8 @@ func TestAChangeBehindTheHintIsFound(t *testing.T) {
 
 func TestARecordThatCannotBeWrittenIsNoFailure(t *testing.T) {
 	w := quiet(t)
-	require.NoError(t, os.RemoveAll(w.repo.Path(hintsDir)))
-	writeFile(t, w.repo.Path(hintsDir), "a file in its place")
+	require.NoError(t, os.RemoveAll(w.repo.Path(layout.HintsDir)))
+	writeFile(t, w.repo.Path(layout.HintsDir), "a file in its place")
 	require.Greater(t, w.reads(), int64(2<<20))
 	require.Greater(t, w.reads(), int64(2<<20), "compared again, and no error")
 }
@@ -163,8 +165,9 @@ func TestEveryAccountOfTheRepositoryCanUseWhatABackupMakes(t *testing.T) {
 	}
 	defer unix.Umask(unix.Umask(0o077))
 	w.backup()
-	for _, name := range slices.Concat(names(t, w.repo, ".fsz"), names(t, w.repo, datExt), names(t, w.repo, blobsExt),
-		[]string{"log/00001-0000000001", history.Dir, hintsDir, hintsDir + "/" + ownHint}) {
+	for _, name := range slices.Concat(names(t, w.repo, ".fsz"), names(t, w.repo, layout.DatExt),
+		names(t, w.repo, layout.BlobsExt),
+		[]string{"log/00001-0000000001", history.Dir, layout.HintsDir, layout.HintsDir + "/" + ownHint}) {
 		fi, err := os.Stat(w.repo.Path(name))
 		require.NoError(t, err)
 		want := os.FileMode(0o640)

@@ -20,7 +20,7 @@ const MaxJournalBlobs = 64 << 20
 //
 // It fails when the blob directory lacks a blob, and when they have more than MaxJournalBlobs: an increment must bring
 // those transactions. A backup that dies in a long copy is continued by the next one.
-func StoreBlobs(ctx context.Context, repository backend.Dir, o BlobOptions, data *filestorage.File, from, to int64) (
+func StoreBlobs(ctx context.Context, repo backend.Dir, o BlobOptions, data *filestorage.File, from, to int64) (
 	stored []blob.Blob, err error) {
 	if o.None {
 		return nil, nil
@@ -51,7 +51,7 @@ func StoreBlobs(ctx context.Context, repository backend.Dir, o BlobOptions, data
 	if err := source.areFew(ctx, want); err != nil {
 		return nil, err
 	}
-	store, err := blob.Open(string(repository), blob.Store)
+	store, err := blob.Open(string(repo), blob.Store)
 	if err != nil {
 		return nil, err
 	}

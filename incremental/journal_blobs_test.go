@@ -11,10 +11,11 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 )
 
 // storeBlobs stores the blobs that are named behind an increment, and returns the position up to which they are.
-func (w *blobWorld) storeBlobs(behind Increment) (blobs []blob.Blob, to filestorage.Extent, err error) {
+func (w *blobWorld) storeBlobs(behind repository.Increment) (blobs []blob.Blob, to filestorage.Extent, err error) {
 	f, closer, err := filestorage.Open(w.data)
 	require.NoError(w.t, err)
 	defer closer.Close()

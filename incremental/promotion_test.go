@@ -14,27 +14,30 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
 
 // promote returns the world of a node that followed the repository up to an entry, and was promoted where this
 // repository could not see it. It has a Data.fs of its own, and backs up into the same repository.
-func (w *world) promote(at Increment) (*world, func(*BackupOptions)) {
+func (w *world) promote(at repository.Increment) (*world, func(*BackupOptions)) {
 	w.t.Helper()
 	return w.promoteTo(at, at.Entry.Epoch+1)
 }
 
-func (w *world) promoteTo(at Increment, epoch int) (*world, func(*BackupOptions)) {
+func (w *world) promoteTo(at repository.Increment, epoch int) (*world, func(*BackupOptions)) {
 	w.t.Helper()
-	zeros, err := Log(w.repo).Zeros(w.t.Context(), at.Entry.Ref())
+	zeros, err := repository.Log(w.repo).Zeros(w.t.Context(), at.Entry.Ref())
 	require.NoError(w.t, err)
 	next := w.withData(chainUpTo(w.t, w.repo, at))
 	return next, next.state(zeros, at.Boundary(), epoch)
 }
 
 // state is that of this world's node, which was promoted behind a boundary.
-func (w *world) state(zeros history.Zeros, at Boundary, epoch int) func(*BackupOptions) {
+func (w *world) state(zeros history.Zeros, at repository.Boundary, epoch int) func(*BackupOptions) {
 	w.t.Helper()
 	var led []history.Ref
 	for _, z := range zeros {
@@ -73,14 +76,14 @@ func (w *world) withData(raw []byte) *world {
 }
 
 // chainUpTo returns the raw bytes up to the end of an increment.
-func chainUpTo(t testing.TB, dir backend.Dir, last Increment) []byte {
+func chainUpTo(t testing.TB, dir backend.Dir, last repository.Increment) []byte {
 	t.Helper()
-	repo, err := Open(context.Background(), dir)
+	repo, err := repository.Open(context.Background(), dir)
 	require.NoError(t, err)
 	chains, _, err := repo.Chains(context.Background())
 	require.NoError(t, err)
 	for _, c := range chains {
-		if slices.ContainsFunc(c.Increments, func(i Increment) bool { return i.File == last.File }) {
+		if slices.ContainsFunc(c.Increments, func(i repository.Increment) bool { return i.File == last.File }) {
 			return chainBytes(t, repo, c)[:last.End]
 		}
 	}
@@ -90,7 +93,7 @@ func chainUpTo(t testing.TB, dir backend.Dir, last Increment) []byte {
 
 func headOf(t testing.TB, dir backend.Dir) history.Epoch {
 	t.Helper()
-	s := Log(dir).Sight(context.Background(), history.Line{}, history.Hint{})
+	s := repository.Log(dir).Sight(context.Background(), history.Line{}, history.Hint{})
 	require.NoError(t, s.Err)
 	return s.Epochs[len(s.Epochs)-1]
 }
@@ -134,7 +137,7 @@ func TestAPromotedNodeDeliversItsPromotion(t *testing.T) {
 			require.Equal(t, "delta", res.Action, res.Reason)
 			next.whole()
 			for f, content := range contents {
-				got, err := os.ReadFile(w.repo.Path(f + quarantineExt))
+				got, err := os.ReadFile(w.repo.Path(f + durable.QuarantineSuffix))
 				require.NoError(t, err, "nothing is removed")
 				require.Equal(t, content, got)
 			}
@@ -153,7 +156,7 @@ func TestAPromotedNodeDeliversItsPromotion(t *testing.T) {
 				require.ErrorContains(t, err, " was promoted: epoch 2 has begun")
 				require.Contains(t, fault.Next(err), "zodbrepl rejoin")
 				require.Equal(t, before, snapshot(t, w.repo))
-				_ = os.Remove(w.repo.Path(hintsDir + "/" + ownHint)) // the log tells the same as the hint
+				_ = os.Remove(w.repo.Path(layout.HintsDir + "/" + ownHint)) // the log tells the same as the hint
 			}
 		})
 	}
@@ -204,7 +207,7 @@ func TestAPromotionIsDeliveredTwoPromotionsLater(t *testing.T) {
 	require.Equal(t, 3, res.Epoch)
 	require.Equal(t, "full", res.Action, "the increments of the second epoch are not here")
 	third.whole()
-	require.Equal(t, []string{incs[1].File + quarantineExt}, names(t, w.repo, quarantineExt))
+	require.Equal(t, []string{incs[1].File + durable.QuarantineSuffix}, names(t, w.repo, durable.QuarantineSuffix))
 	third.grow(1)
 	require.Equal(t, "delta", third.backup(promoted).Action)
 	third.whole()
@@ -236,7 +239,7 @@ func TestIncrementsOfAnOlderEpochWithLaterStamps(t *testing.T) {
 	elsewhere.grow(1)
 	_, err := elsewhere.try(promoted, at(w.now.AddDate(-1, 0, 0)))
 	require.NoError(t, err)
-	for _, name := range append(names(t, elsewhere.repo, "z"), names(t, elsewhere.repo, datExt)[0],
+	for _, name := range append(names(t, elsewhere.repo, "z"), names(t, elsewhere.repo, layout.DatExt)[0],
 		incrementsOf(t, elsewhere.repo)[0].Entry.Name.Path()) {
 		b, err := os.ReadFile(elsewhere.repo.Path(name))
 		require.NoError(t, err)
@@ -272,7 +275,7 @@ func TestTwoPromotionsToOneEpochAreTwoHistories(t *testing.T) {
 func (w *world) append(k history.Kind, change func(*history.Entry)) {
 	w.t.Helper()
 	head := headOf(w.t, w.repo)
-	log := Log(w.repo)
+	log := repository.Log(w.repo)
 	r, err := log.Read(w.t.Context(), head.Head.Name)
 	require.NoError(w.t, err)
 	e := *r.Entry
@@ -344,7 +347,7 @@ func TestADeliveryThatDiesIsCompletedByTheNextRun(t *testing.T) {
 			next.grow(1)
 			require.Equal(t, "delta", next.backup(promoted).Action)
 			next.whole()
-			require.Len(t, names(t, w.repo, "z"+quarantineExt), 3)
+			require.Len(t, names(t, w.repo, "z"+durable.QuarantineSuffix), 3)
 			if !died {
 				require.Greater(t, n, 10)
 				break

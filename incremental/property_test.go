@@ -12,6 +12,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -108,7 +110,7 @@ func TestAnyLifeOfARepository(t *testing.T) {
 				w.prune(rt, rapid.SampledFrom([]int{0, 0, 1, 2, 5, 9}).Draw(rt, "point"))
 				check()
 			},
-			"lose the hints": func(*rapid.T) { require.NoError(t, os.RemoveAll(w.repo.Path(hintsDir))) },
+			"lose the hints": func(*rapid.T) { require.NoError(t, os.RemoveAll(w.repo.Path(layout.HintsDir))) },
 			"lose the log":   func(*rapid.T) { w.byRepozo() },
 			"": func(*rapid.T) {
 				histories = append(histories, w.committed())
@@ -123,10 +125,10 @@ func TestAnyLifeOfARepository(t *testing.T) {
 		require.NoError(t, err)
 		w.whole()
 		incs := incrementsOf(t, w.repo)
-		full := slices.IndexFunc(incs, func(inc Increment) bool {
+		full := slices.IndexFunc(incs, func(inc repository.Increment) bool {
 			return len(incs) > 0 && inc.Entry.Name == incs[len(incs)-1].Entry.Data.Chain
 		})
-		for b, err := range AllBlobs(t.Context(), w.repo, incs[max(0, full):]) {
+		for b, err := range repository.AllBlobs(t.Context(), w.repo, incs[max(0, full):]) {
 			require.NoError(t, err)
 			require.Equal(t, blob.Stored, b.State, b.ID)
 			require.NoError(t, blob.Check(t.Context(), blob.In(w.repo), b))

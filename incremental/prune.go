@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
@@ -49,12 +50,12 @@ type PruneResult struct {
 
 // PrunedChain is what a prune does with a chain, or with the orphans of one.
 type PrunedChain struct {
-	Chain      Stamp     `json:"chain"`
-	First      time.Time `json:"first_time"` // of its moments
-	Last       time.Time `json:"last_time"`
-	Increments int       `json:"increment_count"`
-	Removed    int       `json:"removed_count"` // of them
-	Stored     int64     `json:"stored_bytes"`
+	Chain      repository.Stamp `json:"chain"`
+	First      time.Time        `json:"first_time"` // of its moments
+	Last       time.Time        `json:"last_time"`
+	Increments int              `json:"increment_count"`
+	Removed    int              `json:"removed_count"` // of them
+	Stored     int64            `json:"stored_bytes"`
 	// Reasons why it stays: words of Keep, "newest", standbys that need it, and what else there is.
 	Reasons []string `json:"reasons"`
 }
@@ -78,7 +79,7 @@ func Prune(ctx context.Context, place backend.Place, o PruneOptions) (res PruneR
 	}
 	p := &prune{PruneOptions: o, removal: removal{place: place, log: o.Log}, res: &res, now: now}
 	defer p.unlock()
-	for proven := []Stamp(nil); ; proven = p.newest() {
+	for proven := []repository.Stamp(nil); ; proven = p.newest() {
 		if err = p.plan(ctx); err != nil || o.DryRun || p.removal.empty() || slices.Equal(proven, p.newest()) {
 			break
 		}
@@ -116,7 +117,7 @@ func (p *prune) lock(ctx context.Context) (err error) {
 		return nil
 	}
 	for end := time.Now().Add(patience); ; {
-		p.held, err = LockRepository(p.Local)
+		p.held, err = repository.Lock(p.Local)
 		if !errors.Is(err, fault.Busy) || time.Now().After(end) {
 			return err
 		}
@@ -140,9 +141,10 @@ func (p *prune) plan(ctx context.Context) error {
 	if err := p.lock(ctx); err != nil {
 		return err
 	}
-	p.repo, p.chains, p.orphans = nil, nil, nil // a long history takes much memory; this may be the second plan
+	// A long history takes much memory, and this may be the second plan.
+	p.repo, p.past, p.chains, p.orphans = nil, nil, nil, nil
 	p.removal = removal{place: p.removal.place, log: p.Log}
-	repo, err := Open(ctx, p.removal.place)
+	repo, err := repository.Open(ctx, p.removal.place)
 	if err != nil {
 		return err
 	}
@@ -153,7 +155,11 @@ func (p *prune) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.repo, p.removal.repo, p.chains, p.keep = repo, repo, chains, make([]int, len(chains))
+	if p.past, err = repo.Past(ctx); err != nil {
+		return err
+	}
+	p.removal.repo, p.removal.past = repo, p.past
+	p.repo, p.chains, p.keep = repo, chains, make([]int, len(chains))
 	p.res.Chains, p.res.Expired = []PrunedChain{}, 0
 	if err = p.understand(others); err == nil {
 		err = p.choose(ctx, &p.removal)
@@ -182,16 +188,20 @@ func (o PruneOptions) time() (time.Time, error) {
 	return clock.Now()
 }
 
-// Outlook returns what a Prune would do with the chains of r now, without orphans. chains and problems are those of
+// outlook returns what a Prune would do with the chains of r now, without orphans. chains and problems are those of
 // Chains. It reads the statuses of the standbys, and takes no lock.
-func (r *Repository) Outlook(ctx context.Context, chains []Chain, problems []Problem, o PruneOptions) ([]PrunedChain,
-	error) {
+func outlook(ctx context.Context, r *repository.Repository, chains []repository.Chain, problems []repository.Problem,
+	o PruneOptions) ([]PrunedChain, error) {
 	now, err := o.time()
 	if err != nil {
 		return nil, err
 	}
+	past, err := r.Past(ctx)
+	if err != nil {
+		return nil, err
+	}
 	o.Orphans = false
-	p := &prune{PruneOptions: o, repo: r, chains: chains, keep: make([]int, len(chains)), now: now,
+	p := &prune{PruneOptions: o, repo: r, past: past, chains: chains, keep: make([]int, len(chains)), now: now,
 		res: &PruneResult{}}
 	if err = p.understand(problems); err == nil {
 		err = p.judge(ctx)
@@ -206,7 +216,7 @@ func (p *prune) judge(ctx context.Context) error {
 		err = p.findOrphans(ctx, standbys)
 	}
 	if err == nil {
-		p.sizes, err = p.repo.unnamedSizes(ctx, p.chains)
+		p.sizes, err = p.repo.SizesWithoutEntry(ctx, p.chains)
 	}
 	if err == nil {
 		p.decide(standbys)
@@ -255,8 +265,9 @@ type prune struct {
 	PruneOptions
 	held    *backend.Lock
 	removal removal
-	repo    *Repository
-	chains  []Chain
+	repo    *repository.Repository
+	past    *repository.Past // of repo
+	chains  []repository.Chain
 	orphans []orphans
 	inLog   int              // index of the newest chain that the log names
 	keep    []int            // how many increments stay of each
@@ -267,8 +278,8 @@ type prune struct {
 
 // understand returns an error when the log cannot be read whole, or when its newest chain cannot be used: the older
 // ones may be the last that are good then.
-func (p *prune) understand(others []Problem) error {
-	past := p.repo.past
+func (p *prune) understand(others []repository.Problem) error {
+	past := p.past
 	if len(past.Problems) > 0 {
 		return past.Problems[0]
 	}
@@ -276,7 +287,7 @@ func (p *prune) understand(others []Problem) error {
 		return nil
 	}
 	newest := past.Increments[len(past.Increments)-1].Entry.Data.Chain
-	if p.inLog = p.newestOfLog(); p.inLog < 0 || p.chains[p.inLog].entry().Data.Chain != newest {
+	if p.inLog = p.newestOfLog(); p.inLog < 0 || firstEntry(p.chains[p.inLog].Increments).Data.Chain != newest {
 		err := error(fault.New(fault.Gap, "it is missing"))
 		for _, problem := range others { // the file that is missing, and not those behind it
 			if fault.Next(problem) != "" {
@@ -289,7 +300,7 @@ func (p *prune) understand(others []Problem) error {
 }
 
 // newest returns the stamps of the newest chains.
-func (p *prune) newest() (stamps []Stamp) {
+func (p *prune) newest() (stamps []repository.Stamp) {
 	for i, c := range p.chains {
 		if p.isNewest(i) {
 			stamps = append(stamps, c.Stamp)
@@ -300,8 +311,8 @@ func (p *prune) newest() (stamps []Stamp) {
 
 // proveNewest returns the first fault of the newest chain and its blobs, by stored sizes and hashes.
 func (p *prune) proveNewest(ctx context.Context) error {
-	v := newVerifier(p.repo, VerifyOptions{Quick: true, Jobs: p.Jobs, Progress: p.Progress}, &VerifyResult{})
-	var newest []Chain
+	v := newVerifier(p.repo, p.past, VerifyOptions{Quick: true, Jobs: p.Jobs, Progress: p.Progress}, &VerifyResult{})
+	var newest []repository.Chain
 	for i, c := range p.chains {
 		if p.isNewest(i) {
 			newest = append(newest, c)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -146,23 +148,23 @@ func longestPause(moments []time.Time) time.Duration {
 
 // nothingIsOld reports whether every chain stays, as far as the names of the files tell. Increments without a file are
 // no moments then, so that a chain may go a little later.
-func (p *prune) nothingIsOld(r *Repository) bool {
-	if p.Orphans || p.Quarantine != (Age{}) && (p.Local != "" || len(r.quarantined) > 0) {
+func (p *prune) nothingIsOld(r *repository.Repository) bool {
+	if p.Orphans || p.Quarantine != (Age{}) && (p.Local != "" || len(r.QuarantineDirs()) > 0) {
 		return false
 	}
-	data := make(map[Stamp]bool)
+	files, data := r.Files(), make(map[repository.Stamp]bool)
 	var moments []time.Time
-	for _, f := range slices.Backward(r.files) {
+	for _, f := range slices.Backward(files) {
 		data[f.Stamp], moments = true, append(moments, f.Stamp.Time())
 	}
-	if slices.ContainsFunc(r.names, func(name string) bool {
-		return strings.HasSuffix(name, blobsExt) && !data[StampOf(name)]
+	if slices.ContainsFunc(r.Names(), func(name string) bool {
+		return strings.HasSuffix(name, layout.BlobsExt) && !data[repository.StampOf(name)]
 	}) {
 		return false // a run may have died that was removing blobs
 	}
 	kept, newest, stays := p.Keep.keeps(moments), true, false
-	for i, f := range slices.Backward(r.files) {
-		stays = stays || newest || len(kept[len(r.files)-1-i]) > 0
+	for i, f := range slices.Backward(files) {
+		stays = stays || newest || len(kept[len(files)-1-i]) > 0
 		if !stays && (p.CutChains || f.Kind == history.Full) {
 			return false
 		}
@@ -176,16 +178,16 @@ func (p *prune) nothingIsOld(r *Repository) bool {
 // newestOfLog returns the index of the newest chain that the log names, -1 for none.
 func (p *prune) newestOfLog() int {
 	for i, c := range slices.Backward(p.chains) {
-		if c.entry() != nil {
+		if firstEntry(c.Increments) != nil {
 			return i
 		}
 	}
 	return -1
 }
 
-// entry returns the first entry of a chain, nil when repozo alone has written it.
-func (c Chain) entry() *history.Record {
-	for _, inc := range c.Increments {
+// firstEntry returns the first entry of some increments, nil when repozo alone has written them.
+func firstEntry(incs []repository.Increment) *history.Record {
+	for _, inc := range incs {
 		if inc.Entry != nil {
 			return inc.Entry
 		}
@@ -222,7 +224,7 @@ func (p *prune) kept() [][]string {
 }
 
 // decide fills keep and the result.
-func (p *prune) decide(standbys []StandbyStatus) {
+func (p *prune) decide(standbys []repository.StandbyStatus) {
 	kept := p.kept()
 	for i, c := range slices.Backward(p.chains) {
 		d := PrunedChain{Chain: c.Stamp, First: c.Increments[0].Stamp.Time(), Last: c.Last().Stamp.Time(),
@@ -272,11 +274,11 @@ func (p *prune) decide(standbys []StandbyStatus) {
 }
 
 // standbys returns the standbys that follow the repository and have applied something.
-func (p *prune) standbys(ctx context.Context) (all []StandbyStatus, err error) {
+func (p *prune) standbys(ctx context.Context) (all []repository.StandbyStatus, err error) {
 	if p.IgnoreStandbys {
 		return nil, nil
 	}
-	statuses, problems, err := ReadStandbyStatuses(ctx, p.repo.src)
+	statuses, problems, err := repository.ReadStandbyStatuses(ctx, p.repo.Source())
 	if err == nil && len(problems) > 0 {
 		err = problems[0]
 	}
@@ -285,7 +287,7 @@ func (p *prune) standbys(ctx context.Context) (all []StandbyStatus, err error) {
 			Keeping("nothing was removed").Remedy("mend or remove that status; or give --ignore-standbys")
 	}
 	for _, s := range statuses {
-		if s.Role == roleStandby && s.Entry != (history.Ref{}) {
+		if s.IsStandby() && s.Entry != (history.Ref{}) {
 			all = append(all, s)
 		}
 	}
@@ -301,7 +303,7 @@ func (p *prune) goes(name history.Name) bool {
 		}
 	}
 	for i, c := range slices.Backward(p.chains) {
-		if first := c.entry(); first == nil || name.Compare(first.Name) < 0 {
+		if first := firstEntry(c.Increments); first == nil || name.Compare(first.Name) < 0 {
 			continue
 		}
 		if p.keep[i] == 0 {
@@ -310,7 +312,7 @@ func (p *prune) goes(name history.Name) bool {
 		if p.keep[i] == len(c.Increments) {
 			return false
 		}
-		next := Chain{Increments: c.Increments[p.keep[i]:]}.entry()
+		next := firstEntry(c.Increments[p.keep[i]:])
 		return next != nil && name.Compare(next.Name) >= 0
 	}
 	return false // before every chain
@@ -324,12 +326,12 @@ func (p *prune) loose() (files []string) {
 				continue
 			}
 			files = append(files, inc.File)
-			if index := string(inc.Stamp) + indexExt; p.repo.has(index) {
+			if index := string(inc.Stamp) + layout.IndexExt; p.repo.Has(index) {
 				files = append(files, index)
 			}
 		}
-		if p.keep[i] == 0 && p.repo.has(string(c.Stamp)+datExt) {
-			files = append(files, string(c.Stamp)+datExt)
+		if p.keep[i] == 0 && p.repo.Has(string(c.Stamp)+layout.DatExt) {
+			files = append(files, string(c.Stamp)+layout.DatExt)
 		}
 	}
 	return files
@@ -338,9 +340,9 @@ func (p *prune) loose() (files []string) {
 // keepsUnlisted reports whether an increment stays that has no list, so that it may name any blob: repozo made it, or
 // others have removed the list.
 func (p *prune) keepsUnlisted() bool {
-	lost := func(inc Increment) bool {
+	lost := func(inc repository.Increment) bool {
 		list := inc.Entry.Data.Blobs
-		return list != nil && !p.repo.has(list.File)
+		return list != nil && !p.repo.Has(list.File)
 	}
 	for _, o := range p.orphans {
 		if o.stays != "" && slices.ContainsFunc(o.incs, lost) {
@@ -348,7 +350,7 @@ func (p *prune) keepsUnlisted() bool {
 		}
 	}
 	for i, c := range p.chains {
-		if slices.ContainsFunc(c.Increments[:p.keep[i]], func(inc Increment) bool {
+		if slices.ContainsFunc(c.Increments[:p.keep[i]], func(inc repository.Increment) bool {
 			return inc.Entry == nil || lost(inc)
 		}) {
 			return true

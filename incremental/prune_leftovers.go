@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/blobstore"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/kernel"
 )
@@ -18,13 +21,13 @@ import (
 // orphans are the increments of a chain that cannot be recovered, because others have removed a part before them, such
 // as a find -mtime.
 type orphans struct {
-	of    Stamp // of the chain that can be recovered up to there; "": none of it can
-	incs  []Increment
+	of    repository.Stamp // of the chain that can be recovered up to there; "": none of it can
+	incs  []repository.Increment
 	stays string // why; "": they go
 }
 
 func (o orphans) has(name history.Name) bool {
-	_, found := slices.BinarySearchFunc(o.incs, name, func(inc Increment, n history.Name) int {
+	_, found := slices.BinarySearchFunc(o.incs, name, func(inc repository.Increment, n history.Name) int {
 		return inc.Entry.Name.Compare(n)
 	})
 	return found
@@ -47,9 +50,9 @@ func (o orphans) result() PrunedChain {
 }
 
 // findOrphans finds the orphans of each chain of the log.
-func (p *prune) findOrphans(ctx context.Context, standbys []StandbyStatus) error {
-	whole := make(map[history.Name]*Chain) // by the entries that can be recovered
-	chains := make(map[history.Name]*Chain)
+func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbyStatus) error {
+	whole := make(map[history.Name]*repository.Chain) // by the entries that can be recovered
+	chains := make(map[history.Name]*repository.Chain)
 	for i := range p.chains {
 		for _, inc := range p.chains[i].Increments {
 			if inc.Entry != nil {
@@ -57,8 +60,8 @@ func (p *prune) findOrphans(ctx context.Context, standbys []StandbyStatus) error
 			}
 		}
 	}
-	strange := p.repo.unpublished(ctx, p.chains)
-	for rest := p.repo.past.Increments; len(rest) > 0; {
+	strange := p.repo.Unpublished(ctx, p.chains)
+	for rest := p.past.Increments; len(rest) > 0; {
 		name, n := rest[0].Entry.Data.Chain, 0
 		o := orphans{}
 		for ; n < len(rest) && rest[n].Entry.Data.Chain == name; n++ {
@@ -84,8 +87,8 @@ func (p *prune) findOrphans(ctx context.Context, standbys []StandbyStatus) error
 
 // mayBeOfUse returns why orphans of a chain that ends there stay, "" when nothing can be recovered from them: the part
 // before them is really missing, and is not in the repository under another name.
-func (p *prune) mayBeOfUse(ctx context.Context, incs []Increment, end int64, strange []string,
-	standbys []StandbyStatus) (why string, err error) {
+func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end int64, strange []string,
+	standbys []repository.StandbyStatus) (why string, err error) {
 	if !p.Orphans {
 		return "incomplete: see --orphans", nil
 	}
@@ -94,12 +97,12 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []Increment, end int64, str
 			return "standby " + s.Host, nil
 		}
 	}
-	lost := make(map[Stamp]bool)
+	lost := make(map[repository.Stamp]bool)
 	for _, inc := range incs {
-		there := p.repo.has(inc.File)
+		there := p.repo.Has(inc.File)
 		if !there {
 			lost[inc.Stamp] = true
-			f, err := p.repo.src.Open(ctx, inc.File)
+			f, err := p.repo.Source().Open(ctx, inc.File)
 			if err == nil {
 				f.Close() // the listing was not complete
 			} else if !errors.Is(err, fs.ErrNotExist) {
@@ -111,8 +114,8 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []Increment, end int64, str
 			strange = append(strange, inc.File)
 		}
 	}
-	for _, name := range p.repo.names {
-		if lost[StampOf(name)] && !isOurs(name) {
+	for _, name := range p.repo.Names() {
+		if lost[repository.StampOf(name)] && !repository.IsKnownName(name) {
 			strange = append(strange, name)
 		}
 	}
@@ -125,12 +128,12 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []Increment, end int64, str
 // unlistedBlobs adds the blobs that no list names to what is removed. Those of later transactions, and young files,
 // may be of an increment that is on its way here.
 func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
-	past := p.repo.past
-	if r.keepBlobs || len(past.Increments) == 0 || len(p.repo.unpublished(ctx, p.chains)) > 0 {
+	past := p.past
+	if r.keepBlobs || len(past.Increments) == 0 || len(p.repo.Unpublished(ctx, p.chains)) > 0 {
 		return ctx.Err() // what repozo made has no list
 	}
-	incs := slices.DeleteFunc(slices.Concat(past.Increments, past.Stale), func(inc Increment) bool {
-		return inc.Entry.Data.Blobs != nil && !p.repo.has(inc.Entry.Data.Blobs.File) || r.unreadable[inc.Entry.Name]
+	incs := slices.DeleteFunc(slices.Concat(past.Increments, past.Stale), func(inc repository.Increment) bool {
+		return inc.Entry.Data.Blobs != nil && !p.repo.Has(inc.Entry.Data.Blobs.File) || r.unreadable[inc.Entry.Name]
 	})
 	lists, err := r.allLists(ctx, incs)
 	if err != nil {
@@ -143,17 +146,17 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 		}
 		n++
 	}
-	known := make([]knownBlob, 0, n) // a slice that grows would take twice the memory
+	known := make([]blobstore.Expected, 0, n) // a slice that grows would take twice the memory
 	for b, err := range lists {
 		if err != nil {
 			return err
 		}
-		known = append(known, knownBlob{b.ID, settled})
+		known = append(known, blobstore.Ignore(b.ID))
 	}
-	return compareStore(ctx, p.repo.src, known, nil, func(name string, e fs.DirEntry) {
-		tid, err := tidOfBlob(e)
+	return blobstore.Compare(ctx, p.repo.Source(), known, nil, func(name string, e fs.DirEntry) {
+		tid, err := blobstore.TIDOf(e)
 		changed, size := lastChange(e)
-		if err == nil && !past.isAhead(tid) && p.now.Sub(changed) > 24*time.Hour {
+		if err == nil && !past.EndsBefore(tid) && p.now.Sub(changed) > 24*time.Hour {
 			r.others, r.bytes, r.blobs = append(r.others, name), r.bytes+size, r.blobs+1
 		}
 	})
@@ -163,15 +166,15 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 // since when, also for the next run if this one dies. A part of the history that is younger proves that the clock was
 // wrong. A directory with a file of somebody else stays.
 func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) error {
-	for _, dir := range p.repo.quarantined {
-		since, err := ParseStamp(strings.TrimPrefix(dir, quarantineDir))
+	for _, dir := range p.repo.QuarantineDirs() {
+		since, err := repository.ParseStamp(strings.TrimPrefix(dir, layout.QuarantinePrefix))
 		if err != nil || !since.Time().Before(until) {
 			continue
 		}
 		var files []string
 		size, others, dirs := int64(0), 0, []string{""}
 		for i := 0; i < len(dirs); i++ {
-			entries, err := p.repo.src.List(ctx, path.Join(dir, dirs[i]))
+			entries, err := p.repo.Source().List(ctx, path.Join(dir, dirs[i]))
 			if err != nil {
 				return err
 			}
@@ -182,7 +185,8 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 				switch {
 				case err == nil && ours && fi.Mode().IsRegular() && (isPassing || fi.ModTime().Before(until)):
 					files, size = append(files, path.Join(dir, name)), size+fi.Size()
-				case i == 0 && e.IsDir() && slices.Contains(append(HistoryDirs(), standbyDir, drillsDir), name):
+				case i == 0 && e.IsDir() && slices.Contains(append(repository.HistoryDirs(), layout.StandbyDir,
+					layout.DrillsDir), name):
 					dirs = append(dirs, name)
 				default:
 					others++
@@ -207,10 +211,10 @@ func origin(name string) (ours, isPassing bool) {
 	switch strings.TrimSuffix(dir, "/") {
 	case "":
 		isLock := strings.HasPrefix(file, "zodbrepl.")
-		return isLock || StampOf(file) != "", isLock
-	case drillsDir:
-		return StampOf(file) != "", true
-	case hintsDir:
+		return isLock || repository.StampOf(file) != "", isLock
+	case layout.DrillsDir:
+		return repository.StampOf(file) != "", true
+	case layout.HintsDir:
 		return true, true
 	}
 	return true, false
@@ -227,7 +231,7 @@ func (p *prune) expired(ctx context.Context, r *removal) error {
 		return err
 	}
 	look := func(dir string) error {
-		entries, err := p.repo.src.List(ctx, dir)
+		entries, err := p.repo.Source().List(ctx, dir)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -242,8 +246,8 @@ func (p *prune) expired(ctx context.Context, r *removal) error {
 		return err
 	}
 	err := look("")
-	for part := range parts(nil, true) {
-		err = errors.Join(err, look(part.dir))
+	for dir := range blobstore.Dirs {
+		err = errors.Join(err, look(dir))
 	}
 	return err
 }

@@ -11,6 +11,9 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
 
@@ -23,7 +26,7 @@ func (w *world) orphans() (PruneResult, error) {
 }
 
 // threeChains makes three chains of three increments, each with a blob.
-func threeChains(t *testing.T) (w *blobWorld, incs []Increment) {
+func threeChains(t *testing.T) (w *blobWorld, incs []repository.Increment) {
 	w = newBlobWorld(t)
 	for range 3 {
 		w.commit(5001)
@@ -47,7 +50,7 @@ func TestWhatOthersLeaveOfAChainGoesOnRequest(t *testing.T) {
 			w, incs := threeChains(t)
 			lost := incs[c.lost]
 			require.NoError(t, os.Remove(w.repo.Path(lost.File)))
-			require.NoError(t, os.RemoveAll(w.repo.Path(string(lost.Stamp)+datExt)))
+			require.NoError(t, os.RemoveAll(w.repo.Path(string(lost.Stamp)+layout.DatExt)))
 			_, err := Verify(t.Context(), w.repo, VerifyOptions{})
 			require.ErrorIs(t, err, fault.Gap)
 			require.Contains(t, fault.Next(err), "zodbrepl prune -r "+string(w.repo)+" --orphans")
@@ -71,11 +74,11 @@ func TestWhatOthersLeaveOfAChainGoesOnRequest(t *testing.T) {
 // The newest chain may have lost a part, too: repozo -k removes all others, also those that the log names. The advice
 // then helps in its order.
 func TestWhatOthersLeaveOfTheNewestChainGoesAfterABackup(t *testing.T) {
-	for name, lose := range map[string]func(*blobWorld, []Increment){
-		"the full":  func(w *blobWorld, incs []Increment) { w.remove(incs[6]) },
-		"a delta":   func(w *blobWorld, incs []Increment) { w.remove(incs[7]) },
-		"the last":  func(w *blobWorld, incs []Increment) { w.remove(incs[8]) },
-		"all of it": func(w *blobWorld, incs []Increment) { w.remove(incs...) },
+	for name, lose := range map[string]func(*blobWorld, []repository.Increment){
+		"the full":  func(w *blobWorld, incs []repository.Increment) { w.remove(incs[6]) },
+		"a delta":   func(w *blobWorld, incs []repository.Increment) { w.remove(incs[7]) },
+		"the last":  func(w *blobWorld, incs []repository.Increment) { w.remove(incs[8]) },
+		"all of it": func(w *blobWorld, incs []repository.Increment) { w.remove(incs...) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, incs := threeChains(t)
@@ -92,34 +95,34 @@ func TestWhatOthersLeaveOfTheNewestChainGoesAfterABackup(t *testing.T) {
 	}
 }
 
-func (w *blobWorld) remove(incs ...Increment) {
+func (w *blobWorld) remove(incs ...repository.Increment) {
 	for _, inc := range incs {
 		require.NoError(w.t, os.Remove(w.repo.Path(inc.File)))
 	}
 }
 
 func TestOrphansStayWhileTheyMayBeOfUse(t *testing.T) {
-	for name, change := range map[string]func(w *blobWorld, full, delta Increment) error{
-		"the file has another name": func(w *blobWorld, full, _ Increment) error {
+	for name, change := range map[string]func(w *blobWorld, full, delta repository.Increment) error{
+		"the file has another name": func(w *blobWorld, full, _ repository.Increment) error {
 			return os.Rename(w.repo.Path(full.File), w.repo.Path(full.File+".away"))
 		},
-		"it was uncompressed": func(w *blobWorld, full, _ Increment) error {
-			return os.Rename(w.repo.Path(full.File), w.repo.Path(string(full.Stamp)+fullExt))
+		"it was uncompressed": func(w *blobWorld, full, _ repository.Increment) error {
+			return os.Rename(w.repo.Path(full.File), w.repo.Path(string(full.Stamp)+layout.FullExt))
 		},
-		"it is a link to another disk": func(w *blobWorld, full, _ Increment) error {
+		"it is a link to another disk": func(w *blobWorld, full, _ repository.Increment) error {
 			away := filepath.Join(w.t.TempDir(), "full")
 			if err := os.Rename(w.repo.Path(full.File), away); err != nil {
 				return err
 			}
 			return os.Symlink(away, w.repo.Path(full.File))
 		},
-		"a standby has the part that is missing": func(w *blobWorld, full, delta Increment) error {
-			status := StandbyStatus{Node: uuid.NewString(), Host: "bms3", Data: "/srv/Data.fs", Epoch: 1,
-				Lineage: full.Entry.Lineage, Role: roleStandby, Boundary: delta.Boundary(), Condition: "current"}
+		"a standby has the part that is missing": func(w *blobWorld, full, delta repository.Increment) error {
+			status := repository.StandbyStatus{Node: uuid.NewString(), Host: "bms3", Data: "/srv/Data.fs", Epoch: 1,
+				Lineage: full.Entry.Lineage, Role: "standby", Boundary: delta.Boundary(), Condition: "current"}
 			if err := os.Remove(w.repo.Path(full.File)); err != nil {
 				return err
 			}
-			return WriteStandbyStatus(w.t.Context(), w.repo, status)
+			return repository.WriteStandbyStatus(w.t.Context(), w.repo, status)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -153,12 +156,12 @@ func TestNoBlobGoesThatAListWithoutAnEntryHas(t *testing.T) {
 	for _, inc := range incs[3:6] {
 		require.NoError(t, os.Remove(w.repo.Path(inc.Entry.Name.Path())))
 	}
-	before := names(t, w.repo, blobsExt)
+	before := names(t, w.repo, layout.BlobsExt)
 	blobs, err := filepath.Glob(w.repo.Path("blobs/*/*"))
 	require.NoError(t, err)
 	_, err = w.orphans()
 	require.NoError(t, err)
-	require.Subset(t, before, names(t, w.repo, blobsExt))
+	require.Subset(t, before, names(t, w.repo, layout.BlobsExt))
 	for _, inc := range incs[3:6] {
 		require.FileExists(t, w.repo.Path(inc.File))
 	}
@@ -190,11 +193,11 @@ func TestBlobsThatNoListNamesGo(t *testing.T) {
 
 func TestFilesInQuarantineHaveAnAge(t *testing.T) {
 	w, incs := threeChains(t)
-	_, err := Quarantine(t.Context(), w.repo, incs[8].File)
+	_, err := repository.Quarantine(t.Context(), w.repo, incs[8].File)
 	require.NoError(t, err)
 	w.commit(5001)
 	w.backup(w.blobs, full)
-	odd := w.repo.Path(blob.Store.Path(5001, 1) + quarantineExt)
+	odd := w.repo.Path(blob.Store.Path(5001, 1) + durable.QuarantineSuffix)
 	require.NoError(t, os.WriteFile(odd, nil, 0o644))
 	after := func(days int) PruneResult {
 		res, err := w.keepLast(0, func(o *PruneOptions) {
@@ -208,20 +211,20 @@ func TestFilesInQuarantineHaveAnAge(t *testing.T) {
 	require.FileExists(t, odd)
 	require.Equal(t, 2, after(91).Expired)
 	require.NoFileExists(t, odd)
-	require.Empty(t, names(t, w.repo, quarantineExt))
+	require.Empty(t, names(t, w.repo, durable.QuarantineSuffix))
 }
 
 // repozo's index of an increment goes with it.
 func TestAPruneRemovesTheIndexes(t *testing.T) {
 	w, incs := threeChains(t)
 	for _, inc := range incs {
-		require.NoError(t, os.WriteFile(w.repo.Path(string(inc.Stamp)+indexExt), nil, 0o644))
+		require.NoError(t, os.WriteFile(w.repo.Path(string(inc.Stamp)+layout.IndexExt), nil, 0o644))
 	}
 	_, err := w.keepLast(1)
 	require.NoError(t, err)
-	left := names(t, w.repo, indexExt)
+	left := names(t, w.repo, layout.IndexExt)
 	require.Len(t, left, 3)
-	require.Equal(t, incs[6].Stamp, StampOf(left[0]))
+	require.Equal(t, incs[6].Stamp, repository.StampOf(left[0]))
 	require.Equal(t, history.Full, incs[6].Kind)
 }
 

@@ -9,10 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 )
 
 // packedChains makes three chains, each with a blob that no other lists.
-func packedChains(t *testing.T) (w *blobWorld, incs []Increment, blobs []string) {
+func packedChains(t *testing.T) (w *blobWorld, incs []repository.Increment, blobs []string) {
 	w = newBlobWorld(t)
 	w.commit(5002) // it shows that the chains are of one database
 	for range 3 {

@@ -13,14 +13,15 @@ import (
 	"pgregory.net/rapid"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/testkit"
 )
 
 // pruned is a repository that is about to be pruned, and what must stay of it.
 type pruned struct {
 	*world
-	moments []Increment // that can be recovered, the oldest first
-	newest  int         // index of the first of the newest chain
+	moments []repository.Increment // that can be recovered, the oldest first
+	newest  int                    // index of the first of the newest chain
 	keep    Keep
 }
 
@@ -84,10 +85,10 @@ func TestAPruneKeepsWhatItMust(t *testing.T) {
 		needed := len(all)
 		if rapid.IntRange(0, 2).Draw(rt, "a standby") == 0 {
 			needed = rapid.IntRange(0, len(all)-1).Draw(rt, "has applied") + 1
-			status := StandbyStatus{Node: uuid.NewString(), Host: "bms3", Data: "/srv/Data.fs", Epoch: 1,
-				Lineage: all[0].Entry.Lineage, Role: roleStandby, Boundary: all[needed-1].Boundary(),
+			status := repository.StandbyStatus{Node: uuid.NewString(), Host: "bms3", Data: "/srv/Data.fs", Epoch: 1,
+				Lineage: all[0].Entry.Lineage, Role: "standby", Boundary: all[needed-1].Boundary(),
 				Condition: "current"}
-			require.NoError(t, WriteStandbyStatus(t.Context(), p.repo, status))
+			require.NoError(t, repository.WriteStandbyStatus(t.Context(), p.repo, status))
 		}
 		word := func(name string) int { return rapid.SampledFrom([]int{0, 0, 0, 1, 2}).Draw(rt, name) }
 		p.keep = Keep{Last: 1 + word("last"), Daily: word("daily"), Monthly: word("monthly"), Yearly: word("yearly"),

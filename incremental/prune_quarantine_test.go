@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/testkit"
 )
 
@@ -27,19 +29,19 @@ func (e elsewhere) Open(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
 // begunAnew makes a repository with a chain of now, and one in a directory of quarantine, both with the same blob.
-func begunAnew(t *testing.T) (w *blobWorld, dir string, old []Increment) {
+func begunAnew(t *testing.T) (w *blobWorld, dir string, old []repository.Increment) {
 	w = newBlobWorld(t)
 	w.commit(5001)
 	w.backup(w.blobs, full)
 	old = incrementsOf(t, w.repo)
-	dir = QuarantineDir(time.Now())
-	for _, from := range HistoryDirs() {
+	dir = repository.QuarantineDir(time.Now())
+	for _, from := range repository.HistoryDirs() {
 		entries, err := w.repo.List(t.Context(), from)
 		if from != "journal" && from != "pruned" {
 			require.NoError(t, err)
 		}
 		for _, e := range entries {
-			if name := filepath.Join(from, e.Name()); from != "" || StampOf(name) != "" {
+			if name := filepath.Join(from, e.Name()); from != "" || repository.StampOf(name) != "" {
 				require.NoError(t, w.repo.Rename(t.Context(), name, filepath.Join(dir, name)))
 			}
 		}
@@ -79,7 +81,7 @@ func TestADirectoryInQuarantineStaysWhileItMayBeOfUse(t *testing.T) {
 	for name, change := range map[string]func(w *blobWorld, dir string) error{
 		"it is all that there is": func(w *blobWorld, dir string) error {
 			for _, inc := range incrementsOf(w.t, w.repo) {
-				names := []string{inc.File, string(inc.Stamp) + datExt, inc.Entry.Name.Path()}
+				names := []string{inc.File, string(inc.Stamp) + layout.DatExt, inc.Entry.Name.Path()}
 				if err := w.repo.Remove(w.t.Context(), names...); err != nil {
 					return err
 				}
@@ -87,7 +89,7 @@ func TestADirectoryInQuarantineStaysWhileItMayBeOfUse(t *testing.T) {
 			return nil
 		},
 		"the clock was wrong": func(w *blobWorld, dir string) error {
-			return os.Rename(w.repo.Path(dir), w.repo.Path(QuarantineDir(time.Now().AddDate(-9, 0, 0))))
+			return os.Rename(w.repo.Path(dir), w.repo.Path(repository.QuarantineDir(time.Now().AddDate(-9, 0, 0))))
 		},
 		"somebody has put a directory there": func(w *blobWorld, dir string) error {
 			return os.Mkdir(w.repo.Path(dir+"/mine"), 0o755)
@@ -96,7 +98,8 @@ func TestADirectoryInQuarantineStaysWhileItMayBeOfUse(t *testing.T) {
 			return os.WriteFile(w.repo.Path(dir+"/notes.txt"), nil, 0o644)
 		},
 		"somebody has put a file to the drills": func(w *blobWorld, dir string) error {
-			require.NoError(w.t, WriteDrill(w.t.Context(), backend.Dir(w.repo.Path(dir)), Drill{Started: time.Now()}))
+			require.NoError(w.t, repository.WriteDrill(w.t.Context(), backend.Dir(w.repo.Path(dir)),
+				repository.Drill{Started: time.Now()}))
 			return os.WriteFile(w.repo.Path(dir+"/drills/notes.txt"), nil, 0o644)
 		},
 	} {

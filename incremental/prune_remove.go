@@ -13,6 +13,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/blobstore"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -25,7 +28,8 @@ import (
 //	           has; then lists; and at last the entries, which tell what they are
 type removal struct {
 	place backend.Place
-	repo  *Repository // whose Past was read
+	repo  *repository.Repository
+	past  *repository.Past // of repo
 	log   *slog.Logger
 
 	keepBlobs bool // it is not known which blobs the increments name that stay
@@ -33,7 +37,7 @@ type removal struct {
 	unreadable map[history.Name]bool
 
 	names  []history.Name
-	listed []Increment // of them
+	listed []repository.Increment // of them
 	loose  []string
 	others []string // files that nothing names
 	dirs   []string // of them, empty then
@@ -45,13 +49,13 @@ type removal struct {
 // files. The entry that begins an epoch and the one that closes it are small, and stay: they tell who was the master.
 func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose []string) error {
 	r.loose = loose
-	listing := r.repo.past.Listing
+	listing := r.past.Listing
 	for i, name := range listing.Entries {
 		if name.Number == 0 || !goes(name) && !listing.Removed(name) {
 			continue
 		}
 		last := i == len(listing.Entries)-1 || listing.Entries[i+1].Epoch > name.Epoch
-		e, err := r.repo.log.Read(ctx, name)
+		e, err := r.repo.Log().Read(ctx, name)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), err == nil && last && e.Kind.Closes():
 			continue
@@ -61,7 +65,7 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 		r.names = append(r.names, name)
 		if err == nil && e.Data != nil {
 			e.Bytes = nil // as in Past
-			inc, err := IncrementOf(e)
+			inc, err := repository.IncrementOf(e)
 			if err != nil {
 				return err
 			}
@@ -83,10 +87,10 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 // search begins with. If the increment of such a list goes, the blobs that only this list has stay until they are
 // removed as orphans. While the increment stays, all blobs do.
 func (r *removal) findUnreadable(ctx context.Context, goes func(history.Name) bool) removal {
-	again := removal{place: r.place, repo: r.repo, log: r.log, keepBlobs: r.keepBlobs,
+	again := removal{place: r.place, repo: r.repo, past: r.past, log: r.log, keepBlobs: r.keepBlobs,
 		unreadable: make(map[history.Name]bool)}
-	for _, inc := range slices.Concat(r.repo.past.Increments, r.repo.past.Stale) {
-		err := CheckBlobs(ctx, r.repo.src, inc)
+	for _, inc := range slices.Concat(r.past.Increments, r.past.Stale) {
+		err := repository.CheckBlobs(ctx, r.repo.Source(), inc)
 		if errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
 			return removal{}
 		}
@@ -95,7 +99,7 @@ func (r *removal) findUnreadable(ctx context.Context, goes func(history.Name) bo
 		}
 		name := inc.Entry.Name
 		again.unreadable[name] = true
-		if !goes(name) && !r.repo.past.Listing.Removed(name) {
+		if !goes(name) && !r.past.Listing.Removed(name) {
 			again.keepBlobs = true
 		}
 		r.log.Warn("a list of blobs cannot be read: blobs that it may name stay", "err", err, "next",
@@ -110,19 +114,19 @@ func (r *removal) empty() bool { return len(r.names)+len(r.loose)+len(r.others)+
 func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 	none := func(func(blob.Blob, error) bool) {}
 	going := make(map[history.Name]bool)
-	var theirs, others []Increment
+	var theirs, others []repository.Increment
 	for _, inc := range r.listed {
 		going[inc.Entry.Name] = true
 		list := inc.Entry.Data.Blobs
 		// Without the list, a run died behind this step.
-		if list != nil && r.repo.has(list.File) && !r.unreadable[inc.Entry.Name] {
+		if list != nil && r.repo.Has(list.File) && !r.unreadable[inc.Entry.Name] {
 			theirs = append(theirs, inc)
 		}
 	}
 	if len(theirs) == 0 || r.keepBlobs {
 		return none
 	}
-	for _, inc := range slices.Concat(r.repo.past.Increments, r.repo.past.Stale) {
+	for _, inc := range slices.Concat(r.past.Increments, r.past.Stale) {
 		if !going[inc.Entry.Name] {
 			others = append(others, inc)
 		}
@@ -131,42 +135,42 @@ func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 	if err != nil {
 		return func(yield func(blob.Blob, error) bool) { yield(blob.Blob{}, err) }
 	}
-	return blob.InStore(blob.Without(AllBlobs(ctx, r.repo.src, theirs), kept))
+	return blob.InStore(blob.Without(repository.AllBlobs(ctx, r.repo.Source(), theirs), kept))
 }
 
 // allLists yields the blobs that increments list, and those of lists without an entry, as far as these are good: they
 // are of increments that are on their way here or in quarantine, or a run has left them that died or failed.
-func (r *removal) allLists(ctx context.Context, incs []Increment) (iter.Seq2[blob.Blob, error], error) {
-	entries, err := r.repo.src.List(ctx, hintsDir)
+func (r *removal) allLists(ctx context.Context, incs []repository.Increment) (iter.Seq2[blob.Blob, error], error) {
+	entries, err := r.repo.Source().List(ctx, layout.HintsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	var names []string
 	for _, e := range entries {
-		if strings.Contains(e.Name(), blobsExt+".") {
-			names = append(names, hintsDir+"/"+e.Name())
+		if strings.Contains(e.Name(), layout.BlobsExt+".") {
+			names = append(names, layout.HintsDir+"/"+e.Name())
 		}
 	}
-	for _, dir := range r.repo.quarantined {
-		entries, err := r.repo.src.List(ctx, dir)
+	for _, dir := range r.repo.QuarantineDirs() {
+		entries, err := r.repo.Source().List(ctx, dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		for _, e := range entries {
-			if strings.HasSuffix(e.Name(), blobsExt) {
+			if strings.HasSuffix(e.Name(), layout.BlobsExt) {
 				names = append(names, dir+"/"+e.Name())
 			}
 		}
 	}
-	for _, name := range r.repo.names {
-		if strings.HasSuffix(name, blobsExt) && !r.repo.past.named[name] && !slices.Contains(r.loose, name) {
+	for _, name := range r.repo.Names() {
+		if strings.HasSuffix(name, layout.BlobsExt) && !r.past.Mentions(name) && !slices.Contains(r.loose, name) {
 			names = append(names, name)
 		}
 	}
-	lists := []iter.Seq2[blob.Blob, error]{AllBlobs(ctx, r.repo.src, incs)}
+	lists := []iter.Seq2[blob.Blob, error]{repository.AllBlobs(ctx, r.repo.Source(), incs)}
 	for _, name := range names {
 		lists = append(lists, func(yield func(blob.Blob, error) bool) {
-			f, err := r.repo.src.Open(ctx, name)
+			f, err := r.repo.Source().Open(ctx, name)
 			if err != nil {
 				return
 			}
@@ -185,7 +189,7 @@ func (r *removal) allLists(ctx context.Context, incs []Increment) (iter.Seq2[blo
 func (r *removal) run(ctx context.Context) error {
 	err := r.mark(ctx)
 	if isFull(err) { // a name may need room for its directory; the hint only saves work
-		if err = r.place.Remove(ctx, hintsDir+"/"+ownHint); err == nil {
+		if err = r.place.Remove(ctx, layout.HintsDir+"/"+ownHint); err == nil {
 			err = r.mark(ctx)
 		}
 	}
@@ -194,7 +198,7 @@ func (r *removal) run(ctx context.Context) error {
 	}
 	crashpoint.At(ctx, "marked")
 	data, lists := r.files()
-	unlisted := unlist(ctx, r.place, r.repo, data)
+	unlisted := r.repo.Unlist(ctx, r.place, data)
 	if unlisted != nil && !isFull(unlisted) {
 		return unlisted
 	}
@@ -203,14 +207,14 @@ func (r *removal) run(ctx context.Context) error {
 		return err
 	}
 	if unlisted != nil { // now there is room
-		if err := unlist(ctx, r.place, r.repo, data); err != nil {
+		if err := r.repo.Unlist(ctx, r.place, data); err != nil {
 			return err
 		}
 	}
 	drop := func(ctx context.Context, b blob.Blob) error {
 		return r.place.Remove(ctx, blob.Store.Path(b.OID, b.TID))
 	}
-	for _, err := range blob.Parallel(ctx, r.onlyTheirs(ctx), blobJobs, drop) {
+	for _, err := range blob.Parallel(ctx, r.onlyTheirs(ctx), blobstore.Jobs, drop) {
 		if err != nil {
 			return err
 		}
@@ -221,7 +225,7 @@ func (r *removal) run(ctx context.Context) error {
 		entries[i] = name.Path()
 	}
 	for _, names := range [][]string{lists, entries, r.others} {
-		if err := r.remove(ctx, blobJobs, names); err != nil {
+		if err := r.remove(ctx, blobstore.Jobs, names); err != nil {
 			return err
 		}
 	}
@@ -240,14 +244,14 @@ func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 func (r *removal) files() (data, lists []string) {
 	names := slices.Clone(r.loose)
 	for _, inc := range r.listed {
-		if index := string(inc.Stamp) + indexExt; r.repo.has(index) {
+		if index := string(inc.Stamp) + layout.IndexExt; r.repo.Has(index) {
 			names = append(names, index)
 		}
 		if !inc.Empty() {
 			names = append(names, inc.File)
 		}
 		if inc.Kind == history.Full {
-			names = append(names, string(inc.Stamp)+datExt)
+			names = append(names, string(inc.Stamp)+layout.DatExt)
 		}
 		if list := inc.Entry.Data.Blobs; list != nil {
 			names = append(names, list.File)
@@ -257,9 +261,9 @@ func (r *removal) files() (data, lists []string) {
 	names = slices.Compact(names) // the .dat of a full is before it
 	var fulls []string
 	for _, name := range names {
-		inc, increment := parseDataName(name)
+		inc, increment := repository.ParseFileName(name)
 		switch {
-		case strings.HasSuffix(name, blobsExt):
+		case strings.HasSuffix(name, layout.BlobsExt):
 			lists = append(lists, name)
 		case increment && inc.Kind == history.Delta:
 			data = append(data, name)
@@ -291,7 +295,7 @@ func (r *removal) remove(ctx context.Context, jobs int, names []string) error {
 func (r *removal) mark(ctx context.Context) error {
 	var gone []history.Range
 	for _, name := range r.names {
-		if r.repo.past.Listing.Removed(name) { // a run that died has named it
+		if r.past.Listing.Removed(name) { // a run that died has named it
 			continue
 		}
 		if n := len(gone); n > 0 && gone[n-1].Last.Next() == name {
@@ -302,10 +306,10 @@ func (r *removal) mark(ctx context.Context) error {
 	}
 	for _, entries := range slices.Backward(gone) { // a chain loses its end first
 		behind := history.Name{Epoch: entries.First.Epoch, Number: entries.First.Number - 1}
-		if err := MarkHole(ctx, r.place, behind); err != nil {
+		if err := repository.MarkHole(ctx, r.place, behind); err != nil {
 			return err
 		}
-		if err := r.place.Create(ctx, prunedDir+"/"+entries.String(), nil); err != nil {
+		if err := r.place.Create(ctx, layout.PrunedDir+"/"+entries.String(), nil); err != nil {
 			return err
 		}
 	}

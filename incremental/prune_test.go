@@ -17,6 +17,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -120,7 +122,7 @@ func (w *world) prune(rt *rapid.T, nth int) {
 // moments returns the increments of all chains, oldest first.
 func moments(t testing.TB, dir backend.Dir) (files []string) {
 	t.Helper()
-	l, err := List(t.Context(), dir)
+	l, err := repository.List(t.Context(), dir)
 	require.NoError(t, err)
 	for _, c := range l.Chains {
 		for _, inc := range c.Increments {
@@ -182,16 +184,16 @@ func TestAPruneLeavesWhatAStandbyNeeds(t *testing.T) {
 		w.grow(1)
 		incs = append(incs, w.backup())
 	}
-	behind := StandbyStatus{Node: uuid.NewString(), Host: "bms3", Data: "/srv/Data.fs", Lineage: incs[0].Lineage,
-		Epoch: 1, Role: roleStandby, Boundary: incs[2].Boundary, Condition: "current"}
-	require.NoError(t, WriteStandbyStatus(t.Context(), w.repo, behind))
+	behind := repository.StandbyStatus{Node: uuid.NewString(), Host: "bms3", Data: "/srv/Data.fs",
+		Lineage: incs[0].Lineage, Epoch: 1, Role: "standby", Boundary: incs[2].Boundary, Condition: "current"}
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), w.repo, behind))
 	res, err := w.keepLast(1)
 	require.NoError(t, err)
 	require.Equal(t, []int{2, 0, 0}, removed(res))
 	require.Equal(t, []string{"standby bms3"}, res.Chains[1].Reasons)
 
 	// What is not known counts as needed.
-	status := w.repo.Path(behind.name())
+	status := w.repo.Path(layout.StandbyDir + "/" + behind.Node)
 	require.NoError(t, os.WriteFile(status, []byte("{"), 0o644))
 	_, err = w.keepLast(1)
 	require.ErrorContains(t, err, "it is not known what the standbys need")
@@ -210,12 +212,14 @@ func removed(res PruneResult) (n []int) {
 
 // The older chains may be the last that are good.
 func TestNothingIsPrunedWhenTheNewestChainHasAFault(t *testing.T) {
-	for name, damage := range map[string]func(w *blobWorld, newest Increment){
-		"data":  func(w *blobWorld, inc Increment) { flip(t, w.repo.Path(inc.File)) },
-		"gone":  func(w *blobWorld, inc Increment) { require.NoError(t, os.Remove(w.repo.Path(inc.File))) },
-		"list":  func(w *blobWorld, inc Increment) { flip(t, w.repo.Path(inc.Entry.Data.Blobs.File)) },
-		"blobs": func(w *blobWorld, inc Increment) { require.NoError(t, os.RemoveAll(w.repo.Path("blobs/89"))) },
-		"entry": func(w *blobWorld, inc Increment) {
+	for name, damage := range map[string]func(w *blobWorld, newest repository.Increment){
+		"data": func(w *blobWorld, inc repository.Increment) { flip(t, w.repo.Path(inc.File)) },
+		"gone": func(w *blobWorld, inc repository.Increment) { require.NoError(t, os.Remove(w.repo.Path(inc.File))) },
+		"list": func(w *blobWorld, inc repository.Increment) { flip(t, w.repo.Path(inc.Entry.Data.Blobs.File)) },
+		"blobs": func(w *blobWorld, inc repository.Increment) {
+			require.NoError(t,
+				os.RemoveAll(w.repo.Path("blobs/89")))
+		}, "entry": func(w *blobWorld, inc repository.Increment) {
 			require.NoError(t, os.Truncate(w.repo.Path(inc.Entry.Name.Path()), 9))
 		},
 	} {
@@ -290,7 +294,7 @@ func TestAPruneCountsTheBytesOfChainsOfRepozo(t *testing.T) {
 	w.backup()
 	fi, err := os.Stat(w.repo.Path(file))
 	require.NoError(t, err)
-	l, err := List(t.Context(), w.repo)
+	l, err := repository.List(t.Context(), w.repo)
 	require.NoError(t, err)
 	require.Equal(t, fi.Size(), l.Chains[0].Increments[0].StoredSize)
 	res, err := w.keepLast(1, func(o *PruneOptions) { o.DryRun = true })
@@ -363,7 +367,7 @@ func (d fullDisk) Put(ctx context.Context, name string, from io.ReaderAt, size i
 
 func (d fullDisk) Remove(ctx context.Context, names ...string) error {
 	d.names.Store(true)
-	if StampOf(names[0]) != "" {
+	if repository.StampOf(names[0]) != "" {
 		d.bytes.Store(true)
 	}
 	return d.Dir.Remove(ctx, names...)

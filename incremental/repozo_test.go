@@ -1,7 +1,6 @@
 package incremental
 
 import (
-	"bytes"
 	"crypto/md5"
 	"crypto/sha256"
 	"encoding/hex"
@@ -19,6 +18,9 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -52,7 +54,7 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 			dir := backend.Dir(fixturetest.Copy(t, "repozo/"+name))
 			before := contents(t, dir)
 
-			repo, err := Open(t.Context(), dir)
+			repo, err := repository.Open(t.Context(), dir)
 			require.NoError(t, err)
 			chains, others, err := repo.Chains(t.Context())
 			require.NoError(t, err)
@@ -64,8 +66,9 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 					f := facts.Files[i]
 					i++
 					require.Equal(t, f.Dat, string(c.Stamp)+".dat")
-					require.Equal(t, Increment{Stamp: inc.Stamp, Kind: inc.Kind, File: f.File, Start: f.Start,
-						End: f.End, MD5: f.MD5, codec: inc.codec}, inc)
+					want, _ := repository.ParseFileName(f.File)
+					want.Start, want.End, want.MD5 = f.Start, f.End, f.MD5
+					require.Equal(t, want, inc)
 					require.Equal(t, strings.HasSuffix(f.File, "z"), inc.Codec() == "gzip")
 					require.Equal(t, f.Start == 0, inc.Kind == history.Full)
 				}
@@ -78,7 +81,7 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 			res, err = Verify(t.Context(), dir, VerifyOptions{Quick: true})
 			require.NoError(t, err)
 			require.True(t, res.OK)
-			l, err := List(t.Context(), dir)
+			l, err := repository.List(t.Context(), dir)
 			require.NoError(t, err)
 			require.Empty(t, l.Problems)
 			require.Len(t, l.Chains, len(chains))
@@ -128,7 +131,7 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, res.OK)
 			for name, what := range before {
-				if !strings.HasSuffix(name, datExt) {
+				if !strings.HasSuffix(name, layout.DatExt) {
 					require.Equal(t, what, contents(t, dir)[name], "repozo's files are not touched")
 				}
 			}
@@ -142,11 +145,11 @@ func (w *world) repozo(full bool) {
 	w.t.Helper()
 	w.now = w.now.Add(time.Hour)
 	raw, files := w.committed(), repozoFiles(w.t, w.repo)
-	name, from := string(StampAt(w.now))+".fsz", 0
-	chain := string(StampAt(w.now)) + datExt
+	name, from := string(repository.StampAt(w.now))+".fsz", 0
+	chain := string(repository.StampAt(w.now)) + layout.DatExt
 	if !full {
-		chain = string(StampOf(files[0])) + datExt
-		name, from = string(StampAt(w.now))+".deltafsz", len(repozoRecovers(w.t, w.repo))
+		chain = string(repository.StampOf(files[0])) + layout.DatExt
+		name, from = string(repository.StampAt(w.now))+".deltafsz", len(repozoRecovers(w.t, w.repo))
 	}
 	sum := md5.Sum(raw[from:])
 	writeFile(w.t, w.repo.Path(name), string(testkit.ForeignGzip(raw[from:], gzip.Header{})))
@@ -187,7 +190,7 @@ func TestRepozoAndZodbreplWriteInTurns(t *testing.T) {
 			w.grow(1)
 			require.Equal(t, turn.action, w.backup(node).Action, "turn %d", i)
 			w.whole()
-			require.Equal(t, promoted && turn.pack && !turn.full, len(names(t, w.repo, quarantineExt)) > 0,
+			require.Equal(t, promoted && turn.pack && !turn.full, len(names(t, w.repo, durable.QuarantineSuffix)) > 0,
 				"after a promotion it might be a stale master's")
 		}
 	}
@@ -210,7 +213,7 @@ func TestPublishedIncrementsStayBesideAFullOfRepozoWithAnEarlierStamp(t *testing
 	w.grow(1)
 	require.Equal(t, "full", w.backup().Action)
 	w.whole()
-	require.Empty(t, names(t, w.repo, quarantineExt))
+	require.Empty(t, names(t, w.repo, durable.QuarantineSuffix))
 	require.Equal(t, before, incrementsOf(t, w.repo)[:len(before)])
 }
 
@@ -224,11 +227,11 @@ func TestAFullOfRepozoFromTheSameSecondDoesNotTakeThePlaceOfOurs(t *testing.T) {
 	w.grow(1)
 	raw, stamp := w.committed(), string(before[1].Stamp)
 	writeFile(t, w.repo.Path(stamp+".fs"), string(raw)) // without -z
-	writeFile(t, w.repo.Path(stamp+datExt), fmt.Sprintf("%s.fs 0 %d %x\n", stamp, len(raw), md5.Sum(raw)))
+	writeFile(t, w.repo.Path(stamp+layout.DatExt), fmt.Sprintf("%s.fs 0 %d %x\n", stamp, len(raw), md5.Sum(raw)))
 	w.grow(1)
 	require.Equal(t, "delta", w.backup().Action)
 	w.whole()
-	require.Equal(t, []string{stamp + ".fs" + quarantineExt}, names(t, w.repo, quarantineExt))
+	require.Equal(t, []string{stamp + ".fs" + durable.QuarantineSuffix}, names(t, w.repo, durable.QuarantineSuffix))
 	require.Equal(t, before, incrementsOf(t, w.repo)[:len(before)])
 }
 
@@ -285,50 +288,6 @@ func TestRepozosRepositoryOfAnotherDatabase(t *testing.T) {
 	require.Equal(t, 2, len(repozoFiles(t, w.repo)), "the newest chain is as it was")
 }
 
-func TestDatLines(t *testing.T) {
-	sum := strings.Repeat("ab", 16)
-	for _, tt := range []struct {
-		name, text string
-		want       []datLine
-		torn       bool
-		err        string
-	}{
-		{"nothing", "", nil, false, ""},
-		{"ours", "x.fsz 0 10 " + sum + "\n", []datLine{{"x.fsz", 0, 10, sum}}, false, ""},
-		{"a path", "/a/b/x.fsz 0 10 " + sum + "\n", []datLine{{"x.fsz", 0, 10, sum}}, false, ""},
-		{"a path with spaces", "/a b/c  1 2/x.fsz 0 10 " + sum + "\n", []datLine{{"x.fsz", 0, 10, sum}}, true, ""},
-		{"a path of Windows", `C:\a b\x.fsz 0 10 ` + sum + "\r\n", []datLine{{"x.fsz", 0, 10, sum}}, true, ""},
-		{"a path without a name", "/a/ 0 10 " + sum + "\n", nil, false, "line 1"},
-		{"a carriage return", "x.fsz 0 10 " + sum + "\r\n", []datLine{{"x.fsz", 0, 10, sum}}, false, ""},
-		{"a last line without its end", "x.fsz 0 10 " + sum, []datLine{{"x.fsz", 0, 10, sum}}, true, ""},
-		{"a last line cut in the md5", "x.fsz 0 10 " + sum + "\ny.deltafsz 10 20 abab",
-			[]datLine{{"x.fsz", 0, 10, sum}}, true, ""},
-		{"a last line cut in the end", "x.fsz 0 10 " + sum + "\ny.deltafsz 10 2", []datLine{{"x.fsz", 0, 10, sum}},
-			true, ""},
-		{"a bad line in the middle", "x.fsz 0 10 " + sum + "\nrubbish\ny.deltafsz 10 20 " + sum + "\n", nil, false,
-			"line 2"},
-		{"a negative start", "x.fsz -1 10 " + sum + "\n", nil, false, "line 1"},
-		{"an end before the start", "x.fsz 10 9 " + sum + "\n", nil, false, "line 1"},
-		{"an empty line", "\n", nil, false, "line 1"},
-		{"a huge number", "x.fsz 0 99999999999999999999 " + sum + "\n", nil, false, "line 1"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			lines, torn, err := parseDat(strings.NewReader(tt.text), 1000)
-			if tt.err != "" {
-				require.ErrorContains(t, err, tt.err)
-				return
-			}
-			require.NoError(t, err)
-			require.Equal(t, tt.want, lines)
-			require.Equal(t, tt.torn, torn)
-			again, torn, err := parseDat(bytes.NewReader(formatDat(lines)), 1000)
-			require.NoError(t, err)
-			require.False(t, torn)
-			require.Equal(t, lines, again)
-		})
-	}
-}
-
 // The log has all that the .dat of its chain says. Of repozo's chain only the .dat does.
 func TestADatThatCannotBeRead(t *testing.T) {
 	for _, log := range []bool{true, false} {
@@ -341,7 +300,7 @@ func TestADatThatCannotBeRead(t *testing.T) {
 			if !log {
 				w.byRepozo()
 			}
-			dat := names(t, w.repo, datExt)[0]
+			dat := names(t, w.repo, layout.DatExt)[0]
 			good, err := os.ReadFile(w.repo.Path(dat))
 			require.NoError(t, err)
 			writeFile(t, w.repo.Path(dat), string(good)+"rubbish\n")

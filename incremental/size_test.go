@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/repository"
 )
 
 // sized checks that the size of the repository is that of its increments and stored blobs. It returns the size.
@@ -34,7 +36,7 @@ func (w *world) sized() (size int64) {
 	if !os.IsNotExist(err) {
 		require.NoError(w.t, err)
 	}
-	got, err := SizeOf(w.t.Context(), w.repo)
+	got, err := repository.SizeOf(w.t.Context(), w.repo)
 	require.NoError(w.t, err)
 	require.Equal(w.t, size, got)
 	return size
@@ -53,7 +55,7 @@ func TestTheSizeOfARepositoryIsThatOfItsIncrementsAndBlobs(t *testing.T) {
 	}
 	large := w.sized()
 	files := opened(t, w.repo, func() {
-		_, err := SizeOf(t.Context(), w.repo)
+		_, err := repository.SizeOf(t.Context(), w.repo)
 		require.NoError(t, err)
 	})
 	require.Len(t, files, 1+4, "%s: a list, and an entry of each chain", files)

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
 )
 
 // Operation is one whose last success a repository remembers on its host.
@@ -32,7 +33,7 @@ type Run struct {
 	Seconds   float64   `json:"run_seconds"`
 }
 
-func (o Operation) file(ext string) string { return hintsDir + "/" + string(o) + ext }
+func (o Operation) file(ext string) string { return layout.HintsDir + "/" + string(o) + ext }
 
 // The extensions of two empty files. Their times are when the run began, and when it ended.
 const (
@@ -43,42 +44,42 @@ const (
 // Succeeded remembers a run that began then, and took so long: as the times of empty files. So a run that finds
 // nothing new writes no data, and waits for no disk. If the times cannot be recorded, the run is not known. One that
 // had something to do also counts in the Tally.
-func (o Operation) Succeeded(ctx context.Context, repository backend.Dir, began time.Time, took time.Duration,
+func (o Operation) Succeeded(ctx context.Context, repo backend.Dir, began time.Time, took time.Duration,
 	isNews bool) {
 	if isNews {
-		o.count(ctx, repository, func(t *Tally) { t.Took.Add(took) })
+		o.count(ctx, repo, func(t *Tally) { t.Took.Add(took) })
 	}
 	for ext, at := range map[string]time.Time{doneExt: began, endedExt: began.Add(took)} {
 		set := func() error {
 			times := []unix.Timespec{unix.NsecToTimespec(at.UnixNano()), unix.NsecToTimespec(at.UnixNano())}
-			return unix.UtimesNanoAt(unix.AT_FDCWD, repository.Path(o.file(ext)), times, unix.AT_SYMLINK_NOFOLLOW)
+			return unix.UtimesNanoAt(unix.AT_FDCWD, repo.Path(o.file(ext)), times, unix.AT_SYMLINK_NOFOLLOW)
 		}
 		if set() == nil {
 			continue
 		}
-		if backend.WriteFile(ctx, repository, o.file(ext), nil) == nil { // there is none yet, or it is another user's
+		if backend.WriteFile(ctx, repo, o.file(ext), nil) == nil { // there is none yet, or it is another user's
 			_ = set()
 		}
 	}
 }
 
 // LastSuccess returns the last run that has succeeded; ok is false when none is known.
-func (o Operation) LastSuccess(repository backend.Dir) (r Run, ok bool) {
-	began, err := os.Lstat(repository.Path(o.file(doneExt)))
+func (o Operation) LastSuccess(repo backend.Dir) (r Run, ok bool) {
+	began, err := os.Lstat(repo.Path(o.file(doneExt)))
 	if err != nil {
 		return Run{}, false
 	}
 	r = Run{Operation: o, Began: began.ModTime().UTC()}
-	if ended, err := os.Lstat(repository.Path(o.file(endedExt))); err == nil {
+	if ended, err := os.Lstat(repo.Path(o.file(endedExt))); err == nil {
 		r.Seconds = max(ended.ModTime().Sub(began.ModTime()).Seconds(), 0)
 	}
 	return r, true
 }
 
 // LastRuns returns the last runs of some operations that have succeeded.
-func LastRuns(repository backend.Dir, of ...Operation) (runs []Run) {
+func LastRuns(repo backend.Dir, of ...Operation) (runs []Run) {
 	for _, o := range of {
-		if r, ok := o.LastSuccess(repository); ok {
+		if r, ok := o.LastSuccess(repo); ok {
 			runs = append(runs, r)
 		}
 	}

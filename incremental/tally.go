@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
 
@@ -20,16 +21,16 @@ type Tally struct {
 }
 
 // ReadTally returns the Tally of an operation, an empty one when none is known.
-func (o Operation) ReadTally(ctx context.Context, repository backend.Dir) Tally {
-	return ReadHint(ctx, repository, o.tally()).Tally
+func (o Operation) ReadTally(ctx context.Context, repo backend.Dir) Tally {
+	return ReadHint(ctx, repo, o.tally()).Tally
 }
 
 // HasFailed counts a run that has failed. Another run at work and a wrong command line are no failures.
-func (o Operation) HasFailed(ctx context.Context, repository backend.Dir, err error) {
+func (o Operation) HasFailed(ctx context.Context, repo backend.Dir, err error) {
 	if errors.Is(err, fault.Busy) || errors.Is(err, fault.Usage) {
 		return
 	}
-	o.count(ctx, repository, func(t *Tally) {
+	o.count(ctx, repo, func(t *Tally) {
 		if t.Failed == nil {
 			t.Failed = map[string]int64{}
 		}
@@ -39,13 +40,13 @@ func (o Operation) HasFailed(ctx context.Context, repository backend.Dir, err er
 
 func (o Operation) tally() string { return string(o) + ".tally" }
 
-func (o Operation) count(ctx context.Context, repository backend.Dir, change func(*Tally)) {
-	if _, err := os.Stat(repository.Path(hintsDir)); err != nil {
+func (o Operation) count(ctx context.Context, repo backend.Dir, change func(*Tally)) {
+	if _, err := os.Stat(repo.Path(layout.HintsDir)); err != nil {
 		return // it may be no repository at all
 	}
-	h := ReadHint(ctx, repository, o.tally())
+	h := ReadHint(ctx, repo, o.tally())
 	change(&h.Tally)
-	_ = WriteHint(ctx, repository, o.tally(), h) // then a run is not counted
+	_ = WriteHint(ctx, repo, o.tally(), h) // then a run is not counted
 }
 
 // Durations counts lengths of time: those up to 10 ms, up to 100 ms and so on up to 1000 s, and all.

@@ -9,13 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
 
 func TestRunsAreCountedFromRunToRun(t *testing.T) {
 	w := newWorld(t)
 	Backups.HasFailed(t.Context(), w.repo, errors.New("failed"))
-	require.NoDirExists(t, w.repo.Path(hintsDir), "it may be no repository at all")
+	require.NoDirExists(t, w.repo.Path(layout.HintsDir), "it may be no repository at all")
 	for range 2 {
 		w.grow(1)
 		w.backup()
@@ -25,7 +26,7 @@ func TestRunsAreCountedFromRunToRun(t *testing.T) {
 	require.EqualValues(t, 2, two.Took.Counts[6])
 	require.Positive(t, two.Took.Seconds)
 	files := opened(t, w.repo, func() { w.backup() })
-	require.NotContains(t, files, hintsDir+"/"+Backups.tally())
+	require.NotContains(t, files, layout.HintsDir+"/"+Backups.tally())
 	require.Equal(t, two, tally(), "there was nothing to do")
 
 	refused := fault.New(fault.Refused, "it is a standby")
@@ -41,7 +42,7 @@ func TestADamagedTallyBeginsAnew(t *testing.T) {
 	w := newWorld(t)
 	w.grow(1)
 	w.backup()
-	path := w.repo.Path(hintsDir + "/" + Backups.tally())
+	path := w.repo.Path(layout.HintsDir + "/" + Backups.tally())
 	for _, damage := range []func() error{
 		func() error { return os.WriteFile(path, []byte(`{"host":`), 0o644) },
 		func() error { return os.Remove(path) },

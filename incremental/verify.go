@@ -15,6 +15,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -63,17 +65,17 @@ type VerifyResult struct {
 
 // ChainResult is the part of VerifyResult about a chain.
 type ChainResult struct {
-	Chain      Stamp             `json:"chain"`
+	Chain      repository.Stamp  `json:"chain"`
 	Increments []IncrementResult `json:"increment_checks"`
 }
 
 // IncrementResult is the part of VerifyResult about an increment. Problem is empty when no fault was found.
 type IncrementResult struct {
-	Stamp   Stamp  `json:"stamp"`
-	File    string `json:"file"`
-	Start   int64  `json:"start"`
-	End     int64  `json:"position"`
-	Problem string `json:"problem,omitempty"`
+	Stamp   repository.Stamp `json:"stamp"`
+	File    string           `json:"file"`
+	Start   int64            `json:"start"`
+	End     int64            `json:"position"`
+	Problem string           `json:"problem,omitempty"`
 }
 
 // Verify checks a repository, and changes nothing but what this host remembers of that. The error is nil only when
@@ -84,7 +86,7 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 	res := VerifyResult{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
 		Unpublished: []string{}, Stale: []history.Name{}}
-	repo, err := Open(ctx, src)
+	repo, err := repository.Open(ctx, src)
 	if err != nil {
 		return VerifyResult{}, err
 	}
@@ -92,7 +94,11 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 	if err != nil {
 		return res, err
 	}
-	v := newVerifier(repo, o, &res)
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return res, err
+	}
+	v := newVerifier(repo, past, o, &res)
 	for _, c := range chains {
 		v.total += c.End()
 	}
@@ -100,7 +106,7 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 		return res, err
 	}
 	v.problems(others)
-	journals, err := JournalProblems(ctx, src, repo.past.Head)
+	journals, err := repository.JournalProblems(ctx, src, past.Head)
 	if err != nil {
 		return res, err
 	}
@@ -114,7 +120,7 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 	if err := v.blobs(ctx, chains); err != nil {
 		return res, err
 	}
-	if found := repo.families(); len(found) > 1 {
+	if found := repo.Families(); len(found) > 1 {
 		res.Warnings = append(res.Warnings,
 			fmt.Sprintf("it holds increments both of zstd (%s) and of repozo's codecs (%s): repozo ignores the "+
 				"former, and backup adds to neither",
@@ -122,8 +128,8 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 	}
 	v.recordDamage(ctx)
 	unremembered := v.endTurn(ctx, time.Since(started))
-	v.logged(repo.past)
-	res.Unpublished = append(res.Unpublished, repo.unpublished(ctx, chains)...)
+	v.logged(past)
+	res.Unpublished = append(res.Unpublished, repo.Unpublished(ctx, chains)...)
 	if v.first != nil {
 		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first)
 	}
@@ -135,12 +141,12 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 }
 
 // logged adds what the log says of entries that are no part of a chain.
-func (v *verifier) logged(p *Past) {
+func (v *verifier) logged(p *repository.Past) {
 	for _, inc := range p.Stale {
 		v.res.Stale = append(v.res.Stale, inc.Entry.Name)
 	}
-	for _, name := range v.repo.names {
-		if strings.HasSuffix(name, quarantineExt) {
+	for _, name := range v.repo.Names() {
+		if strings.HasSuffix(name, durable.QuarantineSuffix) {
 			v.res.Warnings = append(v.res.Warnings,
 				name+": in quarantine, as it is no part of the history; remove it when you are sure that nobody "+
 					"needs it, or let zodbrepl prune --quarantine-age do so")
@@ -150,7 +156,8 @@ func (v *verifier) logged(p *Past) {
 
 type verifier struct {
 	VerifyOptions
-	repo  *Repository
+	repo  *repository.Repository
+	past  *repository.Past // of repo
 	res   *VerifyResult
 	turn  turn
 	first error
@@ -163,9 +170,10 @@ type verifier struct {
 	total int64
 }
 
-func newVerifier(repo *Repository, o VerifyOptions, res *VerifyResult) *verifier {
+func newVerifier(repo *repository.Repository, past *repository.Past, o VerifyOptions, res *VerifyResult) *verifier {
 	jobs := codec.Jobs(o.Jobs, verifyJobs)
-	return &verifier{VerifyOptions: o, repo: repo, res: res, jobs: jobs, free: semaphore.NewWeighted(int64(jobs))}
+	return &verifier{VerifyOptions: o, repo: repo, past: past, res: res, jobs: jobs,
+		free: semaphore.NewWeighted(int64(jobs))}
 }
 
 func (v *verifier) fail(err error) {
@@ -175,7 +183,7 @@ func (v *verifier) fail(err error) {
 	v.count++
 }
 
-func (v *verifier) problems(ps []Problem) {
+func (v *verifier) problems(ps []repository.Problem) {
 	for _, p := range ps {
 		v.fail(p)
 		v.res.Problems = append(v.res.Problems, p.Error())
@@ -184,22 +192,24 @@ func (v *verifier) problems(ps []Problem) {
 
 // visit is an increment that was read.
 type visit struct {
-	Increment
+	repository.Increment
 	check *filestorage.Checker
-	tail  *EndHasher
+	tail  *repository.EndHasher
 	err   error
 }
 
 // tails are those of visits.
-var tails = streams.Pool[*EndHasher]{Make: func() *EndHasher { return new(EndHasher) }}
+var tails = streams.Pool[*repository.EndHasher]{
+	Make: func() *repository.EndHasher { return new(repository.EndHasher) },
+}
 
 // jobsFor returns the number of jobs for an increment of raw bytes: one for each piece, at most jobs. A large one
 // takes all jobs; several small ones are read in parallel.
 func jobsFor(raw int64, jobs int) int { return int(min(int64(jobs), 1+raw/codec.MemberSize)) }
 
 // chain reads the increments of a chain in parallel and judges them in order.
-func (v *verifier) chain(ctx context.Context, c Chain) error {
-	read := func(ctx context.Context, inc Increment) *visit {
+func (v *verifier) chain(ctx context.Context, c repository.Chain) error {
+	read := func(ctx context.Context, inc repository.Increment) *visit {
 		r := &visit{Increment: inc}
 		n := jobsFor(r.End-r.Start, v.jobs)
 		if r.err = v.free.Acquire(ctx, int64(n)); r.err == nil {
@@ -210,11 +220,11 @@ func (v *verifier) chain(ctx context.Context, c Chain) error {
 	}
 	cr := ChainResult{Chain: c.Stamp, Increments: []IncrementResult{}}
 	incs := v.turn.left(c.Increments)
-	judge := judge{verifier: v, tail: &EndHasher{}, behind: incs}
+	judge := judge{verifier: v, tail: &repository.EndHasher{}, behind: incs}
 	if len(incs) > 0 {
 		judge.from = incs[0].Start
 	}
-	for _, r := range streams.Ahead(ctx, v.turn.increments(incs), FetchAhead, read) {
+	for _, r := range streams.Ahead(ctx, v.turn.increments(incs), repository.FetchAhead, read) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -229,31 +239,31 @@ func (v *verifier) chain(ctx context.Context, c Chain) error {
 func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 	defer func() {
 		if r.err == nil {
-			r.err = CheckBlobs(ctx, v.repo.src, r.Increment)
+			r.err = repository.CheckBlobs(ctx, v.repo.Source(), r.Increment)
 		}
 	}()
 	if v.Quick && r.Entry != nil {
-		if r.err = r.VerifyStored(ctx, v.repo.src); v.Progress != nil {
+		if r.err = r.VerifyStored(ctx, v.repo.Source()); v.Progress != nil {
 			v.advance(r.End - r.Start)
 		}
 		return
 	}
 	r.check, r.tail = filestorage.NewChecker(r.File, r.Start), tails.Get()
-	r.tail.buf = r.tail.buf[:0]
+	r.tail.Reset()
 	out := io.MultiWriter(r.check, r.tail)
 	if v.Progress != nil {
 		out = io.MultiWriter(out, v)
 	}
-	if r.err = r.copy(ctx, v.repo.src, out, jobs, true); r.err == nil {
+	if r.err = r.Verify(ctx, v.repo.Source(), out, jobs); r.err == nil {
 		r.err = r.check.Close()
 	}
 	var corrupt *filestorage.CorruptError
 	switch {
 	case errors.As(r.err, &corrupt), errors.Is(r.err, filestorage.ErrNotFileStorage):
-		r.err = r.bad(v.repo.src.String(), r.err)
+		r.err = r.Corrupt(v.repo.Source().String(), r.err)
 	case r.err == nil:
 		if err := r.Describes(r.check); err != nil {
-			r.err = r.bad(v.repo.src.String(), err)
+			r.err = r.Corrupt(v.repo.Source().String(), err)
 		}
 	}
 }
@@ -275,12 +285,12 @@ func (v *verifier) advance(n int64) {
 // judge checks each increment of a chain against those before it.
 type judge struct {
 	*verifier
-	last filestorage.TID // last transaction before the increment
-	tail *EndHasher      // of the bytes before it, from the position from on: those before that are not known
+	last filestorage.TID       // last transaction before the increment
+	tail *repository.EndHasher // of the bytes before it, from the position from on: those before that are not known
 	from int64
 
-	behind []Increment // the increments after it
-	proven int64       // position of the last end hash that was computed
+	behind []repository.Increment // the increments after it
+	proven int64                  // position of the last end hash that was computed
 }
 
 func (j *judge) increment(r *visit) IncrementResult {
@@ -304,25 +314,26 @@ func (j *judge) continues(r *visit) error {
 	before := j.last
 	j.last = max(ext.Last, before)
 	if r.err != nil {
-		j.tail, j.from, j.last = &EndHasher{}, r.End, ext.Last // without these bytes the tail is not known either
+		// Without these bytes the tail is not known either.
+		j.tail, j.from, j.last = &repository.EndHasher{}, r.End, ext.Last
 		return r.err
 	}
 	if n := r.check.Reversed(); n > 0 || ext.First != 0 && ext.First <= before {
 		j.res.Warnings = append(j.res.Warnings,
 			fmt.Sprintf("%s: tids that do not grow (%d); FileStorage cannot pack such a file", r.File, max(n, 1)))
 	}
-	j.tail.Write(r.tail.end())
+	j.tail.Write(r.tail.Tail())
 	tails.Put(r.tail)
 	if r.Entry == nil {
 		return nil
 	}
 	j.last = r.Entry.Data.LastTID
-	if r.End-j.from < min(r.End, EndHashSpan) || !j.due() {
+	if r.End-j.from < min(r.End, repository.EndHashSpan) || !j.due() {
 		return nil
 	}
 	if j.proven = r.End; j.tail.EndHash() != r.Entry.Data.EndHash {
-		j.tail, j.from, j.last = &EndHasher{}, r.End, ext.Last
-		return r.bad(j.repo.src.String(),
+		j.tail, j.from, j.last = &repository.EndHasher{}, r.End, ext.Last
+		return r.Corrupt(j.repo.Source().String(),
 			errors.New("the end hash in its entry is not that of the bytes before its end"))
 	}
 	return nil
@@ -332,5 +343,5 @@ func (j *judge) continues(r *visit) error {
 // many are computed as cover every byte, and the last of the chain. An entry between them is as it was written, since
 // the next one has its hash.
 func (j *judge) due() bool {
-	return len(j.behind) == 0 || j.behind[0].Entry == nil || j.behind[0].End-j.proven > EndHashSpan
+	return len(j.behind) == 0 || j.behind[0].Entry == nil || j.behind[0].End-j.proven > repository.EndHashSpan
 }

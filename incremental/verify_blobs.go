@@ -9,19 +9,21 @@ import (
 	"sync"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/blobstore"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
 const (
-	blobJobs   = 16 // blobs that are read at once: most are small, and a place may be far away
-	namedBlobs = 5  // blobs that a warning names: it is one line
+	namedBlobs    = 5    // blobs that a warning names: it is one line
+	reportedBlobs = 1000 // damaged blobs that are reported one by one
 )
 
 // blobCheck compares the blobs that the repository lists with those that it has.
 type blobCheck struct {
 	*verifier
-	incs  []Increment
-	known []knownBlob
+	incs  []repository.Increment
+	known []blobstore.Expected
 	bad   map[blob.ID]bool
 
 	directory *blob.Tree // the blob directory of VerifyOptions; nil: none
@@ -32,13 +34,13 @@ type blobCheck struct {
 
 // blobs checks that the repository has every blob that it lists as stored, with its size, and unless Quick also with
 // its hash. It adds a warning for what it lists without content, and for what it has and does not list.
-func (v *verifier) blobs(ctx context.Context, chains []Chain) error {
+func (v *verifier) blobs(ctx context.Context, chains []repository.Chain) error {
 	c := blobCheck{verifier: v, bad: make(map[blob.ID]bool)}
 	for _, chain := range chains {
 		c.incs = append(c.incs, chain.Increments...)
 	}
-	c.incs = append(c.incs, v.repo.past.Stale...)
-	if live, err := v.repo.past.Journal(ctx, v.repo.src); err == nil { // else it is no part of the history
+	c.incs = append(c.incs, v.past.Stale...)
+	if live, err := v.past.Journal(ctx, v.repo.Source()); err == nil { // else it is no part of the history
 		c.incs = append(c.incs, live)
 	}
 	lines := int64(0)
@@ -75,24 +77,22 @@ func (v *verifier) blobs(ctx context.Context, chains []Chain) error {
 // list reads the lists.
 func (c *blobCheck) list(ctx context.Context) error {
 	n := 0
-	for _, err := range AllBlobs(ctx, c.repo.src, c.incs) {
+	for _, err := range repository.AllBlobs(ctx, c.repo.Source(), c.incs) {
 		if err != nil {
 			return err
 		}
 		n++
 	}
-	c.known = make([]knownBlob, 0, n) // a slice that grows would take twice the memory
-	for b, err := range AllBlobs(ctx, c.repo.src, c.incs) {
+	c.known = make([]blobstore.Expected, 0, n) // a slice that grows would take twice the memory
+	for b, err := range repository.AllBlobs(ctx, c.repo.Source(), c.incs) {
 		if err != nil {
 			return err
 		}
-		if b.State != blob.Stored {
-			b.Size = unsized[b.State]
-		} else {
+		if b.State == blob.Stored {
 			c.res.Blobs++
 			c.res.BlobBytes += b.Size
 		}
-		c.known = append(c.known, knownBlob{ID: b.ID, size: b.Size})
+		c.known = append(c.known, blobstore.Expect(b))
 	}
 	return nil
 }
@@ -101,12 +101,12 @@ func (c *blobCheck) list(ctx context.Context) error {
 func (c *blobCheck) compare(ctx context.Context) error {
 	var strange, missing []string
 	unlisted, elsewhere, lacked := 0, 0, 0
-	lost := func(k knownBlob, err error) {
-		switch k.size {
-		case unsized[blob.Packed]:
-		case unsized[blob.Elsewhere]:
+	lost := func(k blobstore.Expected, err error) {
+		switch k.State() {
+		case blob.Packed:
+		case blob.Elsewhere:
 			elsewhere++
-		case unsized[blob.Missing]:
+		case blob.Missing:
 			if lacked++; lacked <= namedBlobs {
 				missing = append(missing, k.ID.String())
 			}
@@ -114,8 +114,8 @@ func (c *blobCheck) compare(ctx context.Context) error {
 			c.report(k.ID, err)
 		}
 	}
-	err := compareStore(ctx, c.repo.src, c.known, lost, func(name string, e fs.DirEntry) {
-		if tid, err := tidOfBlob(e); err == nil && c.repo.past.isAhead(tid) {
+	err := blobstore.Compare(ctx, c.repo.Source(), c.known, lost, func(name string, e fs.DirEntry) {
+		if tid, err := blobstore.TIDOf(e); err == nil && c.past.EndsBefore(tid) {
 			return
 		}
 		if unlisted++; unlisted <= namedBlobs {
@@ -149,8 +149,8 @@ func nameSome(names []string, all int) string {
 
 func (c *blobCheck) report(id blob.ID, err error) {
 	c.bad[id] = true
-	if len(c.bad) <= maxProblems {
-		c.problems([]Problem{{blob.Store.Path(id.OID, id.TID), err}})
+	if len(c.bad) <= reportedBlobs {
+		c.problems([]repository.Problem{{File: blob.Store.Path(id.OID, id.TID), Err: err}})
 	} else {
 		c.fail(err)
 	}
@@ -166,11 +166,12 @@ func (c *blobCheck) read(ctx context.Context) error {
 		if c.readDirectory(ctx, b); c.bad[b.ID] {
 			return nil
 		}
-		return blob.Check(ctx, blob.In(c.repo.src), b)
+		return blob.Check(ctx, blob.In(c.repo.Source()), b)
 	}
 	bad := make(map[blob.ID]error)
 	done := int64(0)
-	for b, err := range blob.Parallel(ctx, c.turn.listed(AllBlobs(ctx, c.repo.src, c.incs)), blobJobs, check) {
+	for b, err := range blob.Parallel(ctx, c.turn.listed(repository.AllBlobs(ctx, c.repo.Source(), c.incs)),
+		blobstore.Jobs, check) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -188,8 +189,8 @@ func (c *blobCheck) read(ctx context.Context) error {
 		err := fault.New(fault.Corrupt, "%s has %s with another content than the repository lists, or unreadable",
 			c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
 			Remedy("bring them from the repository, also while a server runs: zodbrepl recover -r %s --blobs %s "+
-				"--deep --skip-missing-blobs", c.repo.src, c.Blobs)
-		c.problems([]Problem{{c.Blobs, err}})
+				"--deep --skip-missing-blobs", c.repo.Source(), c.Blobs)
+		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
 	}
 	return nil
 }
@@ -216,10 +217,10 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 
 // compareDirectory checks that the blob directory has the blobs that the newest chain names, with their size: those of
 // the Data.fs that was backed up last.
-func (c *blobCheck) compareDirectory(ctx context.Context, newest Chain) error {
+func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chain) error {
 	count := 0
 	var first error
-	for b, err := range AllBlobs(ctx, c.repo.src, newest.Increments) {
+	for b, err := range repository.AllBlobs(ctx, c.repo.Source(), newest.Increments) {
 		if err != nil {
 			return err
 		}
@@ -239,8 +240,9 @@ func (c *blobCheck) compareDirectory(ctx context.Context, newest Chain) error {
 	if count > 0 {
 		err := fault.New(fault.Gap, "%s lacks %s that the newest chain names, or has them with another size or "+
 			"unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
-			Remedy("after a pack, make a backup first; else %s", BringBlobs(c.repo.src.String(), c.Blobs))
-		c.problems([]Problem{{c.Blobs, err}})
+			Remedy("after a pack, make a backup first; else %s",
+				repository.BringBlobs(c.repo.Source().String(), c.Blobs))
+		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
 	}
 	return nil
 }

@@ -17,6 +17,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/testkit"
@@ -40,7 +42,7 @@ type countingDir struct {
 
 func (d countingDir) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	r, err := d.Dir.Open(ctx, name)
-	if _, ok := parseDataName(name); err != nil || !ok {
+	if _, ok := repository.ParseFileName(name); err != nil || !ok {
 		return r, err
 	}
 	for n, most := d.open.Add(1), d.most.Load(); n > most && !d.most.CompareAndSwap(most, n); most = d.most.Load() {
@@ -121,7 +123,7 @@ func TestVerificationFindsTheSameWithAnyNumberOfJobs(t *testing.T) {
 }
 
 // reseal writes the entries of some increments again. Each names the new hash of the one before.
-func reseal(t *testing.T, dir backend.Dir, incs []Increment) {
+func reseal(t *testing.T, dir backend.Dir, incs []repository.Increment) {
 	for i, inc := range incs {
 		e := inc.Entry.Entry
 		if i > 0 {
@@ -135,7 +137,7 @@ func reseal(t *testing.T, dir backend.Dir, incs []Increment) {
 }
 
 // smallIncrements returns a repository whose increments have about 5 KB.
-func smallIncrements(t *testing.T) (backend.Dir, []Increment) {
+func smallIncrements(t *testing.T) (backend.Dir, []repository.Increment) {
 	w := newWorld(t)
 	for range testkit.Size(25, 40) {
 		w.growBy(5000)
@@ -160,7 +162,7 @@ func TestEveryByteOfAChainIsUnderAnEndHashThatIsVerified(t *testing.T) {
 		sum, d := md5.Sum(raw), inc.Entry.Data
 		d.MD5, d.RawTreeSHA256, d.StoredSHA256 = hex.EncodeToString(sum[:]), tree.Sum(), sha256.Sum256(raw)
 		reseal(t, dir, incs[i:])
-		dat := dir.Path(string(incs[0].Stamp) + datExt)
+		dat := dir.Path(string(incs[0].Stamp) + layout.DatExt)
 		lines, err := os.ReadFile(dat)
 		require.NoError(t, err)
 		writeFile(t, dat, strings.Replace(string(lines), inc.MD5, d.MD5, 1))
@@ -187,5 +189,9 @@ func TestNoMoreEndHashesAreComputedThanCoverAChain(t *testing.T) {
 	reseal(t, repo, incs)
 	_, err := Verify(t.Context(), repo, VerifyOptions{})
 	require.NoError(t, err)
-	require.LessOrEqual(t, computed, incs[len(incs)-1].End/(EndHashSpan-6000)+1)
+	require.LessOrEqual(t, computed, incs[len(incs)-1].End/(repository.EndHashSpan-6000)+1)
 }
+
+type closing func() error
+
+func (c closing) Close() error { return c() }

@@ -11,6 +11,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
@@ -73,10 +75,10 @@ func (v *verifier) recordDamage(ctx context.Context) {
 func ReadVerified(ctx context.Context, dir backend.Dir) Verified {
 	v := ReadHint(ctx, dir, verifiedHint).Verified
 	now, _ := clock.Now() // a command that needs the time fails without it
-	if IsAhead(v.Began, now) {
+	if repository.IsAhead(v.Began, now) {
 		v = Verified{Since: v.Since}
 	}
-	if IsAhead(v.Since, now) {
+	if repository.IsAhead(v.Since, now) {
 		v.Since = time.Time{}
 	}
 	return v
@@ -107,7 +109,7 @@ func (v *verifier) remembers() bool {
 
 // takeTurn continues the round of earlier runs if the time is limited. Otherwise it begins another one, and also if
 // the increment that was to be read next is gone.
-func (v *verifier) takeTurn(ctx context.Context, chains []Chain) error {
+func (v *verifier) takeTurn(ctx context.Context, chains []repository.Chain) error {
 	if !v.remembers() {
 		return nil
 	}
@@ -121,8 +123,8 @@ func (v *verifier) takeTurn(ctx context.Context, chains []Chain) error {
 		return nil
 	}
 	v.turn.until = time.Now().Add(v.MaxTime)
-	isThere := func(c Chain) bool {
-		return slices.ContainsFunc(c.Increments, func(inc Increment) bool { return inc.File == old.Next })
+	isThere := func(c repository.Chain) bool {
+		return slices.ContainsFunc(c.Increments, func(inc repository.Increment) bool { return inc.File == old.Next })
 	}
 	if old.Began.IsZero() || old.Next != "" && !slices.ContainsFunc(chains, isThere) {
 		return nil
@@ -133,10 +135,10 @@ func (v *verifier) takeTurn(ctx context.Context, chains []Chain) error {
 }
 
 // left returns those increments of a chain that the round has not read yet.
-func (t *turn) left(incs []Increment) []Increment {
+func (t *turn) left(incs []repository.Increment) []repository.Increment {
 	i := 0
 	if t.first != "" {
-		i = slices.IndexFunc(incs, func(inc Increment) bool { return inc.File == t.first })
+		i = slices.IndexFunc(incs, func(inc repository.Increment) bool { return inc.File == t.first })
 	}
 	if i < 0 || t.onlyThem {
 		return nil
@@ -153,8 +155,8 @@ func (t *turn) isLate() bool {
 }
 
 // increments yields increments until the time is over.
-func (t *turn) increments(incs []Increment) iter.Seq[Increment] {
-	return func(yield func(Increment) bool) {
+func (t *turn) increments(incs []repository.Increment) iter.Seq[repository.Increment] {
+	return func(yield func(repository.Increment) bool) {
 		for _, inc := range incs {
 			if t.isLate() {
 				t.Next = cmp.Or(t.Next, inc.File)
@@ -203,7 +205,7 @@ func (v *verifier) endTurn(ctx context.Context, took time.Duration) error {
 	h.Verified = t
 	if err := WriteHint(ctx, v.Local, verifiedHint, h); err != nil && v.MaxTime > 0 {
 		return fault.New(nil, "the next run would begin with the same increments").Because(err).
-			Remedy("give this user the right to write to %s, or omit --max-time", v.Local.Path(hintsDir))
+			Remedy("give this user the right to write to %s, or omit --max-time", v.Local.Path(layout.HintsDir))
 	}
 	if now, err := clock.Now(); err == nil && v.first == nil {
 		Verifications.Succeeded(ctx, v.Local, now.Add(-took), took, true)

@@ -9,12 +9,14 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
 // verifyTurns verifies with a limit of the time that is over at once, until a round is complete. So each run reads one
 // increment or blob. It returns the stamps of the increments, and the number of runs and of those that found a fault.
-func verifyTurns(t *testing.T, dir backend.Dir) (read []Stamp, runs, bad int, last VerifyResult) {
+func verifyTurns(t *testing.T, dir backend.Dir) (read []repository.Stamp, runs, bad int, last VerifyResult) {
 	t.Helper()
 	for last.Partial = true; last.Partial; runs++ {
 		require.Less(t, runs, 100, "it does not end")
@@ -33,14 +35,14 @@ func verifyTurns(t *testing.T, dir backend.Dir) (read []Stamp, runs, bad int, la
 }
 
 // turnsWorld has two chains of three increments, with a blob each.
-func turnsWorld(t *testing.T) (*blobWorld, []Increment, []Stamp) {
+func turnsWorld(t *testing.T) (*blobWorld, []repository.Increment, []repository.Stamp) {
 	w := newBlobWorld(t)
 	for i := range 6 {
 		w.commit(5)
 		w.backup(w.blobs, func(o *BackupOptions) { o.Full = i == 3 })
 	}
 	incs := incrementsOf(t, w.repo)
-	var stamps []Stamp
+	var stamps []repository.Stamp
 	for _, inc := range incs {
 		stamps = append(stamps, inc.Stamp)
 	}
@@ -77,7 +79,7 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 	require.NoError(t, WriteHint(t.Context(), w.repo, verifiedHint, h))
 	read, _, _, _ = verifyTurns(t, w.repo)
 	require.Len(t, read, 7)
-	require.NoError(t, os.RemoveAll(w.repo.Path(hintsDir)))
+	require.NoError(t, os.RemoveAll(w.repo.Path(layout.HintsDir)))
 	read, _, _, _ = verifyTurns(t, w.repo)
 	require.Len(t, read, 7)
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -29,13 +32,13 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 			last := w.backup()
 			before := w.committed()
 			w.byRepozo()
-			withoutLine(t, w.repo.Path(names(t, w.repo, datExt)[0]), last.File)
+			withoutLine(t, w.repo.Path(names(t, w.repo, layout.DatExt)[0]), last.File)
 			then.do(w)
 			res := w.backup()
 			require.Equal(t, then.action, res.Action)
 			w.whole()
 			require.FileExists(t, w.repo.Path(last.File), "it was whole: nobody else may have its transactions")
-			repo, err := Open(t.Context(), w.repo)
+			repo, err := repository.Open(t.Context(), w.repo)
 			require.NoError(t, err)
 			chains, _, err := repo.Chains(t.Context())
 			require.NoError(t, err)
@@ -51,7 +54,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.grow(1)
 		w.backup()
 		w.byRepozo()
-		withoutLine(t, w.repo.Path(names(t, w.repo, datExt)[0]), lost.File)
+		withoutLine(t, w.repo.Path(names(t, w.repo, layout.DatExt)[0]), lost.File)
 		_, err := Verify(t.Context(), w.repo, VerifyOptions{})
 		require.ErrorIs(t, err, fault.Gap)
 		require.Equal(t, "none", w.backup().Action)
@@ -66,7 +69,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.grow(1)
 		w.backup()
 		w.byRepozo()
-		withoutLine(t, w.repo.Path(names(t, w.repo, datExt)[0]), lost.File)
+		withoutLine(t, w.repo.Path(names(t, w.repo, layout.DatExt)[0]), lost.File)
 		writeFile(t, w.repo.Path(lost.File), "damaged")
 		before := contents(t, w.repo)
 		_, err := w.try()
@@ -97,10 +100,11 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.grow(1)
 		require.Equal(t, "delta", w.backup().Action)
 		w.whole()
-		require.Equal(t, []string{lost.File + quarantineExt}, names(t, w.repo, quarantineExt), "kept for people")
+		require.Equal(t, []string{lost.File + durable.QuarantineSuffix}, names(t, w.repo, durable.QuarantineSuffix),
+			"kept for people")
 		res, err := Verify(t.Context(), w.repo, VerifyOptions{})
 		require.NoError(t, err)
-		require.Contains(t, strings.Join(res.Warnings, "\n"), lost.File+quarantineExt)
+		require.Contains(t, strings.Join(res.Warnings, "\n"), lost.File+durable.QuarantineSuffix)
 	})
 	t.Run("a damaged delta that is not listed is quarantined", func(t *testing.T) {
 		w := newWorld(t)
@@ -121,7 +125,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		lost := w.backup()
 		w.backup(full)
 		w.byRepozo()
-		withoutLine(t, w.repo.Path(names(t, w.repo, datExt)[0]), lost.File)
+		withoutLine(t, w.repo.Path(names(t, w.repo, layout.DatExt)[0]), lost.File)
 		w.grow(1)
 		w.backup()
 		require.FileExists(t, w.repo.Path(lost.File))
@@ -136,7 +140,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.grow(1)
 		w.backup()
 		w.byRepozo()
-		path := w.repo.Path(names(t, w.repo, datExt)[0])
+		path := w.repo.Path(names(t, w.repo, layout.DatExt)[0])
 		b, err := os.ReadFile(path)
 		require.NoError(t, err)
 		writeFile(t, path, string(b[:len(b)-20]))

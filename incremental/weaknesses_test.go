@@ -13,6 +13,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -50,7 +52,7 @@ func TestWeakness_ZeroLengthDeltaHidingAPack(t *testing.T) {
 			w.backup()
 			w.byRepozo()
 			end := w.g.Size()
-			dat := names(t, w.repo, datExt)[0]
+			dat := names(t, w.repo, layout.DatExt)[0]
 			writeFile(t, w.repo.Path("2024-05-06-09-00-00.deltafs"), "")
 			appendTo(t, w.repo.Path(dat),
 				fmt.Sprintf("/old/place/2024-05-06-09-00-00.deltafs %d %d d41d8cd98f00b204e9800998ecf8427e\n", end,
@@ -243,21 +245,21 @@ func TestWeakness_TwoRunsAtOnce(t *testing.T) {
 		}
 	}
 	w.whole()
-	lock, err := LockRepository(w.repo)
+	lock, err := repository.Lock(w.repo)
 	require.NoError(t, err, "the lock is free again")
 	require.NoError(t, lock.Close())
 }
 
 func TestTheLockOfAKilledRunNamesNobody(t *testing.T) {
 	w := newWorld(t)
-	writeFile(t, w.repo.Path(lockName), "4711\n")
-	lock, err := LockRepository(w.repo)
+	writeFile(t, w.repo.Path(layout.LockName), "4711\n")
+	lock, err := repository.Lock(w.repo)
 	require.NoError(t, err)
-	_, err = LockRepository(w.repo)
+	_, err = repository.Lock(w.repo)
 	require.ErrorIs(t, err, fault.Busy)
 	require.NotContains(t, err.Error(), "4711")
 	lock.Announce()
-	_, err = LockRepository(w.repo)
+	_, err = repository.Lock(w.repo)
 	require.ErrorContains(t, err, fmt.Sprint(os.Getpid()))
 	require.NoError(t, lock.Close())
 }
@@ -268,8 +270,8 @@ func TestWeakness_SameSecond(t *testing.T) {
 		w.grow(1)
 		res, err := w.try(at(time.Date(2024, 5, 6, 0, 0, 0, 0, time.UTC)))
 		require.NoError(t, err)
-		stamp := StampOf(res.File)
-		require.Equal(t, Stamp(fmt.Sprintf("2024-05-06-00-00-%02d", i)), stamp)
+		stamp := repository.StampOf(res.File)
+		require.Equal(t, repository.Stamp(fmt.Sprintf("2024-05-06-00-00-%02d", i)), stamp)
 	}
 	w.whole()
 }
@@ -293,7 +295,7 @@ func TestWeakness_PathWithSpaces(t *testing.T) {
 		w.grow(1)
 		w.backup()
 		w.byRepozo()
-		path := w.repo.Path(names(t, w.repo, datExt)[0])
+		path := w.repo.Path(names(t, w.repo, layout.DatExt)[0])
 		b, err := os.ReadFile(path)
 		require.NoError(t, err)
 		spaced := ""

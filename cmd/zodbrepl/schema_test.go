@@ -109,9 +109,14 @@ func (r *reflection) value(t reflect.Type) object {
 	return nil
 }
 
+// releasedNames gives a type the name that it has in the released schemas.
+var releasedNames = strings.NewReplacer("main.", "", "repository.", "incremental.", "hints.", "incremental.",
+	"verify.Result", "incremental.VerifyResult", "verify.", "incremental.",
+	"retention.Result", "incremental.PruneResult", "retention.", "incremental.")
+
 // object adds the definition of a struct, under the name of its package and type.
 func (r *reflection) object(t reflect.Type) object {
-	name := strings.ReplaceAll(t.String(), "main.", "")
+	name := releasedNames.Replace(t.String())
 	if known := r.from[name]; known != nil {
 		require.Equal(r.t, known, t, "two types are named %s", name)
 		return ref(name)

@@ -32,7 +32,12 @@ var allowed = []struct{ from, to string }{
 	{"filestorage", "internal/..."},
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
-		"incremental/journal incremental/backend"},
+		"incremental/journal incremental/backend incremental/repository incremental/internal/..."},
+	{"incremental/repository", "internal/... filestorage incremental/backend incremental/codec " +
+		"incremental/history incremental/blob incremental/journal incremental/internal/..."},
+	{"incremental/internal/blobstore", "internal/... filestorage incremental/backend incremental/blob"},
+	{"incremental/internal/idlist", "incremental/blob"},
+	{"incremental/internal/layout", ""},
 	{"incremental/backend", "internal/... incremental/blob incremental/history"},
 	{"incremental/history", "internal/... filestorage"},
 	{"incremental/codec", "internal/..."},

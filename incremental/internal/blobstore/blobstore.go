@@ -1,0 +1,184 @@
+// Package blobstore compares the blobs that lists name with the files in blobs/ of a repository, by names and sizes.
+// It reads no blob and changes nothing.
+package blobstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"iter"
+	"path"
+	"slices"
+	"strings"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+// Expected is what a comparison with the store of a repository keeps of a blob: 24 bytes.
+type Expected struct {
+	blob.ID
+	size int64 // settled: nothing is left to check
+}
+
+const settled = -1
+
+// unsized has the size of a blob that no list has as stored, by its state.
+var unsized = map[blob.State]int64{blob.Elsewhere: -2, blob.Packed: -3, blob.Missing: -4}
+
+// Expect returns what the store should have of a listed blob.
+func Expect(b blob.Blob) Expected {
+	if b.State != blob.Stored {
+		b.Size = unsized[b.State]
+	}
+	return Expected{b.ID, b.Size}
+}
+
+// Ignore returns a blob that the store may have or not.
+func Ignore(id blob.ID) Expected { return Expected{id, settled} }
+
+// State returns the state of the blob in its list.
+func (k Expected) State() blob.State {
+	for state, size := range unsized {
+		if size == k.size {
+			return state
+		}
+	}
+	return blob.Stored
+}
+
+// Jobs is how many blobs are read or removed at once: most are small, and a place may be far away.
+const Jobs = 16
+
+// Dirs yields all directories that a store can have.
+func Dirs(yield func(string) bool) {
+	for part := range parts(nil, true) {
+		if !yield(part.dir) {
+			return
+		}
+	}
+}
+
+// storePart is a directory of a store, and the blobs that it should have.
+type storePart struct {
+	dir   string
+	known []Expected
+}
+
+// parts yields the directories of a store with the sorted blobs, all of them or those that have some.
+func parts(known []Expected, all bool) iter.Seq[storePart] {
+	return func(yield func(storePart) bool) {
+		rest := known
+		for dir := range filestorage.OID(256) {
+			n := 0
+			for n < len(rest) && rest[n].OID&0xff == dir {
+				n++
+			}
+			part := storePart{path.Dir(blob.Store.Path(dir, 0)), rest[:n]}
+			if rest = rest[n:]; (all || n > 0) && !yield(part) {
+				return
+			}
+		}
+	}
+}
+
+// listedAtOnce is how many directories of a store are listed at once: a place may be far away, and each may have
+// thousands of names.
+const listedAtOnce = 4
+
+// Compare compares blobs with the names and sizes in the store. It sorts known and settles it. It calls bad for
+// each blob that the repository does not have, or not with its size, and strange for each file that is none of them,
+// unless it is nil.
+func Compare(ctx context.Context, src backend.Source, known []Expected, bad func(Expected, error),
+	strange func(name string, e fs.DirEntry)) error {
+	slices.SortFunc(known, func(a, b Expected) int {
+		return cmp.Or(cmp.Compare(a.OID&0xff, b.OID&0xff), a.Compare(b.ID))
+	})
+	type listing struct {
+		entries []fs.DirEntry
+		err     error
+	}
+	list := func(ctx context.Context, part storePart) (l listing) {
+		l.entries, l.err = src.List(ctx, part.dir)
+		return l
+	}
+	for part, there := range streams.Ahead(ctx, parts(known, strange != nil), listedAtOnce, list) {
+		if there.err != nil && !errors.Is(there.err, fs.ErrNotExist) {
+			return there.err
+		}
+		for _, e := range there.entries {
+			i, listed := slices.BinarySearchFunc(part.known, e.Name(), func(k Expected, name string) int {
+				return cmp.Compare(path.Base(blob.Store.Path(k.OID, k.TID)), name)
+			})
+			switch {
+			case listed && part.known[i].size != settled:
+				if err := part.known[i].compare(src, e); err != nil {
+					bad(part.known[i], err)
+				}
+				part.known[i].size = settled
+			case !listed && strange != nil && !strings.HasSuffix(e.Name(), durable.TempSuffix):
+				strange(part.dir+"/"+e.Name(), e)
+			}
+		}
+		for _, k := range part.known {
+			if k.size != settled {
+				bad(k, k.lost(src, fs.ErrNotExist))
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// TIDOf returns the transaction of a file in a store. It is an error when the name is not that of a blob.
+func TIDOf(e fs.DirEntry) (filestorage.TID, error) {
+	_, tid, _ := strings.Cut(e.Name(), ".")
+	return filestorage.ParseTID(tid)
+}
+
+// ErrPackedAway is the cause of the error for a blob that is listed as packed away.
+var ErrPackedAway = errors.New("a pack had removed it before a backup could bring it, so no copy has it")
+
+// lost returns the error for a blob that the repository does not have.
+func (k Expected) lost(src backend.Source, err error) error {
+	why := ""
+	switch k.size {
+	case unsized[blob.Elsewhere]:
+		why = "no backup with --blobs has brought it there"
+	case unsized[blob.Packed]:
+		return fault.New(fault.Gap, "%s does not have the %s", src, k.ID).Because(ErrPackedAway)
+	case unsized[blob.Missing]:
+		why = "the blob directory lacked it when Data.fs was backed up"
+	default:
+		return backend.LostBlob(src, k.ID, err)
+	}
+	return fault.New(fault.Gap, "%s does not have the %s: %s", src, k.ID, why).
+		Remedy("if the blob directory or its .old still has it: zodbrepl backup --deep --blobs DIR; else bring it " +
+			"from another repository")
+}
+
+// compare returns the error of a file that cannot be the blob.
+func (k Expected) compare(src backend.Source, e fs.DirEntry) error {
+	fi, err := e.Info()
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // removed meanwhile
+		return k.lost(src, err)
+	case err == nil && !fi.Mode().IsRegular():
+		odd := backend.NotFile(src, blob.Store.Path(k.OID, k.TID), fi.Mode(), "regular file")
+		return fault.New(nil, "").Because(odd).Remedy("%s", k.restore(src))
+	case err == nil && k.size >= 0 && fi.Size() != k.size:
+		return fault.New(fault.Corrupt, "%s/%s has %d bytes, and its list has %d", src, blob.Store.Path(k.OID, k.TID),
+			fi.Size(), k.size).
+			Remedy("%s", k.restore(src))
+	}
+	return err
+}
+
+// restore returns the next step for a file that cannot be the blob: the same as for a lost one.
+func (k Expected) restore(src backend.Source) fault.Step {
+	return fault.NextStep(backend.LostBlob(src, k.ID, fs.ErrNotExist))
+}

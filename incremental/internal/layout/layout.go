@@ -1,0 +1,34 @@
+// Package layout has the names of the files and directories in a repository. They are a stored format: see
+// docs/format.md.
+package layout
+
+// The names in a repository (the first five are repozo's; ZODB: scripts/repozo.py):
+//
+//	<stamp>.fs .fsz            a full, plain or gzip'd
+//	<stamp>.deltafs .deltafsz  a delta
+//	<stamp>.fszst .deltafszst  the same with zstd, which repozo does not see
+//	<stamp>.dat                of the full with that stamp: a line for each increment of its chain
+//	<stamp>.index              FileStorage's index at that increment; repozo writes it, zodbrepl never changes it
+//	<stamp>.blobs              of the increment with that stamp: the blobs that its transactions name
+//	log/<epoch>-<number>       the entries of the log
+//	pruned/<first>_<last>      the entries that retention has removed
+//	standby/<node id>          a standby status
+//	drills/<stamp>.json        the evidence of a recovery on trial
+//	hints/                     what this host remembers; see package hints
+//	zodbrepl.lock              flock'ed by the run that changes the repository
+//	*.tmp                      left by a run that died; the next run removes it
+//	*.quarantine               data that is no part of the history; prune removes it when it is told to
+//	quarantine-<stamp>/        a repository: that of a target that was begun anew, without its blobs
+const (
+	FullExt          = ".fs"
+	DeltaExt         = ".deltafs"
+	DatExt           = ".dat"
+	BlobsExt         = ".blobs"
+	LockName         = "zodbrepl.lock"
+	IndexExt         = ".index"
+	QuarantinePrefix = "quarantine-"
+	PrunedDir        = "pruned"
+	StandbyDir       = "standby"
+	DrillsDir        = "drills"
+	HintsDir         = "hints"
+)

@@ -1,0 +1,167 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"slices"
+	"sort"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+// Blobs yields the blobs that an increment lists, by oid and tid. One that repozo made has no list. Only after a loop
+// without an error is the list known to be that of the entry.
+func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blob.Blob, error] {
+	if inc.Entry == nil || inc.Entry.Data.Blobs == nil {
+		return blob.Each(inc.blobs)
+	}
+	list := inc.Entry.Data.Blobs
+	bad := func(err error) error {
+		return fault.New(fault.Corrupt, "%s/%s", src, list.File).Because(err).
+			Remedy("bring the file again from another copy of the repository")
+	}
+	return func(yield func(blob.Blob, error) bool) {
+		stored, err := src.Open(ctx, list.File)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = fault.New(fault.Gap, "%s/%s is missing, although %s names it", src, list.File,
+				inc.Entry.Name.Path()).Remedy("bring the file again from another copy of the repository")
+		} else if err != nil {
+			err = fmt.Errorf("%s/%s: %w", src, list.File, err)
+		}
+		if err != nil {
+			yield(blob.Blob{}, err)
+			return
+		}
+		defer stored.Close()
+		in := &streams.Meter{Ctx: ctx, R: stored, Sum: sha256.New()}
+		found := history.BlobList{File: list.File}
+		for b, err := range blob.Read(in) {
+			found.Count++
+			found.Bytes += b.Size
+			switch {
+			case in.Err != nil:
+				err = fmt.Errorf("%s/%s: %w", src, list.File, in.Err)
+			case err != nil:
+				err = bad(err)
+			case found.Count > list.Count:
+				err = bad(fmt.Errorf("it has more than the %s that its entry records",
+					fault.Count(list.Count, "blob")))
+			}
+			if !yield(b, err) || err != nil {
+				return
+			}
+		}
+		in.Sum.Sum(found.SHA256[:0])
+		if found != *list {
+			yield(blob.Blob{}, bad(fmt.Errorf("%s of %d bytes, SHA-256 %s; its entry records %d of %d, %s",
+				fault.Count(found.Count, "blob"), found.Bytes, found.SHA256, list.Count, list.Bytes, list.SHA256)))
+		}
+	}
+}
+
+// CheckBlobs returns nil when a place has the list of an increment's blobs, whole.
+func CheckBlobs(ctx context.Context, src backend.Source, inc Increment) error {
+	for _, err := range Blobs(ctx, src, inc) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// heldBlobs is how many blobs AllBlobs holds in memory, about 80 bytes each.
+const heldBlobs = 1 << 17
+
+// AllBlobs yields the blobs that any of several increments lists, by oid and tid, each once and with all that is known
+// of it. A chain may have thousands of lists, and most are short: those it holds in memory. The others stay open.
+func AllBlobs(ctx context.Context, src backend.Source, incs []Increment) iter.Seq2[blob.Blob, error] {
+	count := func(inc Increment) int64 { n, _ := inc.BlobCount(); return n }
+	incs = slices.DeleteFunc(slices.Clone(incs), func(inc Increment) bool { return count(inc) == 0 })
+	slices.SortStableFunc(incs, func(a, b Increment) int { return cmp.Compare(count(a), count(b)) })
+	return func(yield func(blob.Blob, error) bool) {
+		var lists []iter.Seq2[blob.Blob, error]
+		held := int64(0)
+		for _, inc := range incs {
+			list := Blobs(ctx, src, inc)
+			if held += count(inc); held > heldBlobs {
+				lists = append(lists, list)
+				continue
+			}
+			short := make([]blob.Blob, 0, count(inc))
+			for b, err := range list {
+				if err != nil {
+					yield(b, err)
+					return
+				}
+				short = append(short, b)
+			}
+			lists = append(lists, blob.Each(short))
+		}
+		blob.Merge(lists...)(yield)
+	}
+}
+
+// BlobNames collects the blobs that a Data.fs names while it is read from its beginning: 16 bytes for each.
+type BlobNames struct {
+	ids idlist.List
+	// copies are the records with a back pointer. An object never changes its class, so those of a blob are blobs.
+	copies idlist.List
+	sorted bool
+}
+
+// Add is the OnRecord of the filestorage.Checker that reads the Data.fs. No other method but Len may have been called.
+func (n *BlobNames) Add(r filestorage.Record, head []byte) error {
+	switch {
+	case r.DataLen == 0 && r.Back != 0:
+		n.copies.Add(blob.ID{OID: r.OID, TID: r.TID})
+	case r.DataLen != 0 && r.DataLen <= filestorage.HeadSize && filestorage.IsBlob(head):
+		n.ids.Add(blob.ID{OID: r.OID, TID: r.TID})
+	}
+	return nil
+}
+
+// Len returns how many records have the data of a blob.
+func (n *BlobNames) Len() int { return n.ids.Len() }
+
+// All yields the blobs by oid and tid. Nothing is known of their content.
+func (n *BlobNames) All() iter.Seq2[blob.Blob, error] {
+	if !n.sorted {
+		n.sorted = true
+		sort.Sort(&n.ids)
+		blobs := n.ids.Len()
+		for i := range n.copies.Len() {
+			id := *n.copies.At(i)
+			at := sort.Search(blobs, func(i int) bool { return n.ids.At(i).OID >= id.OID })
+			if at < blobs && n.ids.At(at).OID == id.OID {
+				n.ids.Add(id)
+			}
+		}
+		n.copies = idlist.List{}
+		sort.Sort(&n.ids)
+	}
+	return n.ids.All
+}
+
+// Described is All with what a sorted list tells of the blobs.
+func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
+	n.All()
+	return n.ids.Described(known)
+}
+
+// BringBlobs returns the next step when a blob directory lacks blobs that a repository has.
+func BringBlobs(repo, dir string) string {
+	return fmt.Sprintf("mount %s, if it is not; if it is the blob directory of this database, and of no other, bring "+
+		"what the repository has: zodbrepl recover -r %s --blobs %[1]s --skip-missing-blobs", fault.Quote(dir),
+		fault.Quote(repo))
+}

@@ -1,0 +1,239 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+)
+
+// Chain is a full and the contiguous deltas after it.
+type Chain struct {
+	Stamp      Stamp       // of the full
+	Increments []Increment // contiguous; the first is the full
+	// Problems lists the faults of the chain, in order. Increments behind a gap are reported here and are not in
+	// Increments.
+	Problems []Problem
+}
+
+// End returns the position after the chain's last increment.
+func (c Chain) End() int64 { return c.Last().End }
+
+// Last returns the chain's last increment.
+func (c Chain) Last() Increment { return c.Increments[len(c.Increments)-1] }
+
+// Chains returns the chains, oldest first: those of the log's timeline, and those that repozo alone has written.
+// Faults of a chain are in its Problems; faults of files outside every chain are in others. err is that of Past.
+func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Problem, err error) {
+	p, err := r.Past(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	others = slices.Clone(p.Problems)
+	add := func(at int, c Chain) {
+		if len(c.Increments) > 0 {
+			chains = slices.Insert(chains, at, c)
+		} else {
+			others = append(others, c.Problems...)
+		}
+	}
+	ours := make(map[Stamp]bool)
+	for rest := p.Increments; len(rest) > 0; {
+		end := slices.IndexFunc(rest, func(inc Increment) bool {
+			return inc.Entry.Data.Chain != rest[0].Entry.Data.Chain
+		})
+		if end < 0 {
+			end = len(rest)
+		}
+		c, err := r.chain(ctx, rest[0].Stamp, rest[:end])
+		if err != nil {
+			return nil, nil, err
+		}
+		ours[c.Stamp] = true
+		add(len(chains), c)
+		rest = rest[end:]
+	}
+	for _, name := range r.names {
+		stamp := StampOf(name)
+		if stamp == "" || name != string(stamp)+layout.DatExt || ours[stamp] {
+			continue
+		}
+		c, err := r.chain(ctx, stamp, nil)
+		if err != nil {
+			return nil, nil, err
+		}
+		at := len(chains) // behind those of earlier stamps; ours are in the order of the log, whatever the clocks said
+		for at > 0 && chains[at-1].Stamp > stamp {
+			at--
+		}
+		add(at, c)
+	}
+	return chains, others, nil
+}
+
+// chain builds the chain of entries that name the same full, and of what only the .dat lists, because repozo has
+// appended it or its entry is damaged. Without entries it is the chain that only a .dat names. err is non-nil only
+// when ctx is done.
+func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (Chain, error) {
+	c := Chain{Stamp: full}
+	listed, _, err := r.Dat(ctx, full)
+	switch {
+	case ctx.Err() != nil:
+		return c, ctx.Err()
+	case err != nil:
+		c.Problems = append(c.Problems, Problem{string(c.Stamp) + layout.DatExt, err})
+	}
+	if len(incs) == 0 {
+		if slices.ContainsFunc(listed, func(l DatLine) bool { return r.Has(l.File) }) { // else a run died
+			c.build(r, r.listed(listed))
+		}
+		return c, nil
+	}
+	lines := make(map[string]DatLine)
+	for _, inc := range incs {
+		if !inc.Empty() {
+			lines[inc.File] = inc.DatLine()
+		}
+	}
+	for _, l := range listed {
+		if own, ok := lines[l.File]; ok && own != l {
+			c.Problems = append(c.Problems, Problem{l.File, fault.New(fault.Corrupt,
+				"its entry (%s) and the .dat (%s) contradict each other", own.extent(), l.extent())})
+		}
+	}
+	first, last := incs[0].Entry.Name, incs[len(incs)-1].Entry.Name
+	for _, hole := range r.past.Listing.Holes() {
+		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 {
+			c.Problems = append(c.Problems, Problem{hole.First.Path(),
+				fault.New(fault.Gap, "missing: no standby can follow the log from there to %s", hole.Last.Next()).
+					Remedy("bring the entries back from a copy of the repository, or make a new full")})
+		}
+	}
+	c.build(r, append(incs[:len(incs):len(incs)], r.listed(listed)...))
+	return c, nil
+}
+
+// listed returns the increments that only a .dat lists.
+func (r *Repository) listed(lines Dat) (incs []Increment) {
+	for _, l := range lines {
+		inc, ok := ParseFileName(l.File)
+		empty := l.End == l.Start // so repozo notes that nothing has changed
+		if ok && !r.past.named[l.File] && !empty {
+			inc.Start, inc.End, inc.MD5 = l.Start, l.End, l.MD5
+			incs = append(incs, inc)
+		}
+	}
+	return incs
+}
+
+// build puts increments together by their positions.
+func (c *Chain) build(r *Repository, incs []Increment) {
+	slices.SortStableFunc(incs, func(a, b Increment) int { return cmp.Compare(a.Start, b.Start) })
+	c.Increments = make([]Increment, 0, len(incs))
+	broken := false
+	for _, inc := range incs {
+		if err := c.add(r, inc, broken); err != nil {
+			c.Problems = append(c.Problems, Problem{inc.File, err})
+			broken = true
+		}
+	}
+}
+
+// add adds an increment to the chain that it continues. Otherwise it returns the reason why it cannot be used.
+func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
+	if err := c.follows(inc, broken); err != nil {
+		return err
+	}
+	if inc.Empty() { // it has no file
+		c.Increments = append(c.Increments, inc)
+		return nil
+	}
+	if !r.Has(inc.File) {
+		by := string(c.Stamp) + layout.DatExt
+		if inc.Entry != nil {
+			by = inc.Entry.Name.Path()
+		}
+		return fault.New(fault.Gap, "missing, although %s names it (positions %d to %d)", by, inc.Start, inc.End).
+			Remedy("%s; if it was removed on purpose, back up, then remove what is left of its chain: "+
+				"zodbrepl prune -r %s --orphans", inc.Remedy(r.src.String()), r.src)
+	}
+	if err := r.CheckRegular(inc.File); err != nil {
+		return err
+	}
+	c.Increments = append(c.Increments, inc)
+	return nil
+}
+
+// CheckRegular refuses what stands in the place of an increment and is no file.
+func (r *Repository) CheckRegular(file string) error {
+	if !r.odd[file] {
+		return nil
+	}
+	return fault.New(fault.Corrupt, "%s is not a regular file", file).Remedy("put the increment itself in its place")
+}
+
+// follows returns nil when inc continues the chain, and else the reason why it does not.
+func (c *Chain) follows(inc Increment, broken bool) error {
+	if len(c.Increments) == 0 {
+		if inc.Kind == history.Full {
+			return nil
+		}
+		return fault.New(fault.Gap, "its full cannot be used, or is not here")
+	}
+	last := c.Last()
+	switch {
+	case inc.Start > last.End && broken:
+		return fault.New(fault.Gap, "starts at %d, behind the broken increment; the chain is whole up to %d",
+			inc.Start, last.End)
+	case inc.Start > last.End:
+		return fault.New(fault.Gap, "starts at %d, but the chain ends at %d: %d bytes are missing between",
+			inc.Start, last.End, inc.Start-last.End)
+	case inc.Start < last.End:
+		return fault.New(fault.Gap, "starts at %d, but the chain has come to %d already: they overlap",
+			inc.Start, last.End)
+	}
+	return nil
+}
+
+// Unpublished returns the file names of increments that neither an entry nor the .dat of one of the chains names. A
+// run that was killed left them, or a run is writing them now. chains are those of r.Chains.
+func (r *Repository) Unpublished(ctx context.Context, chains []Chain) (names []string) {
+	listed := make(map[string]bool)
+	for _, c := range chains {
+		lines, _, _ := r.Dat(ctx, c.Stamp) // its error is among the chain's problems
+		for _, l := range lines {
+			listed[l.File] = true
+		}
+	}
+	for _, f := range r.files {
+		if !r.past.named[f.File] && !listed[f.File] {
+			names = append(names, f.File)
+		}
+	}
+	return names
+}
+
+// ChainTo returns the increments from the full to last, for which it reads their entries. missing names the entry that
+// is not there.
+func ChainTo(ctx context.Context, log *history.Log, last Increment) (chain []Increment, missing string, err error) {
+	for inc := last; ; {
+		if chain = append(chain, inc); inc.Kind == history.Full {
+			slices.Reverse(chain)
+			return chain, "", nil
+		}
+		r, ok, err := log.NewestIncrement(ctx, *inc.Entry.Previous)
+		if err != nil {
+			return nil, "", err
+		}
+		if !ok || r.Data.Position != inc.Start {
+			return nil, fmt.Sprintf("the chain is broken: there is no entry before %s", inc.Entry.Name), nil
+		}
+		if inc, err = IncrementOf(r); err != nil {
+			return nil, "", err
+		}
+	}
+}

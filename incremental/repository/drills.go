@@ -1,0 +1,113 @@
+package repository
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/clock"
+)
+
+// Drill is the evidence of a recovery on trial: the file drills/<stamp>.json of the repository that was recovered. It
+// is never replaced, and nothing depends on it. The names are in the order of the drills, whatever the clocks were.
+type Drill struct {
+	Repository string          `json:"repository"` // as the host that made the drill names it
+	Host       string          `json:"host"`
+	Started    time.Time       `json:"started_at"`
+	Seconds    float64         `json:"run_seconds"`
+	Moments    []DrilledMoment `json:"drilled_moments"` // without a fault
+	Problem    string          `json:"problem,omitempty"`
+	Next       string          `json:"remedy,omitempty"`
+	OK         bool            `json:"ok"`
+}
+
+// DrilledMoment is a moment that was recovered and checked.
+type DrilledMoment struct {
+	Chain Stamp `json:"chain"`
+	// Boundary is that of the recovered Data.fs. Its Entry recorded the same one; it is zero if no entry ends there.
+	Boundary
+	LastTime     time.Time `json:"last_time,omitzero"`
+	Transactions int64     `json:"transaction_count"`
+	Objects      int64     `json:"object_count"`
+	Blobs        int64     `json:"blob_count"`
+	BlobBytes    int64     `json:"blob_bytes"`
+	LackingBlobs int64     `json:"lacking_blob_count,omitempty"`
+	Standbys     int64     `json:"agreeing_standby_count"` // whose status has a boundary of this Data.fs
+	Seconds      float64   `json:"recovery_seconds"`
+	OpenedBy     string    `json:"opened_by,omitempty"` // the ZODB and the Python that have read it, too
+}
+
+const (
+	drillExt   = ".json"
+	readDrills = 100 // that ReadDrills reads at most
+)
+
+// WriteDrill adds the evidence of a drill to the repository in p.
+func WriteDrill(ctx context.Context, p backend.Place, d Drill) error {
+	d.Problem = d.Problem[:min(len(d.Problem), backend.MaxCreate/8)] // an escape takes 6 bytes
+	b, err := json.MarshalIndent(d, "", "  ")
+	if err != nil {
+		return err
+	}
+	earlier, err := listDrills(ctx, p)
+	if err != nil {
+		return err
+	}
+	stamp := Stamp("")
+	if len(earlier) > 0 {
+		stamp = earlier[len(earlier)-1]
+	}
+	for stamp = stamp.Next(d.Started); ; stamp = stamp.Next(d.Started) {
+		err := p.Create(ctx, stamp.drill(), append(b, '\n'))
+		if !errors.Is(err, backend.ErrExists) { // of a drill that has ended meanwhile
+			return err
+		}
+	}
+}
+
+func (s Stamp) drill() string { return layout.DrillsDir + "/" + string(s) + drillExt }
+
+// listDrills returns the stamps of the drills of a repository, the newest last.
+func listDrills(ctx context.Context, src backend.Source) (stamps []Stamp, err error) {
+	entries, err := src.List(ctx, layout.DrillsDir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		name, isDrill := strings.CutSuffix(e.Name(), drillExt)
+		if stamp, err := ParseStamp(name); err == nil && isDrill {
+			stamps = append(stamps, stamp)
+		}
+	}
+	return stamps, err
+}
+
+// ReadDrills returns the newest drill of the repository in src, nil if there is none, and when the newest drill
+// without a fault began, unless a clock was ahead then. A file that cannot be read as a drill is no evidence.
+func ReadDrills(ctx context.Context, src backend.Source) (last *Drill, proven time.Time, err error) {
+	now, nerr := clock.Now()
+	stamps, err := listDrills(ctx, src)
+	if err = errors.Join(nerr, err); err != nil {
+		return nil, proven, err
+	}
+	for _, stamp := range slices.Backward(stamps[max(0, len(stamps)-readDrills):]) {
+		var d Drill
+		b, err := backend.ReadSmall(ctx, src, stamp.drill(), backend.MaxCreate)
+		if err != nil || json.Unmarshal(b, &d) != nil || d.OK && len(d.Moments) == 0 {
+			continue
+		}
+		if last == nil {
+			last = &d
+		}
+		if d.OK && !IsAhead(d.Started, now) {
+			return last, d.Started, nil
+		}
+	}
+	return last, proven, err
+}

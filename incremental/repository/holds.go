@@ -1,0 +1,70 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+)
+
+// Held is the place of a transaction in the history of a repository.
+type Held struct {
+	Epoch    int // of the increment, or of the entry behind which the journal has it
+	Timeline history.Timeline
+}
+
+// FindTransaction finds a transaction in the history of a repository, and in its journal. ok is false if neither has
+// it: it is stale, was packed or pruned away, or did not arrive yet. The newest increments are read first, and only
+// those whose entry does not exclude the tid.
+func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TID) (held Held, ok bool, err error) {
+	repo, err := Open(ctx, src)
+	if err != nil {
+		return held, false, err
+	}
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return held, false, err
+	}
+	held.Timeline = past.Timeline
+	if inc, err := past.Journal(ctx, src); err != nil {
+		return held, false, err
+	} else if held.Epoch = past.Head.Epoch; !inc.Empty() {
+		if has, err := inc.has(ctx, src, tid); has || err != nil {
+			return held, has, err
+		}
+	}
+	for _, inc := range slices.Backward(past.Increments) {
+		d := inc.Entry.Data
+		held.Epoch = inc.Entry.Epoch
+		if d.LastTID == tid {
+			return held, true, nil
+		}
+		if inc.Empty() || tid < d.FirstTID || tid > d.LastTID {
+			continue
+		}
+		if has, err := inc.has(ctx, src, tid); has || err != nil {
+			return held, has, err
+		}
+	}
+	return held, false, nil
+}
+
+// has reads the increment to see whether it has a transaction.
+func (i Increment) has(ctx context.Context, src backend.Source, tid filestorage.TID) (bool, error) {
+	found := errors.New("found")
+	check := filestorage.NewChecker(i.File, i.Start)
+	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {
+		if h.TID == tid {
+			return found
+		}
+		return nil
+	}
+	err := i.Copy(ctx, src, check, 0)
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
+}

@@ -1,0 +1,99 @@
+package repository
+
+import (
+	"fmt"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+)
+
+// Increment is an increment that exists: an entry of the log names it, or repozo listed it in the chain's .dat.
+type Increment struct {
+	Stamp      Stamp
+	Kind       history.Kind // history.Full or history.Delta
+	File       string
+	Start, End int64  // positions in Data.fs: bytes
+	MD5        string // of the raw bytes, hexadecimal
+	// Entry is nil when repozo wrote the increment.
+	Entry *history.Record
+
+	codec codec.Codec
+	raw   []byte // of a journal: see InJournal
+	blobs []blob.Blob
+}
+
+// IncrementOf returns the increment that an entry names. It returns an error when the entry carries no data.
+func IncrementOf(r history.Record) (Increment, error) {
+	if r.Data == nil {
+		return Increment{}, fmt.Errorf("entry %s is no increment", r.Name)
+	}
+	inc, _ := ParseFileName(r.Data.File) // the name of an entry is right
+	inc.Start, inc.End, inc.MD5, inc.Entry = r.Data.Start, r.Data.Position, r.Data.MD5, &r
+	return inc, nil
+}
+
+// Codec returns the name of the increment's codec.
+func (i Increment) Codec() string { return i.codec.Name() }
+
+// Family returns the family of the increment's codec.
+func (i Increment) Family() codec.Family { return codec.FamilyOf(i.codec) }
+
+// Boundary returns the boundary at the end of an increment that has an entry.
+func (i Increment) Boundary() Boundary { return Boundary{i.Entry.Ref(), i.Entry.Data.Boundary} }
+
+// BlobCount returns how many blobs the increment lists, and the size of those that the repository has, in bytes.
+func (i Increment) BlobCount() (count, size int64) {
+	if i.Entry != nil && i.Entry.Data.Blobs != nil {
+		return i.Entry.Data.Blobs.Count, i.Entry.Data.Blobs.Bytes
+	}
+	for _, b := range i.blobs {
+		size += b.Size
+	}
+	return int64(len(i.blobs)), size
+}
+
+// Empty reports whether the increment has no transactions: see history.Data.
+func (i Increment) Empty() bool { return i.End == i.Start }
+
+// DatLine returns the increment's line in repozo's .dat.
+func (i Increment) DatLine() DatLine {
+	return DatLine{File: i.File, Start: i.Start, End: i.End, MD5: i.MD5}
+}
+
+// Describes returns nil when the transactions that check has read are those that the entry records, and else an error
+// with both. An increment of repozo records none.
+func (i Increment) Describes(check *filestorage.Checker) error {
+	if i.Entry == nil {
+		return nil
+	}
+	d, ext := i.Entry.Data, check.Extent()
+	if d.Transactions != ext.Transactions || d.FirstTID != ext.First ||
+		ext.Transactions > 0 && d.LastTID != ext.Last || d.PackedTo != check.LastPacked() {
+		return fmt.Errorf("the entry %s records %d transactions from %s to %s, packed to %s; there are %d from %s to "+
+			"%s, packed to %s",
+			i.Entry.Name, d.Transactions, d.FirstTID, d.LastTID, d.PackedTo, ext.Transactions, ext.First, ext.Last,
+			check.LastPacked())
+	}
+	return nil
+}
+
+// Remedy returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
+func (i Increment) Remedy(where string) string {
+	where = fault.Quote(where)
+	const copies = "bring the file again from another copy of the repository; if there is none, make a new full: " +
+		"zodbrepl backup --full; if Data.fs is lost, "
+	switch {
+	case i.Kind == history.Full:
+		return copies + "recover from another chain: zodbrepl list -r " + where
+	case i.Entry == nil:
+		return copies + fmt.Sprintf("recover the newest moment before the file: "+
+			"zodbrepl repozo -R -r %s -D %s -o FILE", where, StampAt(i.Stamp.Time().Add(-time.Second)))
+	}
+	first := i.Entry.Data.FirstTID
+	return copies + fmt.Sprintf("every transaction before %s can be recovered: zodbrepl recover -r %s --at %s -o FILE",
+		first.Time().UTC().Format(time.RFC3339), where, first-1)
+}

@@ -1,0 +1,288 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/fault"
+)
+
+// maxJournal is the most bytes of a journal that are read at once. A live backup begins a new one much earlier.
+const maxJournal = 80 << 20
+
+// Journal returns what a live backup has brought behind the newest increment, as an increment that has neither a stamp
+// nor an entry. It is empty when there is nothing, or nothing that can be used: see package journal. The error is of
+// the kind Diverged when the journal is no part of the history.
+func (p *Past) Journal(ctx context.Context, src backend.Source) (inc Increment, err error) {
+	if len(p.Increments) == 0 {
+		return inc, nil
+	}
+	return JournalAfter(ctx, ReadLog(src), src, p.Head, p.Increments[len(p.Increments)-1])
+}
+
+// JournalAfter is Past.Journal for the increment last and the entries behind it, up to head.
+func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, head history.Ref,
+	last Increment) (Increment, error) {
+	var promoted *history.Record // behind the journal, with least of it: the rest is no part of the history
+	for at := head; last.Entry != nil; {
+		from, inc := readJournal(ctx, src, at)
+		if from != last.Boundary().Boundary {
+			inc = Increment{}
+		}
+		if at == last.Entry.Ref() && inc.Empty() && last.Entry.Previous != nil {
+			// A live backup continues the journal before until the next one has begun.
+			_, before := readJournal(ctx, src, *last.Entry.Previous)
+			_, inc, _ = before.cut(last.Boundary().Boundary)
+		}
+		if !inc.Empty() && promoted != nil {
+			return inc.upTo(*promoted)
+		}
+		if !inc.Empty() || at == last.Entry.Ref() {
+			return inc, nil
+		}
+		r, err := log.Read(ctx, at.Name)
+		if err != nil || r.Previous == nil {
+			break
+		}
+		if r.Kind == history.Promoted &&
+			(promoted == nil || r.Promotion.Boundary.Position < promoted.Promotion.Boundary.Position) {
+			promoted = &r
+		}
+		at = *r.Previous
+	}
+	return Increment{}, nil
+}
+
+// upTo returns the part of a journal that the host had which an entry promoted.
+func (i Increment) upTo(promoted history.Record) (Increment, error) {
+	had := promoted.Promotion.Boundary
+	switch {
+	case had.Position >= i.End:
+		return i, nil
+	case had.Position <= i.Start:
+		return Increment{}, nil
+	}
+	i, _, ok := i.cut(*had)
+	if !ok {
+		return i, fault.New(fault.Diverged, "%s has other transactions than %s had, which was promoted at "+
+			"position %d, with transaction %s", i.File, promoted.Host, had.Position, had.LastTID).
+			Remedy("back up on %s: its next increment has what it has", promoted.Host)
+	}
+	return i, nil
+}
+
+// cut returns the parts of a journal before and after a boundary. ok is false, and both are empty, when it is none in
+// the journal.
+func (i Increment) cut(at history.Boundary) (before, after Increment, ok bool) {
+	before, after = Increment{File: i.File}, Increment{File: i.File}
+	if at.Position <= i.Start || at.Position > i.End {
+		return before, after, false
+	}
+	raw := i.raw[:at.Position-i.Start]
+	check := filestorage.NewChecker(i.File, i.Start)
+	_, err := check.Write(raw)
+	if err == nil {
+		err = check.Close()
+	}
+	if err != nil || check.Extent().Last != at.LastTID {
+		return before, after, false
+	}
+	before, after = i, i
+	before.raw, before.End = raw, at.Position
+	after.raw, after.Start = i.raw[len(raw):], at.Position
+	before.blobs, after.blobs = nil, nil
+	for _, b := range i.blobs {
+		if b.TID <= at.LastTID {
+			before.blobs = append(before.blobs, b)
+		} else {
+			after.blobs = append(after.blobs, b)
+		}
+	}
+	return before, after, true
+}
+
+// InJournal returns what the journal behind an entry brings from a position of Data.fs on, as an increment that has
+// neither a stamp nor an entry.
+func InJournal(behind history.Name, start int64, raw []byte, blobs []blob.Blob) Increment {
+	slices.SortFunc(blobs, func(a, b blob.Blob) int { return a.Compare(b.ID) })
+	return Increment{Kind: history.Delta, File: journal.Name(behind), Start: start, End: start + int64(len(raw)),
+		codec: codec.None{}, raw: raw, blobs: blobs}
+}
+
+// After returns the first transaction that a journal has behind a boundary of Data.fs, 0 when there is none.
+func (i Increment) After(at history.Boundary) filestorage.TID {
+	if at.Position > i.Start {
+		_, i, _ = i.cut(at)
+	}
+	var h filestorage.TxnHeader
+	if len(i.raw) >= filestorage.TxnHeaderSize {
+		h.Decode(i.raw)
+	}
+	return h.TID
+}
+
+// JournalBytes returns the transactions of an increment that is a journal, nil for a stored one. The caller must not
+// change them.
+func (i Increment) JournalBytes() []byte { return i.raw }
+
+// JournalFile returns the transactions of an increment that is a journal as a part of a Data.fs with that name. before
+// are the bytes of Data.fs that end at the increment's start: end hashes cover them.
+func (i Increment) JournalFile(name string, before []byte) *filestorage.File {
+	return filestorage.NewPart(part{i.Start - int64(len(before)), slices.Concat(before, i.raw)}, name, i.Start)
+}
+
+// LastJournalTID returns the last transaction that a journal has, 0 when there is none.
+func (i Increment) LastJournalTID() filestorage.TID {
+	t, _, _ := filestorage.NewPart(part{i.Start, i.raw}, i.File, i.Start).LastBefore(i.End) // it was verified
+	return t.TID
+}
+
+// LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none.
+func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
+	j, err := readFrames(ctx, src, behind)
+	if len(j.frames) > 0 {
+		last = j.frames[len(j.frames)-1].Last
+	}
+	return last, err
+}
+
+// readable is what can be read of a journal.
+type readable struct {
+	journal.Header
+	frames []journal.Frame
+	end    int64 // position of Data.fs up to which they reach
+	// damage is why there may be more. A frame at the end that is being written, or was when its host died, is none.
+	damage error
+}
+
+// readFrames reads the journal behind an entry as far as it is good. It is empty when there is none.
+func readFrames(ctx context.Context, src backend.Source, behind history.Name) (j readable, err error) {
+	b, err := backend.ReadSmall(ctx, src, journal.Name(behind), maxJournal)
+	if errors.Is(err, fs.ErrNotExist) {
+		return j, nil
+	}
+	if err != nil {
+		return j, err
+	}
+	var dec journal.Decoder
+	for {
+		f, n, err := dec.Next(b)
+		if j.Header = dec.Header; err != nil && !dec.Torn(b) {
+			j.damage = err
+		}
+		if err != nil || n == 0 {
+			return j, nil
+		}
+		b, j.end = b[n:], max(j.end, dec.Header.Boundary.Position)
+		if f != nil {
+			j.frames, j.end = append(j.frames, *f), f.End
+		}
+	}
+}
+
+// Keeps reports whether a Data.fs has a transaction, or a pack may have removed it. A pack marks every transaction up
+// to its time, and keeps every later one. Headers are read from the end back to that transaction, or to the last
+// marked one. Then Data.fs.old may prove that the pack did not find the transaction.
+func Keeps(ctx context.Context, data *filestorage.File, tid filestorage.TID) (has, packed bool, err error) {
+	ext, err := data.LastCommit(ctx)
+	if err != nil {
+		return false, false, err
+	}
+	return KeepsBefore(ctx, data, ext.End, tid)
+}
+
+// KeepsBefore is Keeps for a Data.fs whose last commit boundary is known.
+func KeepsBefore(ctx context.Context, data *filestorage.File, end int64, tid filestorage.TID) (has, packed bool,
+	err error) {
+	for t, err := range data.Backwards(end) {
+		switch {
+		case err != nil:
+			return false, false, err
+		case ctx.Err() != nil:
+			return false, false, ctx.Err()
+		case t.TID == tid:
+			return true, false, nil
+		case t.Status == filestorage.StatusPacked:
+			return false, !lostBefore(ctx, data.Name()+".old", t.TID, tid), nil
+		case t.TID < tid:
+			return false, false, nil
+		}
+	}
+	return false, false, nil
+}
+
+// lostBefore reports whether a transaction was missing already when the pack began that marked another one last.
+// FileStorage keeps the file that it has packed as Data.fs.old, until the next pack begins. A file there that does not
+// have the marked transaction is of an earlier time, and proves nothing.
+func lostBefore(ctx context.Context, old string, marked, tid filestorage.TID) bool {
+	data, closer, err := filestorage.Open(old)
+	if err != nil {
+		return false
+	}
+	defer closer.Close()
+	if has, _, err := Keeps(ctx, data, marked); err != nil || !has {
+		return false
+	}
+	has, packed, err := Keeps(ctx, data, tid)
+	return err == nil && !has && !packed
+}
+
+// readJournal returns where the journal behind an entry begins, and what it and those that continue it have. It is
+// empty when there is none.
+func readJournal(ctx context.Context, src backend.Source, behind history.Ref) (from history.Boundary, inc Increment) {
+	j, err := readFrames(ctx, src, behind.Name)
+	if err != nil || j.Entry != behind {
+		return from, inc
+	}
+	from = j.Boundary
+	var raw []byte
+	var blobs []blob.Blob
+	for end := from.Position; err == nil && len(raw) < maxJournal; {
+		var next history.Ref
+		for _, f := range j.frames {
+			if next = f.Next; f.Start > end {
+				break
+			}
+			if f.End > end {
+				raw, blobs, end = append(raw, f.Raw[end-f.Start:]...), append(blobs, f.Blobs...), f.End
+			}
+		}
+		if next == (history.Ref{}) {
+			break
+		}
+		if j, err = readFrames(ctx, src, next.Name); j.Entry != next {
+			break
+		}
+	}
+	return from, InJournal(behind.Name, from.Position, raw, blobs)
+}
+
+// part has bytes of a Data.fs from a position on.
+type part struct {
+	from  int64
+	bytes []byte
+}
+
+// Size implements filestorage.Reader.
+func (p part) Size() (int64, error) { return p.from + int64(len(p.bytes)), nil }
+
+// ReadAt implements io.ReaderAt.
+func (p part) ReadAt(b []byte, pos int64) (int, error) {
+	if pos < p.from {
+		return 0, filestorage.ErrBeforePart
+	}
+	n := copy(b, p.bytes[min(pos-p.from, int64(len(p.bytes))):])
+	if n < len(b) {
+		return n, io.EOF
+	}
+	return n, nil
+}

@@ -1,0 +1,158 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// LeftJournals are those that earlier live backups have left in a place where something else is written next.
+type LeftJournals struct {
+	Data  string // path of the live Data.fs; "": it is on another host
+	Blobs string // its blob directory, for what a person is told; "": it is not known
+	// Repository is the one whose increments come next: it may have what Data.fs has lost. nil: Data.fs comes next.
+	Repository backend.Source
+	Replaced   bool // what comes next may lack transactions, although no pack explains it
+	Log        *slog.Logger
+}
+
+// Before settles the journals that continue the head of a place's log, before the next entry is created there. Usually
+// there are none, which costs two looks.
+func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.Name) error {
+	before := head
+	before.Number-- // its journal may continue the head until the next one has begun
+	found := l.Replaced
+	for _, of := range []history.Name{head, before} {
+		if found {
+			break
+		}
+		f, err := p.Open(ctx, journal.Name(of))
+		if err == nil {
+			f.Close()
+			found = true
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if !found {
+		return nil
+	}
+	all, err := Journals(ctx, p)
+	if err != nil {
+		return err
+	}
+	return l.Settle(ctx, p, head.Epoch, slices.DeleteFunc(all, func(of history.Name) bool {
+		return of.Epoch != head.Epoch
+	}))
+}
+
+// Settle looks at the journals behind some entries. What comes next has what they brought, with two exceptions:
+//
+//   - The master was put back to an older copy. That is refused, as ErrWentBack, unless Replaced is set.
+//   - The journal is of an earlier epoch: its master went on after this host was promoted.
+//
+// No other copy may be left of those transactions. So such a journal is renamed, and never removed.
+func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, behind []history.Name) error {
+	if len(behind) == 0 {
+		return nil
+	}
+	data, closer, err := filestorage.Open(l.Data)
+	switch {
+	case err == nil:
+		defer closer.Close()
+	case l.Repository == nil:
+		return err
+	default:
+		l.Data = ""
+	}
+	for _, of := range behind {
+		last, err := LastInJournal(ctx, p, of)
+		lost := false
+		if err == nil && last != 0 {
+			lost, err = l.lost(ctx, data, last)
+		}
+		if err != nil {
+			return err
+		}
+		if !lost {
+			continue
+		}
+		if of.Epoch == epoch && !l.Replaced {
+			return l.refusal(p, last)
+		}
+		aside, err := putAside(ctx, p, journal.Name(of))
+		if err != nil {
+			return err
+		}
+		l.Log.Warn("a journal has transactions that are not in Data.fs: it is renamed", "repository", p, "file",
+			aside, "tid", last, "next", "to recover them, copy the repository, remove *.dat there and the entries "+
+				"behind "+of.String()+" with their data, and give the journal its name again")
+	}
+	return nil
+}
+
+// lost reports whether what comes next lacks a transaction, and no pack explains it. data may be nil.
+func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, tid filestorage.TID) (bool, error) {
+	if data != nil {
+		has, packed, err := Keeps(ctx, data, tid)
+		if err != nil || has || packed {
+			return false, err
+		}
+	}
+	if l.Repository == nil || l.Replaced {
+		return true, nil
+	}
+	_, has, err := FindTransaction(ctx, l.Repository, tid)
+	return !has, err
+}
+
+func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
+	if l.Data != "" {
+		return WentBack(l.Data, p.String(), l.Blobs, lost).Keeping("what is there is unchanged")
+	}
+	return fault.New(ErrWentBack, "%s lacks transaction %s (%s), which a live backup has brought %s", l.Repository,
+		lost, fault.Time(lost.Time()), p).Keeping("what is there is unchanged").
+		Remedy("let the master back up and ship; if the transactions are to stay away, rename all that is there to "+
+			"quarantine, and fill it again: zodbrepl ship -r %s --anew --to %s", l.Repository, p)
+}
+
+// putAside renames a file of a place to quarantine, and returns its name there.
+func putAside(ctx context.Context, p backend.Place, name string) (string, error) {
+	for n := 1; ; n++ {
+		aside := durable.QuarantineName(name, n)
+		f, err := p.Open(ctx, aside)
+		if err == nil {
+			f.Close()
+			continue
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			if err = p.Rename(ctx, name, aside); errors.Is(err, fs.ErrNotExist) {
+				err = nil // somebody was faster
+			}
+		}
+		return aside, err
+	}
+}
+
+// Journals returns the entries behind which a place has a journal.
+func Journals(ctx context.Context, p backend.Source) (behind []history.Name, err error) {
+	files, err := p.List(ctx, journal.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, f := range files {
+		if of, err := history.ParseName(f.Name()); err == nil {
+			behind = append(behind, of)
+		}
+	}
+	return behind, err
+}

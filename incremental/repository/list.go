@@ -1,0 +1,91 @@
+package repository
+
+import (
+	"context"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+)
+
+// Listing is the content of a repository, as zodbrepl list prints it.
+type Listing struct {
+	Repository string        `json:"repository"`
+	Lineage    string        `json:"lineage,omitempty"` // absent when repozo alone has written there
+	Chains     []ListedChain `json:"chains"`
+	Problems   []string      `json:"problems"`
+}
+
+// ListedChain is a chain of a Listing.
+type ListedChain struct {
+	Chain      Stamp             `json:"chain"`
+	Increments []ListedIncrement `json:"increments"`
+}
+
+// ListedIncrement is an increment of a Listing. Positions and sizes are bytes. Without an entry only the stored size
+// and the fields that a .dat records are set.
+type ListedIncrement struct {
+	Stamp        Stamp           `json:"stamp"`
+	File         string          `json:"file"`
+	Kind         history.Kind    `json:"kind"`
+	Codec        string          `json:"codec"`
+	Entry        history.Ref     `json:"entry,omitzero"` // absent when repozo made it
+	Host         string          `json:"host,omitempty"`
+	Start        int64           `json:"start"`
+	End          int64           `json:"position"`
+	StoredSize   int64           `json:"stored_bytes"`
+	Transactions int64           `json:"transaction_count"`
+	FirstTID     filestorage.TID `json:"first_tid"`
+	LastTID      filestorage.TID `json:"last_tid"`
+	Reason       string          `json:"reason,omitempty"`
+	Blobs        int64           `json:"blob_count"` // that it lists
+	BlobBytes    int64           `json:"blob_bytes"` // of those that the repository has
+}
+
+// List reads the log and the .dat files of a repository, and no increment. Faults are in the Listing's Problems; the
+// error is that of the listing of src or of ctx.
+func List(ctx context.Context, src backend.Source) (Listing, error) {
+	l := Listing{Repository: src.String(), Chains: []ListedChain{}, Problems: []string{}}
+	repo, err := Open(ctx, src)
+	if err != nil {
+		return l, err
+	}
+	chains, others, err := repo.Chains(ctx)
+	if err != nil {
+		return l, err
+	}
+	sizes, err := repo.SizesWithoutEntry(ctx, chains)
+	if err != nil {
+		return l, err
+	}
+	for _, c := range chains {
+		lc := ListedChain{Chain: c.Stamp, Increments: []ListedIncrement{}}
+		for _, i := range c.Increments {
+			li := ListedIncrement{Stamp: i.Stamp, File: i.File, Kind: i.Kind, Codec: i.Codec(), Start: i.Start,
+				End: i.End, StoredSize: sizes[i.File]}
+			if e := i.Entry; e != nil {
+				l.Lineage = e.Lineage
+				li.Entry, li.Host, li.Reason = e.Ref(), e.Host, e.Data.Reason
+				li.StoredSize, li.Transactions = e.Data.StoredSize, e.Data.Transactions
+				li.FirstTID, li.LastTID = e.Data.FirstTID, e.Data.LastTID
+				if e.Data.Blobs != nil {
+					li.Blobs, li.BlobBytes = e.Data.Blobs.Count, e.Data.Blobs.Bytes
+				}
+			}
+			lc.Increments = append(lc.Increments, li)
+		}
+		l.Chains = append(l.Chains, lc)
+		for _, p := range c.Problems {
+			l.Problems = append(l.Problems, p.Error())
+		}
+	}
+	for _, p := range others {
+		l.Problems = append(l.Problems, p.Error())
+	}
+	for _, name := range repo.Unpublished(ctx, chains) {
+		if len(repo.past.Listing.Entries) == 0 {
+			l.Problems = append(l.Problems, name+": no .dat lists it; recover uses it if it continues a chain")
+		}
+	}
+	return l, nil
+}

@@ -1,0 +1,269 @@
+package repository
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"math"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+// Copy decodes the increment, writes its raw bytes to w and verifies them: the raw size, and with an entry their tree
+// hash and the stored size, else the md5. It detects damage only after w has received the bytes, so on an error the
+// caller must discard them. It returns an error of kind fault.Corrupt when the stored increment is damaged, of kind
+// fault.Gap when its file is missing, and otherwise the error of src or w.
+func (r *Repository) Copy(ctx context.Context, inc Increment, w io.Writer) error {
+	return inc.Copy(ctx, r.src, w, r.Jobs)
+}
+
+// Copy is Repository.Copy for a repository that was not listed. jobs pieces are decoded in parallel; 0 means the
+// number of cores.
+func (i Increment) Copy(ctx context.Context, src backend.Source, w io.Writer, jobs int) error {
+	return i.copy(ctx, src, w, jobs, false)
+}
+
+// Verify is Copy, and also compares the SHA-256 of the stored file. The raw bytes are verified without that.
+func (i Increment) Verify(ctx context.Context, src backend.Source, w io.Writer, jobs int) error {
+	return i.copy(ctx, src, w, jobs, true)
+}
+
+// Decode is Copy for a stored file that the caller has opened. where names the repository in errors.
+func (i Increment) Decode(ctx context.Context, where string, stored io.Reader, w io.Writer, jobs int) error {
+	return i.decode(ctx, where, stored, w, jobs, false)
+}
+
+// copy is Copy, and with stored Verify.
+func (i Increment) copy(ctx context.Context, src backend.Source, w io.Writer, jobs int, stored bool) error {
+	if i.Entry != nil && i.Empty() {
+		return nil
+	}
+	if i.raw != nil {
+		_, err := w.Write(i.raw)
+		return err
+	}
+	file, err := i.open(ctx, src)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if i.End-i.Start <= small { // another goroutine would cost more than it saves
+		jobs = 1
+	}
+	return i.decode(ctx, src.String(), file, w, jobs, stored)
+}
+
+// small is the greatest size of an increment, in raw bytes, that one goroutine decodes and that Fetch keeps in memory.
+const small = 1 << 20
+
+// FetchAhead is how many increments callers should fetch at the same time: it bounds their memory.
+const FetchAhead = 8
+
+var fetched = streams.Pool[*bytes.Buffer]{Make: func() *bytes.Buffer { return new(bytes.Buffer) }}
+
+// Fetch returns Copy for later. It reads and verifies a small increment at once, so that several can be read at the
+// same time, ahead of their use; only a second call of what it returns reads that again.
+func (i Increment) Fetch(ctx context.Context, src backend.Source, jobs int) func(context.Context, io.Writer) error {
+	again := func(ctx context.Context, w io.Writer) error { return i.Copy(ctx, src, w, jobs) }
+	if i.End-i.Start > small {
+		return again
+	}
+	raw := fetched.Get()
+	raw.Reset()
+	err := i.Copy(ctx, src, raw, jobs)
+	return func(ctx context.Context, w io.Writer) error {
+		if raw == nil {
+			return again(ctx, w)
+		}
+		defer func() { fetched.Put(raw); raw = nil }()
+		if err != nil {
+			return err
+		}
+		_, err := w.Write(raw.Bytes())
+		return err
+	}
+}
+
+func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser, error) {
+	stored, err := src.Open(ctx, i.File)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fault.New(fault.Gap, "%s/%s is missing", src, i.File).Remedy("%s", i.Remedy(src.String()))
+	case err != nil:
+		return nil, fmt.Errorf("%s/%s: %w", src, i.File, err)
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.LimitReader(stored, i.maxStored()+1), stored}, nil
+}
+
+// maxStored returns the most bytes that the stored file can have. One more proves that it is too long.
+func (i Increment) maxStored() int64 {
+	switch {
+	case i.Entry != nil:
+		return i.Entry.Data.StoredSize
+	case i.End > i.Start && i.codec.Name() == (codec.None{}).Name():
+		return i.End - i.Start
+	}
+	return math.MaxInt64 - 1 // a codec ends by itself; or the end is what is to be found out
+}
+
+// Corrupt returns an error of kind fault.Corrupt about the stored increment in the repository where, with its Remedy.
+func (i Increment) Corrupt(where string, err error) error {
+	return fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
+		Remedy("%s", i.Remedy(where))
+}
+
+// slabsDecoded is the number of slabs by which the slower of the output and the md5 may lag.
+const slabsDecoded = 8
+
+func (i Increment) decode(
+	ctx context.Context, where string, file io.Reader, w io.Writer, jobs int, stored bool,
+) error {
+	in := &streams.Meter{Ctx: ctx, R: file}
+	// Without a codec the stored bytes are the raw bytes, which have a hash of their own.
+	if stored && i.Entry != nil && i.codec.Name() != (codec.None{}).Name() {
+		storedSum := streams.NewHash(sha256.New())
+		defer storedSum.Close()
+		in.Sum = storedSum
+	}
+	raw, err := i.codec.NewReader(in, jobs)
+	if err != nil {
+		return i.readError(where, in, err)
+	}
+	defer raw.Close()
+	out := &streams.Sink{W: w}
+	sum, check := i.rawSum()
+	size := i.End - i.Start
+	// Reading one byte more than expected detects an increment that is too long without decoding it to its end.
+	n, err := copyRaw(raw, size+1, out, sum)
+	switch {
+	case out.Err != nil:
+		return out.Err
+	case err != nil:
+		return i.readError(where, in, err)
+	case n > size:
+		return i.Corrupt(where, fmt.Errorf("holds more than the %d raw bytes that it should", size))
+	case n < size:
+		return i.Corrupt(where, fmt.Errorf("holds %d raw bytes, should be %d", n, size))
+	}
+	if i.Entry != nil { // its size and hash cover the whole file: read any bytes that the codec left unread
+		if _, err := io.Copy(io.Discard, in); err != nil {
+			return i.readError(where, in, err)
+		}
+	}
+	if err := check(); err != nil {
+		return i.Corrupt(where, err)
+	}
+	return i.checkStored(where, in.N, in.Sum)
+}
+
+// copyRaw writes at most so many raw bytes to out, and to a hash. If that is a tree, pieces are hashed where they are
+// decoded, on all cores.
+func copyRaw(raw codec.Reader, most int64, out, sum io.Writer) (n int64, err error) {
+	if tree, ok := sum.(*streams.Tree); ok {
+		for n < most {
+			piece, sums := raw.Piece()
+			if piece == nil {
+				break
+			}
+			piece = piece[:min(int64(len(piece)), most-n)]
+			n += int64(len(piece))
+			tree.Add(piece, sums)
+			for part := range slices.Chunk(piece, streams.TreePiece) { // larger writes take more system time
+				if _, err := out.Write(part); err != nil {
+					return n, err
+				}
+			}
+		}
+	}
+	rest, err := streams.FanOut(io.LimitReader(raw, most-n), slabsDecoded, out, sum)
+	return n + rest, err
+}
+
+// rawSum returns a hash for the raw bytes, and the check of its sum.
+func (i Increment) rawSum() (io.Writer, func() error) {
+	if i.Entry == nil {
+		sum := md5.New()
+		return sum, func() error {
+			if got := hex.EncodeToString(sum.Sum(nil)); got != i.MD5 {
+				return fmt.Errorf("raw bytes have md5 %s, should be %s", got, i.MD5)
+			}
+			return nil
+		}
+	}
+	var tree streams.Tree
+	return &tree, func() error {
+		if got, want := history.Hash(tree.Sum()), i.Entry.Data.RawTreeSHA256; got != want {
+			return fmt.Errorf("raw bytes have the tree hash %s, should have %s", got, want)
+		}
+		return nil
+	}
+}
+
+// checkStored compares the size of the stored file, and unless sum is nil its SHA-256, with those that its entry
+// records.
+func (i Increment) checkStored(where string, n int64, sum hash.Hash) error {
+	if i.Entry == nil {
+		return nil
+	}
+	d := i.Entry.Data
+	if n > d.StoredSize {
+		return i.Corrupt(where, fmt.Errorf("is longer than the %d bytes that its entry records", d.StoredSize))
+	}
+	if n != d.StoredSize {
+		return i.Corrupt(where, fmt.Errorf("is %d bytes long, its entry records %d", n, d.StoredSize))
+	}
+	if sum == nil {
+		return nil
+	}
+	if got := hex.EncodeToString(sum.Sum(nil)); got != d.StoredSHA256.String() {
+		return i.Corrupt(where, fmt.Errorf("has SHA-256 %s, its entry records %s", got, d.StoredSHA256))
+	}
+	return nil
+}
+
+// readError distinguishes a read error, which it returns as it is, from a damaged file, which is fault.Corrupt.
+func (i Increment) readError(where string, in *streams.Meter, err error) error {
+	if in.Err != nil {
+		return fmt.Errorf("%s/%s: %w", where, i.File, in.Err)
+	}
+	if i.Entry != nil && in.N > i.Entry.Data.StoredSize {
+		return i.checkStored(where, in.N, nil)
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
+		err = fmt.Errorf("truncated: the %s stream ends after %d stored bytes", i.codec.Name(), in.N)
+	}
+	return i.Corrupt(where, err)
+}
+
+// VerifyStored checks the stored size and the SHA-256 of an increment with an entry, without decoding. Errors have the
+// kinds that Copy returns.
+func (i Increment) VerifyStored(ctx context.Context, src backend.Source) error {
+	if i.Empty() {
+		return nil
+	}
+	stored, err := i.open(ctx, src)
+	if err != nil {
+		return err
+	}
+	defer stored.Close()
+	in := &streams.Meter{Ctx: ctx, R: stored, Sum: sha256.New()}
+	if _, err := io.Copy(io.Discard, in); err != nil {
+		return fmt.Errorf("%s/%s: %w", src, i.File, err)
+	}
+	return i.checkStored(src.String(), in.N, in.Sum)
+}

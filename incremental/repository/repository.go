@@ -1,0 +1,271 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+)
+
+// Repository is a repository that is read as a whole: its files were listed by Open, its log is read on first use.
+// Commands that only need what is new use the log alone.
+type Repository struct {
+	// Jobs is the number of pieces of an increment that are decoded in parallel; 0 means the number of cores.
+	Jobs int
+
+	src   backend.Source
+	log   *history.Log
+	names []string        // of all files, sorted
+	files []Increment     // the stored increments as their names tell them, by stamp
+	odd   map[string]bool // those that are directories, links or the like
+
+	quarantined []string // directories: see QuarantineDir
+	past        *Past    // nil until the log was read
+
+	dats     map[Stamp]datFile
+	datLines int // in dats
+}
+
+// datFile is the cached result of readDat.
+type datFile struct {
+	lines Dat
+	size  int64
+	err   error
+}
+
+// Problem is a fault of one file in a repository. Err has a kind of package fault.
+type Problem struct {
+	File string
+	Err  error
+}
+
+func (p Problem) Error() string {
+	if s := p.Err.Error(); strings.Contains(s, p.File) {
+		return s
+	}
+	return p.File + ": " + p.Err.Error()
+}
+
+// Unwrap returns the cause.
+func (p Problem) Unwrap() error { return p.Err }
+
+// Open lists the repository in src and reads no file. It returns src's error when the listing fails.
+func Open(ctx context.Context, src backend.Source) (*Repository, error) {
+	entries, err := src.List(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	r := &Repository{src: src, log: ReadLog(src), dats: make(map[Stamp]datFile), odd: make(map[string]bool)}
+	r.names, r.files = make([]string, 0, len(entries)), make([]Increment, 0, len(entries))
+	for _, e := range entries {
+		r.names = append(r.names, e.Name())
+		if inc, ok := ParseFileName(e.Name()); ok {
+			r.files = append(r.files, inc)
+			r.odd[inc.File] = !e.Type().IsRegular()
+		}
+		if strings.HasPrefix(e.Name(), layout.QuarantinePrefix) && e.IsDir() {
+			r.quarantined = append(r.quarantined, e.Name())
+		}
+	}
+	return r, nil
+}
+
+// Source returns the source that was passed to Open.
+func (r *Repository) Source() backend.Source { return r.src }
+
+// Log returns the log for reading. It has the entries that Past has read.
+func (r *Repository) Log() *history.Log { return r.log }
+
+// Names returns the sorted names of the listing. The caller must not change them.
+func (r *Repository) Names() []string { return r.names }
+
+// Files returns the stored increments of the listing by stamp, with only what their names tell: Stamp, Kind, File and
+// Codec. The caller must not change them.
+func (r *Repository) Files() []Increment { return r.files }
+
+// QuarantineDirs returns the directories of the listing that are in quarantine: see QuarantineDir.
+func (r *Repository) QuarantineDirs() []string { return r.quarantined }
+
+// Has reports whether the listing shows a file.
+func (r *Repository) Has(name string) bool {
+	_, found := slices.BinarySearch(r.names, name)
+	return found
+}
+
+// fullOf returns the stamp of the newest full up to a stamp, "" when there is none: so repozo finds the chain of a
+// file.
+func (r *Repository) fullOf(s Stamp) Stamp {
+	for _, f := range slices.Backward(r.files) {
+		if f.Kind == history.Full && f.Stamp <= s {
+			return f.Stamp
+		}
+	}
+	return ""
+}
+
+// NewestFull returns the stamp of the newest stored full, "" when there is none.
+func (r *Repository) NewestFull() Stamp { return r.fullOf(r.LastStamp()) }
+
+// NewestFiles returns the stored increments from the newest full on, which repozo recovers.
+func (r *Repository) NewestFiles() (files []string) {
+	full := r.NewestFull()
+	for _, f := range r.files {
+		if full != "" && f.Stamp >= full {
+			files = append(files, f.File)
+		}
+	}
+	return files
+}
+
+// LastStamp returns the greatest stamp of any file, "" when no file has a stamp.
+func (r *Repository) LastStamp() (last Stamp) {
+	for _, name := range r.names {
+		last = max(last, StampOf(name))
+	}
+	return last
+}
+
+// Dat returns the .dat of a chain as ReadDat does, and its size, -1 when repozo cannot read it. It caches the result,
+// errors included, unless ctx is done.
+func (r *Repository) Dat(ctx context.Context, full Stamp) (lines Dat, size int64, err error) {
+	d, ok := r.dats[full]
+	if !ok {
+		d.lines, d.size, d.err = readDat(ctx, r.src, full, maxDatLines-r.datLines)
+		if ctx.Err() == nil {
+			r.dats[full] = d
+			r.datLines += len(d.lines)
+		}
+	}
+	return d.lines, d.size, d.err
+}
+
+// ForgetDat makes Dat read the .dat of a chain again. Whoever changes the file calls it.
+func (r *Repository) ForgetDat(full Stamp) { delete(r.dats, full) }
+
+// Past is what the log of a repository holds.
+type Past struct {
+	Head     history.Ref // last entry of the timeline; zero without a log
+	Timeline history.Timeline
+	Listing  history.Listing
+	// Increments of the timeline, oldest first. They need not be contiguous: retention removes chains.
+	Increments []Increment
+	// Stale increments are no part of the timeline: a promotion did not have them.
+	Stale    []Increment
+	Problems []Problem
+
+	named map[string]bool // files that an entry names, also one that is being removed
+}
+
+// Mentions reports whether an entry names a file, also a stale entry or one that is being removed.
+func (p *Past) Mentions(file string) bool { return p.named[file] }
+
+// maxProblems is the number of damaged entries that are reported one by one.
+const maxProblems = 1000
+
+// add adds a problem of an entry. The last one stands for all that follow it.
+func (p *Past) add(problem Problem) {
+	if len(p.Problems) == maxProblems {
+		problem.Err = fault.New(fault.Corrupt, "further entries, up to this one, are damaged")
+		p.Problems = p.Problems[:maxProblems-1]
+	}
+	p.Problems = append(p.Problems, problem)
+}
+
+// findTimeline finds the timeline of the newest entry. One that cannot be read is passed over: if it is not the first
+// of its epoch, it hides no promotion, and what was backed up before it can still be recovered.
+func (r *Repository) findTimeline(ctx context.Context, p *Past) error {
+	entries := p.Listing.Entries
+	if len(entries) == 0 {
+		return nil
+	}
+	_, _ = r.log.Read(ctx, entries[0]) // it tells the lineage; its error is found again
+	for i := len(entries) - 1; ; i-- {
+		head, err := r.log.Read(ctx, entries[i])
+		damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Diverged)
+		switch {
+		case damaged && entries[i].Number > 0 && i > 0:
+			continue
+		case err != nil:
+			return err
+		}
+		if p.Head = head.Ref(); head.Kind.Closes() {
+			p.Head = *head.Previous
+		}
+		p.Timeline, err = r.log.Timeline(ctx, p.Head)
+		return err
+	}
+}
+
+// Past reads the log, once. Faults of entries are in its Problems; err is that of listing the log, of finding the
+// timeline, or of ctx.
+func (r *Repository) Past(ctx context.Context) (*Past, error) {
+	if r.past != nil {
+		return r.past, nil
+	}
+	listing, err := r.log.Listing(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := &Past{Listing: listing, named: make(map[string]bool)}
+	if err := r.findTimeline(ctx, p); err != nil {
+		return nil, err
+	}
+	p.Increments = make([]Increment, 0, len(listing.Entries))
+	var before history.Ref
+	for read := range r.log.Entries(ctx, listing.Entries) {
+		name, e, err := read.Name, read.Record, read.Err
+		removed := listing.Removed(name)
+		switch {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case errors.Is(err, fs.ErrNotExist): // removed since the listing
+			continue
+		case err != nil && !removed:
+			p.add(Problem{name.Path(), err})
+		case err == nil && before.Name.Next() == name && e.Previous.SHA256 != before.SHA256:
+			p.add(Problem{name.Path(), fault.New(fault.Corrupt, "it does not follow the %s that is there",
+				before.Name).Remedy("bring the two entries again from another copy of the repository")})
+		}
+		if err != nil {
+			continue
+		}
+		if before = e.Ref(); e.Kind.Closes() {
+			before = history.Ref{} // an entry behind it came across a hole
+		}
+		if e.Data == nil {
+			continue
+		}
+		if !e.Data.Empty() {
+			p.named[e.Data.File] = true
+		}
+		if e.Data.Blobs != nil {
+			p.named[e.Data.Blobs.File] = true
+		}
+		e.Bytes = nil // a long history has thousands of them
+		inc, err := IncrementOf(e)
+		switch {
+		case err != nil:
+			return nil, err
+		case removed: // the run that removes it has died
+		case p.Timeline.Has(name):
+			p.Increments = append(p.Increments, inc)
+		default:
+			p.Stale = append(p.Stale, inc)
+		}
+	}
+	r.past = p
+	return p, nil
+}
+
+// Lock takes the lock that every change of the repository in dir needs. Until it is announced nothing is
+// written, so that a run that finds nothing to do changes nothing.
+func Lock(dir backend.Dir) (*backend.Lock, error) { return dir.Lock(layout.LockName) }
+
+// TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing.
+func TryLock(dir backend.Dir) error { return dir.TryLock(layout.LockName) }

@@ -1,0 +1,130 @@
+package repository
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/google/uuid"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/strictjson"
+)
+
+// StandbyStatus is the report of a standby: its boundary and its role. The standby writes it as the file standby/<node
+// id> into the repository that it follows, so that the shipping host reads it there. Nothing is judged by it but who
+// may be offered the role of the master.
+type StandbyStatus struct {
+	Node    string `json:"node"` // random id of the standby
+	Host    string `json:"host"`
+	Data    string `json:"data"` // path of the standby's Data.fs
+	Lineage string `json:"lineage"`
+	Epoch   int    `json:"epoch"`
+	Role    string `json:"role"` // "standby" or "promoted"
+	// Acceptance is a random id of this repository: the standby becomes the master when the master offers its role and
+	// names the id. "" means that it accepts no offer.
+	Acceptance string `json:"acceptance,omitempty"`
+	// Boundary is the end of the last applied increment, zero when the standby has applied nothing.
+	Boundary
+	Applied time.Time `json:"applied_at,omitzero"`
+	// Condition is "current", or the name of the reason why nothing is applied; Message is its text for people.
+	Condition string    `json:"condition_name"`
+	Message   string    `json:"message,omitempty"`
+	Updated   time.Time `json:"updated_at,omitzero"`
+}
+
+const (
+	roleStandby  = "standby"
+	rolePromoted = "promoted"
+
+	maxStandbyStatus   = 16 << 10
+	maxStandbyStatuses = 1000
+)
+
+// IsStandby reports whether the host is still a standby: it was not promoted.
+func (a StandbyStatus) IsStandby() bool { return a.Role == roleStandby }
+
+// name returns the name of the status's file.
+func (a StandbyStatus) name() string { return layout.StandbyDir + "/" + a.Node }
+
+func (a StandbyStatus) validate() error {
+	switch {
+	case a.Role != roleStandby && a.Role != rolePromoted:
+		return fmt.Errorf("unknown role %.40q", a.Role)
+	case a.Epoch < 0 || a.Epoch > history.MaxEpoch:
+		return fmt.Errorf("epoch %d", a.Epoch)
+	}
+	if a.Boundary == (Boundary{}) {
+		return nil
+	}
+	return a.Boundary.Validate()
+}
+
+// WriteStandbyStatus writes a standby's status to p, the place that the standby reads increments from. It replaces the
+// standby's previous status, and returns the error of p.
+func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) error {
+	a.Message = a.Message[:min(len(a.Message), maxStandbyStatus/8)] // it is for people; an escape takes 6 bytes
+	b, err := json.MarshalIndent(a, "", "  ")
+	if err != nil {
+		return err
+	}
+	return backend.WriteFile(ctx, p, a.name(), append(b, '\n'))
+}
+
+// ReadStandbyStatuses reads the statuses of all standbys that follow the repository in src. A status that cannot be
+// read is among problems; err is non-nil only when the listing fails or ctx is done.
+func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []StandbyStatus, problems []Problem,
+	err error) {
+	entries, err := src.List(ctx, layout.StandbyDir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, nil // no standby has ever followed it
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, e := range entries {
+		if i == maxStandbyStatuses {
+			return nil, nil, fault.New(fault.Corrupt, "%s/%s: more than %d files", src, layout.StandbyDir, i).
+				Remedy("remove those of standbys that no longer exist")
+		}
+		if _, err := uuid.Parse(e.Name()); err != nil {
+			continue // a temporary file
+		}
+		a, err := ReadStandbyStatus(ctx, src, e.Name())
+		switch {
+		case ctx.Err() != nil:
+			return nil, nil, ctx.Err()
+		case err != nil:
+			problems = append(problems, Problem{layout.StandbyDir + "/" + e.Name(), err})
+		default:
+			statuses = append(statuses, a)
+		}
+	}
+	return statuses, problems, nil
+}
+
+// ReadStandbyStatus reads the status of the standby with that id. The error is fs.ErrNotExist when there is none, and
+// of the kind fault.Corrupt when it cannot be one.
+func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a StandbyStatus, err error) {
+	b, err := backend.ReadSmall(ctx, src, layout.StandbyDir+"/"+id, maxStandbyStatus)
+	if err != nil {
+		return a, err
+	}
+	if err = strictjson.Decode(b, &a); err == nil {
+		err = a.validate()
+	}
+	if err == nil && a.Node != id {
+		err = fmt.Errorf("it is of node %.40q", a.Node)
+	}
+	if err != nil {
+		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).
+			Remedy("remove it: a running watch writes it again")
+	}
+	return a, nil
+}
