@@ -18,8 +18,11 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
@@ -94,17 +97,17 @@ type backup struct {
 	now   time.Time
 	file  *os.File
 	data  *filestorage.File
-	src   SourceFile
+	src   hints.SourceFile
 	live  string // the absolute path of Data.fs as it was given; Data may be Data.fs.old or a journal
 
 	log      *history.Log
-	hint     Hint
-	recalled Hint                   // the hint as it was read
+	hint     hints.Hint
+	recalled hints.Hint             // the hint as it was read
 	begin    *history.Entry         // of a log that has no entry yet
 	head     history.Ref            // the last entry of the log, which this host may continue
 	moved    bool                   // another host or path wrote it
 	last     *repository.Increment  // the newest increment of the history; nil: none
-	files    files                  // of the repository's own directory
+	files    dirstate.Files         // of the repository's own directory
 	repo     *repository.Repository // nil until the directory had to be listed
 	broken   string                 // why the newest chain cannot be continued
 
@@ -126,9 +129,6 @@ type backup struct {
 
 	announce func() // of the lock, before the first change
 }
-
-// ownHint is the hint about the repository itself.
-const ownHint = "own"
 
 // Backup writes what was committed to Data.fs since the last increment into the repository. Without a change it
 // writes nothing. It takes no lock on Data.fs: a ZEO server may be writing to it.
@@ -168,11 +168,11 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 		return BackupResult{}, err
 	}
 	defer b.file.Close()
-	b.recalled = ReadHint(ctx, b.Repository, ownHint)
+	b.recalled = hints.Read(ctx, b.Repository, layout.OwnHint)
 	b.hint = b.recalled
 	res, err := b.run(ctx)
 	if res.Damage = b.damage; err == nil && res.Damage == nil {
-		Backups.Succeeded(ctx, b.Repository, b.now, time.Since(started), res.Action != "none")
+		hints.Backups.Succeeded(ctx, b.Repository, b.now, time.Since(started), res.Action != "none")
 	}
 	return res, err
 }
@@ -307,7 +307,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 			return BackupResult{}, err
 		}
 	}
-	b.hint.holds(aboutLost, "")
+	b.hint.SetReason(layout.AboutLost, "")
 	start := int64(0)
 	if b.prev != nil {
 		start = b.prev.End
@@ -329,7 +329,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 		"when it opens the file for writing",
 		"data", b.Data, "position", ext.End, "bytes", ext.InFlight, "reason", ext.Reason)
 	if b.Blobs.Directory != "" || b.Blobs.None {
-		b.hint.holds(aboutBlobs, "")
+		b.hint.SetReason(layout.AboutBlobs, "")
 	}
 	res := BackupResult{Action: "none", Lineage: b.Node.Lineage, Epoch: b.head.Epoch, Start: start,
 		InFlight: ext.InFlight}
@@ -375,14 +375,14 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 
 // remember records the hint when it has changed.
 func (b *backup) remember(ctx context.Context) {
-	if b.hint.Tidy = b.files; b.files.directory == (directory{}) {
-		b.hint.Tidy = files{}
+	if b.hint.Tidy = b.files; b.files.State == (dirstate.State{}) {
+		b.hint.Tidy = dirstate.Files{}
 	}
 	if reflect.DeepEqual(b.hint, b.recalled) {
 		return
 	}
 	b.announce()
-	if err := WriteHint(ctx, b.Repository, ownHint, b.hint); err != nil {
+	if err := hints.Write(ctx, b.Repository, layout.OwnHint, b.hint); err != nil {
 		b.Log.Info("the hint could not be recorded: the next run takes longer", "repository", b.Repository, "err", err)
 	}
 }

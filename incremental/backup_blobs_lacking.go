@@ -15,7 +15,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
 
@@ -179,8 +181,8 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 			b.Blobs.Directory, lacks, fault.Count(count, "blob"), first).
 			Keeping("nothing was published; the other blobs are in the repository already").
 			Remedy(bringBack)
-		b.recalled.holds(aboutMissing, err.What)
-		if err := WriteHint(ctx, b.Repository, ownHint, b.recalled); err != nil {
+		b.recalled.SetReason(aboutMissing, err.What)
+		if err := hints.Write(ctx, b.Repository, layout.OwnHint, b.recalled); err != nil {
 			b.Log.Info("check will not know that blobs are missing", "repository", b.Repository, "err", err)
 		}
 		return nil, err

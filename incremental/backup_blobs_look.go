@@ -10,32 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
 )
-
-// BlobLook is what a backup has found when it compared the blob directory with the newest chain, by names and sizes.
-type BlobLook struct {
-	lookedAt
-	// Lacking counts the blobs that the repository has, and the directory lacks or has with another size. First is one
-	// of them, with its size in the repository.
-	Lacking int64   `json:"lacking_blob_count,omitempty"`
-	First   blob.ID `json:"first_lacking_blob,omitzero"`
-	Size    int64   `json:"first_lacking_bytes,omitempty"`
-}
-
-// lookedAt is what a BlobLook is good for. When one of these is another, the next backup looks again.
-type lookedAt struct {
-	Directory string       `json:"directory,omitempty"`
-	Boot      string       `json:"boot_id,omitempty"`
-	Epoch     int          `json:"epoch,omitempty"`
-	Chain     history.Name `json:"chain,omitzero"`
-}
 
 const (
 	// lookLimit bounds a look: a cold disk with a million blobs takes hours, and the next backup waits.
@@ -48,18 +29,13 @@ const (
 	aboutLook = "blob directory"
 )
 
-// LastBlobLook returns what the last backup of this host into the repository knows of its blob directory.
-func LastBlobLook(ctx context.Context, repo backend.Dir) BlobLook {
-	return ReadHint(ctx, repo, ownHint).Look
-}
-
 // lookAtBlobs warns of blobs that the repository has and the master does not. ZODB does not make blobs durable: a
 // power failure leaves the newest ones empty. And a host may have been promoted, or started, without the mount.
 //
 // It looks once after each boot, in each epoch and in each chain; and while blobs are missing, when the first is back.
 func (b *backup) lookAtBlobs(ctx context.Context) {
 	if b.Blobs.Directory == "" || b.last == nil {
-		b.hint.Look = BlobLook{}
+		b.hint.Look = hints.BlobLook{}
 		return
 	}
 	from, err := openBlobs(b.Blobs.Directory, b.live)
@@ -71,8 +47,9 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 		has, err := from.Has(bl)
 		return has && err == nil
 	}
-	look := BlobLook{lookedAt: lookedAt{Directory: b.Blobs.Directory, Boot: kernel.BootID(), Epoch: b.head.Epoch,
-		Chain: b.last.Entry.Data.Chain}}
+	var look hints.BlobLook
+	look.Directory, look.Boot = b.Blobs.Directory, kernel.BootID()
+	look.Epoch, look.Chain = b.head.Epoch, b.last.Entry.Data.Chain
 	if dir, err := filepath.Abs(look.Directory); err == nil { // check may run elsewhere
 		look.Directory = dir
 	}
@@ -81,7 +58,7 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 		b.nameEmptied(ctx, from)
 	}
 	isBack := last.Lacking > 0 && has(blob.Blob{ID: last.First, State: blob.Stored, Size: last.Size})
-	if last.lookedAt == look.lookedAt && !isBack && !b.Blobs.Deep {
+	if last.Covers(look) && !isBack && !b.Blobs.Deep {
 		return
 	}
 	if err := b.compareBlobs(ctx, has, &look); err != nil {
@@ -123,7 +100,7 @@ func (b *backup) nameEmptied(ctx context.Context, from blobDirectory) {
 
 // compareBlobs counts the blobs of the newest chain that the master does not have, the newest first, for at most
 // lookLimit.
-func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, look *BlobLook) error {
+func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, look *hints.BlobLook) error {
 	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
 		return errors.Join(err, errors.New(missing))
@@ -169,7 +146,7 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 
 // mustBeUnpacked returns an error when blobs are missing that a pack may have removed since Data.fs was opened: it
 // exchanges Data.fs first.
-func (b *backup) mustBeUnpacked(look *BlobLook) error {
+func (b *backup) mustBeUnpacked(look *hints.BlobLook) error {
 	var now unix.Stat_t
 	if look.Lacking == 0 {
 		return nil

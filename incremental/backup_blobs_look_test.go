@@ -13,6 +13,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/internal/layout"
 )
 
 // logged makes a backup and returns its warnings.
@@ -27,13 +29,13 @@ func (w *blobWorld) logged(change ...func(*BackupOptions)) string {
 // reboot makes the last look one of an earlier boot.
 func (w *blobWorld) reboot() {
 	w.t.Helper()
-	h := ReadHint(w.t.Context(), w.repo, ownHint)
+	h := hints.Read(w.t.Context(), w.repo, layout.OwnHint)
 	require.NotEmpty(w.t, h.Look.Boot)
 	h.Look.Boot = "before"
-	require.NoError(w.t, WriteHint(w.t.Context(), w.repo, ownHint, h))
+	require.NoError(w.t, hints.Write(w.t.Context(), w.repo, layout.OwnHint, h))
 }
 
-func (w *blobWorld) lacking() int64 { return LastBlobLook(w.t.Context(), w.repo).Lacking }
+func (w *blobWorld) lacking() int64 { return hints.LastBlobLook(w.t.Context(), w.repo).Lacking }
 
 // ZODB does not make blobs durable.
 func TestBlobsThatAPowerFailureHasTakenFromTheMasterAreNamed(t *testing.T) {

@@ -29,7 +29,7 @@ func TestABackupNoticesThatTheRepositoryHasLostItsBlobs(t *testing.T) {
 
 	w.commit(8)
 	require.Contains(t, w.logged(), "backup --full --blobs", "it brings a new directory")
-	for range 2 * sampledBlobs {
+	for range 16 { // twice the size of a sample
 		w.commit(8)
 		require.Empty(t, w.logged(), "cron mails each warning")
 		require.ErrorIs(t, w.problem(), fault.Gap)

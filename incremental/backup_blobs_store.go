@@ -322,11 +322,11 @@ func (b *backup) addToList(ctx context.Context, file string, more iter.Seq2[blob
 // tellBlobsOut warns when an increment was published without the blobs that it names, and when one before it was and
 // they are still not backed up. The hint keeps that for status and check.
 func (b *backup) tellBlobsOut(inc repository.Increment) {
-	named := inc.Entry.Data.Blobs != nil || b.hint.Told[aboutBlobs] != ""
+	named := inc.Entry.Data.Blobs != nil || b.hint.Told[layout.AboutBlobs] != ""
 	if !named || b.Blobs.Directory != "" || b.Blobs.None {
 		return
 	}
-	b.hint.holds(aboutBlobs, "left out")
+	b.hint.SetReason(layout.AboutBlobs, "left out")
 	b.Blobs.Told.Do(func() {
 		b.Log.Warn("Data.fs names blobs, and they are not backed up; give the blob directory with --blobs, or "+
 			"--no-blobs if other means keep them", "data", b.Data)
@@ -341,7 +341,7 @@ func (b *backup) listsPublished(inc repository.Increment) {
 			b.Repository, "err", err)
 	}
 	if b.brought != (blob.ID{}) {
-		b.hint.Sample.add(*inc.Entry, b.brought)
+		b.hint.Sample.Add(*inc.Entry, b.brought)
 		b.brought = blob.ID{}
 	}
 	before := b.prev == nil || b.hint.Blobs == b.prev.Entry.Ref()

@@ -9,7 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -62,17 +64,6 @@ const (
 	fullAgain = 12 * time.Hour
 )
 
-// weight is what a FullPolicy needs to know of the newest chain. The hint has it, so that a backup reads no entry for
-// that.
-type weight struct {
-	Chain  history.Name `json:"full,omitzero"`
-	Full   time.Time    `json:"full_at,omitzero"` // when it was made; after a wrong clock the stamps stay ahead
-	Bytes  int64        `json:"full_stored_bytes,omitempty"`
-	Deltas int64        `json:"delta_stored_bytes,omitempty"`
-	Due    time.Time    `json:"due_since,omitzero"` // when a full was found due
-	Tried  time.Time    `json:"tried_at,omitzero"`  // when the last full that was due was begun
-}
-
 // weigh brings the weight of the newest chain in the hint up to date.
 func (b *backup) weigh(ctx context.Context) error {
 	last := b.last.Entry
@@ -84,7 +75,7 @@ func (b *backup) weigh(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.hint.Chain = weight{Chain: full.Name, Full: full.Created, Bytes: full.Data.StoredSize}
+		b.hint.Chain = hints.ChainWeight{Chain: full.Name, Full: full.Created, Bytes: full.Data.StoredSize}
 	}
 	b.hint.Chain.Deltas = last.Data.ChainStored - b.hint.Chain.Bytes
 	return nil
@@ -118,7 +109,7 @@ func (b *backup) findDue(ctx context.Context) DueFull {
 }
 
 // reason returns why a full is due after that chain, "" if none is.
-func (p FullPolicy) reason(chain *weight, now time.Time) string {
+func (p FullPolicy) reason(chain *hints.ChainWeight, now time.Time) string {
 	begun := chain.Full.Local()
 	if p.Every.Hours == 0 { // days are counted by the calendar: a nightly run may be some seconds early
 		year, month, day := begun.Date()
@@ -145,7 +136,7 @@ func (b *backup) beginDue(ctx context.Context) error {
 	tried := b.recalled
 	tried.Chain = b.hint.Chain
 	b.announce()
-	if err := WriteHint(ctx, b.Repository, ownHint, tried); err != nil {
+	if err := hints.Write(ctx, b.Repository, layout.OwnHint, tried); err != nil {
 		return err
 	}
 	return b.mustHaveRoom()

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
@@ -27,11 +28,11 @@ import (
 // that the full's .dat lists. So the two must be the newest chain of the log, and nothing else.
 func (b *backup) tidy(ctx context.Context) error {
 	b.files = b.hint.Tidy
-	if b.last != nil && b.hint.Tidy.unchanged(b.Repository) && b.recalled.Log.Head.Epoch == b.head.Epoch {
+	if b.last != nil && b.hint.Tidy.Unchanged(b.Repository) && b.recalled.Log.Head.Epoch == b.head.Epoch {
 		return b.settleCodec(map[codec.Family]string{b.last.Family(): b.last.File})
 	}
-	b.files = files{}
-	was := mark(b.Repository) // first: so what changes while it is listed is seen by the next run
+	b.files = dirstate.Files{}
+	was := dirstate.Mark(b.Repository) // first: so what changes while it is listed is seen by the next run
 	if err := b.list(ctx); err != nil {
 		return err
 	}
@@ -64,7 +65,7 @@ func (b *backup) tidy(ctx context.Context) error {
 	case err != nil || b.broken != "" || b.last == nil:
 		return err
 	}
-	b.files.directory, b.files.Listed = was, time.Now().UTC().Truncate(time.Second)
+	b.files.State, b.files.Listed = was, time.Now().UTC().Truncate(time.Second)
 	b.files.Chain = b.repo.NewestFull()
 	_, b.files.Dat, err = b.repo.Dat(ctx, b.files.Chain)
 	return err

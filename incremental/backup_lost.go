@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -18,7 +19,7 @@ import (
 func (b *backup) mustKeepHistory(ctx context.Context, newest filestorage.TID) error {
 	err := b.keepsHistory(ctx, newest)
 	if errors.Is(err, fault.Diverged) {
-		b.hint.holds(aboutLost, newest.String())
+		b.hint.SetReason(layout.AboutLost, newest.String())
 		b.remember(ctx)
 	}
 	return err
@@ -40,7 +41,7 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 			err = fault.New(nil, "").Because(err).
 				Remedy("%s; if this is the same one: zodbrepl backup --replaced", fault.Next(err))
 		}
-		if err != nil || newest != b.hint.lost() {
+		if err != nil || newest != b.hint.Lost() {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
@@ -128,11 +129,11 @@ func (b *backup) notAlone(what string) error {
 // change runs a change of the repository's own directory or its log. Their state stays known, unless somebody else has
 // changed them.
 func (b *backup) change(do func() error) error {
-	was, err := directoryOf(b.Repository)
-	known := err == nil && was == b.files.directory
-	b.files.directory = directory{}
+	was, err := dirstate.Of(b.Repository)
+	known := err == nil && was == b.files.State
+	b.files.State = dirstate.State{}
 	if err = do(); err == nil && known {
-		b.files.directory = mark(b.Repository)
+		b.files.State = dirstate.Mark(b.Repository)
 	}
 	return err
 }

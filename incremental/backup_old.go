@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 )
@@ -42,7 +43,7 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 		}
 	}
 	if file == "" && !b.journaled.Empty() {
-		b.file, b.src = live.file, SourceFile{}
+		b.file, b.src = live.file, hints.SourceFile{}
 		if err := b.openJournal(ctx); err != nil {
 			b.warnOld(err)
 			return ""

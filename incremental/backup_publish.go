@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
@@ -64,7 +65,7 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 	b.files.Last, b.named = stamp, nil
 	e := b.entry(history.Full, b.head)
 	d := &history.Data{Chain: e.Name, Codec: b.codec.Name(), Start: ext.Start, Reason: b.reason}
-	if b.src != (SourceFile{}) { // else a journal
+	if b.src != (hints.SourceFile{}) { // else a journal
 		d.Source = &history.Source{Device: b.src.Device, Inode: b.src.Inode}
 	}
 	d.Position, d.LastTID = ext.End, ext.Last

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -28,7 +29,7 @@ func (b *backup) settle(ctx context.Context) error {
 			if b.RestoreLog != nil {
 				return errNoLog
 			}
-			if err := b.recalled.checkLost(b.Repository, b.Data, b.Blobs.Directory); err != nil {
+			if err := b.recalled.CheckLost(b.Repository, b.Data, b.Blobs.Directory); err != nil {
 				return err
 			}
 		}
@@ -166,11 +167,11 @@ func (b *backup) findLast(ctx context.Context) error {
 
 // proveExclusive proves, before this host creates its first entry there, that the repository's place can do it.
 func (b *backup) proveExclusive(ctx context.Context) error {
-	d, err := directoryOf(b.Repository)
+	d, err := dirstate.Of(b.Repository)
 	if err != nil {
 		return err
 	}
-	place := d.place(b.Repository)
+	place := d.Place(b.Repository)
 	if b.hint.Exclusive == place {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
@@ -347,6 +348,89 @@ func WriteDrill(ctx context.Context, p backend.Place, d repository.Drill) error 
 //go:fix inline
 func WriteStandbyStatus(ctx context.Context, p backend.Place, a repository.StandbyStatus) error {
 	return repository.WriteStandbyStatus(ctx, p, a)
+}
+
+// Of package hints.
+
+//go:fix inline
+type (
+	BlobLook   = hints.BlobLook
+	BlobSample = hints.BlobSample
+	Damage     = hints.Damage
+	Durations  = hints.Durations
+	Hint       = hints.Hint
+	Operation  = hints.Operation
+	Run        = hints.Run
+	SourceFile = hints.SourceFile
+	Tally      = hints.Tally
+	Verified   = hints.Verified
+)
+
+//go:fix inline
+const (
+	Backups       = hints.Backups
+	Drills        = hints.Drills
+	Retentions    = hints.Retentions
+	Shipments     = hints.Shipments
+	Verifications = hints.Verifications
+)
+
+var (
+	Remembered = hints.Remembered
+)
+
+//go:fix inline
+func CheckLost(ctx context.Context, repo backend.Source, data, blobs string) error {
+	return hints.CheckLost(ctx, repo, data, blobs)
+}
+
+//go:fix inline
+func Delivered(ctx context.Context, repo backend.Dir, behind history.Name, place string) filestorage.TID {
+	return hints.Delivered(ctx, repo, behind, place)
+}
+
+//go:fix inline
+func FoundDamage(ctx context.Context, dir backend.Dir) hints.Damage {
+	return hints.FoundDamage(ctx, dir)
+}
+
+//go:fix inline
+func LastBlobLook(ctx context.Context, repo backend.Dir) hints.BlobLook {
+	return hints.LastBlobLook(ctx, repo)
+}
+
+//go:fix inline
+func LastLost(ctx context.Context, repo backend.Dir) filestorage.TID {
+	return hints.LastLost(ctx, repo)
+}
+
+//go:fix inline
+func LastRuns(repo backend.Dir, of ...Operation) []hints.Run { return hints.LastRuns(repo, of...) }
+
+//go:fix inline
+func LeavesBlobsOut(ctx context.Context, repo backend.Dir) bool {
+	return hints.LeavesBlobsOut(ctx, repo)
+}
+
+//go:fix inline
+func ReadHint(ctx context.Context, repo backend.Source, name string) hints.Hint {
+	return hints.Read(ctx, repo, name)
+}
+
+//go:fix inline
+func ReadVerified(ctx context.Context, dir backend.Dir) hints.Verified {
+	return hints.ReadVerified(ctx, dir)
+}
+
+//go:fix inline
+func RecordDelivered(ctx context.Context, repo backend.Dir, behind history.Name,
+	tids map[string]filestorage.TID) error {
+	return hints.RecordDelivered(ctx, repo, behind, tids)
+}
+
+//go:fix inline
+func WriteHint(ctx context.Context, dir backend.Dir, name string, h hints.Hint) error {
+	return hints.Write(ctx, dir, name, h)
 }
 
 // Now returns the current time, or for tests the time in the environment variable ZODBREPL_NOW (RFC 3339).

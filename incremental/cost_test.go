@@ -15,7 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/testkit"
@@ -125,7 +127,7 @@ func TestAChangeOfTheDirectoryInTheSameMomentIsSeen(t *testing.T) {
 		if action == "delta" {
 			w.grow(1)
 		}
-		now := time.Now().Truncate(tick)
+		now := time.Now().Truncate(dirstate.Tick)
 		require.Equal(t, action, w.backup().Action)
 		last := incrementsOf(t, w.repo)[1]
 		require.NoError(t, os.Remove(w.repo.Path(last.File)))
@@ -162,9 +164,9 @@ func TestADirectoryThatSeemsUnchangedIsListedOnceADay(t *testing.T) {
 		return slices.Contains(opened(t, w.repo, func() { require.Equal(t, "none", w.backup().Action) }), "/")
 	}
 	require.False(t, lists())
-	h := ReadHint(t.Context(), w.repo, ownHint)
-	h.Tidy.Listed = h.Tidy.Listed.Add(-listAgain)
-	require.NoError(t, WriteHint(t.Context(), w.repo, ownHint, h))
+	h := hints.Read(t.Context(), w.repo, layout.OwnHint)
+	h.Tidy.Listed = h.Tidy.Listed.Add(-dirstate.ListAgain)
+	require.NoError(t, hints.Write(t.Context(), w.repo, layout.OwnHint, h))
 	require.True(t, lists())
 	require.False(t, lists())
 }

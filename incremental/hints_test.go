@@ -117,7 +117,7 @@ func TestAHintThatProvesNothingIsNotTrusted(t *testing.T) {
 			w := quiet(t)
 			w.reads()
 			require.Less(t, w.reads(), int64(enough))
-			c.do(t, w, w.repo.Path(layout.HintsDir+"/"+ownHint))
+			c.do(t, w, w.repo.Path(layout.HintsDir+"/"+layout.OwnHint))
 			require.Greater(t, w.reads(), int64(2<<20), "it is compared again")
 			require.Less(t, w.reads(), int64(enough), "and recorded again")
 		})
@@ -167,7 +167,7 @@ func TestEveryAccountOfTheRepositoryCanUseWhatABackupMakes(t *testing.T) {
 	w.backup()
 	for _, name := range slices.Concat(names(t, w.repo, ".fsz"), names(t, w.repo, layout.DatExt),
 		names(t, w.repo, layout.BlobsExt),
-		[]string{"log/00001-0000000001", history.Dir, layout.HintsDir, layout.HintsDir + "/" + ownHint}) {
+		[]string{"log/00001-0000000001", history.Dir, layout.HintsDir, layout.HintsDir + "/" + layout.OwnHint}) {
 		fi, err := os.Stat(w.repo.Path(name))
 		require.NoError(t, err)
 		want := os.FileMode(0o640)

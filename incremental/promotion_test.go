@@ -156,7 +156,8 @@ func TestAPromotedNodeDeliversItsPromotion(t *testing.T) {
 				require.ErrorContains(t, err, " was promoted: epoch 2 has begun")
 				require.Contains(t, fault.Next(err), "zodbrepl rejoin")
 				require.Equal(t, before, snapshot(t, w.repo))
-				_ = os.Remove(w.repo.Path(layout.HintsDir + "/" + ownHint)) // the log tells the same as the hint
+				// The log tells the same as the hint.
+				_ = os.Remove(w.repo.Path(layout.HintsDir + "/" + layout.OwnHint))
 			}
 		})
 	}

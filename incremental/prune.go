@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
@@ -103,7 +104,7 @@ func Prune(ctx context.Context, place backend.Place, o PruneOptions) (res PruneR
 		err = p.removal.run(ctx)
 	}
 	if err == nil && o.Local != "" {
-		Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)
+		hints.Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)
 	}
 	return res, err
 }

@@ -189,7 +189,7 @@ func (r *removal) allLists(ctx context.Context, incs []repository.Increment) (it
 func (r *removal) run(ctx context.Context) error {
 	err := r.mark(ctx)
 	if isFull(err) { // a name may need room for its directory; the hint only saves work
-		if err = r.place.Remove(ctx, layout.HintsDir+"/"+ownHint); err == nil {
+		if err = r.place.Remove(ctx, layout.HintsDir+"/"+layout.OwnHint); err == nil {
 			err = r.mark(ctx)
 		}
 	}

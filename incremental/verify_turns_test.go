@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -57,7 +58,8 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 	require.Equal(t, stamps, read)
 	require.Equal(t, 12, runs, "each blob has a run, too")
 	require.False(t, last.Since.Before(begun))
-	require.Equal(t, Verified{Since: last.Since}, ReadVerified(t.Context(), w.repo), "the next round begins anew")
+	require.Equal(t, hints.Verified{Since: last.Since}, hints.ReadVerified(t.Context(), w.repo),
+		"the next round begins anew")
 
 	// What comes in the middle of a round is read as well, and what is gone begins another one.
 	limited := VerifyOptions{Local: w.repo, MaxTime: 1}
@@ -73,10 +75,10 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 	require.Equal(t, stamps[2:], read[:4])
 	_, err := Verify(t.Context(), w.repo, limited)
 	require.NoError(t, err)
-	h := ReadHint(t.Context(), w.repo, verifiedHint)
+	h := hints.Read(t.Context(), w.repo, layout.VerifiedHint)
 	require.Equal(t, incs[1].File, h.Verified.Next)
 	h.Verified.Next = "2000-01-01-00-00-00.fsz"
-	require.NoError(t, WriteHint(t.Context(), w.repo, verifiedHint, h))
+	require.NoError(t, hints.Write(t.Context(), w.repo, layout.VerifiedHint, h))
 	read, _, _, _ = verifyTurns(t, w.repo)
 	require.Len(t, read, 7)
 	require.NoError(t, os.RemoveAll(w.repo.Path(layout.HintsDir)))
@@ -95,7 +97,7 @@ func TestARoundThatFindsAFaultProvesNothing(t *testing.T) {
 	writeFile(t, w.repo.Path(incs[1].File), string(data[:len(data)-1]))
 	_, err = Verify(t.Context(), w.repo, VerifyOptions{Local: w.repo, MaxTime: time.Hour})
 	require.ErrorIs(t, err, fault.Corrupt)
-	require.Equal(t, whole.Since, ReadVerified(t.Context(), w.repo).Since)
+	require.Equal(t, whole.Since, hints.ReadVerified(t.Context(), w.repo).Since)
 	read, _, bad, last := verifyTurns(t, w.repo)
 	require.Equal(t, stamps, read, "what lies behind it is read all the same")
 	require.Equal(t, 1, bad)
@@ -115,11 +117,11 @@ func TestARoundThatFindsAFaultProvesNothing(t *testing.T) {
 
 func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	w, incs, _ := turnsWorld(t)
-	verify := func(o VerifyOptions) Damage {
+	verify := func(o VerifyOptions) hints.Damage {
 		t.Helper()
 		o.Local = w.repo
 		_, _ = Verify(t.Context(), w.repo, o)
-		return FoundDamage(t.Context(), w.repo)
+		return hints.FoundDamage(t.Context(), w.repo)
 	}
 	whole, quick, limited := VerifyOptions{}, VerifyOptions{Quick: true}, VerifyOptions{MaxTime: 1}
 	require.Zero(t, verify(whole))
@@ -146,7 +148,7 @@ func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	require.Equal(t, found, verify(limited), "it has read one increment")
 	_, _, bad, _ := verifyTurns(t, w.repo)
 	require.Zero(t, bad)
-	require.Zero(t, FoundDamage(t.Context(), w.repo))
+	require.Zero(t, hints.FoundDamage(t.Context(), w.repo))
 
 	damage("")
 	require.True(t, verify(quick).Quick)

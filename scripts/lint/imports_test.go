@@ -32,10 +32,14 @@ var allowed = []struct{ from, to string }{
 	{"filestorage", "internal/..."},
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
-		"incremental/journal incremental/backend incremental/repository incremental/internal/..."},
+		"incremental/journal incremental/backend incremental/repository incremental/hints incremental/internal/..."},
+	{"incremental/hints", "internal/... filestorage incremental/backend incremental/repository " +
+		"incremental/history incremental/blob incremental/internal/..."},
 	{"incremental/repository", "internal/... filestorage incremental/backend incremental/codec " +
 		"incremental/history incremental/blob incremental/journal incremental/internal/..."},
 	{"incremental/internal/blobstore", "internal/... filestorage incremental/backend incremental/blob"},
+	{"incremental/internal/dirstate", "incremental/backend incremental/repository incremental/history " +
+		"incremental/internal/layout"},
 	{"incremental/internal/idlist", "incremental/blob"},
 	{"incremental/internal/layout", ""},
 	{"incremental/backend", "internal/... incremental/blob incremental/history"},

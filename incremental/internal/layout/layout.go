@@ -32,3 +32,15 @@ const (
 	DrillsDir        = "drills"
 	HintsDir         = "hints"
 )
+
+// Files in HintsDir that several packages use.
+const (
+	OwnHint      = "own"      // of the backup, about the repository itself
+	VerifiedHint = "verified" // of verifications
+)
+
+// Keys of the warnings in OwnHint that status and check read.
+const (
+	AboutBlobs = "blobs" // blobs are not backed up
+	AboutLost  = "lost"  // a backup was refused; the reason is the last transaction that Data.fs lacked
+)

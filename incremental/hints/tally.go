@@ -1,4 +1,4 @@
-package incremental
+package hints
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type Tally struct {
 
 // ReadTally returns the Tally of an operation, an empty one when none is known.
 func (o Operation) ReadTally(ctx context.Context, repo backend.Dir) Tally {
-	return ReadHint(ctx, repo, o.tally()).Tally
+	return Read(ctx, repo, o.tally()).Tally
 }
 
 // HasFailed counts a run that has failed. Another run at work and a wrong command line are no failures.
@@ -44,9 +44,9 @@ func (o Operation) count(ctx context.Context, repo backend.Dir, change func(*Tal
 	if _, err := os.Stat(repo.Path(layout.HintsDir)); err != nil {
 		return // it may be no repository at all
 	}
-	h := ReadHint(ctx, repo, o.tally())
+	h := Read(ctx, repo, o.tally())
 	change(&h.Tally)
-	_ = WriteHint(ctx, repo, o.tally(), h) // then a run is not counted
+	_ = Write(ctx, repo, o.tally(), h) // then a run is not counted
 }
 
 // Durations counts lengths of time: those up to 10 ms, up to 100 ms and so on up to 1000 s, and all.

@@ -1,4 +1,4 @@
-package incremental
+package hints
 
 import (
 	"context"
@@ -9,32 +9,28 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/strictjson"
 )
 
-// Hints are files in the directory hints/ of a repository. They only save work of the host that wrote them, and may be
-// lost at any time: one that is missing, damaged, of another host or of another log is ignored. repozo ignores the
-// directory, and ship does not send it.
 const maxHint = 1 << 20
 
 // Hint is what a host remembers of a repository: the file hints/<name>.
 type Hint struct {
 	Host string       `json:"host"`
 	Log  history.Hint `json:"log,omitzero"`
-	// Exclusive is the place that was proven to create names exclusively. See ProveExclusive.
+	// Exclusive is the place that was proven to create names exclusively. See backend.ProveExclusive.
 	Exclusive string `json:"exclusive,omitempty"`
 	// Tidy is the repository's own directory as a backup left it that had listed it, or knew it, and left nothing to
 	// settle there.
-	Tidy files `json:"tidy,omitzero"`
+	Tidy dirstate.Files `json:"tidy,omitzero"`
 	// Compared is the Data.fs that was compared whole with the chain, and has all of its bytes up to Boundary. It
 	// proves as much as the source in an entry: with the same inode and the same boundary, the file is taken for the
 	// one that was compared.
@@ -49,8 +45,8 @@ type Hint struct {
 	Look BlobLook `json:"blob_look,omitzero"`
 	// Sample has a few of the blobs that the repository should have.
 	Sample BlobSample `json:"blob_sample,omitzero"`
-	// Chain is the newest chain, as a FullPolicy sees it.
-	Chain weight `json:"chain,omitzero"`
+	// Chain is the newest chain, as the policy for full backups sees it.
+	Chain ChainWeight `json:"chain,omitzero"`
 	// Seen is when the standbys of a target were last looked at.
 	Seen time.Time `json:"seen_at,omitzero"`
 	// Unswept is true while a run that died may have left temporary files on a target.
@@ -80,13 +76,13 @@ func (h *Hint) Warn(log *slog.Logger, about, reason, msg string, args ...any) {
 	if reason == h.Told[about] {
 		level = slog.LevelInfo
 	}
-	if h.holds(about, reason); reason != "" {
+	if h.SetReason(about, reason); reason != "" {
 		log.Log(context.Background(), level, msg, args...)
 	}
 }
 
-// holds records that a warning holds for a reason, or with "" that it does not.
-func (h *Hint) holds(about, reason string) {
+// SetReason records that a warning holds for a reason, or with "" that it does not.
+func (h *Hint) SetReason(about, reason string) {
 	if h.Told = maps.Clone(h.Told); reason == "" {
 		delete(h.Told, about)
 		return
@@ -97,26 +93,21 @@ func (h *Hint) holds(about, reason string) {
 	h.Told[about] = reason
 }
 
-// aboutBlobs is what the warning is about that blobs are not backed up.
-const aboutBlobs = "blobs"
-
 // LeavesBlobsOut reports whether the last backup of this host into the repository has left out blobs that Data.fs
 // names, and was not told that other means keep them.
 func LeavesBlobsOut(ctx context.Context, repo backend.Dir) bool {
-	return ReadHint(ctx, repo, ownHint).Told[aboutBlobs] != ""
+	return Read(ctx, repo, layout.OwnHint).Told[layout.AboutBlobs] != ""
 }
-
-// aboutLost is the last transaction of the repository that Data.fs lacked when a backup was refused for that.
-const aboutLost = "lost"
 
 // LastLost returns the transaction without which the last backup of this host into the repository has refused Data.fs,
 // 0 when it did not. A pack of Data.fs since then explains nothing.
 func LastLost(ctx context.Context, repo backend.Dir) filestorage.TID {
-	return ReadHint(ctx, repo, ownHint).lost()
+	return Read(ctx, repo, layout.OwnHint).Lost()
 }
 
-func (h Hint) lost() filestorage.TID {
-	tid, _ := filestorage.ParseTID(h.Told[aboutLost])
+// Lost is LastLost for a hint that was read.
+func (h Hint) Lost() filestorage.TID {
+	tid, _ := filestorage.ParseTID(h.Told[layout.AboutLost])
 	return tid
 }
 
@@ -126,15 +117,15 @@ const liveHint = "live"
 // RecordDelivered records what a live backup has brought each place in the journal behind an entry. See Delivered.
 func RecordDelivered(ctx context.Context, repo backend.Dir, behind history.Name,
 	tids map[string]filestorage.TID) error {
-	h := ReadHint(ctx, repo, liveHint)
+	h := Read(ctx, repo, liveHint)
 	h.Behind, h.Delivered = behind, tids
-	return WriteHint(ctx, repo, liveHint, h)
+	return Write(ctx, repo, liveHint, h)
 }
 
 // Delivered returns the last transaction that a live backup of this host into the repository has brought a place in
 // the journal behind an entry, or in those that continue it, 0 when it has brought none.
 func Delivered(ctx context.Context, repo backend.Dir, behind history.Name, place string) filestorage.TID {
-	h := ReadHint(ctx, repo, liveHint)
+	h := Read(ctx, repo, liveHint)
 	if h.Behind.Compare(behind) < 0 {
 		return 0
 	}
@@ -148,8 +139,8 @@ type SourceFile struct {
 	Inode  uint64 `json:"inode"`
 }
 
-// ReadHint returns the hint of that name, the zero Hint when there is none that can be used.
-func ReadHint(ctx context.Context, repo backend.Source, name string) Hint {
+// Read returns the hint of that name, the zero Hint when there is none that can be used.
+func Read(ctx context.Context, repo backend.Source, name string) Hint {
 	host, err := os.Hostname()
 	var h Hint
 	if err == nil {
@@ -164,8 +155,8 @@ func ReadHint(ctx context.Context, repo backend.Source, name string) Hint {
 	return h
 }
 
-// WriteHint records a hint. A failure costs work of the next run, and is no failure of this one.
-func WriteHint(ctx context.Context, dir backend.Dir, name string, h Hint) error {
+// Write records a hint. A failure costs work of the next run, and is no failure of this one.
+func Write(ctx context.Context, dir backend.Dir, name string, h Hint) error {
 	b, err := json.MarshalIndent(h, "", "  ")
 	if err != nil {
 		return err
@@ -173,83 +164,15 @@ func WriteHint(ctx context.Context, dir backend.Dir, name string, h Hint) error 
 	return backend.WriteFile(ctx, dir, layout.HintsDir+"/"+name, append(b, '\n'))
 }
 
-// files is what a backup has to know of the repository's own directory to write there.
-type files struct {
-	directory
-	Listed time.Time        `json:"listed_at"`
-	Last   repository.Stamp `json:"last"`      // the greatest stamp of any file
-	Chain  repository.Stamp `json:"full"`      // the newest full
-	Dat    int64            `json:"dat_bytes"` // size of its .dat, which lists exactly the newest chain of the log
-}
-
-// listAgain is how long a backup trusts what it knows of a directory that does not seem to change. A mount may report
-// a change late.
-const listAgain = 24 * time.Hour
-
-// unchanged reports whether the files are still those, as far as two questions tell.
-func (f files) unchanged(dir backend.Dir) bool {
-	now, err := directoryOf(dir)
-	if err != nil || now != f.directory || time.Since(f.Listed).Abs() > listAgain {
-		return false
-	}
-	dat, err := os.Stat(dir.Path(string(f.Chain) + layout.DatExt)) // repozo appends to it
-	return err == nil && dat.Size() == f.Dat
-}
-
-// directory is the state of a repository's own directory and of its log: as long as it is the same, no name was made,
-// removed or renamed there.
-type directory struct {
-	Device   uint64    `json:"device"`
-	Inode    uint64    `json:"inode"`
-	Modified time.Time `json:"modified_at"`
-	Log      time.Time `json:"log_modified_at"`
-}
-
-// place names the file system that the directory is on. A copy of the repository on another one is another place.
-func (d directory) place(dir backend.Dir) string {
-	return fmt.Sprintf("%s on device %d", dir, d.Device)
-}
-
-func directoryOf(dir backend.Dir) (directory, error) {
-	var own, log unix.Stat_t
-	if err := unix.Stat(string(dir), &own); err != nil {
-		return directory{}, fmt.Errorf("repository %s: %w", dir, err)
-	}
-	if err := unix.Stat(dir.Path(history.Dir), &log); err != nil && err != unix.ENOENT {
-		return directory{}, fmt.Errorf("repository %s: %w", dir, err)
-	}
-	return directory{uint64(own.Dev), own.Ino, time.Unix(own.Mtim.Unix()).UTC(), time.Unix(log.Mtim.Unix()).UTC()}, nil
-}
-
-// tick is more than any file system's unit of time. Two changes within one unit have the same time.
-const tick = 2 * time.Second
-
-// mark returns the state in a form that tells every later change: a directory whose last change is too young for that
-// gets an earlier time, which no later change can have. It returns the zero directory when this account may not do so.
-func mark(dir backend.Dir) directory {
-	d, err := directoryOf(dir)
-	for path, at := range map[string]time.Time{string(dir): d.Modified, dir.Path(history.Dir): d.Log} {
-		if err == nil && time.Since(at) < tick {
-			err = os.Chtimes(path, time.Time{}, time.Now().Add(-2*tick))
-		}
-	}
-	if err == nil {
-		d, err = directoryOf(dir)
-	}
-	if err != nil {
-		return directory{}
-	}
-	return d
-}
-
 // CheckLost returns an error for a repository without a log if this host has seen an entry there. No standby would
 // follow a new history in its place, and a former master could take the place of its successor. The host backs up data
 // and blobs there; blobs may be "".
 func CheckLost(ctx context.Context, repo backend.Source, data, blobs string) error {
-	return ReadHint(ctx, repo, ownHint).checkLost(repo, data, blobs)
+	return Read(ctx, repo, layout.OwnHint).CheckLost(repo, data, blobs)
 }
 
-func (h Hint) checkLost(repo backend.Source, data, blobs string) error {
+// CheckLost is the function CheckLost for a hint that was read.
+func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 	seen := h.Log.Head.Name
 	if seen == (history.Name{}) {
 		return nil
@@ -264,4 +187,15 @@ func (h Hint) checkLost(repo backend.Source, data, blobs string) error {
 		Remedy("let a target that has this history bring it back: %s --ship TARGET; or bring %s back from a copy; "+
 			"only if there is none, begin a new history: rm -r %s, then back up again", again,
 			where+"/"+history.Dir, where+"/"+layout.HintsDir)
+}
+
+// ChainWeight is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup
+// reads no entry for that.
+type ChainWeight struct {
+	Chain  history.Name `json:"full,omitzero"`
+	Full   time.Time    `json:"full_at,omitzero"` // when it was made; after a wrong clock the stamps stay ahead
+	Bytes  int64        `json:"full_stored_bytes,omitempty"`
+	Deltas int64        `json:"delta_stored_bytes,omitempty"`
+	Due    time.Time    `json:"due_since,omitzero"` // when a full was found due
+	Tried  time.Time    `json:"tried_at,omitzero"`  // when the last full that was due was begun
 }

@@ -1,0 +1,84 @@
+package hints
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+)
+
+// BlobLook is what a backup has found when it compared the blob directory with the newest chain, by names and sizes.
+type BlobLook struct {
+	lookedAt
+	// Lacking counts the blobs that the repository has, and the directory lacks or has with another size. First is one
+	// of them, with its size in the repository.
+	Lacking int64   `json:"lacking_blob_count,omitempty"`
+	First   blob.ID `json:"first_lacking_blob,omitzero"`
+	Size    int64   `json:"first_lacking_bytes,omitempty"`
+}
+
+// lookedAt is what a BlobLook is good for. When one of these is another, the next backup looks again.
+type lookedAt struct {
+	Directory string       `json:"directory,omitempty"`
+	Boot      string       `json:"boot_id,omitempty"`
+	Epoch     int          `json:"epoch,omitempty"`
+	Chain     history.Name `json:"chain,omitzero"`
+}
+
+// Covers reports whether l is of the same directory, boot, epoch and chain as other, so that it need not be repeated.
+func (l BlobLook) Covers(other BlobLook) bool { return l.lookedAt == other.lookedAt }
+
+// LastBlobLook returns what the last backup of this host into the repository knows of its blob directory.
+func LastBlobLook(ctx context.Context, repo backend.Dir) BlobLook {
+	return Read(ctx, repo, layout.OwnHint).Look
+}
+
+// BlobSample names a few blobs that the repository got with its newest chain. If one of them is gone, so are others:
+// blobs/ was removed, or its disk is not mounted. To look for all of them at each run would take too long.
+type BlobSample struct {
+	Epoch int          `json:"epoch,omitempty"`
+	Chain history.Name `json:"chain,omitzero"`
+	Blobs []blob.ID    `json:"blobs,omitempty"`
+}
+
+const sampledBlobs = 8
+
+// Add adds a blob of an increment. The first of the chain stays: later ones may have been written below a mount point.
+func (s *BlobSample) Add(e history.Record, id blob.ID) {
+	if !s.isOf(e) {
+		*s = BlobSample{Epoch: e.Name.Epoch, Chain: e.Data.Chain}
+	}
+	s.Blobs = append(slices.Clone(s.Blobs), id)
+	if len(s.Blobs) > sampledBlobs {
+		s.Blobs = slices.Delete(s.Blobs, 1, 2)
+	}
+}
+
+// isOf reports whether the sample is of the chain that an increment belongs to. Nothing removes blobs of the newest
+// chain, unless a promotion has made its increments stale.
+func (s *BlobSample) isOf(e history.Record) bool {
+	return s.Epoch == e.Name.Epoch && s.Chain == e.Data.Chain
+}
+
+// Check returns an error when the repository has lost a blob of the sample. newest is its last increment.
+func (s *BlobSample) Check(repo backend.Dir, newest history.Record) error {
+	if !s.isOf(newest) {
+		return nil
+	}
+	for _, id := range s.Blobs {
+		path := repo.Path(blob.Store.Path(id.OID, id.TID))
+		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+			return fault.New(fault.Gap, "%s has lost blobs that it had, %s for example", repo, path).
+				Remedy("mount %s, if it is a disk of its own; if they are lost, bring them again: zodbrepl backup "+
+					"--full --blobs DIR", repo.Path("blobs"))
+		}
+	}
+	return nil
+}
