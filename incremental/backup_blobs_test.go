@@ -24,6 +24,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -270,7 +271,7 @@ func TestBlobsOfBeforeAPackAreBroughtAsLongAsTheOldDirectoryHasThem(t *testing.T
 				require.NoError(t, err)
 				require.Equal(t, content, string(got))
 			}
-			res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.NoError(t, err)
 			require.Empty(t, res.Warnings)
 			require.Equal(t, "none", w.backup(w.blobs).Action)
@@ -414,7 +415,7 @@ func TestABlobThatTheRepositoryHasLostIsBroughtAgain(t *testing.T) {
 				w.backup(w.blobs)
 				path := w.repo.Path(blob.Store.Path(id.OID, id.TID))
 				require.NoError(t, damage.do(path))
-				_, err := Verify(t.Context(), w.repo, VerifyOptions{})
+				_, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 				require.Error(t, err)
 				require.Contains(t, fault.Next(err), "--blobs")
 				res := w.backup(append(with, w.blobs)...)

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -216,7 +217,7 @@ func TestARunThatDiesWhileItRemovesOldChainsLeavesACleanRepository(t *testing.T)
 		}
 		died := w.dieAt("removing", n, killOld)
 		w.whole()
-		res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+		res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 		require.NoError(t, err)
 		require.Len(t, res.Chains, 1)
 		require.Empty(t, slices.Concat(res.Warnings, res.Unpublished, res.Problems))
@@ -427,7 +428,7 @@ func TestEveryRealDataFsGoesThrough(t *testing.T) {
 			raw, err := os.ReadFile(data)
 			require.NoError(t, err)
 			testkit.RequireSame(t, raw[:res.Position], repozoRecovers(t, dir))
-			v, err := Verify(t.Context(), dir, VerifyOptions{})
+			v, err := verify.Repository(t.Context(), dir, verify.Options{})
 			require.NoError(t, err)
 			require.True(t, v.OK)
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/streams"
 )
 
@@ -205,7 +206,7 @@ func BenchmarkVerify(b *testing.B) {
 				b.SetBytes(w.g.Size())
 				b.ReportAllocs()
 				for b.Loop() {
-					_, err := Verify(b.Context(), w.repo, VerifyOptions{Quick: quick})
+					_, err := verify.Repository(b.Context(), w.repo, verify.Options{Quick: quick})
 					require.NoError(b, err)
 				}
 			})

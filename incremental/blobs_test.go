@@ -10,6 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
@@ -38,7 +39,7 @@ func TestAListOfBlobsThatIsNotTheOneOfItsEntry(t *testing.T) {
 			list := names(t, w.repo, layout.BlobsExt)[0]
 			tt.do(t, w.repo.Path(list))
 			for _, quick := range []bool{true, false} {
-				_, err := Verify(t.Context(), w.repo, VerifyOptions{Quick: quick})
+				_, err := verify.Repository(t.Context(), w.repo, verify.Options{Quick: quick})
 				require.ErrorIs(t, err, tt.kind)
 				require.ErrorContains(t, err, list)
 				require.NotEmpty(t, fault.Next(err))

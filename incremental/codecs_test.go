@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
@@ -53,7 +54,7 @@ func TestARepositoryOfBothFamiliesIsNotContinued(t *testing.T) {
 		require.NotEmpty(t, fault.Next(err))
 		require.Equal(t, before, snapshot(t, w.repo))
 	}
-	vr, _ := Verify(t.Context(), w.repo, VerifyOptions{})
+	vr, _ := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.Contains(t, vr.Warnings[0], "both")
 }
 

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
@@ -431,6 +432,21 @@ func RecordDelivered(ctx context.Context, repo backend.Dir, behind history.Name,
 //go:fix inline
 func WriteHint(ctx context.Context, dir backend.Dir, name string, h hints.Hint) error {
 	return hints.Write(ctx, dir, name, h)
+}
+
+// Of package verify.
+
+//go:fix inline
+type (
+	ChainResult     = verify.ChainResult
+	IncrementResult = verify.IncrementResult
+	VerifyOptions   = verify.Options
+	VerifyResult    = verify.Result
+)
+
+//go:fix inline
+func Verify(ctx context.Context, src backend.Source, o verify.Options) (verify.Result, error) {
+	return verify.Repository(ctx, src, o)
 }
 
 // Now returns the current time, or for tests the time in the environment variable ZODBREPL_NOW (RFC 3339).

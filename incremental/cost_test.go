@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/testkit"
 )
 
@@ -178,7 +179,7 @@ func TestAChainIsReadOnce(t *testing.T) {
 		w.backup()
 	}
 	files := opened(t, w.repo, func() {
-		_, err := Verify(t.Context(), w.repo, VerifyOptions{})
+		_, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 		require.NoError(t, err)
 	})
 	times := make(map[string]int)

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -137,7 +138,7 @@ func anyPrefix(states [][]byte, b []byte) bool {
 func (w *world) isOneOf(states [][]byte) {
 	w.t.Helper()
 	was := contents(w.t, w.repo)
-	_, err := Verify(w.t.Context(), w.repo, VerifyOptions{})
+	_, err := verify.Repository(w.t.Context(), w.repo, verify.Options{})
 	if err != nil {
 		require.ErrorIs(w.t, err, fault.Gap)
 		require.ErrorContains(w.t, err, "holds no increment")

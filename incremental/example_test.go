@@ -10,6 +10,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/verify"
 )
 
 func Example() {
@@ -40,7 +41,7 @@ func Example() {
 	res, err := incremental.Backup(ctx, incremental.BackupOptions{Data: server.Path(), Repository: repo})
 	fmt.Println(res.Action, err)
 
-	verified, err := incremental.Verify(ctx, repo, incremental.VerifyOptions{})
+	verified, err := verify.Repository(ctx, repo, verify.Options{})
 	fmt.Println(len(verified.Chains), len(verified.Chains[0].Increments), err)
 	// Output:
 	// full <nil>

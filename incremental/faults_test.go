@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -121,7 +122,7 @@ func TestADataFsThatShrinksWhileItIsRead(t *testing.T) {
 			}),
 				func(o *BackupOptions) { o.Repository = dir })
 			if err == nil { // it had all it needed, or saw a shorter file from the start
-				v, err := Verify(t.Context(), dir, VerifyOptions{})
+				v, err := verify.Repository(t.Context(), dir, verify.Options{})
 				require.NoError(t, err)
 				require.True(t, v.OK)
 				continue
@@ -201,7 +202,7 @@ func TestABackupThatIsCancelled(t *testing.T) {
 	_, err := Backup(ctx, w.options(full))
 	require.ErrorIs(t, err, context.Canceled)
 	w.whole()
-	_, err = Verify(ctx, w.repo, VerifyOptions{})
+	_, err = verify.Repository(ctx, w.repo, verify.Options{})
 	require.ErrorIs(t, err, context.Canceled)
 }
 
@@ -301,7 +302,7 @@ func TestAFullDisk(t *testing.T) {
 					require.NoError(t, err, "there is room again")
 					testkit.RequireSame(t, w.committed(), lastChain(t, dir))
 					testkit.RequireSame(t, w.committed(), repozoRecovers(t, dir))
-					v, err := Verify(t.Context(), dir, VerifyOptions{})
+					v, err := verify.Repository(t.Context(), dir, verify.Options{})
 					require.NoError(t, err)
 					require.Empty(t, v.Unpublished)
 					require.Empty(t, v.Warnings)
@@ -374,7 +375,7 @@ func TestARepositoryThatIsNoDirectory(t *testing.T) {
 		require.Equal(t, 1, fault.ExitCode(err))
 		require.NotEmpty(t, fault.Kept(err))
 		require.Contains(t, fault.Next(err), tt.next)
-		_, err = Verify(t.Context(), backend.Dir(tt.path), VerifyOptions{})
+		_, err = verify.Repository(t.Context(), backend.Dir(tt.path), verify.Options{})
 		require.EqualError(t, err, tt.want)
 		_, err = repository.List(t.Context(), backend.Dir(tt.path))
 		require.EqualError(t, err, tt.want)

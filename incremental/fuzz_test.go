@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 )
 
 // memory is a repository of files in memory.
@@ -100,7 +101,7 @@ func FuzzListing(f *testing.F) {
 		_, err = repository.List(ctx, repo)
 		require.NoError(t, err)
 		for _, quick := range []bool{true, false} {
-			res, err := Verify(ctx, repo, VerifyOptions{Quick: quick})
+			res, err := verify.Repository(ctx, repo, verify.Options{Quick: quick})
 			require.Equal(t, err == nil, res.OK)
 		}
 	})

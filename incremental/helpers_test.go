@@ -30,6 +30,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/testkit"
 )
@@ -218,7 +219,7 @@ func (w *world) whole() {
 func (w *world) verifies() {
 	w.t.Helper()
 	for _, quick := range testkit.Size([]bool{false}, []bool{true, false}) {
-		res, err := Verify(context.Background(), w.repo, VerifyOptions{Quick: quick})
+		res, err := verify.Repository(context.Background(), w.repo, verify.Options{Quick: quick})
 		require.NoError(w.t, err)
 		require.True(w.t, res.OK)
 	}

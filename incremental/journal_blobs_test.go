@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 )
 
 // storeBlobs stores the blobs that are named behind an increment, and returns the position up to which they are.
@@ -50,7 +51,7 @@ func TestTheIncrementBehindAJournalReadsNoBlobAgain(t *testing.T) {
 	w.commit(7, 6)
 	ids := []blob.ID{{OID: 8, TID: w.commit(8)}}
 	w.writeJournal()
-	res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+	res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.NoError(t, err)
 	require.Empty(t, res.Warnings, "the journal names them")
 	_, err = w.orphans()

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -66,7 +67,7 @@ var damages = []struct {
 func (w *world) verifiesTo(code int, name, want string) {
 	w.t.Helper()
 	for _, quick := range []bool{true, false} {
-		_, err := Verify(w.t.Context(), w.repo, VerifyOptions{Quick: quick})
+		_, err := verify.Repository(w.t.Context(), w.repo, verify.Options{Quick: quick})
 		require.Equal(w.t, code, fault.ExitCode(err), "%v", err)
 		if code != 0 {
 			require.ErrorContains(w.t, err, name)
@@ -169,11 +170,11 @@ func TestEntriesThatLie(t *testing.T) {
 			b, err := e.Encode()
 			require.NoError(t, err)
 			writeFile(t, w.repo.Path(e.Name.Path()), string(b))
-			res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.NotContains(t, []int{0, 1}, fault.ExitCode(err), "of a kind: %v", err)
 			require.Contains(t, err.Error()+strings.Join(res.Problems, "\n"), tt.want)
 			require.ErrorContains(t, err, e.Data.File)
-			_, err = Verify(t.Context(), w.repo, VerifyOptions{Quick: true})
+			_, err = verify.Repository(t.Context(), w.repo, verify.Options{Quick: true})
 			require.Equal(t, tt.quick, err != nil, "%v", err)
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -141,7 +142,7 @@ func TestAPromotedNodeDeliversItsPromotion(t *testing.T) {
 				require.NoError(t, err, "nothing is removed")
 				require.Equal(t, content, got)
 			}
-			v, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			v, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.NoError(t, err)
 			require.Empty(t, v.Unpublished)
 

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -48,7 +49,7 @@ func TestAnyLifeOfARepository(t *testing.T) {
 			if len(moments(t, w.repo)) == 0 { // at most a full that a prune was about to remove
 				return
 			}
-			_, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			_, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.NoError(t, err)
 			repozoVerifies(t, w.repo)
 			all := [][]byte{lastChain(t, w.repo)}

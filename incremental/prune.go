@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
@@ -34,7 +35,7 @@ type PruneOptions struct {
 	// Quarantine removes only whole directories without it.
 	Local    backend.Dir
 	Now      func() time.Time // nil: Now of this package
-	Jobs     int              // see VerifyOptions
+	Jobs     int              // see verify.Options
 	Progress backend.Progress // of the check of the newest chain; nil: none
 	Log      *slog.Logger     // nil: discarded
 }
@@ -312,26 +313,16 @@ func (p *prune) newest() (stamps []repository.Stamp) {
 
 // proveNewest returns the first fault of the newest chain and its blobs, by stored sizes and hashes.
 func (p *prune) proveNewest(ctx context.Context) error {
-	v := newVerifier(p.repo, p.past, VerifyOptions{Quick: true, Jobs: p.Jobs, Progress: p.Progress}, &VerifyResult{})
 	var newest []repository.Chain
 	for i, c := range p.chains {
 		if p.isNewest(i) {
 			newest = append(newest, c)
-			v.total += c.End()
 		}
 	}
-	for _, c := range newest {
-		v.problems(c.Problems)
-		if err := v.chain(ctx, c); err != nil {
-			return err
-		}
-	}
-	if err := v.blobs(ctx, newest); err != nil {
-		return err
-	}
-	if v.first != nil {
+	found, err := verify.Chains(ctx, p.repo, newest, verify.Options{Quick: true, Jobs: p.Jobs, Progress: p.Progress})
+	if found != nil {
 		return fault.New(nil, "the newest chain has a fault, and the older ones may be the last that are good").
-			Because(v.first)
+			Because(found)
 	}
-	return nil
+	return err
 }

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -51,7 +52,7 @@ func TestWhatOthersLeaveOfAChainGoesOnRequest(t *testing.T) {
 			lost := incs[c.lost]
 			require.NoError(t, os.Remove(w.repo.Path(lost.File)))
 			require.NoError(t, os.RemoveAll(w.repo.Path(string(lost.Stamp)+layout.DatExt)))
-			_, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			_, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.ErrorIs(t, err, fault.Gap)
 			require.Contains(t, fault.Next(err), "zodbrepl prune -r "+string(w.repo)+" --orphans")
 
@@ -62,7 +63,7 @@ func TestWhatOthersLeaveOfAChainGoesOnRequest(t *testing.T) {
 			res, err := w.orphans()
 			require.NoError(t, err)
 			require.Equal(t, c.left, res.Chains[len(res.Chains)-1].Removed)
-			verified, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			verified, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.NoError(t, err)
 			require.Empty(t, verified.Warnings)
 			w.commit(5002)
@@ -89,7 +90,7 @@ func TestWhatOthersLeaveOfTheNewestChainGoesAfterABackup(t *testing.T) {
 			w.backup(w.blobs)
 			_, err = w.orphans()
 			require.NoError(t, err)
-			_, err = Verify(t.Context(), w.repo, VerifyOptions{})
+			_, err = verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.NoError(t, err)
 		})
 	}

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
@@ -164,7 +165,7 @@ func TestAPruneRemovesTheBlobsThatNoOtherListHas(t *testing.T) {
 	require.False(t, stored(blob.ID{OID: 5001, TID: gone}))
 	require.True(t, stored(blob.ID{OID: 5002, TID: shared}))
 	w.listed()
-	verified, err := Verify(t.Context(), w.repo, VerifyOptions{})
+	verified, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.NoError(t, err)
 	require.Empty(t, verified.Warnings, "no blob is left that no list has")
 	left, err := filepath.Glob(w.repo.Path("*.blobs"))

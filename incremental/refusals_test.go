@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -26,7 +27,7 @@ func TestLinksInTheRepository(t *testing.T) {
 		require.NoError(t, os.Rename(w.repo.Path(last.File), w.repo.Path("elsewhere")))
 		require.NoError(t, os.Symlink("elsewhere", w.repo.Path(last.File)))
 		before := contents(t, w.repo)
-		res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+		res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 		require.ErrorIs(t, err, fault.Corrupt)
 		require.ErrorContains(t, err, last.File+" is not a regular file")
 		require.Len(t, res.Chains[0].Increments, 1)
@@ -115,7 +116,7 @@ func TestOfTwoIncrementsWithOneStampThatOfTheLogCounts(t *testing.T) {
 	last := w.backup()
 	other := strings.TrimSuffix(last.File, "z")
 	writeFile(t, w.repo.Path(other), "another")
-	res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+	res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.NoError(t, err)
 	require.Equal(t, []string{other}, res.Unpublished)
 	w.grow(1)
@@ -131,14 +132,14 @@ func TestThingsWithoutTheirOtherHalf(t *testing.T) {
 	w.grow(1)
 	last := w.backup()
 	require.NoError(t, os.Remove(w.repo.Path(last.File)))
-	res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+	res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.ErrorIs(t, err, fault.Gap)
 	require.Contains(t, strings.Join(res.Problems, "\n"),
 		last.File+": missing, although log/00001-0000000002 names it")
 
 	dir := backend.Dir(t.TempDir())
 	writeFile(t, dir.Path("2024-01-01-00-00-00.deltafs"), "x")
-	res, err = Verify(t.Context(), dir, VerifyOptions{})
+	res, err = verify.Repository(t.Context(), dir, verify.Options{})
 	require.ErrorIs(t, err, fault.Gap)
 	require.ErrorContains(t, err, "holds no increment")
 	require.Equal(t, []string{"2024-01-01-00-00-00.deltafs"}, res.Unpublished)
@@ -184,7 +185,7 @@ func TestTidsThatDoNotGrowAreAWarning(t *testing.T) {
 	dir := backend.Dir(t.TempDir())
 	_, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
 	require.NoError(t, err)
-	res, err := Verify(t.Context(), dir, VerifyOptions{})
+	res, err := verify.Repository(t.Context(), dir, verify.Options{})
 	require.NoError(t, err)
 	require.Len(t, res.Warnings, 1)
 	require.Contains(t, res.Warnings[0], "FileStorage cannot pack such a file")

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -75,10 +76,10 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 			}
 			require.Equal(t, len(facts.Files), i)
 
-			res, err := Verify(t.Context(), dir, VerifyOptions{})
+			res, err := verify.Repository(t.Context(), dir, verify.Options{})
 			require.NoError(t, err)
 			require.True(t, res.OK)
-			res, err = Verify(t.Context(), dir, VerifyOptions{Quick: true})
+			res, err = verify.Repository(t.Context(), dir, verify.Options{Quick: true})
 			require.NoError(t, err)
 			require.True(t, res.OK)
 			l, err := repository.List(t.Context(), dir)
@@ -127,7 +128,7 @@ func TestRepositoriesThatTheRealRepozoMade(t *testing.T) {
 			testkit.RequireSame(t, raw, lastChain(t, dir))
 			testkit.RequireSame(t, raw, repozoRecovers(t, dir))
 			repozoVerifies(t, dir)
-			res, err = Verify(t.Context(), dir, VerifyOptions{})
+			res, err = verify.Repository(t.Context(), dir, verify.Options{})
 			require.NoError(t, err)
 			require.True(t, res.OK)
 			for name, what := range before {
@@ -304,7 +305,7 @@ func TestADatThatCannotBeRead(t *testing.T) {
 			good, err := os.ReadFile(w.repo.Path(dat))
 			require.NoError(t, err)
 			writeFile(t, w.repo.Path(dat), string(good)+"rubbish\n")
-			_, err = Verify(t.Context(), w.repo, VerifyOptions{})
+			_, err = verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.ErrorIs(t, err, fault.Corrupt)
 			require.ErrorContains(t, err, dat)
 			w.grow(1)

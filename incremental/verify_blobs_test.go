@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
@@ -54,7 +55,7 @@ func TestVerifyFindsWhatIsWrongWithABlob(t *testing.T) {
 			require.NoError(t, os.Chmod(path, 0o600))
 			require.NoError(t, c.do(path))
 			for _, quick := range []bool{true, false} {
-				res, err := Verify(t.Context(), w.repo, VerifyOptions{Quick: quick})
+				res, err := verify.Repository(t.Context(), w.repo, verify.Options{Quick: quick})
 				if quick && !c.quick {
 					require.NoError(t, err)
 					continue
@@ -77,7 +78,7 @@ func TestVerifyNamesWhatNoListNamesAndWhatWasMissing(t *testing.T) {
 	require.NoError(t, os.MkdirAll(filepath.Dir(w.repo.Path(stray)), 0o755))
 	writeFile(t, w.repo.Path(stray), "x")
 	for _, quick := range []bool{true, false} {
-		res, err := Verify(t.Context(), w.repo, VerifyOptions{Quick: quick})
+		res, err := verify.Repository(t.Context(), w.repo, verify.Options{Quick: quick})
 		require.NoError(t, err)
 		require.EqualValues(t, 1, res.Blobs)
 		require.Len(t, res.Warnings, 2)
@@ -98,7 +99,7 @@ func TestAWarningNamesSomeOfManyBlobs(t *testing.T) {
 	for i := range 120 {
 		writeFile(t, filepath.Join(stray, fmt.Sprintf("stray-%03d", i)), "x")
 	}
-	res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+	res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.NoError(t, err)
 	require.Len(t, res.Warnings, 2)
 	require.Regexp(t, `lacked 6 blobs .* and 1 more$`, res.Warnings[0])
@@ -110,10 +111,10 @@ func TestVerifyChecksABlobDirectoryThatIsSharedByOtherMeans(t *testing.T) {
 	w.commit(5)
 	id := blob.ID{OID: 6, TID: w.commit(6)}
 	w.backup()
-	_, err := Verify(t.Context(), w.repo, VerifyOptions{Blobs: w.dir})
+	_, err := verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir})
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(w.file(id)))
-	_, err = Verify(t.Context(), w.repo, VerifyOptions{Blobs: w.dir})
+	_, err = verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir})
 	require.ErrorIs(t, err, fault.Gap)
 	require.ErrorContains(t, err, w.file(id))
 }
@@ -123,21 +124,21 @@ func TestVerifyFindsADamagedBlobInABlobDirectory(t *testing.T) {
 	w.commit(5)
 	id := blob.ID{OID: 6, TID: w.commit(6)}
 	w.backup(w.blobs)
-	_, err := Verify(t.Context(), w.repo, VerifyOptions{Blobs: w.dir})
+	_, err := verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir})
 	require.NoError(t, err)
 
 	content := w.want[id]
 	writeFile(t, w.file(id), strings.ToUpper(content))
-	_, err = Verify(t.Context(), w.repo, VerifyOptions{Blobs: w.dir, Quick: true})
+	_, err = verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir, Quick: true})
 	require.NoError(t, err, "it has the right size")
-	_, err = Verify(t.Context(), w.repo, VerifyOptions{Blobs: w.dir})
+	_, err = verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir})
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.ErrorContains(t, err, w.file(id))
 	require.Contains(t, fault.Next(err), "recover -r "+string(w.repo)+" --blobs "+w.dir+" --deep")
 
 	writeFile(t, w.file(id), content)
 	require.NoError(t, os.Chmod(w.file(id), 0))
-	_, err = Verify(t.Context(), w.repo, VerifyOptions{Blobs: w.dir, Quick: true})
+	_, err = verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir, Quick: true})
 	require.ErrorIs(t, err, fault.Gap, "root may read it, and the server may not")
 	require.ErrorContains(t, err, w.file(id))
 }

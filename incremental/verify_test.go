@@ -19,19 +19,11 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/testkit"
 )
-
-func TestALargeIncrementTakesAllJobsAndASmallOneOne(t *testing.T) {
-	for _, c := range []struct {
-		raw        int64
-		jobs, want int
-	}{{0, 3, 1}, {codec.MemberSize - 1, 3, 1}, {codec.MemberSize, 3, 2}, {1 << 40, 3, 3}, {1 << 40, 1, 1}} {
-		require.Equal(t, c.want, jobsFor(c.raw, c.jobs), "%d bytes, %d jobs", c.raw, c.jobs)
-	}
-}
 
 // countingDir counts the increments that are being read. It needs a synctest bubble, where the sleep
 // in Open ends only when every job that can open an increment has done so.
@@ -63,7 +55,7 @@ func TestAVerificationReadsNoMoreAtOnceThanItHasJobs(t *testing.T) {
 		}
 		for _, n := range []int{1, 2, 3} {
 			d := countingDir{w.repo, new(atomic.Int64), new(atomic.Int64)}
-			_, err := Verify(t.Context(), d, VerifyOptions{Jobs: n})
+			_, err := verify.Repository(t.Context(), d, verify.Options{Jobs: n})
 			require.NoError(t, err)
 			require.EqualValues(t, n, d.most.Load(), "increments at once")
 			require.Zero(t, d.open.Load())
@@ -84,9 +76,9 @@ func TestVerificationFindsTheSameWithAnyNumberOfJobs(t *testing.T) {
 		w.backup()
 		w.grow(1)
 		w.backup()
-		var good VerifyResult
+		var good verify.Result
 		for _, n := range testkit.Size([]int{1, 3}, []int{1, 2, 3, 8, 0}) {
-			res, err := Verify(t.Context(), w.repo, VerifyOptions{Jobs: n})
+			res, err := verify.Repository(t.Context(), w.repo, verify.Options{Jobs: n})
 			require.NoError(t, err)
 			if n == 1 {
 				good = res
@@ -103,11 +95,11 @@ func TestVerificationFindsTheSameWithAnyNumberOfJobs(t *testing.T) {
 			require.NoError(t, os.WriteFile(w.repo.Path(incs[i].File), b, 0o644))
 		}
 		require.NoError(t, os.Remove(w.repo.Path(incs[5].File)))
-		var bad VerifyResult
+		var bad verify.Result
 		var first string
 		for _, n := range testkit.Size([]int{1, 8}, []int{1, 2, 8}) {
 			told := int64(0)
-			res, err := Verify(t.Context(), w.repo, VerifyOptions{Jobs: n, Progress: func(done, _ int64) {
+			res, err := verify.Repository(t.Context(), w.repo, verify.Options{Jobs: n, Progress: func(done, _ int64) {
 				require.GreaterOrEqual(t, done, told)
 				told = done
 			}})
@@ -166,7 +158,7 @@ func TestEveryByteOfAChainIsUnderAnEndHashThatIsVerified(t *testing.T) {
 		lines, err := os.ReadFile(dat)
 		require.NoError(t, err)
 		writeFile(t, dat, strings.Replace(string(lines), inc.MD5, d.MD5, 1))
-		_, err = Verify(t.Context(), dir, VerifyOptions{})
+		_, err = verify.Repository(t.Context(), dir, verify.Options{})
 		require.ErrorIs(t, err, fault.Corrupt)
 		require.ErrorContains(t, err, "faults found: 1")
 		require.ErrorContains(t, err, "the end hash in its entry is not that", inc.File)
@@ -180,14 +172,14 @@ func TestNoMoreEndHashesAreComputedThanCoverAChain(t *testing.T) {
 	for _, inc := range incs {
 		inc.Entry.Data.EndHash[0]++
 		reseal(t, repo, incs)
-		if _, err := Verify(t.Context(), repo, VerifyOptions{}); err != nil {
+		if _, err := verify.Repository(t.Context(), repo, verify.Options{}); err != nil {
 			require.ErrorContains(t, err, "the end hash in its entry is not that", inc.File)
 			computed++
 		}
 		inc.Entry.Data.EndHash[0]--
 	}
 	reseal(t, repo, incs)
-	_, err := Verify(t.Context(), repo, VerifyOptions{})
+	_, err := verify.Repository(t.Context(), repo, verify.Options{})
 	require.NoError(t, err)
 	require.LessOrEqual(t, computed, incs[len(incs)-1].End/(repository.EndHashSpan-6000)+1)
 }

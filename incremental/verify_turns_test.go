@@ -12,17 +12,18 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
 // verifyTurns verifies with a limit of the time that is over at once, until a round is complete. So each run reads one
 // increment or blob. It returns the stamps of the increments, and the number of runs and of those that found a fault.
-func verifyTurns(t *testing.T, dir backend.Dir) (read []repository.Stamp, runs, bad int, last VerifyResult) {
+func verifyTurns(t *testing.T, dir backend.Dir) (read []repository.Stamp, runs, bad int, last verify.Result) {
 	t.Helper()
 	for last.Partial = true; last.Partial; runs++ {
 		require.Less(t, runs, 100, "it does not end")
 		var err error
-		if last, err = Verify(t.Context(), dir, VerifyOptions{Local: dir, MaxTime: 1}); err != nil {
+		if last, err = verify.Repository(t.Context(), dir, verify.Options{Local: dir, MaxTime: 1}); err != nil {
 			require.ErrorIs(t, err, fault.Corrupt)
 			bad++
 		}
@@ -62,9 +63,9 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 		"the next round begins anew")
 
 	// What comes in the middle of a round is read as well, and what is gone begins another one.
-	limited := VerifyOptions{Local: w.repo, MaxTime: 1}
+	limited := verify.Options{Local: w.repo, MaxTime: 1}
 	for range 2 {
-		res, err := Verify(t.Context(), w.repo, limited)
+		res, err := verify.Repository(t.Context(), w.repo, limited)
 		require.NoError(t, err)
 		require.True(t, res.Partial)
 	}
@@ -73,7 +74,7 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 	read, _, _, _ = verifyTurns(t, w.repo)
 	require.Len(t, read, 5)
 	require.Equal(t, stamps[2:], read[:4])
-	_, err := Verify(t.Context(), w.repo, limited)
+	_, err := verify.Repository(t.Context(), w.repo, limited)
 	require.NoError(t, err)
 	h := hints.Read(t.Context(), w.repo, layout.VerifiedHint)
 	require.Equal(t, incs[1].File, h.Verified.Next)
@@ -88,14 +89,14 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 
 func TestARoundThatFindsAFaultProvesNothing(t *testing.T) {
 	w, incs, stamps := turnsWorld(t)
-	whole, err := Verify(t.Context(), w.repo, VerifyOptions{Local: w.repo, MaxTime: time.Hour})
+	whole, err := verify.Repository(t.Context(), w.repo, verify.Options{Local: w.repo, MaxTime: time.Hour})
 	require.NoError(t, err)
 	require.False(t, whole.Since.IsZero(), "everything is proven at once")
 
 	data, err := os.ReadFile(w.repo.Path(incs[1].File))
 	require.NoError(t, err)
 	writeFile(t, w.repo.Path(incs[1].File), string(data[:len(data)-1]))
-	_, err = Verify(t.Context(), w.repo, VerifyOptions{Local: w.repo, MaxTime: time.Hour})
+	_, err = verify.Repository(t.Context(), w.repo, verify.Options{Local: w.repo, MaxTime: time.Hour})
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.Equal(t, whole.Since, hints.ReadVerified(t.Context(), w.repo).Since)
 	read, _, bad, last := verifyTurns(t, w.repo)
@@ -117,14 +118,14 @@ func TestARoundThatFindsAFaultProvesNothing(t *testing.T) {
 
 func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	w, incs, _ := turnsWorld(t)
-	verify := func(o VerifyOptions) hints.Damage {
+	check := func(o verify.Options) hints.Damage {
 		t.Helper()
 		o.Local = w.repo
-		_, _ = Verify(t.Context(), w.repo, o)
+		_, _ = verify.Repository(t.Context(), w.repo, o)
 		return hints.FoundDamage(t.Context(), w.repo)
 	}
-	whole, quick, limited := VerifyOptions{}, VerifyOptions{Quick: true}, VerifyOptions{MaxTime: 1}
-	require.Zero(t, verify(whole))
+	whole, quick, limited := verify.Options{}, verify.Options{Quick: true}, verify.Options{MaxTime: 1}
+	require.Zero(t, check(whole))
 
 	id := blob.ID{OID: 5, TID: incs[0].Entry.Data.LastTID}
 	path := w.repo.Path(blob.Store.Path(id.OID, id.TID))
@@ -138,29 +139,29 @@ func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	other := []byte(string(content))
 	other[0]++
 	damage(string(other))
-	require.Zero(t, verify(quick), "the size is right")
-	found := verify(whole)
+	require.Zero(t, check(quick), "the size is right")
+	found := check(whole)
 	require.Contains(t, found.Problem, id.String())
 	require.NotEmpty(t, found.Next)
-	require.Equal(t, found, verify(quick))
+	require.Equal(t, found, check(quick))
 	damage(string(content))
-	require.Equal(t, found, verify(quick))
-	require.Equal(t, found, verify(limited), "it has read one increment")
+	require.Equal(t, found, check(quick))
+	require.Equal(t, found, check(limited), "it has read one increment")
 	_, _, bad, _ := verifyTurns(t, w.repo)
 	require.Zero(t, bad)
 	require.Zero(t, hints.FoundDamage(t.Context(), w.repo))
 
 	damage("")
-	require.True(t, verify(quick).Quick)
+	require.True(t, check(quick).Quick)
 	damage(string(content))
-	require.Zero(t, verify(quick))
+	require.Zero(t, check(quick))
 
 	// The round has read the increments before the damage was there.
-	require.Zero(t, verify(limited))
+	require.Zero(t, check(limited))
 	file := w.repo.Path(incs[0].File)
 	require.NoError(t, os.Rename(file, file+".away"))
-	require.NotZero(t, verify(whole))
-	require.NotZero(t, verify(limited))
+	require.NotZero(t, check(whole))
+	require.NotZero(t, check(limited))
 	require.NoError(t, os.Rename(file+".away", file))
-	require.Zero(t, verify(whole))
+	require.Zero(t, check(whole))
 }

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -55,7 +56,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.backup()
 		w.byRepozo()
 		withoutLine(t, w.repo.Path(names(t, w.repo, layout.DatExt)[0]), lost.File)
-		_, err := Verify(t.Context(), w.repo, VerifyOptions{})
+		_, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 		require.ErrorIs(t, err, fault.Gap)
 		require.Equal(t, "none", w.backup().Action)
 		w.whole()
@@ -102,7 +103,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.whole()
 		require.Equal(t, []string{lost.File + durable.QuarantineSuffix}, names(t, w.repo, durable.QuarantineSuffix),
 			"kept for people")
-		res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+		res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 		require.NoError(t, err)
 		require.Contains(t, strings.Join(res.Warnings, "\n"), lost.File+durable.QuarantineSuffix)
 	})
@@ -129,7 +130,7 @@ func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {
 		w.grow(1)
 		w.backup()
 		require.FileExists(t, w.repo.Path(lost.File))
-		res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+		res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 		require.NoError(t, err)
 		require.Equal(t, []string{lost.File}, res.Unpublished)
 	})

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -72,7 +73,7 @@ func TestWeakness_ZeroLengthDeltaHidingAPack(t *testing.T) {
 
 func (w *world) verifiesInFull() {
 	w.t.Helper()
-	res, err := Verify(w.t.Context(), w.repo, VerifyOptions{})
+	res, err := verify.Repository(w.t.Context(), w.repo, verify.Options{})
 	require.NoError(w.t, err)
 	require.True(w.t, res.OK)
 }
@@ -327,7 +328,7 @@ func TestWeakness_TruncatedGzip(t *testing.T) {
 				continue // the header and the trailer byte by byte
 			}
 			writeFile(t, w.repo.Path(last.File), string(whole[:n]))
-			res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.ErrorIs(t, err, fault.Corrupt, "cut to %d bytes", n)
 			require.Equal(t, 4, fault.ExitCode(err))
 			require.ErrorContains(t, err, w.repo.Path(last.File))
@@ -343,7 +344,7 @@ func TestWeakness_TruncatedGzip(t *testing.T) {
 			require.NotEmpty(t, res.Chains[0].Increments[1].Problem)
 		}
 		before := contents(t, w.repo)
-		_, err = Verify(t.Context(), w.repo, VerifyOptions{Quick: true})
+		_, err = verify.Repository(t.Context(), w.repo, verify.Options{Quick: true})
 		if log {
 			require.ErrorIs(t, err, fault.Corrupt)
 		}
@@ -364,7 +365,7 @@ func TestWeakness_GapInAChain(t *testing.T) {
 				w.byRepozo()
 			}
 			require.NoError(t, os.Remove(w.repo.Path(files[1])))
-			res, err := Verify(t.Context(), w.repo, VerifyOptions{})
+			res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 			require.ErrorIs(t, err, fault.Gap)
 			require.Equal(t, 6, fault.ExitCode(err))
 			all := strings.Join(res.Problems, "\n")

@@ -1,4 +1,4 @@
-package incremental
+package verify
 
 import (
 	"context"
@@ -21,12 +21,12 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// verifyJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
+// maxJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
 // takes about 6 MiB.
-const verifyJobs = 8
+const maxJobs = 8
 
-// VerifyOptions selects how thoroughly Verify checks.
-type VerifyOptions struct {
+// Options selects how thoroughly Repository and Chains check.
+type Options struct {
 	// Quick checks stored sizes and SHA-256 only, and of blobs the size. It decodes only what repozo wrote, which has
 	// none.
 	Quick bool
@@ -43,8 +43,8 @@ type VerifyOptions struct {
 	Progress backend.Progress // raw bytes, when Quick of whole increments; nil: none
 }
 
-// VerifyResult is the result of Verify, which checks every chain.
-type VerifyResult struct {
+// Result is the result of Repository, which checks every chain.
+type Result struct {
 	Repository string        `json:"repository"`
 	Quick      bool          `json:"quick"`
 	Chains     []ChainResult `json:"chain_checks"`
@@ -63,13 +63,13 @@ type VerifyResult struct {
 	OK      bool      `json:"ok"`
 }
 
-// ChainResult is the part of VerifyResult about a chain.
+// ChainResult is the part of Result about a chain.
 type ChainResult struct {
 	Chain      repository.Stamp  `json:"chain"`
 	Increments []IncrementResult `json:"increment_checks"`
 }
 
-// IncrementResult is the part of VerifyResult about an increment. Problem is empty when no fault was found.
+// IncrementResult is the part of Result about an increment. Problem is empty when no fault was found.
 type IncrementResult struct {
 	Stamp   repository.Stamp `json:"stamp"`
 	File    string           `json:"file"`
@@ -78,17 +78,17 @@ type IncrementResult struct {
 	Problem string           `json:"problem,omitempty"`
 }
 
-// Verify checks a repository, and changes nothing but what this host remembers of that. The error is nil only when
-// Verify found no fault; its kind is that of the first fault. The result is complete in both cases. It is zero when
-// the repository cannot be listed, and partial when ctx is done.
-func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyResult, error) {
+// Repository checks a repository, and changes nothing but what this host remembers of that. The error is nil only when
+// Repository found no fault; its kind is that of the first fault. The result is complete in both cases. It is zero
+// when the repository cannot be listed, and partial when ctx is done.
+func Repository(ctx context.Context, src backend.Source, o Options) (Result, error) {
 	started := time.Now()
-	res := VerifyResult{Repository: src.String(), Quick: o.Quick,
+	res := Result{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
 		Unpublished: []string{}, Stale: []history.Name{}}
 	repo, err := repository.Open(ctx, src)
 	if err != nil {
-		return VerifyResult{}, err
+		return Result{}, err
 	}
 	chains, others, err := repo.Chains(ctx)
 	if err != nil {
@@ -140,6 +140,30 @@ func Verify(ctx context.Context, src backend.Source, o VerifyOptions) (VerifyRes
 	return res, unremembered
 }
 
+// Chains checks some chains of repo and their blobs, and records nothing: it ignores Local and MaxTime. found is
+// the first fault. err is why the check could not be completed.
+func Chains(ctx context.Context, repo *repository.Repository, chains []repository.Chain, o Options) (found,
+	err error) {
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return nil, err
+	}
+	v := newVerifier(repo, past, o, &Result{})
+	for _, c := range chains {
+		v.total += c.End()
+	}
+	for _, c := range chains {
+		v.problems(c.Problems)
+		if err := v.chain(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+	if err := v.blobs(ctx, chains); err != nil {
+		return nil, err
+	}
+	return v.first, nil
+}
+
 // logged adds what the log says of entries that are no part of a chain.
 func (v *verifier) logged(p *repository.Past) {
 	for _, inc := range p.Stale {
@@ -155,10 +179,10 @@ func (v *verifier) logged(p *repository.Past) {
 }
 
 type verifier struct {
-	VerifyOptions
+	Options
 	repo  *repository.Repository
 	past  *repository.Past // of repo
-	res   *VerifyResult
+	res   *Result
 	turn  turn
 	first error
 	count int
@@ -170,9 +194,9 @@ type verifier struct {
 	total int64
 }
 
-func newVerifier(repo *repository.Repository, past *repository.Past, o VerifyOptions, res *VerifyResult) *verifier {
-	jobs := codec.Jobs(o.Jobs, verifyJobs)
-	return &verifier{VerifyOptions: o, repo: repo, past: past, res: res, jobs: jobs,
+func newVerifier(repo *repository.Repository, past *repository.Past, o Options, res *Result) *verifier {
+	jobs := codec.Jobs(o.Jobs, maxJobs)
+	return &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs,
 		free: semaphore.NewWeighted(int64(jobs))}
 }
 

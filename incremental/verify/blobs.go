@@ -1,4 +1,4 @@
-package incremental
+package verify
 
 import (
 	"context"
@@ -26,7 +26,7 @@ type blobCheck struct {
 	known []blobstore.Expected
 	bad   map[blob.ID]bool
 
-	directory *blob.Tree // the blob directory of VerifyOptions; nil: none
+	directory *blob.Tree // the blob directory of Options; nil: none
 	mu        sync.Mutex // guards the two below
 	damaged   int        // blobs in the directory whose content is not the listed one
 	firstErr  error      // of one of them
