@@ -24,6 +24,7 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -360,7 +361,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 	b.remember(ctx)
 	d := inc.Entry.Data
 	if b.KillOld && inc.Kind == history.Full {
-		if err := b.removeChainsBefore(ctx, inc); err != nil {
+		if err := retention.RemoveBefore(ctx, b.Repository, inc, b.Log); err != nil {
 			return BackupResult{}, fmt.Errorf("the full %s was made, but the chains before it could not be removed: "+
 				"%w", inc.File, err)
 		}

@@ -13,15 +13,16 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 )
 
 // FullPolicy says when a backup asks for a full, which begins a new chain: see BackupResult.Due. The zero FullPolicy
 // never does. A chain without a delta stays: a new full would have the same transactions.
 type FullPolicy struct {
-	Every Age       // when the newest chain is that old
-	Above int       // when its deltas take more than so many percent of the size of its full; 0: never
-	At    TimeOfDay // and only then
+	Every retention.Age // when the newest chain is that old
+	Above int           // when its deltas take more than so many percent of the size of its full; 0: never
+	At    TimeOfDay     // and only then
 }
 
 // DueFull is a full that a FullPolicy asks for. The zero DueFull is none.
@@ -83,7 +84,7 @@ func (b *backup) weigh(ctx context.Context) error {
 
 // findDue returns the full that is due now. It costs nothing without a FullPolicy.
 func (b *backup) findDue(ctx context.Context) DueFull {
-	if b.Policy.Every == (Age{}) && b.Policy.Above == 0 || b.damage != nil {
+	if b.Policy.Every == (retention.Age{}) && b.Policy.Above == 0 || b.damage != nil {
 		return DueFull{}
 	}
 	if err := b.weigh(ctx); err != nil {
@@ -116,9 +117,9 @@ func (p FullPolicy) reason(chain *hints.ChainWeight, now time.Time) string {
 		begun = time.Date(year, month, day, 0, 0, 0, 0, time.Local)
 	}
 	switch percent := float64(p.Above); {
-	case p.Every != (Age{}) && repository.IsAhead(begun, now):
+	case p.Every != (retention.Age{}) && repository.IsAhead(begun, now):
 		return "the last full was made while the clock was ahead"
-	case p.Every != (Age{}) && !begun.After(p.Every.Before(now)):
+	case p.Every != (retention.Age{}) && !begun.After(p.Every.Before(now)):
 		return fmt.Sprintf("%s have passed since the full of %s", p.Every, begun.Format(time.DateOnly))
 	case percent > 0 && float64(chain.Deltas)*100 > percent*float64(chain.Bytes):
 		return fmt.Sprintf("the deltas since the last full take more than %d %% of its size", p.Above)

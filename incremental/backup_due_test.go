@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 )
 
@@ -62,7 +63,7 @@ func TestAChainThatIsOldEnoughIsFollowedByAFull(t *testing.T) {
 	w := newWorld(t)
 	w.now = time.Date(2024, 5, 6, 2, 0, 5, 0, time.Local)
 	w.grow(1)
-	policy := every(FullPolicy{Every: Age{Days: 30}})
+	policy := every(FullPolicy{Every: retention.Age{Days: 30}})
 	run := func(day int) BackupResult {
 		w.now = time.Date(2024, 5, 6+day, 2, 0, 2, 0, time.Local)
 		return w.backupAndFull(policy)
@@ -106,7 +107,7 @@ func TestAFullWaitsForItsTimeOfDayForTwoDays(t *testing.T) {
 	w.grow(1)
 	night, err := ParseTimeOfDay("02:00-05:00")
 	require.NoError(t, err)
-	policy := every(FullPolicy{Every: Age{Days: 1}, At: night})
+	policy := every(FullPolicy{Every: retention.Age{Days: 1}, At: night})
 	run := func(day, hour int) string {
 		w.now = time.Date(2024, 6, day, hour, 0, 0, 0, time.Local)
 		return w.backupAndFull(policy).Action
@@ -127,7 +128,7 @@ func TestADueFullThatFailsCostsNoBackup(t *testing.T) {
 	w.growBy(2 * repository.EndHashSpan)
 	w.backup()
 	fails := through(func(r filestorage.Reader) filestorage.Reader { return unreadableStart{r} })
-	policy := every(FullPolicy{Every: Age{Hours: 1}})
+	policy := every(FullPolicy{Every: retention.Age{Hours: 1}})
 	for hour := range 13 {
 		w.grow(1)
 		w.now = w.now.Add(time.Hour)
@@ -151,7 +152,7 @@ func TestAFullThatWasDueIsMadeOnce(t *testing.T) {
 	w.backup()
 	w.grow(1)
 	w.now = w.now.Add(time.Hour)
-	res := w.backup(every(FullPolicy{Every: Age{Hours: 1}}))
+	res := w.backup(every(FullPolicy{Every: retention.Age{Hours: 1}}))
 	due := func(o *BackupOptions) { o.Due = res.Due }
 	require.Equal(t, "full", w.backup(due).Action)
 	require.Equal(t, "none", w.backup(due).Action)
@@ -174,7 +175,7 @@ func TestAPolicyForFullsReadsOnlyWhatIsNew(t *testing.T) {
 		w.grow(1)
 		w.backup()
 	}
-	policy := every(FullPolicy{Every: Age{Years: 1}, Above: 10_000})
+	policy := every(FullPolicy{Every: retention.Age{Years: 1}, Above: 10_000})
 	w.backup(policy) // it reads the chain, once
 	for range 3 {
 		for _, action := range []string{"delta", "none"} {

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
@@ -449,6 +450,25 @@ func Verify(ctx context.Context, src backend.Source, o verify.Options) (verify.R
 	return verify.Repository(ctx, src, o)
 }
 
+// Of package retention.
+
+//go:fix inline
+type (
+	Age          = retention.Age
+	Keep         = retention.Keep
+	PruneOptions = retention.Options
+	PruneResult  = retention.Result
+	PrunedChain  = retention.PrunedChain
+)
+
+//go:fix inline
+func ParseAge(text string) (retention.Age, error) { return retention.ParseAge(text) }
+
+//go:fix inline
+func Prune(ctx context.Context, place backend.Place, o retention.Options) (retention.Result, error) {
+	return retention.Prune(ctx, place, o)
+}
+
 // Now returns the current time, or for tests the time in the environment variable ZODBREPL_NOW (RFC 3339).
 //
 //go:fix inline
@@ -509,6 +529,6 @@ func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *sl
 
 // Outlook is retention.Outlook.
 func (r *Repository) Outlook(ctx context.Context, chains []repository.Chain, problems []repository.Problem,
-	o PruneOptions) ([]PrunedChain, error) {
-	return outlook(ctx, r.plain(), chains, problems, o)
+	o retention.Options) ([]retention.PrunedChain, error) {
+	return retention.Outlook(ctx, r.plain(), chains, problems, o)
 }

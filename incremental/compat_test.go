@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 )
 
 // The released Repository is no alias: each of its methods has to reach the repository that Open has listed.
@@ -32,7 +33,7 @@ func TestTheReleasedRepositoryReadsAndForeseesAPrune(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want, got.Bytes())
 
-	keep := incremental.PruneOptions{Keep: incremental.Keep{Last: 1}}
+	keep := retention.Options{Keep: retention.Keep{Last: 1}}
 	outlook, err := repo.Outlook(t.Context(), chains, problems, keep)
 	require.NoError(t, err)
 	require.Len(t, outlook, 2)

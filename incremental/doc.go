@@ -1,19 +1,25 @@
-// Package incremental is the repository: a directory of increments in repozo's layout, and the log that names them.
+// Package incremental makes backups: [Backup] writes the next increment of a live Data.fs, and its blobs, into a
+// repository in repozo's layout.
 //
-// A chain is a full and the deltas that continue it. [Backup] writes the next increment of a live Data.fs. [Open] and
-// [Repository.Chains] read what there is, from any [Source]; [Repository.Copy] writes an increment's raw bytes,
-// verified; [Verify] checks everything. Package history decides who may write what; [Log] opens the log of a place.
-//
-//	repo, err := incremental.Open(ctx, incremental.Dir("/srv/backup"))
-//	chains, problems, err := repo.Chains(ctx)
+//	o := incremental.BackupOptions{Data: "/srv/zeo/Data.fs", Repository: "/srv/backup"}
+//	res, err := incremental.Backup(ctx, o)
 //
 // Promises:
 //
 //   - An increment that has its entry in the log is complete and durable. Its entry never changes.
-//   - A crash at any point leaves a repository that this package and the real repozo read correctly.
+//   - A crash at any point leaves a repository that zodbrepl and the real repozo read correctly.
 //   - No delta is written across a gap, and no full without a reason in the result.
 //   - No file that may hold transactions is removed or replaced. One that fits nowhere is renamed to quarantine.
 //
-// The comments of the functions that write list the state that a crash leaves: see write, settle, quarantine and
-// removeChainsBefore.
+// The comments of the functions that write list the state that a crash leaves: see write, settle and saveOld.
+//
+// The packages in this directory do the rest. Each of these imports only those after it:
+//
+//	retention    decides what to keep, and removes the rest
+//	verify       checks a repository
+//	hints        this host's cache and records of runs
+//	repository   reads a repository: names, chains, the log, journals
+//	backend      the storage interface and the local directory
+//
+// Their released names in this package are aliases and wrappers.
 package incremental

@@ -13,14 +13,15 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
 
 // orphans prunes nothing but orphans, three days from now.
-func (w *world) orphans() (PruneResult, error) {
-	return w.keepLast(0, func(o *PruneOptions) {
+func (w *world) orphans() (retention.Result, error) {
+	return w.keepLast(0, func(o *retention.Options) {
 		o.Orphans = true
 		o.Now = func() time.Time { return time.Now().AddDate(0, 0, 3) }
 	})
@@ -182,7 +183,7 @@ func TestBlobsThatNoListNamesGo(t *testing.T) {
 	}
 	gone := write(blob.Store.Path(7, newest-1))
 	onItsWay := write(blob.Store.Path(7, newest+1))
-	_, err := w.keepLast(0, func(o *PruneOptions) { o.Orphans = true })
+	_, err := w.keepLast(0, func(o *retention.Options) { o.Orphans = true })
 	require.NoError(t, err)
 	require.FileExists(t, gone, "it is young")
 	_, err = w.orphans()
@@ -200,9 +201,9 @@ func TestFilesInQuarantineHaveAnAge(t *testing.T) {
 	w.backup(w.blobs, full)
 	odd := w.repo.Path(blob.Store.Path(5001, 1) + durable.QuarantineSuffix)
 	require.NoError(t, os.WriteFile(odd, nil, 0o644))
-	after := func(days int) PruneResult {
-		res, err := w.keepLast(0, func(o *PruneOptions) {
-			o.Quarantine = Age{Days: 90}
+	after := func(days int) retention.Result {
+		res, err := w.keepLast(0, func(o *retention.Options) {
+			o.Quarantine = retention.Age{Days: 90}
 			o.Now = func() time.Time { return time.Now().AddDate(0, 0, days) }
 		})
 		require.NoError(t, err)
@@ -241,10 +242,10 @@ func TestAMomentInTheFutureRemovesNoOther(t *testing.T) {
 		w.grow(1)
 		w.backup(full)
 	}
-	res, err := w.keepLast(0, func(o *PruneOptions) { o.Keep = Keep{Within: Age{Days: 30}} })
+	res, err := w.keepLast(0, func(o *retention.Options) { o.Keep = retention.Keep{Within: retention.Age{Days: 30}} })
 	require.NoError(t, err)
 	require.Equal(t, make([]int, 10), removed(res))
-	_, err = w.keepLast(0, func(o *PruneOptions) { o.Keep = Keep{Daily: 7} })
+	_, err = w.keepLast(0, func(o *retention.Options) { o.Keep = retention.Keep{Daily: 7} })
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(moments(t, w.repo)), 7)
 }

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 )
 
 // packedChains makes three chains, each with a blob that no other lists.
@@ -52,8 +53,8 @@ func TestAListThatCannotBeReadKeepsBlobsAndNoIncrement(t *testing.T) {
 		t.Run(name+", and its chain stays", func(t *testing.T) {
 			w, incs, blobs := packedChains(t)
 			require.NoError(t, damage(w.repo.Path(incs[1].Entry.Data.Blobs.File)))
-			for _, prune := range []func() (PruneResult, error){
-				func() (PruneResult, error) { return w.keepLast(2) }, w.orphans,
+			for _, prune := range []func() (retention.Result, error){
+				func() (retention.Result, error) { return w.keepLast(2) }, w.orphans,
 			} {
 				_, err := prune()
 				require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/testkit"
 )
 
@@ -22,7 +23,7 @@ type pruned struct {
 	*world
 	moments []repository.Increment // that can be recovered, the oldest first
 	newest  int                    // index of the first of the newest chain
-	keep    Keep
+	keep    retention.Keep
 }
 
 // mustStay returns the files of the moments that the words keep by their stamps, in the meaning of restic.
@@ -43,7 +44,7 @@ func (p *pruned) mustStay() (files []string) {
 		}
 	}
 	for n := range p.moments {
-		if p.keep.Within != (Age{}) && at(n).After(p.keep.Within.Before(at(last))) {
+		if p.keep.Within != (retention.Age{}) && at(n).After(p.keep.Within.Before(at(last))) {
 			stay(n)
 		}
 	}
@@ -91,9 +92,9 @@ func TestAPruneKeepsWhatItMust(t *testing.T) {
 			require.NoError(t, repository.WriteStandbyStatus(t.Context(), p.repo, status))
 		}
 		word := func(name string) int { return rapid.SampledFrom([]int{0, 0, 0, 1, 2}).Draw(rt, name) }
-		p.keep = Keep{Last: 1 + word("last"), Daily: word("daily"), Monthly: word("monthly"), Yearly: word("yearly"),
-			Within: Age{Days: 10 * word("within")}}
-		o := PruneOptions{Keep: p.keep, CutChains: rapid.Bool().Draw(rt, "cut"),
+		p.keep = retention.Keep{Last: 1 + word("last"), Daily: word("daily"), Monthly: word("monthly"),
+			Yearly: word("yearly"), Within: retention.Age{Days: 10 * word("within")}}
+		o := retention.Options{Keep: p.keep, CutChains: rapid.Bool().Draw(rt, "cut"),
 			Now: func() time.Time { return clock }}
 		place := backend.Place(elsewhere{p.repo, new(atomic.Int64)})
 		if rapid.Bool().Draw(rt, "here") {
@@ -110,7 +111,7 @@ func TestAPruneKeepsWhatItMust(t *testing.T) {
 		}
 		before := moments(t, p.repo)
 		if lost >= p.newest { // the older chains may be the last that are good
-			if _, err = Prune(t.Context(), place, o); err != nil {
+			if _, err = retention.Prune(t.Context(), place, o); err != nil {
 				refused++
 			}
 			require.Equal(t, before, moments(t, p.repo))
@@ -120,11 +121,11 @@ func TestAPruneKeepsWhatItMust(t *testing.T) {
 		dies(func(string) bool { nth--; return nth == 0 }, func(ctx context.Context) {
 			brief := o
 			brief.Brief = true
-			_, err := Prune(ctx, place, brief)
+			_, err := retention.Prune(ctx, place, brief)
 			require.NoError(t, err)
 		})
 		check()
-		_, err = Prune(t.Context(), place, o)
+		_, err = retention.Prune(t.Context(), place, o)
 		require.NoError(t, err)
 		check()
 		left := moments(t, p.repo)

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/testkit"
 )
 
@@ -52,8 +53,8 @@ func begunAnew(t *testing.T) (w *blobWorld, dir string, old []repository.Increme
 }
 
 // prunedAfter prunes files in quarantine that are 90 days old, so many days from now.
-func (w *world) prunedAfter(place backend.Place, local backend.Dir, days int) (PruneResult, error) {
-	return Prune(w.t.Context(), place, PruneOptions{Local: local, Quarantine: Age{Days: 90},
+func (w *world) prunedAfter(place backend.Place, local backend.Dir, days int) (retention.Result, error) {
+	return retention.Prune(w.t.Context(), place, retention.Options{Local: local, Quarantine: retention.Age{Days: 90},
 		Now: func() time.Time { return time.Now().AddDate(0, 0, days) }})
 }
 
@@ -124,8 +125,8 @@ func TestAPruneThatDiesInADirectoryOfQuarantineIsContinued(t *testing.T) {
 	for nth := 1; ; nth += testkit.Size(2, 1) {
 		n, died := nth, false
 		dies(func(string) bool { n--; died = died || n == 0; return n == 0 }, func(ctx context.Context) {
-			_, err := Prune(ctx, w.repo, PruneOptions{Local: w.repo, Quarantine: Age{Days: 90},
-				Now: func() time.Time { return time.Now().AddDate(0, 0, 91) }})
+			_, err := retention.Prune(ctx, w.repo, retention.Options{Local: w.repo,
+				Quarantine: retention.Age{Days: 90}, Now: func() time.Time { return time.Now().AddDate(0, 0, 91) }})
 			require.NoError(t, err)
 		})
 		w.verifies()
@@ -163,24 +164,24 @@ func TestTheNamesAloneShowThatNothingIsOld(t *testing.T) {
 	place := elsewhere{w.repo, new(atomic.Int64)}
 	for _, c := range []struct {
 		name  string
-		keep  Keep
+		keep  retention.Keep
 		cut   bool
 		isOld bool
 	}{
-		{"the last of the older chain", Keep{Last: 3}, false, false},
-		{"the same, and nothing is behind it", Keep{Last: 3}, true, false},
-		{"none of it", Keep{Last: 2}, false, true},
-		{"the first of it", Keep{Yearly: 9}, false, false},
-		{"the first of it, and the rest may go", Keep{Yearly: 9}, true, true},
+		{"the last of the older chain", retention.Keep{Last: 3}, false, false},
+		{"the same, and nothing is behind it", retention.Keep{Last: 3}, true, false},
+		{"none of it", retention.Keep{Last: 2}, false, true},
+		{"the first of it", retention.Keep{Yearly: 9}, false, false},
+		{"the first of it, and the rest may go", retention.Keep{Yearly: 9}, true, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := PruneOptions{Keep: c.keep, CutChains: c.cut, DryRun: true}
-			res, err := Prune(t.Context(), place, o)
+			o := retention.Options{Keep: c.keep, CutChains: c.cut, DryRun: true}
+			res, err := retention.Prune(t.Context(), place, o)
 			require.NoError(t, err)
 			require.Equal(t, c.isOld, removed(res)[0] > 0)
 			place.opened.Store(0)
 			o.Brief = true
-			_, err = Prune(t.Context(), place, o)
+			_, err = retention.Prune(t.Context(), place, o)
 			require.NoError(t, err)
 			require.Equal(t, c.isOld, place.opened.Load() > 0)
 		})

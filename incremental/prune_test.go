@@ -19,87 +19,35 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
-// The moments of a table are hours before the newest one, a Wednesday at 23:30.
-func TestWhatAWordKeeps(t *testing.T) {
-	newest := time.Date(2026, 4, 1, 23, 30, 0, 0, time.Local)
-	days := func(n int) []int {
-		var hours []int
-		for i := range n {
-			hours = append(hours, 24*i)
-		}
-		return hours
-	}
-	for _, c := range []struct {
-		name  string
-		keep  Keep
-		hours []int
-		want  []int
-	}{
-		{"last", Keep{Last: 2}, []int{0, 0, 1, 5}, []int{0, 1}},
-		{"hourly, the newest of each", Keep{Hourly: 2}, []int{0, 0, 1, 1, 2}, []int{0, 2}},
-		{"daily", Keep{Daily: 3}, days(10), []int{0, 1, 2}},
-		{"weekly", Keep{Weekly: 2}, days(10), []int{0, 3}},
-		{"monthly", Keep{Monthly: 2}, days(40), []int{0, 1}},
-		{"words left keep the oldest", Keep{Monthly: 9}, days(10), []int{0, 1, 9}},
-		{"all", Keep{Yearly: -1}, []int{0, 24 * 100, 24 * 200, 24 * 300}, []int{0, 2 - 1, 3}},
-		{"within", Keep{Within: Age{Days: 2}}, days(5), []int{0, 1}},
-		{"words together", Keep{Last: 1, Daily: 2}, []int{0, 1, 24, 48}, []int{0, 2}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			var moments []time.Time
-			for _, h := range c.hours {
-				moments = append(moments, newest.Add(-time.Duration(h)*time.Hour))
-			}
-			var got []int
-			for i, words := range c.keep.keeps(moments) {
-				if len(words) > 0 {
-					got = append(got, i)
-				}
-			}
-			require.Equal(t, c.want, got)
-		})
-	}
-}
-
-func TestAnAgeIsWrittenAsForRestic(t *testing.T) {
-	for text, want := range map[string]Age{"14d": {Days: 14}, "1y5m7d2h": {1, 5, 7, 2}, "48h": {Hours: 48}} {
-		got, err := ParseAge(text)
-		require.NoError(t, err)
-		require.Equal(t, want, got)
-	}
-	for _, text := range []string{"", "d", "14", "5 d", "3w", "-1d", "1d ", "9999999999d"} {
-		_, err := ParseAge(text)
-		require.ErrorIs(t, err, fault.Usage, "%q", text)
-	}
-}
-
 // prune prunes with options that rt draws. It dies at the nth point, if that is not 0, and is repeated then.
 func (w *world) prune(rt *rapid.T, nth int) {
-	o := PruneOptions{Local: w.repo, CutChains: rapid.Bool().Draw(rt, "cut"),
-		Keep: Keep{Last: rapid.IntRange(1, 4).Draw(rt, "last"), Hourly: rapid.IntRange(0, 3).Draw(rt, "hourly")}}
+	o := retention.Options{Local: w.repo, CutChains: rapid.Bool().Draw(rt, "cut"),
+		Keep: retention.Keep{Last: rapid.IntRange(1, 4).Draw(rt, "last"),
+			Hourly: rapid.IntRange(0, 3).Draw(rt, "hourly")}}
 	ctx := context.Background()
 	before := moments(w.t, w.repo)
 	plan := o
 	plan.DryRun = true
 	files := snapshot(w.t, w.repo)
-	planned, err := Prune(ctx, w.repo, plan)
+	planned, err := retention.Prune(ctx, w.repo, plan)
 	require.NoError(w.t, err)
 	require.Equal(w.t, files, snapshot(w.t, w.repo), "a dry run changes nothing")
 	whole := nth == 0
 	if !whole {
 		dies(func(string) bool { nth--; return nth == 0 }, func(ctx context.Context) {
-			_, err := Prune(ctx, w.repo, o)
+			_, err := retention.Prune(ctx, w.repo, o)
 			require.NoError(w.t, err)
 		})
 		if len(before) > 0 {
 			w.verifies()
 		}
 	}
-	res, err := Prune(ctx, w.repo, o)
+	res, err := retention.Prune(ctx, w.repo, o)
 	require.NoError(w.t, err)
 	if whole {
 		require.Equal(w.t, planned.Chains, res.Chains)
@@ -115,7 +63,7 @@ func (w *world) prune(rt *rapid.T, nth int) {
 		removed += c.Removed
 	}
 	require.Equal(w.t, len(before)-removed, len(after))
-	again, err := Prune(ctx, w.repo, o)
+	again, err := retention.Prune(ctx, w.repo, o)
 	require.NoError(w.t, err)
 	require.Zero(w.t, again.Freed, "nothing is left over")
 }
@@ -134,12 +82,12 @@ func moments(t testing.TB, dir backend.Dir) (files []string) {
 }
 
 // keepLast keeps so many moments, and whole chains.
-func (w *world) keepLast(n int, change ...func(*PruneOptions)) (PruneResult, error) {
-	o := PruneOptions{Local: w.repo, Keep: Keep{Last: n}}
+func (w *world) keepLast(n int, change ...func(*retention.Options)) (retention.Result, error) {
+	o := retention.Options{Local: w.repo, Keep: retention.Keep{Last: n}}
 	for _, c := range change {
 		c(&o)
 	}
-	return Prune(w.t.Context(), w.repo, o)
+	return retention.Prune(w.t.Context(), w.repo, o)
 }
 
 func TestAPruneRemovesTheBlobsThatNoOtherListHas(t *testing.T) {
@@ -198,13 +146,13 @@ func TestAPruneLeavesWhatAStandbyNeeds(t *testing.T) {
 	require.NoError(t, os.WriteFile(status, []byte("{"), 0o644))
 	_, err = w.keepLast(1)
 	require.ErrorContains(t, err, "it is not known what the standbys need")
-	res, err = w.keepLast(1, func(o *PruneOptions) { o.IgnoreStandbys = true })
+	res, err = w.keepLast(1, func(o *retention.Options) { o.IgnoreStandbys = true })
 	require.NoError(t, err)
 	require.Equal(t, []int{2, 0}, removed(res))
 	w.whole()
 }
 
-func removed(res PruneResult) (n []int) {
+func removed(res retention.Result) (n []int) {
 	for _, c := range res.Chains {
 		n = append(n, c.Removed)
 	}
@@ -274,7 +222,7 @@ func TestAPruneRemovesNoBlobWhileAChainOfRepozoStays(t *testing.T) {
 	require.NoError(t, w.g.Pack(w.g.LastTID()))
 	w.backup(w.blobs, full)
 
-	res, err := w.keepLast(0, func(o *PruneOptions) { o.Keep = Keep{Monthly: 2} })
+	res, err := w.keepLast(0, func(o *retention.Options) { o.Keep = retention.Keep{Monthly: 2} })
 	require.NoError(t, err)
 	require.Len(t, res.Chains, 3)
 	require.Zero(t, res.Chains[0].Removed)
@@ -298,7 +246,7 @@ func TestAPruneCountsTheBytesOfChainsOfRepozo(t *testing.T) {
 	l, err := repository.List(t.Context(), w.repo)
 	require.NoError(t, err)
 	require.Equal(t, fi.Size(), l.Chains[0].Increments[0].StoredSize)
-	res, err := w.keepLast(1, func(o *PruneOptions) { o.DryRun = true })
+	res, err := w.keepLast(1, func(o *retention.Options) { o.DryRun = true })
 	require.NoError(t, err)
 	require.Equal(t, fi.Size(), res.Freed)
 	require.Equal(t, fi.Size(), res.Chains[0].Stored)
@@ -312,7 +260,7 @@ func TestBackupsContinueWhileAPruneReadsTheNewestChain(t *testing.T) {
 		w.backup(full)
 	}
 	backups := 0
-	res, err := w.keepLast(1, func(o *PruneOptions) {
+	res, err := w.keepLast(1, func(o *retention.Options) {
 		o.Progress = func(int64, int64) {
 			if backups++; backups == 1 {
 				w.grow(1)
@@ -333,7 +281,7 @@ func TestAPruneProvesAChainThatAppearsMeanwhile(t *testing.T) {
 		w.grow(1)
 		w.backup(full)
 	}
-	_, err := w.keepLast(1, func(o *PruneOptions) {
+	_, err := w.keepLast(1, func(o *retention.Options) {
 		o.Progress = func(int64, int64) {
 			if len(moments(t, w.repo)) == 2 {
 				w.grow(1)
@@ -385,43 +333,19 @@ func TestAPruneNeedsNoRoom(t *testing.T) {
 		}
 	}
 	place := fullDisk{w.repo, new(atomic.Bool), new(atomic.Bool)}
-	o := PruneOptions{Local: w.repo, Keep: Keep{Last: 7}, CutChains: true}
-	_, err := Prune(t.Context(), place, o)
+	o := retention.Options{Local: w.repo, Keep: retention.Keep{Last: 7}, CutChains: true}
+	_, err := retention.Prune(t.Context(), place, o)
 	require.NoError(t, err, "all are kept")
 	o.Keep.Last = 1
-	_, err = Prune(t.Context(), place, o)
+	_, err = retention.Prune(t.Context(), place, o)
 	require.NoError(t, err)
 	require.Len(t, moments(t, w.repo), 4)
 	w.whole()
 }
 
-// The first backup with a clock that is a month or ten years ahead makes nothing old.
-func TestAClockThatIsAheadDoesNotMakeTheHistoryOld(t *testing.T) {
-	night := time.Date(2026, 11, 14, 3, 0, 0, 0, time.Local)
-	for _, ahead := range []int{30, 3650} {
-		for after := range 3 {
-			var moments []time.Time // the newest first
-			for n := range after + 1 {
-				moments = append(moments, night.AddDate(0, 0, ahead+after-n))
-			}
-			for n := range 10 {
-				moments = append(moments, night.AddDate(0, 0, -n))
-			}
-			kept := Keep{Within: Age{Days: 14}}.keeps(moments)
-			for i := range kept {
-				require.NotEmpty(t, kept[i], "%d days ahead, %s", ahead, moments[i])
-			}
-		}
-	}
-	// Backups that are regular but rare become old as always.
-	kept := Keep{Within: Age{Days: 14}}.keeps([]time.Time{night, night.AddDate(0, 0, -7), night.AddDate(0, 0, -14),
-		night.AddDate(0, 0, -21)})
-	require.Equal(t, []int{1, 1, 0, 0}, []int{len(kept[0]), len(kept[1]), len(kept[2]), len(kept[3])})
-}
-
 func TestAFullOfAClockThatWasAheadIsFollowedByOne(t *testing.T) {
 	w := newWorld(t)
-	policy := every(FullPolicy{Every: Age{Days: 5}})
+	policy := every(FullPolicy{Every: retention.Age{Days: 5}})
 	now := w.now
 	w.grow(1)
 	w.now = now.AddDate(1, 0, 0)

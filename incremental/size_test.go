@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 )
 
 // sized checks that the size of the repository is that of its increments and stored blobs. It returns the size.
@@ -60,11 +61,11 @@ func TestTheSizeOfARepositoryIsThatOfItsIncrementsAndBlobs(t *testing.T) {
 	})
 	require.Len(t, files, 1+4, "%s: a list, and an entry of each chain", files)
 
-	o := PruneOptions{Local: w.repo, Keep: Keep{Last: 1}}
+	o := retention.Options{Local: w.repo, Keep: retention.Keep{Last: 1}}
 	require.True(t, dies(func(p string) bool { return p == "marked" }, func(ctx context.Context) {
-		_, _ = Prune(ctx, w.repo, o)
+		_, _ = retention.Prune(ctx, w.repo, o)
 	}))
-	_, err := Prune(t.Context(), w.repo, o)
+	_, err := retention.Prune(t.Context(), w.repo, o)
 	require.NoError(t, err)
 	require.Less(t, w.sized(), large)
 }

@@ -32,8 +32,10 @@ var allowed = []struct{ from, to string }{
 	{"filestorage", "internal/..."},
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
-		"incremental/journal incremental/backend incremental/repository incremental/hints " +
-		"incremental/verify incremental/internal/..."},
+		"incremental/backend incremental/repository incremental/hints incremental/verify " +
+		"incremental/retention incremental/internal/..."},
+	{"incremental/retention", "internal/... incremental/backend incremental/repository incremental/hints " +
+		"incremental/verify incremental/history incremental/blob incremental/internal/..."},
 	{"incremental/verify", "internal/... filestorage incremental/backend incremental/repository incremental/hints " +
 		"incremental/codec incremental/history incremental/blob incremental/internal/..."},
 	{"incremental/hints", "internal/... filestorage incremental/backend incremental/repository " +

@@ -1,4 +1,4 @@
-package incremental
+package retention
 
 import (
 	"context"
@@ -20,6 +20,31 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
+
+// RemoveBefore removes every chain before the full backup keep, which has an entry, and every other file of zodbrepl
+// or repozo with an earlier stamp, as repozo --kill-old-on-full does. Unlike Prune it verifies nothing and does not
+// wait for standbys. The caller holds the lock of the repository.
+func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
+	repo, err := repository.Open(ctx, place)
+	if err != nil {
+		return err
+	}
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return err
+	}
+	var older []string
+	for _, name := range repo.Names() {
+		if s := repository.StampOf(name); s != "" && s < keep.Stamp && repository.IsKnownName(name) {
+			older = append(older, name)
+		}
+	}
+	r := removal{place: place, repo: repo, past: past, log: log}
+	if err := r.find(ctx, func(n history.Name) bool { return n.Compare(keep.Entry.Name) < 0 }, older); err != nil {
+		return err
+	}
+	return r.run(ctx)
+}
 
 // removal removes entries of a log with all that belongs to them. A crash leaves, at the point:
 //

@@ -1,4 +1,4 @@
-package incremental
+package retention
 
 import (
 	"cmp"
@@ -16,8 +16,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// PruneOptions say what stays in a repository.
-type PruneOptions struct {
+// Options say what stays in a repository.
+type Options struct {
 	Keep Keep
 	// CutChains also removes the deltas behind the last moment that is kept of a chain. Without it a chain stays or
 	// goes as a whole.
@@ -34,14 +34,14 @@ type PruneOptions struct {
 	// Local is the repository when it is a directory of this host: no backup runs meanwhile. Orphans need it, and
 	// Quarantine removes only whole directories without it.
 	Local    backend.Dir
-	Now      func() time.Time // nil: Now of this package
+	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
 	Jobs     int              // see verify.Options
 	Progress backend.Progress // of the check of the newest chain; nil: none
 	Log      *slog.Logger     // nil: discarded
 }
 
-// PruneResult is what a prune has removed, or with DryRun would remove.
-type PruneResult struct {
+// Result is what a prune has removed, or with DryRun would remove.
+type Result struct {
 	Repository string        `json:"repository"`
 	DryRun     bool          `json:"dry_run"`
 	Chains     []PrunedChain `json:"pruned_chains"`
@@ -68,10 +68,10 @@ type PrunedChain struct {
 //
 // The error is fault.Corrupt or fault.Gap when the newest chain has a fault, or when the log cannot be read whole.
 // Nothing is removed then, as the older chains may be the last that are good.
-func Prune(ctx context.Context, place backend.Place, o PruneOptions) (res PruneResult, err error) {
+func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err error) {
 	started := time.Now()
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	res = PruneResult{Repository: place.String(), DryRun: o.DryRun, Chains: []PrunedChain{}}
+	res = Result{Repository: place.String(), DryRun: o.DryRun, Chains: []PrunedChain{}}
 	if err := o.check(); err != nil {
 		return res, err
 	}
@@ -79,7 +79,7 @@ func Prune(ctx context.Context, place backend.Place, o PruneOptions) (res PruneR
 	if err != nil {
 		return res, err
 	}
-	p := &prune{PruneOptions: o, removal: removal{place: place, log: o.Log}, res: &res, now: now}
+	p := &prune{Options: o, removal: removal{place: place, log: o.Log}, res: &res, now: now}
 	defer p.unlock()
 	for proven := []repository.Stamp(nil); ; proven = p.newest() {
 		if err = p.plan(ctx); err != nil || o.DryRun || p.removal.empty() || slices.Equal(proven, p.newest()) {
@@ -171,7 +171,7 @@ func (p *prune) plan(ctx context.Context) error {
 }
 
 // check returns an error of kind fault.Usage for options that do not go together.
-func (o PruneOptions) check() error {
+func (o Options) check() error {
 	switch {
 	case o.Keep == (Keep{}) && !o.Orphans && o.Quarantine == (Age{}):
 		return fault.New(fault.Usage, "nothing says what to keep").Keeping("nothing was removed").
@@ -183,17 +183,17 @@ func (o PruneOptions) check() error {
 	return nil
 }
 
-func (o PruneOptions) time() (time.Time, error) {
+func (o Options) time() (time.Time, error) {
 	if o.Now != nil {
 		return o.Now(), nil
 	}
 	return clock.Now()
 }
 
-// outlook returns what a Prune would do with the chains of r now, without orphans. chains and problems are those of
-// Chains. It reads the statuses of the standbys, and takes no lock.
-func outlook(ctx context.Context, r *repository.Repository, chains []repository.Chain, problems []repository.Problem,
-	o PruneOptions) ([]PrunedChain, error) {
+// Outlook returns what a Prune would do with the chains of r now, without orphans. chains and problems are those of
+// r.Chains. It reads the statuses of the standbys, and takes no lock.
+func Outlook(ctx context.Context, r *repository.Repository, chains []repository.Chain, problems []repository.Problem,
+	o Options) ([]PrunedChain, error) {
 	now, err := o.time()
 	if err != nil {
 		return nil, err
@@ -203,8 +203,8 @@ func outlook(ctx context.Context, r *repository.Repository, chains []repository.
 		return nil, err
 	}
 	o.Orphans = false
-	p := &prune{PruneOptions: o, repo: r, past: past, chains: chains, keep: make([]int, len(chains)), now: now,
-		res: &PruneResult{}}
+	p := &prune{Options: o, repo: r, past: past, chains: chains, keep: make([]int, len(chains)), now: now,
+		res: &Result{}}
 	if err = p.understand(problems); err == nil {
 		err = p.judge(ctx)
 	}
@@ -264,7 +264,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 
 // prune is one run.
 type prune struct {
-	PruneOptions
+	Options
 	held    *backend.Lock
 	removal removal
 	repo    *repository.Repository
@@ -274,7 +274,7 @@ type prune struct {
 	inLog   int              // index of the newest chain that the log names
 	keep    []int            // how many increments stay of each
 	sizes   map[string]int64 // of the increments without an entry
-	res     *PruneResult
+	res     *Result
 	now     time.Time
 }
 

@@ -1,0 +1,15 @@
+// Package retention decides which increments of a repository are kept, and removes the others with their blobs.
+//
+//	res, err := retention.Prune(ctx, dir, retention.Options{Keep: retention.Keep{Daily: 7}, Local: dir})
+//
+// Promises of [Prune]:
+//
+//   - The newest chain stays, and it is verified before anything is removed.
+//   - A delta that stays keeps its full backup and the deltas before it.
+//   - What a standby has not applied stays, unless the options say otherwise.
+//   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run
+//
+// continues.
+//
+// [Outlook] shows the decision without a change.
+package retention
