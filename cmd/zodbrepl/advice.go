@@ -87,7 +87,8 @@ func optionsIn(args []string, flags []cli.Flag) map[string]bool {
 	for i := 0; i < len(args); i++ {
 		name, _, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
 		if f := findFlag(flags, name); f != nil {
-			given[f.Names()[0]] = true
+			long, _ := namesOf(f)
+			given[long] = true
 			if f.(cli.DocGenerationFlag).TakesValue() && !hasValue {
 				i++
 			}
@@ -103,7 +104,7 @@ func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool
 		known["repository"] = cmp.Or(a.repository, a.copy)
 	}
 	for _, f := range flags {
-		name := f.Names()[0]
+		name, short := namesOf(f)
 		if _, ok := f.(needed); given[name] || !ok && name != "output" {
 			continue
 		}
@@ -111,8 +112,8 @@ func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool
 			return nil
 		}
 		option := "--" + name
-		if names := f.Names(); len(names) > 1 {
-			option = "-" + names[1]
+		if short != "" {
+			option = "-" + short
 		}
 		args = append(args, option, known[name])
 	}

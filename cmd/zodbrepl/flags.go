@@ -98,10 +98,32 @@ func (o *optional) Set(text string) error {
 // needed is an option that a command cannot do without. The check of cli would print the whole help.
 type needed struct{ *cli.StringFlag }
 
+// namesOf returns the long name of a flag, and its short one or "". The method Names runs a regular expression, which
+// for all flags takes a noticeable part of a backup that finds nothing new.
+func namesOf(f cli.Flag) (long, short string) {
+	var aliases []string
+	switch f := f.(type) {
+	case needed:
+		long, aliases = f.Name, f.Aliases
+	case *cli.StringFlag:
+		long, aliases = f.Name, f.Aliases
+	case *cli.BoolFlag:
+		long, aliases = f.Name, f.Aliases
+	case *cli.GenericFlag:
+		long, aliases = f.Name, f.Aliases
+	default:
+		long, aliases = f.Names()[0], f.Names()[1:]
+	}
+	if len(aliases) > 0 {
+		short = aliases[0]
+	}
+	return long, short
+}
+
 // findFlag returns the flag with that long or short name, nil if there is none.
 func findFlag(flags []cli.Flag, name string) cli.Flag {
 	for _, f := range flags {
-		if slices.Contains(f.Names(), name) {
+		if long, short := namesOf(f); name != "" && (name == long || name == short) {
 			return f
 		}
 	}

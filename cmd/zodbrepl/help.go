@@ -36,9 +36,10 @@ func optionHelp(f cli.Flag) string {
 	default:
 		usage += " (default: " + strings.Trim(text, `"`) + ")"
 	}
-	name := "    --" + f.Names()[0]
-	for _, other := range f.Names()[1:] {
-		name = "-" + other + ", --" + f.Names()[0]
+	long, short := namesOf(f)
+	name := "    --" + long
+	if short != "" {
+		name = "-" + short + ", --" + long
 	}
 	name = "   " + strings.TrimRight(name+" "+placeholder, " ")
 	lines := wrap(usage, helpWidth-optionColumn)

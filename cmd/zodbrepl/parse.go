@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -57,8 +58,10 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 	}
 	parsing.Lock()
 	defer parsing.Unlock()
-	err := app.Run(args)
-	return line, err
+	if err := app.Run(args); !errors.Is(err, errParsed) {
+		return line, err
+	}
+	return line, nil
 }
 
 // asksForHelp reports whether cli may take one of the words for a request for help.
@@ -80,7 +83,10 @@ func noCommand(c *cli.Context) error {
 	return &shownError{fault.Usage}
 }
 
-// forParser returns the command for cli. Its action only fills in line.
+// errParsed ends the work of cli when a command line is read.
+var errParsed = errors.New("parsed")
+
+// forParser returns the command for cli, which only fills in line.
 func (c *command) forParser(line *commandLine, withHelp bool) *cli.Command {
 	flags := c.flagsOf(c.options())
 	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: flags,
@@ -90,24 +96,31 @@ func (c *command) forParser(line *commandLine, withHelp bool) *cli.Command {
 			return fault.New(fault.Usage, "command line").Because(explained(findFlag(flags, option), err))
 		},
 		Action: func(given *cli.Context) error {
-			line.command, line.arguments = c, given.Args().Slice()
-			for _, f := range flags {
-				name := f.Names()[0]
-				if !given.IsSet(name) {
-					continue
-				}
-				values := []string{given.String(name)}
-				if all, ok := given.Generic(name).(*list); ok {
-					values = *all
-				}
-				line.given = append(line.given, givenOption{name, values})
-			}
-			return nil
+			line.command, line.given, line.arguments = c, givenOptions(given, flags), given.Args().Slice()
+			return errParsed
 		}}
 	if withHelp {
 		parsed.CustomHelpTemplate = c.help()
+	} else { // between Before and Action, cli takes a time that is quadratic in the number of flags
+		parsed.Before = cli.BeforeFunc(parsed.Action)
 	}
 	return parsed
+}
+
+func givenOptions(c *cli.Context, flags []cli.Flag) (given []givenOption) {
+	set := c.LocalFlagNames()
+	for _, f := range flags {
+		name, _ := namesOf(f)
+		if !slices.Contains(set, name) {
+			continue
+		}
+		values := []string{c.String(name)}
+		if all, ok := c.Generic(name).(*list); ok {
+			values = *all
+		}
+		given = append(given, givenOption{name, values})
+	}
+	return given
 }
 
 // checkArguments returns an error unless the command has exactly its arguments, and its needed options.

@@ -14,7 +14,7 @@ import (
 func (v *values) cleanPaths() error {
 	clean := map[string]func(string) (string, error){"DIR": cleanPath, "FILE": cleanFile, "DATA.FS": cleanFile}
 	for _, f := range v.flags {
-		name := f.Names()[0]
+		name, _ := namesOf(f)
 		_, placeholder := usageOf(f)
 		value, do := v.text(name), clean[placeholder]
 		if value == "" || do == nil || strings.Contains(value, "://") {

@@ -19,6 +19,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/xrash/smetrics"
 	"go.yaml.in/yaml/v3"
@@ -108,7 +109,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 			return r.setting(all, "", key, value)
 		}
 		return r.each(value, func(key, value *yaml.Node) error {
-			if !plainName.MatchString(key.Value) {
+			if len(key.Value) > maxName || !plainName().MatchString(key.Value) {
 				return r.wrong(key, "the name %q: letters, digits, '-', '_' and '.' are possible", key.Value)
 			}
 			s := Storage{key.Value, map[string]Setting{}}
@@ -128,7 +129,10 @@ func (r reader) file(root *yaml.Node) (File, error) {
 	return file, err
 }
 
-var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,60}$`)
+// maxName is the greatest length of the name of a database. In the expression it would slow the start of the program.
+const maxName = 61
+
+var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`) })
 
 // each calls do with the pairs of a map, which has no key twice.
 func (r reader) each(n *yaml.Node, do func(key, value *yaml.Node) error) error {
