@@ -405,7 +405,8 @@ func (b *backup) unreadable(err error) error {
 	e := fault.New(nil, "backup of %s", b.Data).Because(err).Keeping("the repository is unchanged")
 	switch {
 	case errors.As(err, &corrupt):
-		return e.Remedy("look at it with: zodbrepl check-fs -f %s; every backup so far can still be recovered", b.Data)
+		return e.Remedy("look at it with: %s; every backup so far can still be recovered",
+			fault.Run("check-fs", "-f", b.Data))
 	case errors.As(err, &shrunk):
 		return e.Remedy("something cut the file while it was read; run the backup again")
 	}

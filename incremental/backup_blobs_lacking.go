@@ -122,8 +122,11 @@ const namedLacking = 100
 // is made ends it.
 const aboutMissing = "missing blobs"
 
-const bringBack = "bring the files back from a backup, or check that the directory is mounted; to back up without " +
-	"them: zodbrepl backup --skip-missing-blobs"
+// bringBack returns the next step for blobs that are missing on the master.
+func bringBack() fault.Step {
+	return fault.Stepf("bring the files back from a backup, or check that the directory is mounted; to back up "+
+		"without them: %s", fault.Run("backup", "--skip-missing-blobs"))
+}
 
 // explainLacking returns the blobs that the directory lacks with the reason. A pack changes Data.fs before it removes
 // blobs. So a blob that the live Data.fs does not name was removed by a pack, and any other is missing: an error,
@@ -180,7 +183,7 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 		err := fault.New(fault.Corrupt, "the blob directory %s %s %s that Data.fs names; the first is %s",
 			b.Blobs.Directory, lacks, fault.Count(count, "blob"), first).
 			Keeping("nothing was published; the other blobs are in the repository already").
-			Remedy(bringBack)
+			Remedy("%s", bringBack())
 		b.recalled.SetReason(aboutMissing, err.What)
 		if err := hints.Write(ctx, b.Repository, layout.OwnHint, b.recalled); err != nil {
 			b.Log.Info("check will not know that blobs are missing", "repository", b.Repository, "err", err)

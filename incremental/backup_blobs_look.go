@@ -73,7 +73,7 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	b.hint.Look = look
 	b.hint.Warn(b.Log, aboutLook, why, "the blob directory lacks blobs that Data.fs names and the repository has, or "+
 		"has them with another size", "data", b.Data, "blobs", look.Lacking, "file", first, "next",
-		repository.BringBlobs(b.Repository.String(), look.Directory))
+		repository.BringBlobs(b.Repository.String(), look.Directory).String())
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have

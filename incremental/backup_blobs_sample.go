@@ -16,7 +16,7 @@ import (
 func FindBlobProblem(ctx context.Context, repo backend.Dir, newest history.Record) error {
 	hint := hints.Read(ctx, repo, layout.OwnHint)
 	if missing := hint.Told[aboutMissing]; missing != "" {
-		return fault.New(fault.Corrupt, "the last backup has failed: %s", missing).Remedy(bringBack)
+		return fault.New(fault.Corrupt, "the last backup has failed: %s", missing).Remedy("%s", bringBack())
 	}
 	return hint.Sample.Check(repo, newest)
 }

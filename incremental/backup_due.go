@@ -155,5 +155,5 @@ func (b *backup) mustHaveRoom() error {
 		return nil
 	}
 	return fault.New(nil, "%s has %d bytes free, and the full needs about %d", b.Repository, free, needed).
-		Remedy("make room, for instance with zodbrepl prune")
+		Remedy("make room, for instance with %s", fault.Run("prune"))
 }

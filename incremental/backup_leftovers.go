@@ -56,10 +56,7 @@ func (b *backup) tidy(ctx context.Context) error {
 		b.broken = err.Error()
 		return nil
 	case damaged:
-		next := fault.Next(err)
-		if next == "" {
-			next = "begin a new chain: zodbrepl backup --full"
-		}
+		next := cmp.Or(fault.NextStep(err), fault.Stepf("begin a new chain: %s", fault.Run("backup", "--full")))
 		return fault.New(nil, "the newest chain of %s cannot be continued", b.Repository).Because(err).
 			Keeping("nothing new was written").Remedy("%s", next)
 	case err != nil || b.broken != "" || b.last == nil:

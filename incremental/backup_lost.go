@@ -39,7 +39,7 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 		err := b.mustShareHistory(ctx)
 		if errors.Is(err, fault.Diverged) {
 			err = fault.New(nil, "").Because(err).
-				Remedy("%s; if this is the same one: zodbrepl backup --replaced", fault.Next(err))
+				Remedy("%s; if this is the same one: %s", fault.NextStep(err), fault.Run("backup", "--replaced"))
 		}
 		if err != nil || newest != b.hint.Lost() {
 			return err

@@ -112,7 +112,8 @@ func (b *backup) step(ctx context.Context, s history.Sight, v history.Verdict) (
 	}
 	err := Refusal(v)
 	if v.Rule == history.RolledBack {
-		err = fault.New(nil, "").Because(err).Remedy("%s; if no copy has them: zodbrepl backup --full", v.Next())
+		err = fault.New(nil, "").Because(err).
+			Remedy("%s; if no copy has them: %s", v.NextStep(), fault.Run("backup", "--full"))
 	}
 	return nil, err
 }
@@ -120,13 +121,13 @@ func (b *backup) step(ctx context.Context, s history.Sight, v history.Verdict) (
 // Refusal returns the error for a verdict that keeps a command from its work, also when the verdict is no failure in
 // itself. A cause that has a remedy of its own is remedied first.
 func Refusal(v history.Verdict) error {
-	if next := fault.Next(v.Err); next != "" {
+	if next := fault.NextStep(v.Err); next != (fault.Step{}) {
 		return fault.New(nil, "").Because(v.Error()).Remedy("%s", next)
 	}
 	if err := v.Error(); err != nil {
 		return err
 	}
-	return fault.New(fault.Refused, "%s", v.Text()).Keeping("nothing was written").Remedy("%s", v.Next())
+	return fault.New(fault.Refused, "%s", v.Text()).Keeping("nothing was written").Remedy("%s", v.NextStep())
 }
 
 // entry returns an entry of this host that follows previous, without the part of its kind.

@@ -173,9 +173,6 @@ func BoundaryOf(r io.ReaderAt, position int64, last filestorage.TID) (repository
 }
 
 //go:fix inline
-func BringBlobs(repo, dir string) string { return repository.BringBlobs(repo, dir) }
-
-//go:fix inline
 func ChainTo(ctx context.Context, log *history.Log, last repository.Increment) ([]repository.Increment, string,
 	error) {
 	return repository.ChainTo(ctx, log, last)
@@ -314,9 +311,6 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) ([]repository.
 	[]repository.Problem, error) {
 	return repository.ReadStandbyStatuses(ctx, src)
 }
-
-//go:fix inline
-func Recovery(repo, data, blobs string) string { return repository.Recovery(repo, data, blobs) }
 
 //go:fix inline
 func SizeOf(ctx context.Context, src backend.Source) (int64, error) {
@@ -531,4 +525,16 @@ func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *sl
 func (r *Repository) Outlook(ctx context.Context, chains []repository.Chain, problems []repository.Problem,
 	o retention.Options) ([]retention.PrunedChain, error) {
 	return retention.Outlook(ctx, r.plain(), chains, problems, o)
+}
+
+// BringBlobs is repository.BringBlobs as text.
+//
+//go:fix inline
+func BringBlobs(repo, dir string) string { return repository.BringBlobs(repo, dir).String() }
+
+// Recovery is repository.Recovery as text.
+//
+//go:fix inline
+func Recovery(repo, data, blobs string) string {
+	return repository.Recovery(repo, data, blobs).String()
 }

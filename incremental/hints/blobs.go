@@ -76,8 +76,8 @@ func (s *BlobSample) Check(repo backend.Dir, newest history.Record) error {
 		path := repo.Path(blob.Store.Path(id.OID, id.TID))
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			return fault.New(fault.Gap, "%s has lost blobs that it had, %s for example", repo, path).
-				Remedy("mount %s, if it is a disk of its own; if they are lost, bring them again: zodbrepl backup "+
-					"--full --blobs DIR", repo.Path("blobs"))
+				Remedy("mount %s, if it is a disk of its own; if they are lost, bring them again: %s",
+					repo.Path("blobs"), fault.Run("backup", "--full", "--blobs", "DIR"))
 		}
 	}
 	return nil

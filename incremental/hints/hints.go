@@ -3,7 +3,6 @@ package hints
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"maps"
 	"os"
@@ -178,15 +177,15 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 		return nil
 	}
 	where := repo.String()
-	again := fmt.Sprintf("zodbrepl backup -f %s -r %s", fault.Quote(data), fault.Quote(where))
+	again := fault.Run("backup", "-f", data, "-r", where)
 	if blobs != "" {
-		again += " --blobs " + fault.Quote(blobs)
+		again = again.With("--blobs", blobs)
 	}
 	return fault.New(fault.Gap, "the log of %s is lost: there was an entry %s, and there is none now", where, seen).
 		Keeping("nothing was written").
-		Remedy("let a target that has this history bring it back: %s --ship TARGET; or bring %s back from a copy; "+
-			"only if there is none, begin a new history: rm -r %s, then back up again", again,
-			where+"/"+history.Dir, where+"/"+layout.HintsDir)
+		Remedy("let a target that has this history bring it back: %s; or bring %s back from a copy; "+
+			"only if there is none, begin a new history: rm -r %s, then back up again",
+			again.With("--ship", "TARGET"), where+"/"+history.Dir, where+"/"+layout.HintsDir)
 }
 
 // ChainWeight is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup

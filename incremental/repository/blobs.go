@@ -160,8 +160,8 @@ func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.
 }
 
 // BringBlobs returns the next step when a blob directory lacks blobs that a repository has.
-func BringBlobs(repo, dir string) string {
-	return fmt.Sprintf("mount %s, if it is not; if it is the blob directory of this database, and of no other, bring "+
-		"what the repository has: zodbrepl recover -r %s --blobs %[1]s --skip-missing-blobs", fault.Quote(dir),
-		fault.Quote(repo))
+func BringBlobs(repo, dir string) fault.Step {
+	return fault.Stepf("mount %s, if it is not; if it is the blob directory of this database, and of no other, bring "+
+		"what the repository has: %s", fault.Text(fault.Quote(dir)),
+		fault.Run("recover", "-r", repo, "--blobs", dir, "--skip-missing-blobs"))
 }

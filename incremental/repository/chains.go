@@ -158,8 +158,8 @@ func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
 			by = inc.Entry.Name.Path()
 		}
 		return fault.New(fault.Gap, "missing, although %s names it (positions %d to %d)", by, inc.Start, inc.End).
-			Remedy("%s; if it was removed on purpose, back up, then remove what is left of its chain: "+
-				"zodbrepl prune -r %s --orphans", inc.Remedy(r.src.String()), r.src)
+			Remedy("%s; if it was removed on purpose, back up, then remove what is left of its chain: %s",
+				inc.NextStep(r.src.String()), fault.Run("prune", "-r", r.src, "--orphans"))
 	}
 	if err := r.CheckRegular(inc.File); err != nil {
 		return err

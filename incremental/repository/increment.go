@@ -81,19 +81,21 @@ func (i Increment) Describes(check *filestorage.Checker) error {
 	return nil
 }
 
-// Remedy returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
-func (i Increment) Remedy(where string) string {
-	where = fault.Quote(where)
-	const copies = "bring the file again from another copy of the repository; if there is none, make a new full: " +
-		"zodbrepl backup --full; if Data.fs is lost, "
+// Remedy returns NextStep as text.
+func (i Increment) Remedy(where string) string { return i.NextStep(where).String() }
+
+// NextStep returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
+func (i Increment) NextStep(where string) fault.Step {
+	copies := fault.Stepf("bring the file again from another copy of the repository; if there is none, make a new "+
+		"full: %s; if Data.fs is lost,", fault.Run("backup", "--full"))
 	switch {
 	case i.Kind == history.Full:
-		return copies + "recover from another chain: zodbrepl list -r " + where
-	case i.Entry == nil:
-		return copies + fmt.Sprintf("recover the newest moment before the file: "+
-			"zodbrepl repozo -R -r %s -D %s -o FILE", where, StampAt(i.Stamp.Time().Add(-time.Second)))
+		return fault.Stepf("%s recover from another chain: %s", copies, fault.Run("list", "-r", where))
+	case i.Entry == nil: // as text: repozo takes none of the options that complete a command
+		return fault.Stepf("%s recover the newest moment before the file: zodbrepl repozo -R -r %s -D %s -o FILE",
+			copies, fault.Text(fault.Quote(where)), StampAt(i.Stamp.Time().Add(-time.Second)))
 	}
 	first := i.Entry.Data.FirstTID
-	return copies + fmt.Sprintf("every transaction before %s can be recovered: zodbrepl recover -r %s --at %s -o FILE",
-		first.Time().UTC().Format(time.RFC3339), where, first-1)
+	return fault.Stepf("%s every transaction before %s can be recovered: %s", copies,
+		first.Time().UTC().Format(time.RFC3339), fault.Run("recover", "-r", where, "--at", first-1, "-o", "FILE"))
 }

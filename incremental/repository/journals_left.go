@@ -122,7 +122,7 @@ func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
 	return fault.New(ErrWentBack, "%s lacks transaction %s (%s), which a live backup has brought %s", l.Repository,
 		lost, fault.Time(lost.Time()), p).Keeping("what is there is unchanged").
 		Remedy("let the master back up and ship; if the transactions are to stay away, rename all that is there to "+
-			"quarantine, and fill it again: zodbrepl ship -r %s --anew --to %s", l.Repository, p)
+			"quarantine, and fill it again: %s", fault.Run("ship", "-r", l.Repository, "--anew", "--to", p))
 }
 
 // putAside renames a file of a place to quarantine, and returns its name there.

@@ -37,8 +37,8 @@ func CheckUnlogged(ctx context.Context, repo backend.Source, target string, entr
 		if !own[e.Name()] {
 			return fault.New(fault.Diverged, "holds %s, and no log: that was lost, or repozo or another database "+
 				"was backed up there", e.Name()).Keeping("nothing was sent there").
-				Remedy("rename all that is there to quarantine, and fill it again: zodbrepl ship -r %s --anew --to "+
-					"%s; or name an empty directory", repo, target)
+				Remedy("rename all that is there to quarantine, and fill it again: %s; or name an empty directory",
+					fault.Run("ship", "-r", repo, "--anew", "--to", target))
 		}
 	}
 	return nil

@@ -100,7 +100,7 @@ func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser,
 	stored, err := src.Open(ctx, i.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fault.New(fault.Gap, "%s/%s is missing", src, i.File).Remedy("%s", i.Remedy(src.String()))
+		return nil, fault.New(fault.Gap, "%s/%s is missing", src, i.File).Remedy("%s", i.NextStep(src.String()))
 	case err != nil:
 		return nil, fmt.Errorf("%s/%s: %w", src, i.File, err)
 	}
@@ -121,10 +121,10 @@ func (i Increment) maxStored() int64 {
 	return math.MaxInt64 - 1 // a codec ends by itself; or the end is what is to be found out
 }
 
-// Corrupt returns an error of kind fault.Corrupt about the stored increment in the repository where, with its Remedy.
+// Corrupt returns an error of kind fault.Corrupt about the stored increment in the repository where, with its NextStep.
 func (i Increment) Corrupt(where string, err error) error {
 	return fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
-		Remedy("%s", i.Remedy(where))
+		Remedy("%s", i.NextStep(where))
 }
 
 // slabsDecoded is the number of slabs by which the slower of the output and the md5 may lag.

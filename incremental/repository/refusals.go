@@ -16,16 +16,16 @@ func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
 	return fault.New(ErrWentBack, "%s was replaced or went back: it lacks transaction %s (%s), which %s has, and no "+
 		"pack explains it", data, lost, fault.Time(lost.Time()), repo).
 		Remedy("check that its volume is mounted; if the transactions are lost, stop the server and get them back: "+
-			"%s; if they are to stay away, or are those of a copy of this host, whose jobs you have stopped: "+
-			"zodbrepl backup --replaced", Recovery(repo, data, blobs))
+			"%s; if they are to stay away, or are those of a copy of this host, whose jobs you have stopped: %s",
+			Recovery(repo, data, blobs), fault.Run("backup", "--replaced"))
 }
 
 // Recovery returns the command that recovers the newest moment of a repository, with the blobs if their directory is
 // known.
-func Recovery(repo, data, blobs string) string {
-	command := fmt.Sprintf("zodbrepl recover -r %s -o %s", fault.Quote(repo), fault.Quote(data))
+func Recovery(repo, data, blobs string) fault.Command {
+	command := fault.Run("recover", "-r", repo, "-o", data)
 	if blobs != "" {
-		command += " --blobs " + fault.Quote(blobs)
+		command = command.With("--blobs", blobs)
 	}
 	return command
 }

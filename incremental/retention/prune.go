@@ -92,7 +92,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 	}
 	if err != nil {
 		return res, fault.New(nil, "prune").Because(err).Keeping("nothing was removed").
-			Remedy("%s", cmp.Or(fault.Next(err), "see zodbrepl verify"))
+			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf("see %s", fault.Run("verify"))))
 	}
 	if o.DryRun {
 		return res, nil

@@ -188,8 +188,8 @@ func (c *blobCheck) read(ctx context.Context) error {
 	if c.damaged > 0 {
 		err := fault.New(fault.Corrupt, "%s has %s with another content than the repository lists, or unreadable",
 			c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
-			Remedy("bring them from the repository, also while a server runs: zodbrepl recover -r %s --blobs %s "+
-				"--deep --skip-missing-blobs", c.repo.Source(), c.Blobs)
+			Remedy("bring them from the repository, also while a server runs: %s",
+				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
 		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
 	}
 	return nil

@@ -134,7 +134,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first)
 	}
 	if len(chains) == 0 {
-		return res, fault.New(fault.Gap, "repository %s holds no increment", src).Remedy("make one: zodbrepl backup")
+		return res, fault.New(fault.Gap, "repository %s holds no increment", src).
+			Remedy("make one: %s", fault.Run("backup"))
 	}
 	res.OK = true
 	return res, unremembered

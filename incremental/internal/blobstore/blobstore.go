@@ -157,8 +157,8 @@ func (k Expected) lost(src backend.Source, err error) error {
 		return backend.LostBlob(src, k.ID, err)
 	}
 	return fault.New(fault.Gap, "%s does not have the %s: %s", src, k.ID, why).
-		Remedy("if the blob directory or its .old still has it: zodbrepl backup --deep --blobs DIR; else bring it " +
-			"from another repository")
+		Remedy("if the blob directory or its .old still has it: %s; else bring it from another repository",
+			fault.Run("backup", "--deep", "--blobs", "DIR"))
 }
 
 // compare returns the error of a file that cannot be the blob.
