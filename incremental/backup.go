@@ -253,10 +253,8 @@ func openLive(ctx context.Context, path string, moved func()) (f *os.File, data 
 		if !errors.Is(err, fs.ErrNotExist) || !exists(path+".old") {
 			break
 		}
-		select {
-		case <-ctx.Done():
-			return nil, nil, ctx.Err()
-		case <-time.After(packPause):
+		if err := clock.Sleep(ctx, packPause); err != nil {
+			return nil, nil, err
 		}
 	}
 	if err != nil {

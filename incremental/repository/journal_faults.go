@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
@@ -24,10 +25,8 @@ func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
-	select {
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-time.After(journalSettles):
+	if err := clock.Sleep(ctx, journalSettles); err != nil {
+		return nil, err
 	}
 	again, err := journalProblems(ctx, src, head)
 	return slices.DeleteFunc(again, func(p Problem) bool {

@@ -118,17 +118,11 @@ func (p *prune) lock(ctx context.Context) (err error) {
 	if p.Local == "" || p.DryRun {
 		return nil
 	}
-	for end := time.Now().Add(patience); ; {
+	stopped := clock.Poll(ctx, patience, 50*time.Millisecond, func() bool {
 		p.held, err = repository.Lock(p.Local)
-		if !errors.Is(err, fault.Busy) || time.Now().After(end) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+		return !errors.Is(err, fault.Busy)
+	})
+	return cmp.Or(stopped, err)
 }
 
 func (p *prune) unlock() {
