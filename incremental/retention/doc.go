@@ -11,5 +11,5 @@
 //
 // continues.
 //
-// [Outlook] shows the decision without a change.
+// [Outlook] shows the decision without a change. [Daily] limits the prunes that follow backups to one a day.
 package retention

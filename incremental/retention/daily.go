@@ -1,0 +1,59 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+)
+
+const (
+	dailyHint = "prune"
+	dailyLock = "zodbrepl.prune.lock" // cron starts more runs while a prune takes long
+)
+
+// Daily calls prune unless that was done for the place today, in local time, and returns its error. place is the name
+// of the local repository repo or of one of its targets; the hints of repo keep the days. While another Daily of repo
+// runs, the error is of the kind fault.Busy.
+//
+// A prune that fails counts as done too, so that it does not delay every backup of the day. It does not count if ctx
+// has ended, or if its error is of the kind fault.Busy or fault.Unreachable: then the next call tries again.
+func Daily(ctx context.Context, repo backend.Dir, place string, log *slog.Logger, prune func() error) error {
+	now, err := clock.Now()
+	if err != nil {
+		return err
+	}
+	isDone := func() bool {
+		last := hints.Read(ctx, repo, dailyHint).Pruned[place]
+		return now.Format(time.DateOnly) == last.In(now.Location()).Format(time.DateOnly)
+	}
+	if isDone() {
+		return nil
+	}
+	lock, err := backend.LockFile(repo.Path(dailyLock), "prune")
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if isDone() { // by the run that had the lock
+		return nil
+	}
+	err = prune()
+	if errors.Is(err, fault.Busy) || errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
+		return err
+	}
+	hint := hints.Read(ctx, repo, dailyHint)
+	if hint.Pruned == nil {
+		hint.Pruned = map[string]time.Time{}
+	}
+	hint.Pruned[place] = now.UTC()
+	if err := hints.Write(ctx, repo, dailyHint, hint); err != nil {
+		log.Info("the hint could not be recorded: the next run prunes again", "repository", repo, "err", err)
+	}
+	return err
+}

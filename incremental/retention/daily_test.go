@@ -1,0 +1,82 @@
+package retention
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+)
+
+var noLog = slog.New(slog.DiscardHandler)
+
+// prunes reports whether Daily calls its function for a place.
+func prunes(t *testing.T, repo backend.Dir, place string) (called bool) {
+	t.Helper()
+	require.NoError(t, Daily(t.Context(), repo, place, noLog, func() error {
+		called = true
+		return nil
+	}))
+	return called
+}
+
+func TestEachPlaceIsPrunedOnceInALocalDay(t *testing.T) {
+	repo := backend.Dir(t.TempDir())
+	for _, c := range []struct {
+		now, place string
+		want       bool
+	}{
+		{"2026-03-01T00:30:00+02:00", "a", true},
+		{"2026-03-01T00:31:00+02:00", "b", true},
+		{"2026-03-01T23:59:00+02:00", "a", false}, // another day in UTC
+		{"2026-03-02T00:01:00+02:00", "a", true},
+		{"2026-03-02T00:02:00+02:00", "a", false},
+		{"2026-03-02T00:02:00+02:00", "b", true},
+	} {
+		t.Setenv("ZODBREPL_NOW", c.now)
+		require.Equal(t, c.want, prunes(t, repo, c.place), "%s at %s", c.place, c.now)
+	}
+}
+
+func TestWhichDailyPruneIsRepeated(t *testing.T) {
+	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
+	for _, c := range []struct {
+		name              string
+		err               error
+		stopped, repeated bool
+	}{
+		{name: "not one that found damage", err: fault.Corrupt},
+		{name: "not one that took too long", err: context.DeadlineExceeded},
+		{name: "one of a busy place", err: fault.Busy, repeated: true},
+		{name: "one of an unreachable place", err: fault.Unreachable, repeated: true},
+		{name: "one that was interrupted", err: context.Canceled, stopped: true, repeated: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			repo := backend.Dir(t.TempDir())
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			require.ErrorIs(t, Daily(ctx, repo, "a", noLog, func() error {
+				if c.stopped {
+					stop()
+				}
+				return c.err
+			}), c.err)
+			require.Equal(t, c.repeated, prunes(t, repo, "a"))
+		})
+	}
+}
+
+func TestOneDailyPruneRunsAtATime(t *testing.T) {
+	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
+	repo := backend.Dir(t.TempDir())
+	require.True(t, prunes(t, repo, "done"))
+	require.NoError(t, Daily(t.Context(), repo, "a", noLog, func() error {
+		require.ErrorIs(t, Daily(t.Context(), repo, "b", noLog, func() error { return nil }), fault.Busy)
+		require.False(t, prunes(t, repo, "done"), "it needs no lock")
+		return nil
+	}))
+	require.True(t, prunes(t, repo, "b"))
+}
