@@ -121,7 +121,8 @@ func (i Increment) maxStored() int64 {
 	return math.MaxInt64 - 1 // a codec ends by itself; or the end is what is to be found out
 }
 
-// Corrupt returns an error of kind fault.Corrupt about the stored increment in the repository where, with its NextStep.
+// Corrupt returns an error of kind fault.Corrupt about the stored increment in the repository where, with its
+// NextStep.
 func (i Increment) Corrupt(where string, err error) error {
 	return fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
 		Remedy("%s", i.NextStep(where))
