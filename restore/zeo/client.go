@@ -225,7 +225,7 @@ func (c *client) answer(ctx context.Context, request []byte) error {
 	}
 	message, err := pickle.Decode(request, prefixClass{})
 	m, ok := message.(tuple)
-	if err != nil || !ok || len(m) != 4 {
+	if err != nil || !ok || len(m) != 4 || !isPlain(m[0]) { // the reply repeats the id
 		return &malformed{"a message that is no call"}
 	}
 	if m[0] == int64(-1) { // it is alive

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/pickle"
@@ -93,6 +94,22 @@ func appendValue(b []byte, value any) []byte {
 			func(b []byte, i item) []byte { return appendValue(appendValue(b, i.Key), i.Value) })
 	}
 	panic(fmt.Sprintf("no value of a message: %T", value))
+}
+
+// isPlain reports whether appendValue can write a decoded value: it contains no class and no instance.
+func isPlain(value any) bool {
+	isOther := func(v any) bool { return !isPlain(v) }
+	switch v := value.(type) {
+	case pickle.Class, pickle.Instance:
+		return false
+	case tuple:
+		return !slices.ContainsFunc(v, isOther)
+	case list:
+		return !slices.ContainsFunc(v, isOther)
+	case dict:
+		return !slices.ContainsFunc(v, func(i item) bool { return isOther(i.Key) || isOther(i.Value) })
+	}
+	return true
 }
 
 // appendItems appends what adds all elements to the list or dict on the stack.

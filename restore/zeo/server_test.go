@@ -289,12 +289,15 @@ func TestMessagesThatAreNoneEndTheConnection(t *testing.T) {
 	}
 	s := serve(t, limits{})
 	for name, message := range map[string]string{
-		"random":            string(random),
-		"empty":             "",
-		"a global":          "\x80\x03(K\x01K\x00X\x04\x00\x00\x00pingcos\nsystem\n)Rt.",
-		"no tuple":          "\x80\x03K\x01.",
-		"an unknown method": string(appendMessage(nil, 1, 0, "answer_to_the_ultimate_question", tuple{})[4:]),
-		"register again":    string(appendMessage(nil, 1, 0, "register", tuple{"1", true})[4:]),
+		"random":             string(random),
+		"empty":              "",
+		"a global":           "\x80\x03(K\x01K\x00X\x04\x00\x00\x00pingcos\nsystem\n)Rt.",
+		"an object as id":    "(cZopeUndo.Prefix\nPrefix\n)\x81K\x00\x8c\x04ping)t.",
+		"an object in an id": "(cZopeUndo.Prefix\nPrefix\n)\x81\x85K\x00\x8c\x04ping)t.",
+		"a class as id":      "(cZopeUndo.Prefix\nPrefix\nK\x00\x8c\x04ping)t.",
+		"no tuple":           "\x80\x03K\x01.",
+		"an unknown method":  string(appendMessage(nil, 1, 0, "answer_to_the_ultimate_question", tuple{})[4:]),
+		"register again":     string(appendMessage(nil, 1, 0, "register", tuple{"1", true})[4:]),
 	} {
 		p := s.connect()
 		p.raw(message)
