@@ -150,14 +150,14 @@ func (c *commandConn) Explain(ctx context.Context, cause error) error {
 		return ctx.Err()
 	}
 	said := c.stderr.String()
+	if code := c.exitCode(); code == 126 || code == 127 { // the shell's, which may say "Permission denied", too
+		return badCommand(errors.New(said))
+	}
 	lower := strings.ToLower(said)
 	for _, m := range sshMessages {
 		if strings.Contains(lower, m.text) {
 			return unsent("ssh could not connect").Because(errors.New(said)).Remedy("%s", m.remedy)
 		}
-	}
-	if code := c.exitCode(); code == 126 || code == 127 {
-		return badCommand(errors.New(said))
 	}
 	if said != "" {
 		return &LineError{Err: fmt.Errorf("%w: %s", Plain(errors.Unwrap(cause)), said)}
