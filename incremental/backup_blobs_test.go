@@ -384,7 +384,9 @@ var blobDamages = []struct {
 	deep bool // only its content tells
 }{
 	{"lost", os.Remove, false},
-	{"cut short", func(path string) error { return os.WriteFile(path, nil, 0o600) }, false},
+	{"cut short", func(path string) error {
+		return errors.Join(os.Chmod(path, 0o600), os.Truncate(path, 0))
+	}, false},
 	{"a directory", func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o755)) }, false},
 	{"a link", func(path string) error {
 		return errors.Join(os.Rename(path, path+".elsewhere"), os.Symlink(path+".elsewhere", path))
@@ -392,7 +394,7 @@ var blobDamages = []struct {
 	{"altered", func(path string) error {
 		b, err := os.ReadFile(path)
 		b[3]++
-		return errors.Join(err, os.WriteFile(path, b, 0o600))
+		return errors.Join(err, os.Chmod(path, 0o600), os.WriteFile(path, b, 0o600))
 	}, true},
 }
 

@@ -2,6 +2,7 @@ package standby_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -116,7 +117,9 @@ func TestAPromotionNamesTheBlobsThatItsDirectoryLacks(t *testing.T) {
 		lacking int64
 	}{
 		{"one was removed", func(p *restoretest.Pair) error { return os.Remove(id(p, 1)) }, 1},
-		{"one was cut", func(p *restoretest.Pair) error { return os.Truncate(id(p, 1), 3) }, 1},
+		{"one was cut", func(p *restoretest.Pair) error {
+			return errors.Join(os.Chmod(id(p, 1), 0o600), os.Truncate(id(p, 1), 3))
+		}, 1},
 		{"the directory is not mounted", func(p *restoretest.Pair) error {
 			require.NoError(t, os.RemoveAll(p.Blobs()))
 			return os.Mkdir(p.Blobs(), 0o755)
