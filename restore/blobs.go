@@ -15,7 +15,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -88,9 +90,9 @@ func (r *recovery) described(ctx context.Context) (iter.Seq2[blob.Blob, error], 
 
 // lists yields the blobs that increments list. With SkipMissing, a damaged list costs the comparison of the blobs with
 // it, and not the blobs.
-func (r *recovery) lists(ctx context.Context, incs []incremental.Increment) iter.Seq2[blob.Blob, error] {
+func (r *recovery) lists(ctx context.Context, incs []repository.Increment) iter.Seq2[blob.Blob, error] {
 	return func(yield func(blob.Blob, error) bool) {
-		for b, err := range incremental.AllBlobs(ctx, r.Source, incs) {
+		for b, err := range repository.AllBlobs(ctx, r.Source, incs) {
 			if err != nil && r.Blobs.SkipMissing && ctx.Err() == nil {
 				r.Log.Warn("a list of blobs cannot be read: blobs are recovered without a comparison", "err", err)
 				return
@@ -207,7 +209,7 @@ func (r *recovery) put(ctx context.Context, tree *blob.Tree, want iter.Seq2[blob
 			}
 		case ctx.Err() == nil && (b.State == blob.Missing || errors.Is(err, fault.Corrupt)):
 			if b.State == blob.Missing {
-				err = incremental.LostBlob(r.Source, b.ID, err)
+				err = backend.LostBlob(r.Source, b.ID, err)
 			}
 			r.uncopied = append(r.uncopied, blob.Blob{ID: b.ID})
 			r.lacks(b.ID, err)

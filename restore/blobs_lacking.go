@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -37,13 +37,13 @@ func (r *recovery) findLacking(ctx context.Context, want iter.Seq2[blob.Blob, er
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	lacking, _, err := incremental.FindLackingBlobs(ctx, r.Source, tree, want, n, why)
+	lacking, _, err := repository.FindLackingBlobs(ctx, r.Source, tree, want, n, why)
 	return lacking, err
 }
 
 // lacks counts a blob that the repository does not have, and names it.
 func (r *recovery) lacks(id blob.ID, err error) {
-	packed, level := errors.Is(err, incremental.ErrPackedAway), slog.LevelWarn
+	packed, level := errors.Is(err, repository.ErrPackedAway), slog.LevelWarn
 	if r.res.LackingBlobs++; !packed {
 		r.lost++
 	} else if r.Blobs.SkipPacked {
@@ -136,7 +136,7 @@ func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) 
 		if rest = rest[n:]; chain[0].Entry == nil {
 			continue // it lists no blobs
 		}
-		s, err := r.survey(ctx, incremental.Chain{Increments: chain})
+		s, err := r.survey(ctx, repository.Chain{Increments: chain})
 		if err != nil {
 			return none, err
 		}
@@ -152,7 +152,7 @@ func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) 
 			if last >= first {
 				before = wholeAt(last)
 			}
-		} else if i := slices.IndexFunc(chain, func(inc incremental.Increment) bool {
+		} else if i := slices.IndexFunc(chain, func(inc repository.Increment) bool {
 			return inc.Entry != nil && inc.Entry.Data.LastTID >= max(first, r.At.TID)
 		}); i >= 0 && chain[i].Entry.Data.LastTID <= last {
 			after = wholeAt(chain[i].Entry.Data.LastTID)

@@ -8,14 +8,14 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
 
 // chains returns the chains from which a moment can be recovered, at least one, and the faults of other files.
-func (r *recovery) chains(ctx context.Context) ([]incremental.Chain, []incremental.Problem, *incremental.Past, error) {
+func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository.Problem, *repository.Past, error) {
 	chains, others, err := r.repo.Chains(ctx)
 	if err != nil {
 		return nil, nil, nil, err
@@ -30,7 +30,7 @@ func (r *recovery) chains(ctx context.Context) ([]incremental.Chain, []increment
 		}
 		return nil, nil, nil, e.Remedy("check the path given with --repository")
 	}
-	twoDatabases := func(p incremental.Problem) bool { return errors.Is(p, fault.Diverged) }
+	twoDatabases := func(p repository.Problem) bool { return errors.Is(p, fault.Diverged) }
 	if i := slices.IndexFunc(others, twoDatabases); i >= 0 {
 		return nil, nil, nil, fault.New(nil, "%s", r.Source).Because(others[i]).Keeping("nothing was written")
 	}
@@ -60,7 +60,7 @@ func (r *recovery) choose(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var chain incremental.Chain
+	var chain repository.Chain
 	if r.Until != "" {
 		chain, err = r.chooseStamp(chains)
 	} else {
@@ -96,7 +96,7 @@ func (r *recovery) choose(ctx context.Context) error {
 	}
 	missing := chain.Problems
 	if r.Until == "" && chain.Stamp == chains[len(chains)-1].Stamp {
-		lost, err := incremental.JournalProblems(ctx, r.Source, past.Head)
+		lost, err := repository.JournalProblems(ctx, r.Source, past.Head)
 		if err != nil {
 			return err
 		}
@@ -111,8 +111,8 @@ func (r *recovery) choose(ctx context.Context) error {
 }
 
 // unlisted adds the increments that repozo made but no .dat lists, and logs those that it leaves out.
-func (r *recovery) unlisted(ctx context.Context, chains []incremental.Chain, others []incremental.Problem) (
-	[]incremental.Chain, []incremental.Problem, error) {
+func (r *recovery) unlisted(ctx context.Context, chains []repository.Chain, others []repository.Problem) (
+	[]repository.Chain, []repository.Problem, error) {
 	chains, left, more, err := r.repo.AddUnlisted(ctx, chains)
 	for _, file := range left {
 		r.Log.Warn("left out: neither an entry nor a .dat names it; its run died, or is still writing", "increment",
@@ -123,7 +123,7 @@ func (r *recovery) unlisted(ctx context.Context, chains []incremental.Chain, oth
 
 // withoutStale leaves out the increments at the end of a chain that only repozo's list names, if another host was
 // promoted after the last entry before them: a stale master has listed them, and could not publish them.
-func (r *recovery) withoutStale(incs []incremental.Increment, epoch int) []incremental.Increment {
+func (r *recovery) withoutStale(incs []repository.Increment, epoch int) []repository.Increment {
 	n := len(incs)
 	for n > 0 && incs[n-1].Entry == nil {
 		n--
@@ -136,12 +136,12 @@ func (r *recovery) withoutStale(incs []incremental.Increment, epoch int) []incre
 }
 
 // reaches returns an error when increments before the moment are missing or unusable.
-func (r *recovery) reaches(ctx context.Context, c incremental.Chain, missing []incremental.Problem) error {
+func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []repository.Problem) error {
 	if len(r.increments) < len(c.Increments) {
 		return nil // the chain continues beyond the moment
 	}
 	for _, p := range missing {
-		if r.Until != "" && incremental.StampOf(p.File) > r.Until {
+		if r.Until != "" && repository.StampOf(p.File) > r.Until {
 			continue
 		}
 		if r.At.TID != 0 {
@@ -168,30 +168,30 @@ func (r *recovery) reaches(ctx context.Context, c incremental.Chain, missing []i
 
 // isBehind reports whether a file belongs to the history behind an increment. An entry that cannot be read has no
 // stamp, and may be stale.
-func isBehind(file string, last incremental.Increment, past *incremental.Past) bool {
+func isBehind(file string, last repository.Increment, past *repository.Past) bool {
 	name, err := history.ParseName(path.Base(file))
 	if err != nil || last.Entry == nil {
-		return incremental.StampOf(file) > last.Stamp
+		return repository.StampOf(file) > last.Stamp
 	}
 	stale := !past.Timeline.Has(name) && name.Compare(past.Head.Name) < 0
 	return !stale && name.Compare(last.Entry.Name) > 0
 }
 
 // chooseStamp returns the chain of the newest full that is not newer than Until, like repozo.
-func (r *recovery) chooseStamp(chains []incremental.Chain) (incremental.Chain, error) {
+func (r *recovery) chooseStamp(chains []repository.Chain) (repository.Chain, error) {
 	for i := len(chains) - 1; i >= 0; i-- {
 		if chains[i].Stamp <= r.Until {
 			return chains[i], nil
 		}
 	}
-	return incremental.Chain{}, fault.New(fault.Gap, "no files in repository before %s", r.Until).
+	return repository.Chain{}, fault.New(fault.Gap, "no files in repository before %s", r.Until).
 		Keeping("nothing was written")
 }
 
 // chooseMoment returns the chain that holds the moment as it was: the first of the log that reaches it, else one that
 // repozo wrote. A later chain may hold it as well, but packed, or without what a recovery of the master has undone. A
 // chain does not hold a moment that a pack removed from it. It sets ended.
-func (r *recovery) chooseMoment(ctx context.Context, chains []incremental.Chain) (incremental.Chain, error) {
+func (r *recovery) chooseMoment(ctx context.Context, chains []repository.Chain) (repository.Chain, error) {
 	newest := chains[len(chains)-1]
 	if r.At.TID == 0 {
 		return newest, nil
@@ -232,8 +232,8 @@ func (r *recovery) chooseMoment(ctx context.Context, chains []incremental.Chain)
 // order returns the chains in the order in which to look for the moment. Those of the log come first: their entries
 // tell what they hold. Those of repozo have to be read for that: first the one that was current then, then the newer
 // ones, then the older ones. All are tried because stamps and tids come from different clocks.
-func (r *recovery) order(chains []incremental.Chain) []incremental.Chain {
-	var logged, newer, older []incremental.Chain
+func (r *recovery) order(chains []repository.Chain) []repository.Chain {
+	var logged, newer, older []repository.Chain
 	for _, c := range slices.Backward(chains) {
 		switch {
 		case c.Increments[0].Entry != nil:
@@ -287,7 +287,7 @@ type span struct {
 func (s span) from() filestorage.TID { return max(s.first, s.packed) }
 
 // survey returns the span of a chain up to the moment. An increment without an entry is read for it.
-func (r *recovery) survey(ctx context.Context, c incremental.Chain) (span, error) {
+func (r *recovery) survey(ctx context.Context, c repository.Chain) (span, error) {
 	var s span
 	for _, inc := range c.Increments {
 		if inc.Entry == nil && s.last >= r.At.TID {
@@ -305,7 +305,7 @@ func (r *recovery) survey(ctx context.Context, c incremental.Chain) (span, error
 	return s, nil
 }
 
-func (r *recovery) spanOf(ctx context.Context, inc incremental.Increment) (span, error) {
+func (r *recovery) spanOf(ctx context.Context, inc repository.Increment) (span, error) {
 	if inc.Entry != nil {
 		d := inc.Entry.Data
 		return span{first: d.FirstTID, last: d.LastTID, packed: d.PackedTo}, nil
@@ -319,7 +319,7 @@ func (r *recovery) spanOf(ctx context.Context, inc incremental.Increment) (span,
 	}
 	s := span{first: check.Extent().First, last: check.Extent().Last, packed: check.LastPacked()}
 	if r.spans == nil {
-		r.spans = make(map[incremental.Stamp]span)
+		r.spans = make(map[repository.Stamp]span)
 	}
 	r.spans[inc.Stamp] = s
 	return s, nil

@@ -15,7 +15,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -39,38 +41,38 @@ func twoChains(t *testing.T) (v *restoretest.Vault, first, second []moment) {
 
 // A piece is missing: what was before it can be recovered, what comes after it is refused, and the remedy works.
 func TestAGapNamesWhatCanBeHad(t *testing.T) {
-	damageEntry := func(v *restoretest.Vault, incs []incremental.Increment, i int) {
+	damageEntry := func(v *restoretest.Vault, incs []repository.Increment, i int) {
 		require.NoError(v.T, os.WriteFile(v.Repo.Path(entryPath(incs[i])), []byte("{"), 0o644))
 		v.Remove(string(incs[3].Stamp) + ".dat") // which names the increment as well
 	}
 	for _, c := range []struct {
 		name   string
-		damage func(v *restoretest.Vault, incs []incremental.Increment)
+		damage func(v *restoretest.Vault, incs []repository.Increment)
 		whole  int // increments of the newest chain that are before the damage
 	}{
-		{"the last delta's file is missing", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"the last delta's file is missing", func(v *restoretest.Vault, incs []repository.Increment) {
 			v.Remove(incs[5].File)
 		}, 2},
-		{"the last delta and its entry are missing", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"the last delta and its entry are missing", func(v *restoretest.Vault, incs []repository.Increment) {
 			v.Remove(incs[5].File, entryPath(incs[5]))
 		}, 2},
-		{"a delta in the middle is missing", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"a delta in the middle is missing", func(v *restoretest.Vault, incs []repository.Increment) {
 			v.Remove(incs[4].File)
 		}, 1},
-		{"an entry in the middle cannot be read", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"an entry in the middle cannot be read", func(v *restoretest.Vault, incs []repository.Increment) {
 			damageEntry(v, incs, 4)
 		}, 1},
-		{"the last entry cannot be read", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"the last entry cannot be read", func(v *restoretest.Vault, incs []repository.Increment) {
 			damageEntry(v, incs, 5)
 		}, 2},
-		{"a delta in the middle is a symbolic link", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"a delta in the middle is a symbolic link", func(v *restoretest.Vault, incs []repository.Increment) {
 			require.NoError(v.T, os.Rename(v.Repo.Path(incs[4].File), v.Repo.Path("elsewhere")))
 			require.NoError(v.T, os.Symlink("elsewhere", v.Repo.Path(incs[4].File)))
 		}, 1},
-		{"the newest full is missing", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"the newest full is missing", func(v *restoretest.Vault, incs []repository.Increment) {
 			v.Remove(incs[3].File)
 		}, 0},
-		{"the .dat cannot be read", func(v *restoretest.Vault, incs []incremental.Increment) {
+		{"the .dat cannot be read", func(v *restoretest.Vault, incs []repository.Increment) {
 			dat := v.Repo.Path(string(incs[3].Stamp) + ".dat")
 			require.NoError(v.T, os.WriteFile(dat, []byte("no\nlines\n"), 0o644))
 		}, 3},
@@ -102,7 +104,7 @@ func TestAGapNamesWhatCanBeHad(t *testing.T) {
 	}
 }
 
-func entryPath(inc incremental.Increment) string { return inc.Entry.Name.Path() }
+func entryPath(inc repository.Increment) string { return inc.Entry.Name.Path() }
 
 // repozo's list has what an entry said, but for the stored file's hash.
 func TestAnEntryThatCannotBeReadHidesNoIncrementThatRepozoLists(t *testing.T) {
@@ -116,7 +118,7 @@ func TestADateBeforeAGapCanBeHad(t *testing.T) {
 	v, _, second := twoChains(t)
 	incs := v.Increments()
 	v.Remove(incs[5].File)
-	until := func(s incremental.Stamp) ([]byte, error) {
+	until := func(s repository.Stamp) ([]byte, error) {
 		var b bytes.Buffer
 		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Stdout: &b, Until: s})
 		return b.Bytes(), err
@@ -206,9 +208,9 @@ func TestWhatAStaleMasterOnlyListedIsNotRecovered(t *testing.T) {
 
 // promote brings the promotion of a node to a log whose epoch 1 it has applied up to fork. The result makes a backup
 // that of the node.
-func promote(t *testing.T, repo incremental.Dir, fork history.Record) func(*incremental.BackupOptions) {
+func promote(t *testing.T, repo backend.Dir, fork history.Record) func(*incremental.BackupOptions) {
 	t.Helper()
-	log := incremental.Log(repo)
+	log := repository.Log(repo)
 	sight := log.Sight(t.Context(), history.Line{}, history.Hint{})
 	require.NoError(t, sight.Err)
 	head := sight.Epochs[0].Head
@@ -292,7 +294,7 @@ func TestARecoveryEndsWithItsContext(t *testing.T) {
 // A run of repozo -Q that died before it listed its delta: the next run has continued from the list, so that its delta
 // holds the same transactions again.
 func TestAnIncrementThatRepozoBackedUpAgainIsNotTakenTwice(t *testing.T) {
-	repo := incremental.Dir(fixturetest.Copy(t, "repozo/plain"))
+	repo := backend.Dir(fixturetest.Copy(t, "repozo/plain"))
 	raw := restoretest.Read(t, repo.Path("2024-12-31-23-59-59.deltafs"))
 	died := repo.Path("2024-12-31-23-59-58.deltafs")
 	require.NoError(t, os.WriteFile(died, raw, 0o644))
@@ -300,11 +302,11 @@ func TestAnIncrementThatRepozoBackedUpAgainIsNotTakenTwice(t *testing.T) {
 }
 
 func TestADamagedIncrementThatNoDatListsIsNamed(t *testing.T) {
-	repo := incremental.Dir(fixturetest.Copy(t, "repozo/plain"))
+	repo := backend.Dir(fixturetest.Copy(t, "repozo/plain"))
 	require.NoError(t, os.Remove(repo.Path("2024-03-02-01-00-00.dat")))
 	last := repo.Path("2024-12-31-23-59-59.deltafs")
 	require.NoError(t, os.Truncate(last, 100))
-	recovered := func(until incremental.Stamp) (int, error) {
+	recovered := func(until repository.Stamp) (int, error) {
 		var b bytes.Buffer
 		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: repo, Stdout: &b, Until: until})
 		return b.Len(), err
@@ -346,9 +348,9 @@ func TestWhatNoEntryNamesIsLeftOutAndNamed(t *testing.T) {
 }
 
 func TestListNamesWhatNoDatLists(t *testing.T) {
-	repo := incremental.Dir(fixturetest.Copy(t, "repozo/plain"))
+	repo := backend.Dir(fixturetest.Copy(t, "repozo/plain"))
 	require.NoError(t, os.Remove(repo.Path("2024-03-02-01-00-00.dat")))
-	l, err := incremental.List(t.Context(), repo)
+	l, err := repository.List(t.Context(), repo)
 	require.NoError(t, err)
 	require.Len(t, l.Problems, 3)
 	require.Contains(t, l.Problems[0], "2024-03-02-01-00-00.fs: no .dat lists it")

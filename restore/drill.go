@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -25,9 +26,9 @@ import (
 // directory are the drill's own.
 type DrillOptions struct {
 	RecoverOptions
-	Place   incremental.Place // the repository, which also gets the evidence
-	Scratch string            // a directory with room for the database and its blobs
-	Python  string            // that also opens the Data.fs, with ZODB; "": none
+	Place   backend.Place // the repository, which also gets the evidence
+	Scratch string        // a directory with room for the database and its blobs
+	Python  string        // that also opens the Data.fs, with ZODB; "": none
 	// Complete adds the options that select the database to a command in the next step of the evidence. The evidence
 	// holds text, which its readers cannot complete. May be nil.
 	Complete func(fault.Command) fault.Command
@@ -39,14 +40,14 @@ type DrillOptions struct {
 //
 // The error is that of the first fault, as Recover returns it. A drill that could not be made, for instance because
 // the scratch directory has no room, proves nothing: then there is no evidence, and the result has no Problem.
-func Drill(ctx context.Context, o DrillOptions) (res incremental.Drill, err error) {
+func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error) {
 	started := time.Now()
 	o.Source = o.Place
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	d := &drill{DrillOptions: o}
-	res = incremental.Drill{Repository: o.Place.String(), Moments: []incremental.DrilledMoment{}}
+	res = repository.Drill{Repository: o.Place.String(), Moments: []repository.DrilledMoment{}}
 	if res.Started, err = clock.Now(); err != nil {
 		return res, err
 	}
@@ -54,11 +55,11 @@ func Drill(ctx context.Context, o DrillOptions) (res incremental.Drill, err erro
 	if res.Host, err = os.Hostname(); err != nil {
 		return res, err
 	}
-	log, err := incremental.ReadLog(o.Place).Listing(ctx)
+	log, err := repository.ReadLog(o.Place).Listing(ctx)
 	if err != nil {
 		return res, err
 	}
-	if d.standbys, _, err = incremental.ReadStandbyStatuses(ctx, o.Place); err != nil {
+	if d.standbys, _, err = repository.ReadStandbyStatuses(ctx, o.Place); err != nil {
 		return res, err
 	}
 	err = d.recoverBoth(ctx, &res)
@@ -71,7 +72,7 @@ func Drill(ctx context.Context, o DrillOptions) (res incremental.Drill, err erro
 		res.Problem, res.Next = err.Error(), fault.NextStep(err).Map(d.complete).String()
 	}
 	res.Seconds = time.Since(started).Seconds()
-	if werr := incremental.WriteDrill(ctx, o.Place, res); werr != nil {
+	if werr := repository.WriteDrill(ctx, o.Place, res); werr != nil {
 		err = errors.Join(err, fault.New(nil, "the evidence of the drill could not be written").Because(werr))
 	}
 	return res, err
@@ -80,8 +81,8 @@ func Drill(ctx context.Context, o DrillOptions) (res incremental.Drill, err erro
 // drill is one run of Drill.
 type drill struct {
 	DrillOptions
-	standbys []incremental.StandbyStatus
-	all      []incremental.Increment // of all chains
+	standbys []repository.StandbyStatus
+	all      []repository.Increment // of all chains
 }
 
 // complete returns a command of the evidence as the operator can type it.
@@ -98,7 +99,7 @@ func (d *drill) complete(c fault.Command) fault.Command {
 }
 
 // recoverBoth recovers the newest moment, then an earlier one.
-func (d *drill) recoverBoth(ctx context.Context, res *incremental.Drill) error {
+func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 	if (&recovery{RecoverOptions: d.RecoverOptions}).inRepository(d.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", d.Scratch)
 	}
@@ -129,7 +130,7 @@ func (d *drill) earlier(tid filestorage.TID) Moment {
 }
 
 // recover recovers a moment, checks the result, and removes it.
-func (d *drill) recover(ctx context.Context, at Moment) (m incremental.DrilledMoment, err error) {
+func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMoment, err error) {
 	dir, remove, err := MakeScratch(d.Scratch, "drill")
 	if err != nil {
 		return m, err
@@ -148,7 +149,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m incremental.DrilledMo
 		return m, err
 	}
 	res := r.res
-	m = incremental.DrilledMoment{Chain: res.Chain, LastTime: res.LastTime, Transactions: res.Transactions,
+	m = repository.DrilledMoment{Chain: res.Chain, LastTime: res.LastTime, Transactions: res.Transactions,
 		Blobs: res.Blobs, BlobBytes: res.BlobBytes, LackingBlobs: res.LackingBlobs,
 		Seconds: time.Since(start).Seconds()}
 	f, closer, err := filestorage.Open(o.Output)
@@ -165,7 +166,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m incremental.DrilledMo
 	if err := checkIndex(f, o.Output+".index", report); err != nil {
 		return m, err
 	}
-	if m.Boundary, err = incremental.BoundaryOf(f, report.End, report.LastTID); err != nil {
+	if m.Boundary, err = repository.BoundaryOf(f, report.End, report.LastTID); err != nil {
 		return m, err
 	}
 	if err := d.compare(f, r.increments, &m); err != nil {
@@ -214,7 +215,7 @@ func checkIndex(f *filestorage.File, path string, report filestorage.FileReport)
 
 // compare compares the end of the recovered Data.fs with the entry of the increment that ends there, and the Data.fs
 // with what standbys have applied.
-func (d *drill) compare(f *filestorage.File, incs []incremental.Increment, m *incremental.DrilledMoment) error {
+func (d *drill) compare(f *filestorage.File, incs []repository.Increment, m *repository.DrilledMoment) error {
 	if last := incs[len(incs)-1]; last.Entry != nil && last.End == m.Position {
 		if last.Entry.Data.Boundary != m.Boundary.Boundary {
 			return fault.New(fault.Corrupt, "the recovered Data.fs does not end as %s says", last.Entry.Name.Path()).
@@ -223,7 +224,7 @@ func (d *drill) compare(f *filestorage.File, incs []incremental.Increment, m *in
 		m.Entry = last.Entry.Ref()
 	}
 	for _, s := range d.standbys {
-		applied := func(inc incremental.Increment) bool { return inc.Entry != nil && inc.Entry.Ref() == s.Entry }
+		applied := func(inc repository.Increment) bool { return inc.Entry != nil && inc.Entry.Ref() == s.Entry }
 		if s.Role != string(node.Standby) || s.Position > m.Position || !slices.ContainsFunc(incs, applied) {
 			continue
 		}

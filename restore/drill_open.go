@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -27,7 +27,7 @@ const (
 
 // open lets the Python of the site open a recovered Data.fs, if one is given. A Data.fs that it cannot read is
 // fault.Corrupt. Any other error proves nothing about the repository.
-func (d *drill) open(ctx context.Context, data string, m *incremental.DrilledMoment) error {
+func (d *drill) open(ctx context.Context, data string, m *repository.DrilledMoment) error {
 	if d.Python == "" {
 		return nil
 	}

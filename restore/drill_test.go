@@ -9,8 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -19,7 +20,7 @@ import (
 
 // drill makes a drill of a repository. It requires that nothing is left in the scratch directory, and that only the
 // evidence is new in the repository. It returns that, nil if there is none.
-func drill(t *testing.T, repo incremental.Dir, scratch string) (*incremental.Drill, error) {
+func drill(t *testing.T, repo backend.Dir, scratch string) (*repository.Drill, error) {
 	t.Helper()
 	before := restoretest.Tree(t, string(repo))
 	res, err := restore.Drill(t.Context(), restore.DrillOptions{Place: repo, Scratch: scratch})
@@ -31,7 +32,7 @@ func drill(t *testing.T, repo incremental.Dir, scratch string) (*incremental.Dri
 		}
 	}
 	require.Equal(t, before, after)
-	last, _, rerr := incremental.ReadDrills(t.Context(), repo)
+	last, _, rerr := repository.ReadDrills(t.Context(), repo)
 	require.NoError(t, rerr)
 	if last != nil && res.Problem != "" {
 		require.Equal(t, res, *last)
@@ -74,25 +75,25 @@ func TestADrillOfASingleMomentAndOfNothing(t *testing.T) {
 
 func TestADrillFindsFaults(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(s *blobSite, newest incremental.Increment)
+		spoil func(s *blobSite, newest repository.Increment)
 		kind  error
 		says  string
 	}{
-		"a damaged increment": {func(s *blobSite, newest incremental.Increment) {
+		"a damaged increment": {func(s *blobSite, newest repository.Increment) {
 			restoretest.Change(s.T, s.Repo.Path(newest.File), func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
 		}, fault.Corrupt, "fsz"},
-		"a missing increment": {func(s *blobSite, newest incremental.Increment) { s.Remove(newest.File) },
+		"a missing increment": {func(s *blobSite, newest repository.Increment) { s.Remove(newest.File) },
 			fault.Gap, "fsz"},
-		"no increment at all": {func(s *blobSite, _ incremental.Increment) {
+		"no increment at all": {func(s *blobSite, _ repository.Increment) {
 			for _, inc := range s.Increments() {
 				s.Remove(inc.File)
 			}
 		}, fault.Gap, "nothing that can be recovered"},
-		"a missing blob": {func(s *blobSite, _ incremental.Increment) {
+		"a missing blob": {func(s *blobSite, _ repository.Increment) {
 			id := restoretest.NamedBlobs(s.T, s.G.Path())[0]
 			s.Remove(blob.Store.Path(id.OID, id.TID))
 		}, fault.Corrupt, "lacks 1 blob"},
-		"a blob with another content": {func(s *blobSite, _ incremental.Increment) {
+		"a blob with another content": {func(s *blobSite, _ repository.Increment) {
 			id := restoretest.NamedBlobs(s.T, s.G.Path())[0]
 			path := s.Repo.Path(blob.Store.Path(id.OID, id.TID))
 			require.NoError(s.T, os.Chmod(path, 0o640))
@@ -122,10 +123,10 @@ func TestADrillComparesTheStandby(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 1, last.Moments[0].Standbys)
 
-	statuses, _, err := incremental.ReadStandbyStatuses(t.Context(), p.Shipped)
+	statuses, _, err := repository.ReadStandbyStatuses(t.Context(), p.Shipped)
 	require.NoError(t, err)
 	statuses[0].EndHash[0] ^= 1
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, statuses[0]))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), p.Shipped, statuses[0]))
 	last, err = drill(t, p.Shipped, t.TempDir())
 	require.ErrorIs(t, err, fault.Diverged)
 	require.Contains(t, last.Problem, p.Data)
@@ -177,7 +178,7 @@ func TestADrillThatThePythonOfTheSiteRefuses(t *testing.T) {
 		require.NoError(t, os.WriteFile(python, []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 		_, err := restore.Drill(t.Context(), restore.DrillOptions{Place: v.Repo, Scratch: t.TempDir(), Python: python})
 		require.ErrorContains(t, err, want.says)
-		last, _, rerr := incremental.ReadDrills(t.Context(), v.Repo)
+		last, _, rerr := repository.ReadDrills(t.Context(), v.Repo)
 		require.NoError(t, rerr)
 		if want.kind == nil {
 			require.Nil(t, last, "this says nothing about the repository")

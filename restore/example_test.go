@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore"
 )
 
@@ -20,7 +21,7 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	repository, data := incremental.Dir(filepath.Join(dir, "repository")), filepath.Join(dir, "Data.fs")
+	repository, data := backend.Dir(filepath.Join(dir, "repository")), filepath.Join(dir, "Data.fs")
 	if err := os.Mkdir(string(repository), 0o755); err != nil {
 		panic(err)
 	}

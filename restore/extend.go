@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/streams"
@@ -84,7 +84,7 @@ type window struct {
 	f          io.WriterAt
 	start, end int64
 	pos        int64 // of the next byte
-	tell       incremental.Progress
+	tell       backend.Progress
 }
 
 func (w *window) Write(p []byte) (int, error) {

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
@@ -44,11 +44,11 @@ func TestADamagedJournalIsReported(t *testing.T) {
 			require.NoError(t, err)
 			last := []filestorage.TID{before.LastTID, 0, j.End().LastTID}
 			j.Commit(3)
-			_, err = incremental.Verify(t.Context(), p.Shipped, incremental.VerifyOptions{})
+			_, err = verify.Repository(t.Context(), p.Shipped, verify.Options{})
 			require.NoError(t, err)
 			c.damage(t, p, p.Shipped.Path(j.Name), int(half.Size()))
 
-			_, err = incremental.Verify(t.Context(), p.Shipped, incremental.VerifyOptions{})
+			_, err = verify.Repository(t.Context(), p.Shipped, verify.Options{})
 			require.ErrorIs(t, err, c.kind)
 			o := restore.RecoverOptions{Source: p.Shipped, Output: filepath.Join(t.TempDir(), "Data.fs")}
 			_, err = restore.Recover(t.Context(), o)
@@ -84,7 +84,7 @@ func TestATornJournalIsNotDamaged(t *testing.T) {
 	zeros := make([]byte, 4096)
 	for _, torn := range [][]byte{slices.Concat(b, zeros), b[:len(b)-5], slices.Concat(b[:len(b)-100], zeros)} {
 		require.NoError(t, os.WriteFile(p.Shipped.Path(j.Name), torn, 0o644))
-		_, err = incremental.Verify(t.Context(), p.Shipped, incremental.VerifyOptions{})
+		_, err = verify.Repository(t.Context(), p.Shipped, verify.Options{})
 		require.NoError(t, err)
 		_, err = restore.Recover(t.Context(), restore.RecoverOptions{Source: p.Shipped,
 			Output: filepath.Join(t.TempDir(), "Data.fs")})
@@ -107,13 +107,13 @@ func TestATornJournalThatAnotherOneContinuesIsDamaged(t *testing.T) {
 		torn := p.Shipped.Path(j.Name)
 		p.Backup()
 		j.Lead()
-		_, err := incremental.Verify(t.Context(), p.Shipped, incremental.VerifyOptions{})
+		_, err := verify.Repository(t.Context(), p.Shipped, verify.Options{})
 		require.NoError(t, err)
 		b, err := os.ReadFile(torn)
 		require.NoError(t, err)
 		clear(b[len(b)-100:])
 		require.NoError(t, os.WriteFile(torn, b, 0o644))
-		_, err = incremental.Verify(t.Context(), p.Shipped, incremental.VerifyOptions{})
+		_, err = verify.Repository(t.Context(), p.Shipped, verify.Options{})
 		require.ErrorIs(t, err, fault.Gap)
 	})
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -115,7 +115,7 @@ func TestARecoveryHasTheBlobsThatTheJournalBrought(t *testing.T) {
 	restoretest.RequireBlobs(t, out, o.Blobs.Directory)
 
 	verified := func() error {
-		_, err := incremental.Verify(t.Context(), p.Shipped, incremental.VerifyOptions{})
+		_, err := verify.Repository(t.Context(), p.Shipped, verify.Options{})
 		return err
 	}
 	require.NoError(t, verified())

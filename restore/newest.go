@@ -8,7 +8,8 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -41,9 +42,9 @@ const (
 // FindMoments returns what can be recovered from a repository, with the last n transactions. It reads the newest
 // increments, as far as they are small: its cost does not depend on the size of the database. Recover finds the faults
 // of the others. The error is that of Recover when the repository holds nothing or cannot be read.
-func FindMoments(ctx context.Context, src incremental.Source, n int) (m Moments, err error) {
+func FindMoments(ctx context.Context, src backend.Source, n int) (m Moments, err error) {
 	r := &recovery{RecoverOptions: RecoverOptions{Source: src, Log: slog.New(slog.DiscardHandler)}}
-	if r.repo, err = incremental.Open(ctx, src); err != nil {
+	if r.repo, err = repository.Open(ctx, src); err != nil {
 		return m, err
 	}
 	chains, _, _, err := r.chains(ctx)
@@ -51,7 +52,7 @@ func FindMoments(ctx context.Context, src incremental.Source, n int) (m Moments,
 		return m, err
 	}
 	m.Chains = len(chains)
-	var all []incremental.Increment
+	var all []repository.Increment
 	for _, c := range chains {
 		var s span
 		for _, inc := range c.Increments {
@@ -98,7 +99,7 @@ func (m *Moments) add(more []NewestTransaction) {
 }
 
 // lastOf returns the last n transactions of an increment. It returns none and the error if the increment is damaged.
-func lastOf(ctx context.Context, repo *incremental.Repository, inc incremental.Increment, n int) (
+func lastOf(ctx context.Context, repo *repository.Repository, inc repository.Increment, n int) (
 	last []NewestTransaction, err error) {
 	check := filestorage.NewChecker(inc.File, inc.Start)
 	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {

@@ -11,7 +11,8 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -24,12 +25,12 @@ import (
 func (r *recovery) copyTo(
 	ctx context.Context, out *streams.Sink, index *filestorage.Index,
 ) (ext filestorage.Extent, err error) {
-	r.named = incremental.BlobNames{}
+	r.named = repository.BlobNames{}
 	cut := &cutter{out: out, tell: r.Progress, total: r.increments[len(r.increments)-1].End}
-	fetch := func(ctx context.Context, inc incremental.Increment) func(context.Context, io.Writer) error {
+	fetch := func(ctx context.Context, inc repository.Increment) func(context.Context, io.Writer) error {
 		return inc.Fetch(ctx, r.Source, r.Jobs)
 	}
-	for inc, raw := range streams.Ahead(ctx, slices.Values(r.increments), incremental.FetchAhead, fetch) {
+	for inc, raw := range streams.Ahead(ctx, slices.Values(r.increments), repository.FetchAhead, fetch) {
 		check := filestorage.NewChecker(r.Source.String(), inc.Start)
 		check.StopAfter = r.At.TID
 		check.OnRecord = func(rec filestorage.Record, head []byte) error {
@@ -93,7 +94,7 @@ func (r *recovery) warnOfLeftOut(check *filestorage.Checker, end int64) {
 }
 
 // describes compares an increment that was read with its entry, by which it was chosen.
-func (r *recovery) describes(inc incremental.Increment, check *filestorage.Checker) error {
+func (r *recovery) describes(inc repository.Increment, check *filestorage.Checker) error {
 	err := inc.Describes(check)
 	if err != nil {
 		err = fault.New(fault.Corrupt, "%s", inc.File).Because(err).
@@ -103,12 +104,12 @@ func (r *recovery) describes(inc incremental.Increment, check *filestorage.Check
 }
 
 // blame attributes invalid Data.fs bytes to the increment that they were read from.
-func (r *recovery) blame(inc incremental.Increment, err error) error {
+func (r *recovery) blame(inc repository.Increment, err error) error {
 	e := fault.New(nil, "recover").Because(err).Keeping("the output is unchanged")
 	var corrupt *filestorage.CorruptError
 	if errors.As(err, &corrupt) || errors.Is(err, filestorage.ErrNotFileStorage) {
 		e.Kind, e.What = fault.Corrupt, fmt.Sprintf("recover: increment %s", inc.File)
-		e = e.Remedy("%s", inc.Remedy(r.Source.String()))
+		e = e.Remedy("%s", inc.NextStep(r.Source.String()))
 	}
 	return e
 }
@@ -119,7 +120,7 @@ type cutter struct {
 	out   io.Writer
 	held  []byte // the start of a transaction's header, whose tid is not known yet
 	pos   int64  // of the next byte to pass on
-	tell  incremental.Progress
+	tell  backend.Progress
 	read  int64
 	total int64
 }

@@ -17,7 +17,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -403,7 +405,7 @@ func TestOutputsThatAreRefused(t *testing.T) {
 func (r *recoveries) writeState(data string, role node.Role) {
 	r.T.Helper()
 	first := r.Increments()[0]
-	zeros, err := incremental.ReadLog(r.Repo).Zeros(r.T.Context(), first.Entry.Ref())
+	zeros, err := repository.ReadLog(r.Repo).Zeros(r.T.Context(), first.Entry.Ref())
 	require.NoError(r.T, err)
 	st := node.State{Lineage: first.Entry.Lineage, Role: role, Zeros: zeros,
 		Applied: node.Applied{Boundary: first.Boundary(), Time: time.Now()}}
@@ -432,7 +434,7 @@ func TestFullDiskChild(t *testing.T) {
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: limit, Max: limit}))
 	_, err = restore.Recover(
 		t.Context(),
-		restore.RecoverOptions{Source: incremental.Dir(os.Getenv("REPO")), Output: os.Getenv("OUT")},
+		restore.RecoverOptions{Source: backend.Dir(os.Getenv("REPO")), Output: os.Getenv("OUT")},
 	)
 	fmt.Println("recovery:", err, "next:", fault.Next(err))
 }

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -19,12 +20,12 @@ import (
 // RecoverOptions are the source, the moment and the destination of a recovery. Source is required. Output or Stdout
 // is required unless DryRun is set, or a blob directory: then only the blobs that it lacks are recovered.
 type RecoverOptions struct {
-	Source incremental.Source
+	Source backend.Source
 	Output string    // path of the Data.fs to create
 	Stdout io.Writer // receives the raw bytes instead of Output
 	At     Moment
 	// Until replaces At when it is set: whole increments up to this stamp are taken, like repozo's -D.
-	Until incremental.Stamp
+	Until repository.Stamp
 	// Discard replaces an output that has committed transactions which the repository does not have.
 	Discard bool
 	Blobs   BlobOptions
@@ -32,19 +33,19 @@ type RecoverOptions struct {
 	Jobs    int // at most this many pieces are decoded at once; 0: one per core
 
 	Log      *slog.Logger
-	Progress incremental.Progress
+	Progress backend.Progress
 }
 
 // RecoverResult describes the recovery that was made, or with DryRun would be made.
 type RecoverResult struct {
-	Output       string              `json:"output,omitempty"`
-	Chain        incremental.Stamp   `json:"chain"`
-	Increments   []incremental.Stamp `json:"used_stamps"`
-	At           Moment              `json:"at"`       // requested
-	LastTID      filestorage.TID     `json:"last_tid"` // recovered; 0 with DryRun if only reading can determine it
-	LastTime     time.Time           `json:"last_time,omitzero"`
-	Size         int64               `json:"size_bytes"` // bytes of Data.fs; with DryRun an upper bound
-	Transactions int64               `json:"transaction_count"`
+	Output       string             `json:"output,omitempty"`
+	Chain        repository.Stamp   `json:"chain"`
+	Increments   []repository.Stamp `json:"used_stamps"`
+	At           Moment             `json:"at"`       // requested
+	LastTID      filestorage.TID    `json:"last_tid"` // recovered; 0 with DryRun if only reading can determine it
+	LastTime     time.Time          `json:"last_time,omitzero"`
+	Size         int64              `json:"size_bytes"` // bytes of Data.fs; with DryRun an upper bound
+	Transactions int64              `json:"transaction_count"`
 	// Newest reports that nothing later is backed up.
 	Newest bool `json:"is_newest"`
 	// Appended is the number of bytes added to an earlier recovery; 0 when the file was built anew.
@@ -101,7 +102,7 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	if o.Blobs.Directory != "" && o.Stdout != nil && !o.DryRun {
 		return fault.New(fault.Usage, "recover: --blobs needs --output").Keeping("nothing was done")
 	}
-	if r.repo, err = incremental.Open(ctx, o.Source); err != nil {
+	if r.repo, err = repository.Open(ctx, o.Source); err != nil {
 		return err
 	}
 	r.repo.Jobs, r.res.BlobDirectory = o.Jobs, o.Blobs.Directory
@@ -132,16 +133,16 @@ func (r *recovery) run(ctx context.Context) (err error) {
 
 type recovery struct {
 	RecoverOptions
-	repo       *incremental.Repository
-	increments []incremental.Increment
-	chain      []incremental.Increment    // that the increments are the beginning of
-	all        []incremental.Increment    // of all chains
-	end        int64                      // position after all that is backed up, if the newest chain was chosen
-	ended      filestorage.TID            // last of the chain before, if the full of this one is later than the moment
-	spans      map[incremental.Stamp]span // of the increments without an entry, which had to be read
+	repo       *repository.Repository
+	increments []repository.Increment
+	chain      []repository.Increment    // that the increments are the beginning of
+	all        []repository.Increment    // of all chains
+	end        int64                     // position after all that is backed up, if the newest chain was chosen
+	ended      filestorage.TID           // last of the chain before, if the full of this one is later than the moment
+	spans      map[repository.Stamp]span // of the increments without an entry, which had to be read
 
-	common int64                 // position up to which the old output has the bytes of the moment
-	named  incremental.BlobNames // by what was recovered
+	common int64                // position up to which the old output has the bytes of the moment
+	named  repository.BlobNames // by what was recovered
 	res    RecoverResult
 
 	lackTID  filestorage.TID             // of the oldest blob that the repository lacks
@@ -183,7 +184,7 @@ func (r *recovery) foresee(ctx context.Context) error {
 		return nil
 	}
 	blobs := func(yield func(blob.Blob, error) bool) {
-		for b, err := range incremental.AllBlobs(ctx, r.Source, r.chain) {
+		for b, err := range repository.AllBlobs(ctx, r.Source, r.chain) {
 			if err == nil && (b.TID > tid || r.At.TID != 0 && b.TID > r.At.TID) {
 				continue
 			}
@@ -199,7 +200,7 @@ func (r *recovery) foresee(ctx context.Context) error {
 		}
 		n++
 	}
-	_, size, err := incremental.FindLackingBlobs(ctx, r.Source, nil, blobs, n, r.lacks)
+	_, size, err := repository.FindLackingBlobs(ctx, r.Source, nil, blobs, n, r.lacks)
 	r.res.Blobs, r.res.BlobBytes = int64(n)-r.res.LackingBlobs, size
 	return err
 }

@@ -19,6 +19,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -259,7 +261,7 @@ func TestRepositoriesOfRepozoAreRecoveredAtEveryDate(t *testing.T) {
 		change := lists[list]
 		for _, name := range restoretest.Sample([]string{"gzip", "plain", "mixed"}, 3, row) {
 			t.Run(fmt.Sprintf("%s, its .dat %s", name, list), func(t *testing.T) {
-				repo := incremental.Dir(fixturetest.Copy(t, "repozo/"+name))
+				repo := backend.Dir(fixturetest.Copy(t, "repozo/"+name))
 				dats, err := filepath.Glob(repo.Path("*.dat"))
 				require.NoError(t, err)
 				for _, dat := range dats {
@@ -276,7 +278,7 @@ func TestRepositoriesOfRepozoAreRecoveredAtEveryDate(t *testing.T) {
 }
 
 // requireEveryDate requires of a copy of fixtures/data/repozo/name what the real repozo recovers from it.
-func requireEveryDate(t *testing.T, repo incremental.Dir, name string) {
+func requireEveryDate(t *testing.T, repo backend.Dir, name string) {
 	var want golden
 	fixturetest.JSON(t, "repozo/"+name+".json", &want)
 	for _, w := range want.Recover {
@@ -289,7 +291,7 @@ func requireEveryDate(t *testing.T, repo incremental.Dir, name string) {
 			before := restoretest.Tree(t, string(repo))
 			res, err := restore.Recover(
 				t.Context(),
-				restore.RecoverOptions{Source: repo, Output: out, Until: incremental.Stamp(date)},
+				restore.RecoverOptions{Source: repo, Output: out, Until: repository.Stamp(date)},
 			)
 			require.Equal(t, before, restoretest.Tree(t, string(repo)))
 			if w.Error != nil {
@@ -315,8 +317,8 @@ func requireEveryDate(t *testing.T, repo incremental.Dir, name string) {
 // What repozo made has no entries: which transactions are in it must be read.
 func TestEveryMomentOfARepositoryOfRepozo(t *testing.T) {
 	v := restoretest.NewVault(t)
-	v.Repo = incremental.Dir(fixturetest.Copy(t, "repozo/gzip"))
-	recovered := func(until incremental.Stamp) []byte {
+	v.Repo = backend.Dir(fixturetest.Copy(t, "repozo/gzip"))
+	recovered := func(until repository.Stamp) []byte {
 		var b bytes.Buffer
 		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Stdout: &b, Until: until})
 		require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -45,7 +46,7 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 	}
 	first, last := own[0], own[len(own)-1]
 	if r.isAnother(ctx, old) {
-		return incremental.AnotherDatabase(r.Output, r.Source.String()).Keeping("it is unchanged").
+		return repository.AnotherDatabase(r.Output, r.Source.String()).Keeping("it is unchanged").
 			Remedy("name the repository of this database; or recover the other one to another name")
 	}
 	e := fault.New(fault.Diverged,
@@ -66,7 +67,7 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 // path, and no transaction is in both. Otherwise a server has begun a new Data.fs in the place of a lost one.
 func (r *recovery) isAnother(ctx context.Context, old *filestorage.File) bool {
 	output, err := incremental.ResolveData(r.Output)
-	if err != nil || slices.ContainsFunc(r.all, func(inc incremental.Increment) bool {
+	if err != nil || slices.ContainsFunc(r.all, func(inc repository.Increment) bool {
 		return inc.Entry == nil || inc.Entry.Entry.Path == history.Printable(output)
 	}) {
 		return false
@@ -82,7 +83,7 @@ func (r *recovery) continues(ctx context.Context, f *filestorage.File) bool {
 	if err != nil || newest.last == 0 {
 		return true
 	}
-	has, packed, err := incremental.Keeps(ctx, f, newest.last)
+	has, packed, err := repository.Keeps(ctx, f, newest.last)
 	return err != nil || has || packed
 }
 
@@ -172,7 +173,7 @@ func (r *recovery) notBackedUp(ctx context.Context, tids []filestorage.TID) ([]f
 }
 
 // mayHave reports whether one of the sorted tids lies between the first and the last transaction of an increment.
-func mayHave(inc incremental.Increment, tids []filestorage.TID) bool {
+func mayHave(inc repository.Increment, tids []filestorage.TID) bool {
 	if inc.Entry == nil {
 		return true
 	}

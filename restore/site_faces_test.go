@@ -12,7 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -24,7 +25,7 @@ func (s *site) requireFaces(h *siteHost) {
 	o := monitor.StatusOptions{Data: h.data, Source: own.Source, Local: own.Local, Places: []monitor.Place{own}}
 	for _, other := range s.hosts {
 		if other != h {
-			o.Places = append(o.Places, monitor.Place{Source: incremental.Dir(s.line(h, other))})
+			o.Places = append(o.Places, monitor.Place{Source: backend.Dir(s.line(h, other))})
 		}
 	}
 	status, err := monitor.ReadStatus(context.Background(), o)
@@ -147,7 +148,7 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 	}
 	isMaster := of.Status.Role != string(node.Standby) && len(of.Status.Copies) > 0
 	hasAll := isMaster && of.Status.Copies[0].LastTID != 0 && of.Status.Copies[0].Missing == 0
-	if hasAll && !of.Status.Copies[0].Unknown && !of.Status.Run(incremental.Backups).Began.IsZero() {
+	if hasAll && !of.Status.Copies[0].Unknown && !of.Status.Run(hints.Backups).Began.IsZero() {
 		shown = append(shown, "<dd>everything</dd><dd>last run ")
 	}
 	for _, text := range shown {

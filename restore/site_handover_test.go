@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/handover"
@@ -42,7 +44,7 @@ type handing struct {
 }
 
 func (s *site) handoverOptions(from, to *siteHost) handover.Options {
-	return handover.Options{Data: from.data, Repository: from.repo, Place: incremental.Dir(s.line(from, to)),
+	return handover.Options{Data: from.data, Repository: from.repo, Place: backend.Dir(s.line(from, to)),
 		Blobs: incremental.BlobOptions{Directory: from.blobs},
 		Ship: func(context.Context) error {
 			_, err := transport.Ship(
@@ -104,11 +106,11 @@ func (s *site) tryHandOver(from, to *siteHost, how handing) {
 
 // rememberNewest is remember for a backup that a handover has made.
 func (s *site) rememberNewest(h *siteHost) {
-	log := incremental.ReadLog(h.repo)
+	log := repository.ReadLog(h.repo)
 	r, ok, err := log.NewestIncrement(context.Background(), s.newest(h).Head)
 	require.NoError(s.t, err)
 	require.True(s.t, ok)
-	s.remember(h, incremental.BackupResult{File: r.Data.File, Boundary: incremental.Boundary{Entry: r.Ref(),
+	s.remember(h, incremental.BackupResult{File: r.Data.File, Boundary: repository.Boundary{Entry: r.Ref(),
 		Boundary: r.Data.Boundary}})
 }
 
@@ -136,7 +138,7 @@ func (s *site) requireOneMaster() {
 		if st.Role != node.Promoted || st.Promotion == nil || !st.Promotion.Handover {
 			continue
 		}
-		offer, err := incremental.ReadLog(h.repo).Read(context.Background(), st.Zeros[len(st.Zeros)-1].Previous.Name)
+		offer, err := repository.ReadLog(h.repo).Read(context.Background(), st.Zeros[len(st.Zeros)-1].Previous.Name)
 		if errors.Is(err, os.ErrNotExist) {
 			continue // its repository was begun anew
 		}

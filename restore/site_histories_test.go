@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
@@ -286,7 +286,7 @@ func (s *site) tryWatch(h *siteHost) error {
 // excuse forgets that a server was started on a host if its promotion has only the last step left: it is the master.
 func (s *site) excuse(h *siteHost) {
 	if p := s.state(h).Promoting; p != nil && p.Entry != nil {
-		zero, err := incremental.ReadLog(h.repo).Read(context.Background(), p.Entry.Name)
+		zero, err := repository.ReadLog(h.repo).Read(context.Background(), p.Entry.Name)
 		h.touched = h.touched && (err != nil || zero.Ref() != p.Entry.Ref())
 	}
 }

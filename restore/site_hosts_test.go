@@ -20,7 +20,10 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/monitor"
@@ -49,7 +52,7 @@ type site struct {
 type siteHost struct {
 	name string
 	data string
-	repo incremental.Dir
+	repo backend.Dir
 	skew time.Duration // of its clock
 
 	blobs string // the directory; "": it has none
@@ -65,7 +68,7 @@ type siteHost struct {
 	// touched: a server was started on the standby's Data.fs, by mistake, and committed to it.
 	touched bool
 
-	runs map[incremental.Operation]siteRun // the last ones that have succeeded, if that is known
+	runs map[hints.Operation]siteRun // the last ones that have succeeded, if that is known
 
 	seen map[string]remembered // by what was read
 }
@@ -78,13 +81,13 @@ type siteRun struct {
 
 // hadOtherRuns notes that a handover has made runs that the site does not know.
 func (h *siteHost) hadOtherRuns() {
-	for _, of := range incremental.Remembered {
+	for _, of := range hints.Remembered {
 		h.runs[of] = siteRun{news: -1 << 32}
 	}
 }
 
 // ran notes a run of an operation that has succeeded.
-func (h *siteHost) ran(of incremental.Operation, after, before time.Time, isNews bool) {
+func (h *siteHost) ran(of hints.Operation, after, before time.Time, isNews bool) {
 	r := siteRun{after, before, h.runs[of].news}
 	if isNews {
 		r.news++
@@ -142,10 +145,10 @@ func newSite(t require.TestingT, dir string, seed uint64, names ...string) *site
 		h := &siteHost{
 			name:  name,
 			data:  filepath.Join(home, "Data.fs"),
-			repo:  incremental.Dir(filepath.Join(home, "repo")),
+			repo:  backend.Dir(filepath.Join(home, "repo")),
 			acked: map[filestorage.TID]bool{},
 			kept:  map[string][32]byte{},
-			runs:  map[incremental.Operation]siteRun{},
+			runs:  map[hints.Operation]siteRun{},
 			seen:  map[string]remembered{},
 		}
 		require.NoError(t, os.MkdirAll(string(h.repo), 0o755))
@@ -344,7 +347,7 @@ func (s *site) backup(
 	after := s.clock.Add(h.skew)
 	calmly(func() { res, err = node.Backup(context.Background(), o) })
 	if err == nil && res.Damage == nil {
-		h.ran(incremental.Backups, after, s.clock.Add(h.skew), res.Action != "none")
+		h.ran(hints.Backups, after, s.clock.Add(h.skew), res.Action != "none")
 	}
 	s.remember(h, res)
 	return res, err
@@ -357,7 +360,7 @@ func (s *site) remember(h *siteHost, res incremental.BackupResult) {
 	}
 	s.knows(h.data, res.Boundary.Boundary)
 	if res.OldFile != "" {
-		log := incremental.ReadLog(h.repo)
+		log := repository.ReadLog(h.repo)
 		r, err := log.Read(context.Background(), res.Entry.Name)
 		require.NoError(s.t, err)
 		r, err = log.Read(context.Background(), r.Previous.Name)
@@ -395,7 +398,7 @@ func (s *site) ship(from, to *siteHost, after int64, change ...func(*transport.S
 	begun := time.Now()
 	calmly(func() { res, err = transport.Ship(ctx, o) })
 	if err == nil {
-		from.ran(incremental.Shipments, begun, time.Now(), len(res[0].Increments) > 0)
+		from.ran(hints.Shipments, begun, time.Now(), len(res[0].Increments) > 0)
 	}
 	return res, err
 }

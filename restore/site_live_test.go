@@ -19,8 +19,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -126,7 +128,7 @@ func (s *site) startLive(h *siteHost) *liveRun {
 				Known: known})
 			return err
 		}
-		o.Targets = append(o.Targets, live.Target{Place: torn{incremental.Dir(line), l}, Ship: ship})
+		o.Targets = append(o.Targets, live.Target{Place: torn{backend.Dir(line), l}, Ship: ship})
 	}
 	l.turn <- struct{}{}
 	go func() { l.ended <- live.Run(l.ctx, o) }()
@@ -135,7 +137,7 @@ func (s *site) startLive(h *siteHost) *liveRun {
 
 // torn is a place of which a write that is under way when the live backup is killed changes only a part.
 type torn struct {
-	incremental.Place
+	backend.Place
 	by *liveRun
 }
 
@@ -218,7 +220,7 @@ func (l *liveRun) commit() {
 	f, err := os.Open(h.data)
 	require.NoError(s.t, err)
 	defer f.Close()
-	end, err := incremental.BoundaryOf(f, h.g.Size(), h.g.LastTID())
+	end, err := repository.BoundaryOf(f, h.g.Size(), h.g.LastTID())
 	require.NoError(s.t, err)
 	s.knows(h.data, end.Boundary)
 }

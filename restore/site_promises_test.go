@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -84,7 +84,7 @@ func (s *site) requireBlobs(h *siteHost) {
 // stored returns the transactions of the increments that a host has, stale ones and those in quarantine included.
 func (s *site) stored(h *siteHost) map[filestorage.TID]bool {
 	tids := map[filestorage.TID]bool{}
-	repo, err := incremental.Open(context.Background(), h.repo)
+	repo, err := repository.Open(context.Background(), h.repo)
 	require.NoError(s.t, err)
 	for _, inc := range s.increments(h) {
 		check := filestorage.NewChecker(inc.File, inc.Start)
@@ -98,8 +98,8 @@ func (s *site) stored(h *siteHost) map[filestorage.TID]bool {
 }
 
 // increments returns what the log of a host names, each with the name under which its data is stored now.
-func (s *site) increments(h *siteHost) []incremental.Increment {
-	repo, err := incremental.Open(context.Background(), h.repo)
+func (s *site) increments(h *siteHost) []repository.Increment {
+	repo, err := repository.Open(context.Background(), h.repo)
 	require.NoError(s.t, err)
 	past, err := repo.Past(context.Background())
 	require.NoError(s.t, err)
@@ -184,7 +184,7 @@ func (s *site) keep(h *siteHost) {
 // newest returns the newest epoch in the log of a host's repository; the zero Epoch when it has no log.
 func (s *site) newest(h *siteHost) history.Epoch {
 	return reread(s, h, "newest", func() history.Epoch {
-		sight := incremental.ReadLog(h.repo).Sight(context.Background(), history.Line{}, history.Hint{})
+		sight := repository.ReadLog(h.repo).Sight(context.Background(), history.Line{}, history.Hint{})
 		require.NoError(s.t, sight.Err)
 		if len(sight.Epochs) == 0 {
 			return history.Epoch{}

@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -52,7 +54,7 @@ func (s *site) settle() {
 
 // begunAnew gives a host an empty repository.
 func (s *site) begunAnew(h *siteHost) {
-	h.repo = incremental.Dir(string(h.repo) + "-anew")
+	h.repo = backend.Dir(string(h.repo) + "-anew")
 	h.kept = map[string][32]byte{}
 	require.NoError(s.t, os.Mkdir(string(h.repo), 0o755))
 	for _, other := range s.hosts {
@@ -94,7 +96,7 @@ func (s *site) master() (m *siteHost) {
 func (s *site) follow(m, h *siteHost) {
 	_, err := s.ship(m, h, 0)
 	if errors.Is(err, fault.Refused) && s.newest(h).Kind.Closes() {
-		_, err = s.promote(m, func(o *standby.PromoteOptions) { o.Source = incremental.Dir(s.line(m, h)) })
+		_, err = s.promote(m, func(o *standby.PromoteOptions) { o.Source = backend.Dir(s.line(m, h)) })
 		require.NoError(s.t, err, "%s is promoted in the repository of %s", m.name, h.name)
 		_, err = s.backup(m)
 		require.NoError(s.t, err)
@@ -145,7 +147,7 @@ func (s *site) finishHandovers() {
 			}
 			s.tryCancel(from, to)
 			e := s.newest(from)
-			offer, err := incremental.ReadLog(from.repo).Read(context.Background(), e.Before.Name)
+			offer, err := repository.ReadLog(from.repo).Read(context.Background(), e.Before.Name)
 			if e.Kind == history.Taken && err == nil && offer.Entry.Path == from.data {
 				o := s.handoverOptions(from, to)
 				o.Wait = time.Second

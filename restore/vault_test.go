@@ -14,7 +14,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // moment is a transaction and the Data.fs that ends with it.
@@ -80,7 +80,7 @@ func requireClean(t *testing.T, output string, also ...string) {
 
 // flaky is a repository in which reading fails.
 type flaky struct {
-	incremental.Dir
+	backend.Dir
 	file  string // whose reading fails
 	after int64  // bytes
 	from  int    // the first opening that fails, from 1

@@ -10,8 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport/placetest"
 )
@@ -58,7 +59,7 @@ func TestATargetThatNeitherAppendsNorRenamesGetsAllButTheDats(t *testing.T) {
 		want := tree(t, string(m.repo))
 		maps.DeleteFunc(want, func(name, _ string) bool { return strings.HasSuffix(name, ".dat") })
 		require.Equal(t, want, tree(t, dir))
-		_, err = incremental.Verify(t.Context(), backend.Dir(dir), incremental.VerifyOptions{})
+		_, err = verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
 		require.NoError(t, err)
 		m.backup()
 	}
@@ -71,7 +72,7 @@ func TestAChainOfRepozoKeepsItsDatOnATargetThatDoesNotAppend(t *testing.T) {
 	m.now = old.now
 	m.backup()
 	chain := tree(t, string(old.repo))
-	maps.DeleteFunc(chain, func(name, _ string) bool { return !incremental.IsOfIncrement(name) })
+	maps.DeleteFunc(chain, func(name, _ string) bool { return !repository.IsOfIncrement(name) })
 	require.Len(t, chain, 3, "a full, a delta and their .dat")
 	for name, content := range chain {
 		require.NoError(t, os.WriteFile(m.repo.Path(name), []byte(content), 0o644))

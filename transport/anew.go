@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -36,7 +36,7 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 		return err
 	}
 	s.isNew = len(entries) == 0
-	err = incremental.CheckUnlogged(ctx, s.Repository, s.where, entries)
+	err = repository.CheckUnlogged(ctx, s.Repository, s.where, entries)
 	if s.Anew && errors.Is(err, fault.Diverged) {
 		return s.beginAnew(ctx)
 	}
@@ -58,7 +58,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, from := range incremental.HistoryDirs() {
+	for _, from := range repository.HistoryDirs() {
 		entries, err := s.target.List(ctx, from)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -68,7 +68,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 		}
 		for _, e := range entries {
 			name := e.Name()
-			if from == "" && !incremental.IsOfIncrement(name) || strings.HasSuffix(name, durable.TempSuffix) {
+			if from == "" && !repository.IsOfIncrement(name) || strings.HasSuffix(name, durable.TempSuffix) {
 				continue
 			}
 			name = path.Join(from, name)
@@ -79,7 +79,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 			crashpoint.At(ctx, "in quarantine")
 		}
 	}
-	s.log = incremental.Log(s.target)
+	s.log = repository.Log(s.target)
 	s.Log.Warn("the target is begun anew: all that it held is in quarantine", "target", s.where, "directory", dir)
 	return nil
 }
@@ -95,7 +95,7 @@ func (s *shipment) checkQuarantine() error {
 // quarantineDir returns the name of a directory that the target does not have.
 func (s *shipment) quarantineDir(ctx context.Context) (string, error) {
 	for now := time.Now(); ; now = now.Add(time.Second) {
-		dir := incremental.QuarantineDir(now)
+		dir := repository.QuarantineDir(now)
 		if _, err := s.target.List(ctx, dir); err != nil {
 			if errors.Is(err, fs.ErrNotExist) {
 				err = nil

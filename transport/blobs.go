@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -21,7 +21,7 @@ func (s *shipment) sendEarly(ctx context.Context) {
 	s.early()
 	full, err := s.own.Read(ctx, s.from.Chain)
 	if err == nil {
-		_, err = incremental.IncrementOf(full)
+		_, err = repository.IncrementOf(full)
 	}
 	if err != nil { // the judge leads to the reason
 		return
@@ -39,13 +39,13 @@ func (s *shipment) sendEarly(ctx context.Context) {
 // sendBlobs sends the blobs that the increments of a batch list, before any of the lists gets its name. A run that
 // dies leaves whole blobs, which the next one finds, and unfinished files, which it writes anew or resumes.
 func (s *shipment) sendBlobs(ctx context.Context, batch []history.Record) error {
-	var lists []incremental.Increment
+	var lists []repository.Increment
 	count, size := int64(0), int64(0)
 	for _, r := range batch {
 		if r.Data == nil || r.Data.Blobs == nil {
 			continue
 		}
-		inc, _ := incremental.IncrementOf(r) // it was checked
+		inc, _ := repository.IncrementOf(r) // it was checked
 		lists = append(lists, inc)
 		count += r.Data.Blobs.Count
 		size += r.Data.Blobs.Bytes
@@ -59,7 +59,7 @@ func (s *shipment) sendBlobs(ctx context.Context, batch []history.Record) error 
 	}
 	var done atomic.Int64
 	what := fault.Count(count, "blob")
-	err = s.target.PutBlobs(ctx, blob.InStore(blob.Without(incremental.AllBlobs(ctx, s.Repository, lists), there)),
+	err = s.target.PutBlobs(ctx, blob.InStore(blob.Without(repository.AllBlobs(ctx, s.Repository, lists), there)),
 		s.Repository, func(bytes int64) {
 			s.report(what, min(done.Add(bytes), size), size)
 		})
@@ -79,12 +79,12 @@ func (s *shipment) blobsThere(ctx context.Context, r history.Record) (iter.Seq2[
 	if _, err := s.target.List(ctx, path.Dir(blob.Store.Temp())); errors.Is(err, fs.ErrNotExist) {
 		return blob.Each(nil), nil // one question, and not one for each directory of a new store
 	}
-	inc, err := incremental.IncrementOf(r)
+	inc, err := repository.IncrementOf(r)
 	if err != nil {
 		return nil, err
 	}
-	list := blob.InStore(incremental.Blobs(ctx, s.Repository, inc))
-	lacking, _, err := incremental.FindLackingBlobs(ctx, s.target, nil, list, int(r.Data.Blobs.Count),
+	list := blob.InStore(repository.Blobs(ctx, s.Repository, inc))
+	lacking, _, err := repository.FindLackingBlobs(ctx, s.target, nil, list, int(r.Data.Blobs.Count),
 		func(blob.ID, error) {})
 	if err != nil {
 		return nil, err

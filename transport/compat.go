@@ -3,7 +3,7 @@ package transport
 import (
 	"cmp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/plain"
 	"zodbrepl/transport/ssh"
 )
@@ -12,7 +12,7 @@ import (
 
 // Open is [OpenWith] with the options of package ssh, which apply to directories, too: Patience is Options.Timeout,
 // and Timing.Flush is Options.WriteTimeout.
-func Open(where string, o ssh.Options) (incremental.Place, error) {
+func Open(where string, o ssh.Options) (backend.Place, error) {
 	return OpenWith(where, Options{}.or(o))
 }
 

@@ -9,7 +9,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport/ssh"
@@ -17,7 +20,7 @@ import (
 
 // ContinueOptions name a repository without a log, and the targets that may hold its history.
 type ContinueOptions struct {
-	Repository incremental.Dir
+	Repository backend.Dir
 	Data       string // path of Data.fs
 	Targets    []string
 	Connect    Options      // for opening the targets
@@ -41,8 +44,8 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 	}
 	o.Connect = o.Connect.or(o.Options)
 	o.Connect.Log = o.Log
-	own := incremental.ReadLog(o.Repository).Sight(ctx, history.Line{},
-		incremental.ReadHint(ctx, o.Repository, sourceHint).Log)
+	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{},
+		hints.Read(ctx, o.Repository, sourceHint).Log)
 	if own.Err != nil || len(own.Epochs) > 0 {
 		return "", own.Err
 	}
@@ -91,7 +94,7 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 // backup is a full: the state of a promoted node knows its epoch, whatever part of the log is there. begun reports
 // whether any is.
 func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, err error) {
-	_, failed := Ship(ctx, ShipOptions{Repository: incremental.Dir(from), Targets: []string{o.Repository.String()},
+	_, failed := Ship(ctx, ShipOptions{Repository: backend.Dir(from), Targets: []string{o.Repository.String()},
 		Connect: o.Connect, Log: o.Log})
 	if ctx.Err() != nil {
 		return false, ctx.Err()
@@ -103,7 +106,7 @@ func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, er
 	}
 	o.Log.Warn("the newest chain of a target could not be copied: the next backup is a full", "repository",
 		o.Repository, "target", from, "err", failed)
-	own := incremental.ReadLog(o.Repository).Sight(ctx, history.Line{}, history.Hint{})
+	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, history.Hint{})
 	return len(own.Epochs) > 0, own.Err
 }
 
@@ -148,7 +151,7 @@ func readPast(ctx context.Context, o ContinueOptions, where string, f *filestora
 	if err := mustBeMounted(ctx, target, where, o.Connect); err != nil {
 		return nil, err
 	}
-	log := incremental.ReadLog(target)
+	log := repository.ReadLog(target)
 	p := &past{where: where, sight: log.Sight(ctx, history.Line{}, history.Hint{})}
 	if p.sight.Err != nil {
 		return nil, p.sight.Err
@@ -191,7 +194,7 @@ func readPast(ctx context.Context, o ContinueOptions, where string, f *filestora
 // the same last transactions. A file that lacks the newest ones, as that of a stale master, has an older boundary.
 func (p *past) compare(ctx context.Context, f *filestorage.File, newest, full history.Record, zeros history.Zeros) (
 	bool, error) {
-	if holds, err := (incremental.Boundary{Boundary: newest.Data.Boundary}).Holds(f); err != nil || holds {
+	if holds, err := (repository.Boundary{Boundary: newest.Data.Boundary}).Holds(f); err != nil || holds {
 		return holds, err
 	}
 	older := map[filestorage.TID]bool{full.Data.LastTID: true}

@@ -7,8 +7,9 @@ import (
 	"os"
 	"slices"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -20,7 +21,7 @@ import (
 //	"renamed"   the log; perhaps continued.tmp, empty
 func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 	repo := o.Repository
-	lock, err := incremental.LockRepository(repo)
+	lock, err := repository.Lock(repo)
 	if err != nil {
 		return err
 	}
@@ -29,15 +30,15 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 	if err != nil {
 		return err
 	}
-	temp := incremental.Dir(repo.Path("continued" + durable.TempSuffix))
+	temp := backend.Dir(repo.Path("continued" + durable.TempSuffix))
 	if err := makeLike(string(temp), string(repo)); err != nil {
 		return err
 	}
 	defer os.RemoveAll(string(temp))
-	log := incremental.Log(temp)
+	log := repository.Log(temp)
 	for i, e := range entries {
 		if i > 0 && e.Number > 0 && entries[i-1].Next() != e.Name {
-			if err := incremental.MarkHole(ctx, temp, entries[i-1].Name); err != nil {
+			if err := repository.MarkHole(ctx, temp, entries[i-1].Name); err != nil {
 				return err
 			}
 		}
@@ -77,8 +78,8 @@ func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*hi
 	}
 	target = crashpoint.Wrap(ctx, target)
 	defer target.Close()
-	log, names := incremental.ReadLog(target), from.needed
-	if slices.ContainsFunc(files, func(e fs.DirEntry) bool { return incremental.IsOfIncrement(e.Name()) }) {
+	log, names := repository.ReadLog(target), from.needed
+	if slices.ContainsFunc(files, func(e fs.DirEntry) bool { return repository.IsOfIncrement(e.Name()) }) {
 		listing, err := log.Listing(ctx)
 		if err != nil {
 			return nil, nil, err

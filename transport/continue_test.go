@@ -8,14 +8,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
 
 // lose begins a new, empty repository.
-func (m *master) lose() { m.repo = incremental.Dir(m.t.TempDir()) }
+func (m *master) lose() { m.repo = backend.Dir(m.t.TempDir()) }
 
 func (m *master) continuing(targets ...string) ContinueOptions {
 	return ContinueOptions{Repository: m.repo, Data: m.g.Path(), Targets: targets}
@@ -49,7 +52,7 @@ func TestALostRepositoryIsContinued(t *testing.T) {
 			require.Equal(t, "full", m.backup().Action)
 			require.Equal(t, "delta", m.backup().Action)
 			require.Len(t, m.ship(m.target)[0].Increments, 2)
-			require.Len(t, increments(t, incremental.Dir(m.target)), len(before)+2)
+			require.Len(t, increments(t, backend.Dir(m.target)), len(before)+2)
 			usable(t, m.target)
 			usable(t, string(m.repo))
 			m.ship(t.TempDir())
@@ -210,7 +213,7 @@ func TestANewMasterIsBackedUpWhateverHappensToItsOldChain(t *testing.T) {
 	}
 	for _, which := range []int{0, 1} {
 		m, o := begin()
-		file := incremental.Dir(o.Targets[0]).Path(published(increments(t, incremental.Dir(o.Targets[0])))[which])
+		file := backend.Dir(o.Targets[0]).Path(published(increments(t, backend.Dir(o.Targets[0])))[which])
 		require.NoError(t, os.Remove(file))
 		requireGoesOn(m, o)
 	}
@@ -259,11 +262,11 @@ func TestARepositoryThatLostItsLogKeepsItsMoments(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, dir, from)
 			require.Equal(t, c.action, m.backup().Action)
-			_, err = incremental.Prune(t.Context(), m.repo, incremental.PruneOptions{Local: m.repo,
-				Keep: incremental.Keep{Last: 10}})
+			_, err = retention.Prune(t.Context(), m.repo, retention.Options{Local: m.repo,
+				Keep: retention.Keep{Last: 10}})
 			require.NoError(t, err)
 			usable(t, string(m.repo))
-			repo, err := incremental.Open(t.Context(), m.repo)
+			repo, err := repository.Open(t.Context(), m.repo)
 			require.NoError(t, err)
 			chains, _, err := repo.Chains(t.Context())
 			require.NoError(t, err)
@@ -297,7 +300,7 @@ func TestAContinuationThatDiesIsRepeated(t *testing.T) {
 					}
 				}), m.continuing(dir))
 			}()
-			listing, err := incremental.ReadLog(m.repo).Listing(t.Context())
+			listing, err := repository.ReadLog(m.repo).Listing(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, at == "renamed", len(listing.Entries) > 0)
 			_, err = Continue(t.Context(), m.continuing(dir))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/transport"
 	"zodbrepl/transport/placetest"
 )
@@ -25,7 +25,7 @@ func TestDirectoryPlaceWithARateLimit(t *testing.T) {
 
 func directory(t *testing.T, o transport.Options) placetest.Place {
 	dir := t.TempDir()
-	open := func(name string) incremental.Place {
+	open := func(name string) backend.Place {
 		place, err := transport.OpenWith(filepath.Join(dir, name), o)
 		require.NoError(t, err)
 		return place

@@ -10,14 +10,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
 
 // counting counts what a run costs on the line to a target.
 type counting struct {
-	incremental.Place
+	backend.Place
 	calls, lists atomic.Int64
 	stores       atomic.Int64 // lists of directories of blobs
 	bytes        atomic.Int64
@@ -55,7 +54,7 @@ func (r countedReader) Read(p []byte) (int, error) {
 }
 
 func (c *counting) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
-	progress incremental.Progress) (int64, error) {
+	progress backend.Progress) (int64, error) {
 	c.calls.Add(1)
 	sent, err := c.Place.Put(ctx, name, content, size, progress)
 	c.bytes.Add(sent)
@@ -98,7 +97,7 @@ func (c *counting) Remove(ctx context.Context, names ...string) error {
 func (m *master) cost(dir string) *counting {
 	m.t.Helper()
 	c := &counting{}
-	_, err := Ship(withPlace(m.t.Context(), func(p incremental.Place) incremental.Place { c.Place = p; return c }),
+	_, err := Ship(withPlace(m.t.Context(), func(p backend.Place) backend.Place { c.Place = p; return c }),
 		m.to(dir))
 	require.NoError(m.t, err)
 	return c

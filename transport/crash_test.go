@@ -9,8 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -101,12 +102,12 @@ func TestTheWholeHistoryHasTheChainsOfRepozo(t *testing.T) {
 // holds nothing yet.
 func usable(t *testing.T, dir string) {
 	t.Helper()
-	for _, inc := range increments(t, incremental.Dir(dir)) {
+	for _, inc := range increments(t, backend.Dir(dir)) {
 		for _, f := range (&shipment{}).filesOf(*inc.Entry) {
-			require.NoError(t, f.check(t.Context(), incremental.Dir(dir)), "an entry is there before its data")
+			require.NoError(t, f.check(t.Context(), backend.Dir(dir)), "an entry is there before its data")
 		}
 	}
-	res, err := incremental.Verify(t.Context(), incremental.Dir(dir), incremental.VerifyOptions{})
+	res, err := verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
 	if len(res.Chains) == 0 {
 		require.ErrorIs(t, err, fault.Gap)
 		require.Empty(t, res.Problems)
@@ -155,7 +156,7 @@ func TestAHalfThatAPowerFailureSpoiltIsNotTrusted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m.t = t
-			dir := incremental.Dir(t.TempDir())
+			dir := backend.Dir(t.TempDir())
 			temp := ""
 			f := &faulty{how: inTheMiddle, then: errDead}
 			f.before = func(call string) {

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // The .dat of a chain is repozo's list of its increments. Nothing of ours is judged by it, so it is brought up to
@@ -73,7 +73,7 @@ func (s *shipment) completeDat(ctx context.Context) error {
 	if err != nil || !ok { // the repository has only a part of the chain
 		return err
 	}
-	name := string(incremental.StampOf(full.Data.File)) + ".dat"
+	name := string(repository.StampOf(full.Data.File)) + ".dat"
 	own, err := s.readDat(ctx, name)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (s *shipment) completeDat(ctx context.Context) error {
 		lines.WriteString(datLine(r.Data))
 	}
 	if sent {
-		err = incremental.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines.String())))
+		err = backend.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines.String())))
 	} else {
 		err = s.extendDat(ctx, name, before, lines.String())
 	}
@@ -107,18 +107,18 @@ func (s *shipment) completeDat(ctx context.Context) error {
 func (s *shipment) extendDat(ctx context.Context, name string, before []byte, lines string) error {
 	if s.canAppend() {
 		err := s.target.Extend(ctx, name, int64(len(before)), []byte(lines))
-		if !errors.Is(err, incremental.ErrShort) && !errors.Is(err, fs.ErrPermission) {
+		if !errors.Is(err, backend.ErrShort) && !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 	}
-	return incremental.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines)))
+	return backend.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines)))
 }
 
 func (s *shipment) canAppend() bool { return backend.AbilitiesOf(s.target).Has(backend.CanAppend) }
 
 // readDat returns the content of a .dat of the repository, none when it has none.
 func (s *shipment) readDat(ctx context.Context, name string) ([]byte, error) {
-	b, err := incremental.ReadSmall(ctx, s.Repository, name, incremental.MaxDat)
+	b, err := backend.ReadSmall(ctx, s.Repository, name, repository.MaxDat)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

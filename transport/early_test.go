@@ -17,7 +17,7 @@ import (
 
 // together is a place whose names are created only when all blobs are there, or not at all.
 type together struct {
-	incremental.Place
+	backend.Place
 	sent    sync.Once
 	arrived chan struct{} // closed when the first blobs are there
 	refuses error         // the answer to a creation; the blobs never arrive then
@@ -25,7 +25,7 @@ type together struct {
 
 func (p *together) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
-func (p *together) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from incremental.Dir,
+func (p *together) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from backend.Dir,
 	progress func(int64)) error {
 	if p.refuses != nil {
 		<-ctx.Done()
@@ -55,9 +55,9 @@ func TestTheBlobsOfANewTargetDoNotWaitForItsLog(t *testing.T) {
 		o.Data = fixturetest.Copy(t, "blobs.fs")
 		o.Blobs.Directory = fixturetest.Copy(t, "blobs")
 	})
-	for _, refuses := range []error{nil, incremental.ErrNotExclusive} {
+	for _, refuses := range []error{nil, backend.ErrNotExclusive} {
 		dir := t.TempDir()
-		ctx := withPlace(t.Context(), func(p incremental.Place) incremental.Place {
+		ctx := withPlace(t.Context(), func(p backend.Place) backend.Place {
 			return &together{Place: p, arrived: make(chan struct{}), refuses: refuses}
 		})
 		_, err := Ship(ctx, m.to(dir))

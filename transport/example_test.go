@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/transport"
 )
 
@@ -26,7 +27,7 @@ func ExampleOpenWith() {
 		return
 	}
 	defer place.Close()
-	err = incremental.WriteFile(context.Background(), place, "note", []byte("text"))
+	err = backend.WriteFile(context.Background(), place, "note", []byte("text"))
 	entries, _ := place.List(context.Background(), "")
 	fmt.Println(len(entries), entries[0].Name(), err)
 	// Output: 1 note <nil>
@@ -49,7 +50,7 @@ func ExampleShip() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	repository, target := incremental.Dir(filepath.Join(dir, "repository")), filepath.Join(dir, "mount")
+	repository, target := backend.Dir(filepath.Join(dir, "repository")), filepath.Join(dir, "mount")
 	for _, d := range []string{string(repository), target} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			panic(err)

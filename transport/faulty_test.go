@@ -11,13 +11,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 )
 
 // faulty passes calls on to a target, records those that change it, and fails one of them.
 type faulty struct {
-	incremental.Place
+	backend.Place
 	at    int    // number of the call that fails, from 1; 0: none
 	how   moment // how it fails
 	then  error  // what it fails with
@@ -33,7 +32,7 @@ func (f *faulty) Abilities() backend.Abilities { return backend.AbilitiesOf(f.Pl
 
 // under returns a context in which Ship has the faults between itself and its target.
 func (f *faulty) under(ctx context.Context) context.Context {
-	return withPlace(ctx, func(p incremental.Place) incremental.Place { f.Place = p; return f })
+	return withPlace(ctx, func(p backend.Place) backend.Place { f.Place = p; return f })
 }
 
 type moment int
@@ -96,7 +95,7 @@ func (f *faulty) Open(ctx context.Context, name string) (r io.ReadCloser, err er
 }
 
 func (f *faulty) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
-	progress incremental.Progress) (sent int64, err error) {
+	progress backend.Progress) (sent int64, err error) {
 	fails, err := f.call("put " + name)
 	if err != nil {
 		return 0, err

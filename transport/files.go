@@ -11,8 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -23,7 +25,7 @@ type file struct {
 	size  int64  // of a data file; 0 for others, which are not counted
 	entry []byte // the content of an entry; nil for a file of the repository
 	// check returns nil when a place has the file, whole, and an error of kind fault.Corrupt for other content.
-	check func(context.Context, incremental.Source) error
+	check func(context.Context, backend.Source) error
 
 	ours          bool // the target has it: an earlier run has published it
 	sent, resumed int64
@@ -47,11 +49,11 @@ func (s *shipment) filesOf(r history.Record) (files []*file) {
 	if r.Data == nil {
 		return nil
 	}
-	inc, _ := incremental.IncrementOf(r) // gather has checked it
+	inc, _ := repository.IncrementOf(r) // gather has checked it
 	if list := r.Data.Blobs; list != nil {
 		f := s.named(list.File, list.SHA256)
-		f.check = func(ctx context.Context, src incremental.Source) error {
-			return incremental.CheckBlobs(ctx, src, inc)
+		f.check = func(ctx context.Context, src backend.Source) error {
+			return repository.CheckBlobs(ctx, src, inc)
 		}
 		files = append(files, f)
 	}
@@ -60,7 +62,7 @@ func (s *shipment) filesOf(r history.Record) (files []*file) {
 	}
 	f := s.named(r.Data.File, r.Data.StoredSHA256)
 	f.size = r.Data.StoredSize
-	f.check = func(ctx context.Context, src incremental.Source) error {
+	f.check = func(ctx context.Context, src backend.Source) error {
 		return inc.VerifyStored(ctx, src)
 	}
 	return append(files, f)
@@ -148,7 +150,7 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 	if err != nil {
 		return err
 	}
-	var progress incremental.Progress
+	var progress backend.Progress
 	if alone && f.size > 0 {
 		progress = func(done, total int64) { s.report(f.name, done, total) }
 	}
@@ -166,7 +168,7 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 func (s *shipment) publish(ctx context.Context, f *file) error {
 	for !f.ours {
 		err := s.target.Publish(ctx, f.temp, f.name)
-		if !errors.Is(err, incremental.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
+		if !errors.Is(err, backend.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		ours, other, herr := s.has(ctx, f)
@@ -228,7 +230,7 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 			Remedy("make a full, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	note := "taken-" + hashOf(s.where+"/"+f.name)
-	h := incremental.ReadHint(ctx, s.Repository, note)
+	h := hints.Read(ctx, s.Repository, note)
 	if h.Seen.IsZero() || time.Since(h.Seen) < 0 { // or the clock was ahead
 		h.Seen = time.Now().UTC()
 		remember(ctx, s.ShipOptions, note, h)
@@ -244,7 +246,7 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 	if err := s.Repository.Remove(ctx, "hints/"+note); err != nil {
 		return err
 	}
-	to, err := incremental.Quarantine(ctx, s.target, f.name)
+	to, err := repository.Quarantine(ctx, s.target, f.name)
 	s.Log.Warn("a file on the target has the name of an increment, and no entry names it: it is in quarantine",
 		"target", s.where, "increment", to, "err", other)
 	return err

@@ -11,7 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 )
 
@@ -85,7 +88,7 @@ func TestAPromotionInTheTargetsStopsTheFormerMaster(t *testing.T) {
 		require.NotContains(t, r.Error, "recorded")
 		require.Zero(t, r.Sent)
 	}
-	listing, err := incremental.ReadLog(m.repo).Listing(t.Context())
+	listing, err := repository.ReadLog(m.repo).Listing(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []history.Name{{Epoch: 1}, {Epoch: 1, Number: 1}, {Epoch: 1, Number: 2}, {Epoch: 1, Number: 3},
 		{Epoch: 2}}, listing.Entries)
@@ -104,7 +107,7 @@ func TestAPromotionThatCannotBeRecordedIsStillARefusal(t *testing.T) {
 	other := m.twin()
 	other.promote()
 	other.ship(dir)
-	lock, err := incremental.LockRepository(m.repo)
+	lock, err := repository.Lock(m.repo)
 	require.NoError(t, err)
 	err = m.refuses(dir, fault.Refused)
 	require.ErrorContains(t, err, "could not be recorded")
@@ -121,9 +124,9 @@ func TestARunThatDiesBetweenTheEndAndTheNextEpochIsCompleted(t *testing.T) {
 	other := m.twin()
 	promoted := other.promote()
 	other.ship(dir)
-	m.add(closing(incremental.Log(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), promoted.Entry))
+	m.add(closing(repository.Log(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), promoted.Entry))
 	m.refuses(dir, fault.Refused)
-	r, err := incremental.ReadLog(m.repo).Read(t.Context(), promoted.Name)
+	r, err := repository.ReadLog(m.repo).Read(t.Context(), promoted.Name)
 	require.NoError(t, err)
 	require.Equal(t, promoted.Ref(), r.Ref())
 }
@@ -156,7 +159,7 @@ func TestTheIncrementsOfAStaleMasterAreInQuarantine(t *testing.T) {
 			for _, inc := range other.increments() {
 				require.Equal(t, tree(t, string(other.repo))[inc.File], after[inc.File])
 			}
-			_, err := incremental.Verify(t.Context(), incremental.Dir(dir), incremental.VerifyOptions{})
+			_, err := verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
 			require.NoError(t, err)
 			m.backup()
 			require.Equal(t, 3, fault.ExitCode(m.refuses(dir, fault.Refused)))
@@ -171,7 +174,7 @@ func TestTheIncrementsOfAStaleMasterAreInQuarantine(t *testing.T) {
 func TestAFullThatArrivesBehindTheEndOfAnEpochIsFollowedByAnEnd(t *testing.T) {
 	for name, had := range map[string]int{"in a new target": 0, "in one that was behind": 1} {
 		t.Run(name, func(t *testing.T) {
-			m, dir := newMaster(t), incremental.Dir(t.TempDir())
+			m, dir := newMaster(t), backend.Dir(t.TempDir())
 			m.backup()
 			other := m.twin()
 			if had > 0 {
@@ -200,7 +203,7 @@ func TestAFullThatArrivesBehindTheEndOfAnEpochIsFollowedByAnEnd(t *testing.T) {
 			o.All = false
 			_, err := Ship(f.under(t.Context()), o)
 			require.NoError(t, err)
-			r, err := incremental.ReadLog(dir).Read(t.Context(), late.Entry.Next())
+			r, err := repository.ReadLog(dir).Read(t.Context(), late.Entry.Next())
 			require.NoError(t, err)
 			require.Equal(t, history.Closed, r.Kind)
 			m.refuses(string(dir), fault.Refused)
@@ -230,7 +233,7 @@ func TestTheOutcomeOfAnOfferIsCopied(t *testing.T) {
 			offer := m.offer()
 			m.ship(successor, third)
 			there := *m
-			there.repo = incremental.Dir(successor)
+			there.repo = backend.Dir(successor)
 			at := offer.Ref()
 			e := *offer.Entry
 			e.Kind, e.Offer, e.Name, e.Previous = kind, nil, at.Next(), &at
@@ -242,7 +245,7 @@ func TestTheOutcomeOfAnOfferIsCopied(t *testing.T) {
 			m.ship(third)
 			m.ship(successor, third) // nothing is left to do
 			for _, dir := range []string{string(m.repo), third} {
-				r, err := incremental.ReadLog(incremental.Dir(dir)).Read(t.Context(), outcome.Name)
+				r, err := repository.ReadLog(backend.Dir(dir)).Read(t.Context(), outcome.Name)
 				require.NoError(t, err)
 				require.Equal(t, outcome.Ref(), r.Ref())
 			}
@@ -263,12 +266,12 @@ func TestAnOutcomeThatTheRepositoryContradictsEndsTheRun(t *testing.T) {
 	offer := m.offer()
 	m.ship(dir)
 	there := *m
-	there.repo = incremental.Dir(dir)
+	there.repo = backend.Dir(dir)
 	there.withdraw(offer)
 	e := *offer.Entry
 	e.Promotion = &history.Promotion{ID: uuid.NewString()}
 	e.Offer = nil
-	m.add(closing(incremental.Log(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), &e))
+	m.add(closing(repository.Log(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), &e))
 	_, err := Ship(t.Context(), m.to(dir))
 	require.ErrorIs(t, err, fault.Busy)
 	require.NotEmpty(t, fault.Next(err))
@@ -279,7 +282,7 @@ func TestARelaySendsWhatItHas(t *testing.T) {
 	m := standard(t)
 	m.writtenBy("bms1", 1)
 	relay, third := *m, t.TempDir()
-	relay.repo = incremental.Dir(t.TempDir())
+	relay.repo = backend.Dir(t.TempDir())
 	m.ship(string(relay.repo))
 	relay.ship(third)
 	relay.same(third)
@@ -296,9 +299,9 @@ func TestALostRepositoryIsFilledFromATarget(t *testing.T) {
 	m, dir := standard(t), t.TempDir()
 	m.ship(dir)
 	lost := tree(t, string(m.repo))
-	m.repo = incremental.Dir(t.TempDir())
+	m.repo = backend.Dir(t.TempDir())
 	from := *m
-	from.repo = incremental.Dir(dir)
+	from.repo = backend.Dir(dir)
 	from.ship(string(m.repo))
 	require.Equal(t, lost, tree(t, string(m.repo)))
 	require.Equal(t, "delta", m.backup().Action)
@@ -312,18 +315,18 @@ func TestARepositoryThatWentBackIsFilledFromATarget(t *testing.T) {
 	require.NoError(t, os.CopyFS(before, os.DirFS(string(m.repo))))
 	m.backup()
 	m.ship(dir)
-	m.repo = incremental.Dir(before)
+	m.repo = backend.Dir(before)
 	m.backup()
 	m.refuses(dir, fault.Diverged)
 	from := *m
-	from.repo = incremental.Dir(dir)
+	from.repo = backend.Dir(dir)
 	o := from.to(before)
 	o.All, o.Anew = true, true
 	_, err := Ship(t.Context(), o)
 	require.NoError(t, err)
 	require.Equal(t, "delta", m.backup().Action)
 	m.ship(dir)
-	require.Equal(t, published(m.increments()), published(increments(t, incremental.Dir(dir))))
+	require.Equal(t, published(m.increments()), published(increments(t, backend.Dir(dir))))
 }
 
 func TestATargetThatHoldsAnotherHistoryIsBegunAnewWhenAsked(t *testing.T) {
@@ -411,7 +414,7 @@ func TestATargetThatIsBegunAnewIsNeverAHalf(t *testing.T) {
 		m.refuses(dir, fault.Diverged)
 		_, err = Ship(t.Context(), o)
 		require.NoError(t, err)
-		require.Equal(t, published(m.increments()), published(increments(t, incremental.Dir(dir))))
+		require.Equal(t, published(m.increments()), published(increments(t, backend.Dir(dir))))
 	}
 }
 
@@ -471,7 +474,7 @@ func TestAStaleBranchNeverTakesThePlaceOfAPromotion(t *testing.T) {
 			require.Equal(t, own["log/00001-0000000003"], tree(t, string(m.repo))["log/00001-0000000003"])
 		}
 		back := m.to(string(m.repo))
-		back.Repository, back.All = incremental.Dir(dir), true
+		back.Repository, back.All = backend.Dir(dir), true
 		_, err := Ship(t.Context(), back)
 		require.ErrorIs(t, err, fault.Diverged)
 		back.Anew = true
@@ -492,15 +495,15 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	behind.Boundary, behind.Lineage = m.increments()[0].Boundary(), m.increments()[0].Entry.Lineage
 	behind.Condition = "behind"
 	foreign.Node, foreign.Condition, foreign.Message = uuid.NewString(), "gap", "a piece is missing"
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, behind))
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, foreign))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, behind))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, foreign))
 	own, entry := someStatus(), m.increments()[0].Entry
 	own.Node, own.Host, own.Data = uuid.NewString(), entry.Host, entry.Path
 	own.Role, own.Condition = "promoted", "promoted"
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, own))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, own))
 	former := own
 	former.Node, former.Host = uuid.NewString(), "bms3"
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, former))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, former))
 	bad := "standby/" + uuid.NewString()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, bad), []byte("{nonsense"), 0o644))
 	require.Empty(t, m.ship(dir)[0].Standbys, "nothing was shipped, and they were looked at just now")
@@ -510,7 +513,7 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	o.Log = log
 	res, err := Ship(t.Context(), o)
 	require.NoError(t, err)
-	require.ElementsMatch(t, []incremental.StandbyStatus{behind, foreign, own, former}, res[0].Standbys)
+	require.ElementsMatch(t, []repository.StandbyStatus{behind, foreign, own, former}, res[0].Standbys)
 	require.NotContains(t, said.String(), own.Node, "the master is no standby")
 	require.Contains(t, said.String(), bad)
 	require.Contains(t, said.String(), "the former master does not follow yet")
@@ -532,16 +535,16 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	require.Contains(t, out, "a standby lags")
 	behind.Condition = "current"
 	behind.Boundary = m.increments()[3].Boundary()
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, behind))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, behind))
 	former.Role, former.Condition = "standby", "behind" // it has rejoined, and watch does not run yet
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, former))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, former))
 	out = again()
 	require.NotContains(t, out, "a standby lags")
 	require.Equal(t, 1, strings.Count(out, "a standby follows again"), out)
 	behind.Boundary = m.increments()[4].Boundary()
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, behind))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, behind))
 	foreign.Condition = "damage"
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, foreign))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, foreign))
 	out = again()
 	require.Equal(t, 1, strings.Count(out, "level=WARN"), out)
 	require.Contains(t, out, "remove standby/"+foreign.Node+" there")
@@ -553,7 +556,7 @@ func TestStandbyStatusesAreReadFromTimeToTime(t *testing.T) {
 	m.ship(dir)
 	target, err := OpenWith(dir, Options{})
 	require.NoError(t, err)
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, someStatus()))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, someStatus()))
 	m.later(seenEvery)
 	require.Len(t, m.ship(dir)[0].Standbys, 1)
 	require.Empty(t, m.ship(dir)[0].Standbys)
@@ -578,7 +581,7 @@ func TestAnEntryOfTheFutureDoesNotMakeAStandbyLate(t *testing.T) {
 	ship()
 	target, err := OpenWith(dir, Options{})
 	require.NoError(t, err)
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, standby))
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, standby))
 	made := m.now
 	at := func(now time.Time) func(*incremental.BackupOptions) {
 		return func(o *incremental.BackupOptions) { o.Now = func() time.Time { return now } }

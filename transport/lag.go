@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/problem"
 )
 
@@ -36,7 +36,7 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 	if !s.Statuses && len(s.res.Increments) == 0 && time.Since(s.hint.Seen).Abs() < seenEvery {
 		return nil
 	}
-	statuses, problems, err := incremental.ReadStandbyStatuses(ctx, s.target)
+	statuses, problems, err := repository.ReadStandbyStatuses(ctx, s.target)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 }
 
 // warnOf warns of a standby that does not follow, or lags too long: once, as it may never come back.
-func (s *shipment) warnOf(ctx context.Context, a incremental.StandbyStatus, l Lag) {
+func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag) {
 	file := "standby/" + a.Node
 	over := "if this standby is no more, remove " + file + " there"
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
@@ -96,7 +96,7 @@ func (s *shipment) warnOf(ctx context.Context, a incremental.StandbyStatus, l La
 
 // lag compares a standby status with the target as it was when the run began. A standby that has applied nothing
 // lacks the newest chain.
-func (s *shipment) lag(ctx context.Context, a incremental.StandbyStatus) (Lag, error) {
+func (s *shipment) lag(ctx context.Context, a repository.StandbyStatus) (Lag, error) {
 	l := Lag{Host: a.Host, Data: a.Data}
 	if s.before == (history.Ref{}) {
 		return l, nil

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/problem"
 )
@@ -62,8 +63,8 @@ func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirE
 	}
 	for name, written := range temps {
 		ours := strings.HasSuffix(name, "."+s.source()+durable.TempSuffix)
-		old := (dir == history.Dir || incremental.StampOf(name) != "") && newest.Sub(written) > staleAfter
-		if !ours && !old && !incremental.IsCreateTemp(name) {
+		old := (dir == history.Dir || repository.StampOf(name) != "") && newest.Sub(written) > staleAfter
+		if !ours && !old && !backend.IsCreateTemp(name) {
 			continue // perhaps of another host that is shipping
 		}
 		if dir != "" {

@@ -12,20 +12,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 )
 
 // keeping is a place that fails to remove the temporary files of creations.
 type keeping struct {
-	incremental.Place
+	backend.Place
 	err error
 }
 
 func (p keeping) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 func (p keeping) Remove(ctx context.Context, names ...string) error {
-	if incremental.IsCreateTemp(names[0]) {
+	if backend.IsCreateTemp(names[0]) {
 		return p.err
 	}
 	return p.Place.Remove(ctx, names...)
@@ -43,7 +42,7 @@ func TestAFailedSweepIsAWarningOncePerCause(t *testing.T) {
 		log, said := logged()
 		o := m.to(dir)
 		o.Log = log
-		ctx := withPlace(t.Context(), func(p incremental.Place) incremental.Place { return keeping{p, err} })
+		ctx := withPlace(t.Context(), func(p backend.Place) backend.Place { return keeping{p, err} })
 		_, err = Ship(ctx, o)
 		require.NoError(t, err)
 		require.Equal(t, 1, strings.Count(said.String(), "level="+c.level+` msg="temporary files`), "run %d: %s", run,

@@ -11,14 +11,13 @@ import (
 	"strconv"
 	"strings"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/streams"
 )
 
 // limited limits the bytes per second from and to a place that is no connection, such as a mount. 0: no limit.
-func limited(p incremental.Place, bytesPerSecond int64) incremental.Place {
+func limited(p backend.Place, bytesPerSecond int64) backend.Place {
 	if bytesPerSecond <= 0 {
 		return p
 	}
@@ -26,14 +25,14 @@ func limited(p incremental.Place, bytesPerSecond int64) incremental.Place {
 }
 
 type limitedPlace struct {
-	incremental.Place
+	backend.Place
 	in, out *streams.Limiter
 }
 
 // Abilities passes on those of the place: see [backend.AbilitiesOf].
 func (p *limitedPlace) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
-// Open implements incremental.Source.
+// Open implements backend.Source.
 func (p *limitedPlace) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	r, err := p.Place.Open(ctx, name)
 	if err != nil {
@@ -42,14 +41,14 @@ func (p *limitedPlace) Open(ctx context.Context, name string) (io.ReadCloser, er
 	return p.in.Reader(ctx, r), nil
 }
 
-// Put implements incremental.Place. It compares the bytes of an earlier Put at the same rate.
+// Put implements backend.Place. It compares the bytes of an earlier Put at the same rate.
 func (p *limitedPlace) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
-	progress incremental.Progress) (int64, error) {
+	progress backend.Progress) (int64, error) {
 	return p.Place.Put(ctx, name, &limitedReaderAt{content, p.out, ctx}, size, progress)
 }
 
-// PutBlobs implements incremental.Place. Whoever has copied some bytes waits.
-func (p *limitedPlace) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from incremental.Dir,
+// PutBlobs implements backend.Place. Whoever has copied some bytes waits.
+func (p *limitedPlace) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from backend.Dir,
 	progress func(int64)) error {
 	return p.Place.PutBlobs(ctx, blobs, from, func(bytes int64) {
 		_ = p.out.Wait(ctx, int(bytes)) // the copy itself finds the end of ctx
@@ -59,7 +58,7 @@ func (p *limitedPlace) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, 
 	})
 }
 
-// Extend implements incremental.Place.
+// Extend implements backend.Place.
 func (p *limitedPlace) Extend(ctx context.Context, name string, at int64, content []byte) error {
 	if err := p.out.Wait(ctx, len(content)); err != nil {
 		return err
@@ -67,7 +66,7 @@ func (p *limitedPlace) Extend(ctx context.Context, name string, at int64, conten
 	return p.Place.Extend(ctx, name, at, content)
 }
 
-// Append implements incremental.Place.
+// Append implements backend.Place.
 func (p *limitedPlace) Append(ctx context.Context, name string, at int64, content []byte) error {
 	if err := p.out.Wait(ctx, len(content)); err != nil {
 		return err
@@ -75,7 +74,7 @@ func (p *limitedPlace) Append(ctx context.Context, name string, at int64, conten
 	return p.Place.Append(ctx, name, at, content)
 }
 
-// Tail implements incremental.Source.
+// Tail implements backend.Source.
 func (p *limitedPlace) Tail(ctx context.Context, name string, at int64) ([]byte, error) {
 	b, err := p.Place.Tail(ctx, name, at)
 	if err == nil {

@@ -19,7 +19,10 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/crashpoint"
 )
 
@@ -28,7 +31,7 @@ type master struct {
 	t    *testing.T
 	g    *fixtures.Grower
 	rng  *rand.Rand
-	repo incremental.Dir
+	repo backend.Dir
 	now  time.Time
 
 	node  history.Node  // by the state that a promoted node has
@@ -38,7 +41,7 @@ type master struct {
 }
 
 func newMaster(t *testing.T) *master {
-	m := &master{t: t, rng: rand.New(rand.NewPCG(1, 2)), repo: incremental.Dir(t.TempDir()),
+	m := &master{t: t, rng: rand.New(rand.NewPCG(1, 2)), repo: backend.Dir(t.TempDir()),
 		now: time.Date(2024, 3, 1, 10, 0, 0, 0, time.UTC)}
 	var err error
 	m.g, err = fixtures.Create(filepath.Join(t.TempDir(), "Data.fs"),
@@ -84,7 +87,7 @@ func standard(t *testing.T) *master {
 func (m *master) twin() *master {
 	m.t.Helper()
 	twin := *m
-	twin.repo = incremental.Dir(m.t.TempDir())
+	twin.repo = backend.Dir(m.t.TempDir())
 	require.NoError(m.t, os.CopyFS(string(twin.repo), os.DirFS(string(m.repo))))
 	return &twin
 }
@@ -93,7 +96,7 @@ func (m *master) twin() *master {
 // the newest entry.
 func (m *master) promote() history.Record {
 	m.t.Helper()
-	log := incremental.Log(m.repo)
+	log := repository.Log(m.repo)
 	at := log.Sight(m.t.Context(), history.Line{}, history.Hint{}).Line().At
 	last, err := log.Read(m.t.Context(), at.Name)
 	require.NoError(m.t, err)
@@ -115,7 +118,7 @@ func (m *master) promote() history.Record {
 // add appends an entry to the log of the repository.
 func (m *master) add(e *history.Entry) history.Record {
 	m.t.Helper()
-	r, won, err := incremental.Log(m.repo).Append(m.t.Context(), e)
+	r, won, err := repository.Log(m.repo).Append(m.t.Context(), e)
 	require.NoError(m.t, err)
 	require.True(m.t, won)
 	return r
@@ -124,7 +127,7 @@ func (m *master) add(e *history.Entry) history.Record {
 // writtenBy rewrites the log of the repository as if another host had written it from an epoch on.
 func (m *master) writtenBy(host string, epoch int) {
 	m.t.Helper()
-	log := incremental.Log(m.repo)
+	log := repository.Log(m.repo)
 	listing, err := log.Listing(m.t.Context())
 	require.NoError(m.t, err)
 	var entries []*history.Entry
@@ -148,11 +151,11 @@ func (m *master) writtenBy(host string, epoch int) {
 }
 
 // increments returns those of the repository, oldest first.
-func (m *master) increments() []incremental.Increment { return increments(m.t, m.repo) }
+func (m *master) increments() []repository.Increment { return increments(m.t, m.repo) }
 
-func increments(t *testing.T, dir incremental.Dir) []incremental.Increment {
+func increments(t *testing.T, dir backend.Dir) []repository.Increment {
 	t.Helper()
-	repo, err := incremental.Open(t.Context(), dir)
+	repo, err := repository.Open(t.Context(), dir)
 	require.NoError(t, err)
 	past, err := repo.Past(t.Context())
 	require.NoError(t, err)
@@ -161,7 +164,7 @@ func increments(t *testing.T, dir incremental.Dir) []incremental.Increment {
 }
 
 // stored is the number of bytes in the data files.
-func stored(incs []incremental.Increment) (n int64) {
+func stored(incs []repository.Increment) (n int64) {
 	for _, inc := range incs {
 		n += inc.Entry.Data.StoredSize
 	}
@@ -169,7 +172,7 @@ func stored(incs []incremental.Increment) (n int64) {
 }
 
 // published returns the names of the data files.
-func published(incs []incremental.Increment) []string {
+func published(incs []repository.Increment) []string {
 	names := []string{}
 	for _, inc := range incs {
 		names = append(names, inc.File)
@@ -191,7 +194,7 @@ func (m *master) ship(dirs ...string) []TargetResult {
 }
 
 // withPlace returns a context in which Ship passes the place of each target through wrap.
-func withPlace(ctx context.Context, wrap func(incremental.Place) incremental.Place) context.Context {
+func withPlace(ctx context.Context, wrap func(backend.Place) backend.Place) context.Context {
 	return crashpoint.WithWrapper(ctx, wrap)
 }
 
@@ -231,7 +234,7 @@ func (m *master) same(dir string) {
 		require.True(m.t, want[name] == got[name], "%s differs", name)
 	}
 	require.Equal(m.t, slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(got)))
-	_, err := incremental.Verify(m.t.Context(), incremental.Dir(dir), incremental.VerifyOptions{})
+	_, err := verify.Repository(m.t.Context(), backend.Dir(dir), verify.Options{})
 	require.NoError(m.t, err)
 }
 

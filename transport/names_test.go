@@ -11,7 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -20,7 +21,7 @@ import (
 // At no moment is there a file that is neither the one nor the other; one of them wins, and the other is told.
 func TestTwoHostsNeverMixTheBytesOfOneName(t *testing.T) {
 	for lead := 0; lead < 12; lead += testkit.Size(2, 1) { // calls by which the one is ahead of the other
-		a, dir := newMaster(t), incremental.Dir(t.TempDir())
+		a, dir := newMaster(t), backend.Dir(t.TempDir())
 		a.backup()
 		a.ship(string(dir))
 		b := a.twin()
@@ -80,7 +81,7 @@ func TestTwoHostsNeverMixTheBytesOfOneName(t *testing.T) {
 }
 
 // put puts content under the name of an increment on a target, as a program does that is none of ours.
-func put(t *testing.T, dir incremental.Dir, name string) {
+func put(t *testing.T, dir backend.Dir, name string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(dir.Path(name), []byte("something else"), 0o644))
 }
@@ -91,10 +92,10 @@ func (m *master) later(d time.Duration) {
 	notes, err := os.ReadDir(m.repo.Path("hints"))
 	require.NoError(m.t, err)
 	for _, e := range notes {
-		h := incremental.ReadHint(m.t.Context(), m.repo, e.Name())
+		h := hints.Read(m.t.Context(), m.repo, e.Name())
 		if !h.Seen.IsZero() {
 			h.Seen = h.Seen.Add(-d)
-			require.NoError(m.t, incremental.WriteHint(m.t.Context(), m.repo, e.Name(), h))
+			require.NoError(m.t, hints.Write(m.t.Context(), m.repo, e.Name(), h))
 		}
 	}
 }
@@ -102,7 +103,7 @@ func (m *master) later(d time.Duration) {
 func TestAFileThatNoEntryNamesMakesRoomForTheIncrement(t *testing.T) {
 	for _, first := range []bool{true, false} { // whether it is in the way of the first increment of the run
 		t.Run(fmt.Sprint("of the first increment: ", first), func(t *testing.T) {
-			m, dir := newMaster(t), incremental.Dir(t.TempDir())
+			m, dir := newMaster(t), backend.Dir(t.TempDir())
 			m.backup()
 			m.ship(string(dir))
 			m.backup()
@@ -134,7 +135,7 @@ func TestAnIncrementThatTheHistoryNamesIsNeverReplaced(t *testing.T) {
 	m.ship(dir)
 	first, last := m.increments()[0], m.increments()[1].Entry.Ref()
 	elsewhere := *m
-	elsewhere.repo, elsewhere.now = incremental.Dir(t.TempDir()), first.Stamp.Time().Add(-time.Hour)
+	elsewhere.repo, elsewhere.now = backend.Dir(t.TempDir()), first.Stamp.Time().Add(-time.Hour)
 	elsewhere.backup()
 	again := elsewhere.increments()[0]
 	require.Equal(t, first.File, again.File)

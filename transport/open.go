@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/sftp"
@@ -12,11 +12,11 @@ import (
 
 // OpenWith returns the place that a path or a URL names: a directory as a path or file:///path, one of another host as
 // sftp://user@host:port/path. A URL may have options of its own: ?limit-rate=500K&patience=10m. OpenWith does no I/O,
-// as [incremental.Place] requires, and refuses only a name that it cannot understand, as a usage error.
+// as [backend.Place] requires, and refuses only a name that it cannot understand, as a usage error.
 //
 // An operation ends when the place is unresponsive: on a directory after Options.Timeout, one that changes it after
 // Options.WriteTimeout.
-func OpenWith(where string, o Options) (incremental.Place, error) {
+func OpenWith(where string, o Options) (backend.Place, error) {
 	at, q, err := parse(where)
 	if err != nil {
 		return nil, err
@@ -25,7 +25,7 @@ func OpenWith(where string, o Options) (incremental.Place, error) {
 }
 
 // mustBeMounted refuses a target on this host whose file system is not mounted: see [durable.MustBeMounted].
-func mustBeMounted(ctx context.Context, target incremental.Place, where string, o Options) error {
+func mustBeMounted(ctx context.Context, target backend.Place, where string, o Options) error {
 	dir := LocalDir(where)
 	if dir == "" {
 		return nil

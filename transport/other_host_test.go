@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/transport/ssh"
 )
@@ -76,7 +77,7 @@ func (m *master) arrived(h *otherHost) {
 }
 
 // backupMuch commits about that many bytes in transactions, and backs them up.
-func (m *master) backupMuch(bytes int) incremental.Increment {
+func (m *master) backupMuch(bytes int) repository.Increment {
 	m.t.Helper()
 	for range bytes / 250_000 {
 		m.now = m.now.Add(time.Minute)

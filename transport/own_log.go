@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 )
 
@@ -17,7 +17,7 @@ import (
 func (s *shipment) change(ctx context.Context, f func(now history.Sight) error) error {
 	s.mine.Lock()
 	defer s.mine.Unlock()
-	lock, err := incremental.LockRepository(s.Repository)
+	lock, err := repository.Lock(s.Repository)
 	if err != nil {
 		return err
 	}

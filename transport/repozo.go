@@ -6,14 +6,15 @@ import (
 	"io"
 	"slices"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // sendRepozo sends the older chains that repozo has made: no entry names them. They come before the log of a new
 // target. So if a run dies, the next one still finds no log there, and continues.
 func (s *shipment) sendRepozo(ctx context.Context) error {
-	repo, err := incremental.Open(ctx, s.Repository)
+	repo, err := repository.Open(ctx, s.Repository)
 	if err != nil {
 		return err
 	}
@@ -21,17 +22,17 @@ func (s *shipment) sendRepozo(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	chains = slices.DeleteFunc(chains, func(c incremental.Chain) bool {
-		return slices.ContainsFunc(c.Increments, func(inc incremental.Increment) bool { return inc.Entry != nil })
+	chains = slices.DeleteFunc(chains, func(c repository.Chain) bool {
+		return slices.ContainsFunc(c.Increments, func(inc repository.Increment) bool { return inc.Entry != nil })
 	})
 	if len(chains) == 0 {
 		return nil
 	}
-	own, err := incremental.Sizes(ctx, s.Repository)
+	own, err := repository.Sizes(ctx, s.Repository)
 	if err != nil {
 		return err
 	}
-	there, err := incremental.Sizes(ctx, s.target)
+	there, err := repository.Sizes(ctx, s.target)
 	if err != nil {
 		return err
 	}
@@ -50,7 +51,7 @@ func (s *shipment) sendRepozo(ctx context.Context) error {
 
 // sendChain sends a chain of repozo, but for the files that are there with their size. The .dat lists the full before
 // it gets its name, and a delta behind that: so it never lists one that is missing.
-func (s *shipment) sendChain(ctx context.Context, c incremental.Chain, own, there map[string]int64) error {
+func (s *shipment) sendChain(ctx context.Context, c repository.Chain, own, there map[string]int64) error {
 	var listed []byte
 	for _, inc := range c.Increments {
 		line := []byte(datLine(&history.Data{File: inc.File, Start: inc.Start, MD5: inc.MD5,
@@ -68,7 +69,7 @@ func (s *shipment) sendChain(ctx context.Context, c incremental.Chain, own, ther
 		if size, ok := there[inc.File]; !ok || size != own[inc.File] {
 			f := s.named(inc.File, history.HashOf(line))
 			f.size = own[inc.File]
-			f.check = func(ctx context.Context, src incremental.Source) error {
+			f.check = func(ctx context.Context, src backend.Source) error {
 				return inc.Copy(ctx, src, io.Discard, 0)
 			}
 			err := s.put(ctx, f, true)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/transport/sftp"
 )
 
@@ -36,7 +36,7 @@ type location struct {
 	name string
 	dir  string // the absolute path of a directory on this host; "" for every other place
 	// open does no I/O. The options have their defaults, and the place must obey their limits.
-	open func(Options) incremental.Place
+	open func(Options) backend.Place
 }
 
 // schemeNamed returns the row of a scheme, in any case of letters.
@@ -82,9 +82,9 @@ func locateFile(u *url.URL, _ url.Values) (location, error) {
 
 // localDirectory returns the location of an absolute, clean path.
 func localDirectory(dir string) location {
-	return location{name: dir, dir: dir, open: func(o Options) incremental.Place {
-		limits := incremental.Limits{Read: o.Timeout, Write: o.WriteTimeout}
-		return limited(incremental.Answering(incremental.Dir(dir), limits), o.LimitRate)
+	return location{name: dir, dir: dir, open: func(o Options) backend.Place {
+		limits := backend.Limits{Read: o.Timeout, Write: o.WriteTimeout}
+		return limited(backend.Answering(backend.Dir(dir), limits), o.LimitRate)
 	}}
 }
 
@@ -95,7 +95,7 @@ func locateSFTP(u *url.URL, _ url.Values) (location, error) {
 	}
 	canonical := remote
 	canonical.Host = strings.ToLower(remote.Host)
-	return location{name: canonical.String(), open: func(o Options) incremental.Place {
+	return location{name: canonical.String(), open: func(o Options) backend.Place {
 		return sftp.New(remote, o.forSSH())
 	}}, nil
 }

@@ -12,7 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 )
 
@@ -37,9 +38,9 @@ func (v *vault) locate(u *url.URL, options url.Values) (location, error) {
 		return location{}, errors.New("no shelf is named")
 	}
 	shelf := strings.ToLower(u.Host)
-	return location{name: "vault://" + shelf, open: func(o Options) incremental.Place {
+	return location{name: "vault://" + shelf, open: func(o Options) backend.Place {
 		v.opened, v.region = append(v.opened, o), options.Get("region")
-		return incremental.Dir(filepath.Join(v.root, shelf))
+		return backend.Dir(filepath.Join(v.root, shelf))
 	}}, nil
 }
 
@@ -54,7 +55,7 @@ func TestOneRowIsEnoughToShipToANewKindOfPlace(t *testing.T) {
 	require.Empty(t, LocalDir(where))
 	keep, err := KeepOf(where)
 	require.NoError(t, err)
-	require.Equal(t, incremental.Keep{Last: 3}, keep)
+	require.Equal(t, retention.Keep{Last: 3}, keep)
 	require.Empty(t, v.opened, "parsing opens nothing")
 
 	o := m.to(where)
@@ -68,7 +69,7 @@ func TestOneRowIsEnoughToShipToANewKindOfPlace(t *testing.T) {
 		Log: v.opened[0].Log}, v.opened[0])
 	require.Equal(t, "far north", v.region)
 
-	continued, err := Continue(t.Context(), ContinueOptions{Repository: incremental.Dir(t.TempDir()),
+	continued, err := Continue(t.Context(), ContinueOptions{Repository: backend.Dir(t.TempDir()),
 		Data: m.g.Path(), Targets: []string{where}})
 	require.NoError(t, err)
 	require.Equal(t, where, continued)

@@ -8,8 +8,9 @@ import (
 	"slices"
 	"sync"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -33,7 +34,7 @@ func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err e
 		if err := s.settled(); err != nil {
 			return false, err
 		}
-		if err := incremental.MarkHole(ctx, s.target, head); err != nil {
+		if err := repository.MarkHole(ctx, s.target, head); err != nil {
 			return false, err
 		}
 	}
@@ -68,7 +69,7 @@ func (s *shipment) settleJournals(ctx context.Context) func() error {
 	if s.Known || s.isNew {
 		return func() error { return nil }
 	}
-	left := incremental.LeftJournals{Data: s.data, Blobs: s.Blobs, Repository: s.Repository, Replaced: s.Replaced,
+	left := repository.LeftJournals{Data: s.data, Blobs: s.Blobs, Repository: s.Repository, Replaced: s.Replaced,
 		Log: s.Log}
 	done, head := make(chan error, 1), s.hint.Log.Head.Name
 	go func() { done <- left.Before(ctx, s.target, head) }()
@@ -90,7 +91,7 @@ func (s *shipment) gather(ctx context.Context, name, last history.Name) (batch [
 			if len(batch) > 0 && (size > batchBytes || r.Kind == history.Full) {
 				return batch, nil
 			}
-			_, err = incremental.IncrementOf(r)
+			_, err = repository.IncrementOf(r)
 		}
 		if err != nil {
 			return batch, func() (bool, error) { return false, s.lack(ctx, name, err) }
@@ -124,7 +125,7 @@ func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 				return refusal
 			}
 		}
-		renamed, err := incremental.QuarantineStale(ctx, s.target, s.log, head)
+		renamed, err := repository.QuarantineStale(ctx, s.target, s.log, head)
 		for _, name := range renamed {
 			s.Log.Warn("an increment is stale, the promotion did not have it: it is in quarantine", "target", s.where,
 				"increment", name)
@@ -173,7 +174,7 @@ func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
 func (s *shipment) create(ctx context.Context, r history.Record) (there history.Record, won bool, err error) {
 	f := s.entryFile(r)
 	err = s.target.Publish(ctx, f.temp, f.name)
-	if !errors.Is(err, incremental.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, backend.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
 		return r, err == nil, err
 	}
 	if there, won, err = s.log.Append(ctx, r.Entry); err == nil {
@@ -215,6 +216,6 @@ func (s *shipment) withdraw(ctx context.Context, c creation, behind []history.Re
 	if err := s.checkQuarantine(); err != nil && len(files) > 0 {
 		return err
 	}
-	_, err := incremental.Quarantine(ctx, s.target, files...)
+	_, err := repository.Quarantine(ctx, s.target, files...)
 	return err
 }

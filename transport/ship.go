@@ -9,8 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/ssh"
@@ -18,7 +21,7 @@ import (
 
 // ShipOptions name the source and the targets of a Ship.
 type ShipOptions struct {
-	Repository incremental.Dir
+	Repository backend.Dir
 	Targets    []string    // in the form that OpenWith accepts
 	Connect    Options     // for opening the targets; its Log is replaced by Log
 	Options    ssh.Options // the older form of Connect; it fills the zero fields of Connect
@@ -48,9 +51,9 @@ type TargetResult struct {
 	Resumed    int64    `json:"resumed_bytes"`      // bytes that an earlier run had left there
 	BlobBytes  int64    `json:"sent_blob_bytes"`    // of blobs
 	// Standbys are the statuses in the target, if they were read: see ShipOptions.Statuses.
-	Standbys []incremental.StandbyStatus `json:"standbys"`
-	Lags     []Lag                       `json:"lags,omitempty"` // of the standbys
-	Error    string                      `json:"error,omitempty"`
+	Standbys []repository.StandbyStatus `json:"standbys"`
+	Lags     []Lag                      `json:"lags,omitempty"` // of the standbys
+	Error    string                     `json:"error,omitempty"`
 }
 
 // Ship brings the log of every target up to date with that of the repository, and sends the data of each increment
@@ -66,7 +69,7 @@ type TargetResult struct {
 //	a .dat without the lines of this run              the next run completes it
 //	blobs that no increment lists, perhaps no log     the next run finds them
 //
-// A test stops a run, and fails its calls, through crashpoint.Wrap of the incremental.Place of each target.
+// A test stops a run, and fails its calls, through crashpoint.Wrap of the backend.Place of each target.
 func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	started := time.Now()
 	if o.Log == nil {
@@ -83,7 +86,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	now, err := incremental.Now()
+	now, err := clock.Now()
 	if err != nil {
 		return nil, err
 	}
@@ -98,8 +101,8 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	for i, where := range o.Targets {
 		wg.Go(func() {
 			s := &shipment{ShipOptions: o, where: where, host: history.Printable(host), mine: &mine, from: from,
-				own: incremental.Log(o.Repository),
-				res: TargetResult{Target: where, Increments: []string{}, Standbys: []incremental.StandbyStatus{}}}
+				own: repository.Log(o.Repository),
+				res: TargetResult{Target: where, Increments: []string{}, Standbys: []repository.StandbyStatus{}}}
 			if errs[i] = s.ship(ctx); errs[i] != nil {
 				s.res.Error = errs[i].Error()
 				errs[i] = fault.New(nil, "ship to %s", where).Because(errs[i])
@@ -110,7 +113,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	wg.Wait()
 	if err = errors.Join(errs...); err == nil {
 		isNews := slices.ContainsFunc(results, func(r TargetResult) bool { return len(r.Increments) > 0 })
-		incremental.Shipments.Succeeded(ctx, o.Repository, now, time.Since(started), isNews)
+		hints.Shipments.Succeeded(ctx, o.Repository, now, time.Since(started), isNews)
 	}
 	return results, err
 }
@@ -120,8 +123,8 @@ const sourceHint = "source"
 
 // readSource reads the log of the repository, and refuses one that has nothing to ship.
 func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
-	hint := incremental.ReadHint(ctx, o.Repository, sourceHint)
-	from := incremental.ReadLog(o.Repository).Sight(ctx, history.Line{}, hint.Log)
+	hint := hints.Read(ctx, o.Repository, sourceHint)
+	from := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, hint.Log)
 	switch {
 	case from.Err != nil:
 		return from, from.Err
@@ -138,19 +141,19 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 }
 
 // remember records a hint. Without it the next run takes longer.
-func remember(ctx context.Context, o ShipOptions, name string, h incremental.Hint) {
-	if err := incremental.WriteHint(ctx, o.Repository, name, h); err != nil {
+func remember(ctx context.Context, o ShipOptions, name string, h hints.Hint) {
+	if err := hints.Write(ctx, o.Repository, name, h); err != nil {
 		o.Log.Info("a hint could not be recorded: the next run takes longer", "repository", o.Repository, "err", err)
 	}
 }
 
 // checkPlace refuses a name that OpenWith refuses, and the repository itself. A target that does not answer at once is
 // not the repository, which was read before.
-func checkPlace(ctx context.Context, repo incremental.Dir, where string) error {
+func checkPlace(ctx context.Context, repo backend.Dir, where string) error {
 	if err := CheckTarget(where); err != nil {
 		return err
 	}
-	dir := incremental.Dir(LocalDir(where))
+	dir := backend.Dir(LocalDir(where))
 	var from, to os.FileInfo
 	err := timeout.Do(ctx, timeout.Limit{Where: dir, After: time.Second}, func() (err error) {
 		if from, err = os.Stat(string(repo)); err == nil {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -238,7 +238,7 @@ func TestAServerThatFailsOnceIsNamedAndServedLater(t *testing.T) {
 			require.ErrorContains(t, err, c.says)
 			require.ErrorContains(t, err, h.Addr)
 			usable(t, h.Dir)
-			require.Empty(t, increments(t, incremental.Dir(h.Dir)))
+			require.Empty(t, increments(t, backend.Dir(h.Dir)))
 			opened := slices.DeleteFunc(h.Requests(), func(r sshtest.Request) bool { return r.Op != "init" })
 			require.Len(t, opened, 1, "a permanent failure was tried again")
 			h.SetRule(nil)
@@ -249,7 +249,7 @@ func TestAServerThatFailsOnceIsNamedAndServedLater(t *testing.T) {
 
 // ship looks for them at its first contact with a target, and whenever it has sent a full.
 func TestTemporaryFilesThatNoRunResumesAreRemoved(t *testing.T) {
-	m, dir := newMaster(t), incremental.Dir(t.TempDir())
+	m, dir := newMaster(t), backend.Dir(t.TempDir())
 	m.backup()
 	m.ship(string(dir))
 	s := &shipment{ShipOptions: m.to(), host: hostname(t)}

@@ -19,6 +19,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
 )
@@ -60,7 +62,7 @@ func TestShipSendsOnlyWhatIsMissing(t *testing.T) {
 	res, err := m.through(t.Context(), dir, f)
 	require.NoError(t, err)
 	require.Empty(t, f.log, "nothing is new")
-	require.Equal(t, TargetResult{Target: dir, Increments: []string{}, Standbys: []incremental.StandbyStatus{}}, res)
+	require.Equal(t, TargetResult{Target: dir, Increments: []string{}, Standbys: []repository.StandbyStatus{}}, res)
 	require.Equal(t, before, tree(t, dir))
 	m.backup()
 	last := m.increments()[5]
@@ -84,15 +86,15 @@ func TestANewTargetGetsTheNewestChain(t *testing.T) {
 	m.backup()
 	_, err = Ship(t.Context(), some)
 	require.NoError(t, err)
-	require.Equal(t, published(m.increments()[3:]), published(increments(t, incremental.Dir(dir))))
+	require.Equal(t, published(m.increments()[3:]), published(increments(t, backend.Dir(dir))))
 	require.FileExists(t, filepath.Join(dir, history.Name{Epoch: 1, Number: 0}.Path()))
-	ship, err := incremental.Verify(t.Context(), incremental.Dir(dir), incremental.VerifyOptions{})
+	ship, err := verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
 	require.NoError(t, err)
 	require.Len(t, ship.Chains, 1)
 
 	all := t.TempDir()
 	m.ship(all)
-	require.Equal(t, published(m.increments()), published(increments(t, incremental.Dir(all))))
+	require.Equal(t, published(m.increments()), published(increments(t, backend.Dir(all))))
 }
 
 // The list of the blobs that an increment names is there before its entry, and is resumed and checked as its data is.
@@ -102,7 +104,7 @@ func TestTheListsOfBlobsAreShipped(t *testing.T) {
 		Repository: m.repo})
 	require.NoError(t, err)
 	list := m.increments()[0].Entry.Data.Blobs.File
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	f := &faulty{}
 	_, err = m.through(t.Context(), string(dir), f)
 	require.NoError(t, err)
@@ -123,11 +125,11 @@ func TestBlobsAreShipped(t *testing.T) {
 	_, err := incremental.Backup(t.Context(), o)
 	require.NoError(t, err)
 	require.Zero(t, m.cost(t.TempDir()).stores.Load(), "a target without blobs has no directories to list")
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	check := func() {
 		t.Helper()
 		n := 0
-		for b, err := range incremental.AllBlobs(t.Context(), dir, increments(t, dir)) {
+		for b, err := range repository.AllBlobs(t.Context(), dir, increments(t, dir)) {
 			require.NoError(t, err)
 			require.NoError(t, blob.Check(t.Context(), blob.In(dir), b))
 			n++
@@ -144,7 +146,7 @@ func TestBlobsAreShipped(t *testing.T) {
 	check()
 
 	// What the repository has lost is named, with what brings it again. So does a target get what it has lost.
-	lose := func(repo incremental.Dir) {
+	lose := func(repo backend.Dir) {
 		require.NoError(t, os.RemoveAll(repo.Path("blobs/01")))
 		short, err := filepath.Glob(repo.Path("blobs/03/*"))
 		require.NoError(t, err)
@@ -164,7 +166,7 @@ func TestBlobsAreShipped(t *testing.T) {
 	check()
 	fresh := t.TempDir()
 	m.ship(fresh)
-	dir = incremental.Dir(fresh)
+	dir = backend.Dir(fresh)
 	check()
 }
 
@@ -172,7 +174,7 @@ func TestBlobsAreShipped(t *testing.T) {
 func TestBlobsThatComeLaterAreShippedWithoutACommit(t *testing.T) {
 	for _, codec := range []string{"gzip", "none", "zstd"} {
 		t.Run(codec, func(t *testing.T) {
-			m, dir := newMaster(t), incremental.Dir(t.TempDir())
+			m, dir := newMaster(t), backend.Dir(t.TempDir())
 			o := incremental.BackupOptions{Data: fixturetest.Copy(t, "blobs.fs"), Repository: m.repo, Codec: codec}
 			_, err := incremental.Backup(t.Context(), o)
 			require.NoError(t, err)
@@ -182,7 +184,7 @@ func TestBlobsThatComeLaterAreShippedWithoutACommit(t *testing.T) {
 			require.NoError(t, err)
 			require.EqualValues(t, 86, m.ship(string(dir))[0].BlobBytes)
 			m.same(string(dir))
-			res, err := incremental.Verify(t.Context(), dir, incremental.VerifyOptions{})
+			res, err := verify.Repository(t.Context(), dir, verify.Options{})
 			require.NoError(t, err)
 			require.EqualValues(t, 6, res.Blobs)
 			require.Empty(t, res.Warnings)
@@ -220,7 +222,7 @@ func TestHintsAreNotShipped(t *testing.T) {
 // name.
 func TestTheDatOnTheTargetListsOnlyWhatIsThere(t *testing.T) {
 	m := standard(t)
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	calls := 0
 	f := &faulty{before: func(call string) {
 		calls++
@@ -248,7 +250,7 @@ func TestTheDatOnTheTargetListsOnlyWhatIsThere(t *testing.T) {
 }
 
 func TestTheDatOnTheTargetIsRepaired(t *testing.T) {
-	m, dir := standard(t), incremental.Dir(t.TempDir())
+	m, dir := standard(t), backend.Dir(t.TempDir())
 	m.ship(string(dir))
 	dat := string(m.increments()[3].Stamp) + ".dat"
 	for name, damage := range map[string]func() error{
@@ -303,24 +305,24 @@ func TestADamagedIncrementIsNotShipped(t *testing.T) {
 func TestShipWithAGapInTheSource(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		damage func(m *master, incs []incremental.Increment) error
+		damage func(m *master, incs []repository.Increment) error
 		sent   []int // increments that arrive
 		kind   error
 	}{
 		{"a delta of the newest chain is missing: all before it arrives",
-			func(m *master, incs []incremental.Increment) error { return os.Remove(m.repo.Path(incs[4].File)) },
+			func(m *master, incs []repository.Increment) error { return os.Remove(m.repo.Path(incs[4].File)) },
 			[]int{0, 1, 2, 3}, fault.Gap},
 		{"an entry of the newest chain cannot be read: all before it arrives",
-			func(m *master, incs []incremental.Increment) error {
+			func(m *master, incs []repository.Increment) error {
 				m.backup()
 				m.backup()
 				return os.WriteFile(m.repo.Path(incs[4].Entry.Name.Path()), []byte("{"), 0o644)
 			}, []int{0, 1, 2, 3}, fault.Corrupt},
 		{"a delta of an old chain is missing: a later full has replaced it",
-			func(m *master, incs []incremental.Increment) error { return os.Remove(m.repo.Path(incs[2].File)) },
+			func(m *master, incs []repository.Increment) error { return os.Remove(m.repo.Path(incs[2].File)) },
 			[]int{0, 1, 3, 4}, nil},
 		{"retention has removed the old chain",
-			func(m *master, incs []incremental.Increment) error {
+			func(m *master, incs []repository.Increment) error {
 				for _, inc := range incs[:3] {
 					require.NoError(m.t, os.Remove(m.repo.Path(inc.Entry.Name.Path())))
 					require.NoError(m.t, os.Remove(m.repo.Path(inc.File)))
@@ -366,7 +368,7 @@ func TestRepositoriesThatCannotBeShipped(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
 			repo := c.repo(t)
-			_, err := Ship(t.Context(), ShipOptions{Repository: incremental.Dir(repo), Targets: []string{dir}})
+			_, err := Ship(t.Context(), ShipOptions{Repository: backend.Dir(repo), Targets: []string{dir}})
 			require.Error(t, err)
 			if c.kind != nil {
 				require.ErrorIs(t, err, c.kind)
@@ -430,7 +432,7 @@ func TestTargetsThatCannotBeShippedTo(t *testing.T) {
 
 // closed tells when a target was closed.
 type closed struct {
-	incremental.Place
+	backend.Place
 	tell chan struct{}
 }
 
@@ -451,7 +453,7 @@ func TestATargetThatHangsOrIsDeadHoldsBackNoOther(t *testing.T) {
 	}
 	ended := make(chan outcome, 1)
 	go func() {
-		ctx := withPlace(context.Background(), func(target incremental.Place) incremental.Place {
+		ctx := withPlace(context.Background(), func(target backend.Place) backend.Place {
 			switch target.String() {
 			case hanging:
 				hung := false
@@ -535,7 +537,7 @@ func TestWhatAnotherProgramHasRemovedIsReportedAndSentAgain(t *testing.T) {
 }
 
 func TestATargetThatWasPrunedIsNotFilledAgain(t *testing.T) {
-	m, dir := standard(t), incremental.Dir(t.TempDir())
+	m, dir := standard(t), backend.Dir(t.TempDir())
 	m.ship(string(dir))
 	for _, inc := range m.increments()[:3] {
 		require.NoError(t, errors.Join(os.Remove(dir.Path(inc.File)), os.Remove(dir.Path(inc.Entry.Name.Path()))))
@@ -551,7 +553,7 @@ func TestATargetThatWasPrunedIsNotFilledAgain(t *testing.T) {
 func TestASourceThatWasPrunedSendsWhatItHas(t *testing.T) {
 	for name, behind := range map[string]bool{"to a target that has all": false, "to a target that is behind": true} {
 		t.Run(name, func(t *testing.T) {
-			m, dir := standard(t), incremental.Dir(t.TempDir())
+			m, dir := standard(t), backend.Dir(t.TempDir())
 			m.ship(string(dir))
 			if behind {
 				m.backup()

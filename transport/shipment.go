@@ -9,9 +9,10 @@ import (
 	"maps"
 	"sync"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -28,9 +29,9 @@ type shipment struct {
 	from history.Sight // of own
 	data string        // path of the live Data.fs; "": it is on another host
 
-	target incremental.Place
+	target backend.Place
 	log    *history.Log // of the target
-	hint   incremental.Hint
+	hint   hints.Hint
 	there  history.Sight // of log
 	before history.Ref   // head of log when the run began
 	sent   history.Ref   // the same when the last run had sent everything
@@ -53,7 +54,7 @@ type shipment struct {
 func (s *shipment) ship(ctx context.Context) error {
 	id := hashOf(TargetName(s.where))
 	lockName := s.Repository.Path("zodbrepl.ship-" + id + ".lock")
-	lock, err := incremental.LockFile(lockName, "target "+s.where)
+	lock, err := backend.LockFile(lockName, "target "+s.where)
 	if err != nil {
 		return err
 	}
@@ -69,8 +70,8 @@ func (s *shipment) ship(ctx context.Context) error {
 	if err := mustBeMounted(ctx, s.target, s.where, s.Connect); err != nil {
 		return err
 	}
-	s.log = incremental.Log(s.target)
-	recalled := incremental.ReadHint(ctx, s.Repository, "target-"+id)
+	s.log = repository.Log(s.target)
+	recalled := hints.Read(ctx, s.Repository, "target-"+id)
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	if err = s.run(ctx); err == nil {
@@ -150,7 +151,7 @@ func (s *shipment) run(ctx context.Context) error {
 		case err != nil:
 		case v.Step == history.CopyNext && v.Entry.Number > 0:
 			done, err = s.send(ctx, v.Entry.Name)
-			if s.Anew && errors.Is(err, incremental.ErrWentBack) {
+			if s.Anew && errors.Is(err, repository.ErrWentBack) {
 				err = s.beginAnew(ctx)
 			}
 		case v.Step == history.CopyNext, v.Step == history.CreatePromoted:
@@ -305,7 +306,7 @@ func (s *shipment) prepare(ctx context.Context) error {
 		s.sendEarly(ctx)
 	}
 	if name := TargetName(s.where); s.hint.Exclusive != name {
-		if err := incremental.ProveExclusive(ctx, s.target); err != nil {
+		if err := backend.ProveExclusive(ctx, s.target); err != nil {
 			return err
 		}
 		s.hint.Exclusive = name

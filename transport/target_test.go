@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -131,8 +131,8 @@ func TestTargetsThatCannotBeOpened(t *testing.T) {
 	require.ErrorContains(t, err, "not a directory")
 }
 
-func someStatus() incremental.StandbyStatus {
-	a := incremental.StandbyStatus{Node: uuid.NewString(), Host: "bms2/../x", Data: "/srv/Data.fs", Lineage: "l",
+func someStatus() repository.StandbyStatus {
+	a := repository.StandbyStatus{Node: uuid.NewString(), Host: "bms2/../x", Data: "/srv/Data.fs", Lineage: "l",
 		Epoch: 3, Role: "standby", Applied: time.Date(2024, 3, 1, 10, 0, 1, 2, time.UTC), Condition: "current",
 		Updated: time.Date(2024, 3, 1, 10, 0, 2, 0, time.UTC)}
 	a.Entry = history.Ref{Name: history.Name{Epoch: 3, Number: 7}, SHA256: history.Hash{1}}
@@ -147,12 +147,12 @@ func TestAStandbyStatusComesBackAsItWasSent(t *testing.T) {
 	b.Data, b.Condition, b.Message = "/srv/other/Data.fs", "gap", strings.Repeat("ä", 1000)
 	for range 2 { // the second replaces the first
 		a.Position++
-		require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, a))
-		require.NoError(t, incremental.WriteStandbyStatus(t.Context(), target, b))
-		statuses, problems, err := incremental.ReadStandbyStatuses(t.Context(), target)
+		require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, a))
+		require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, b))
+		statuses, problems, err := repository.ReadStandbyStatuses(t.Context(), target)
 		require.NoError(t, err)
 		require.Empty(t, problems)
-		require.ElementsMatch(t, []incremental.StandbyStatus{a, b}, statuses)
+		require.ElementsMatch(t, []repository.StandbyStatus{a, b}, statuses)
 	}
 	entries, err := target.List(t.Context(), "")
 	require.NoError(t, err)

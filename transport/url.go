@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 )
@@ -38,7 +38,7 @@ func CheckTarget(where string) error {
 }
 
 // KeepOf returns the words that a URL has for prune: ?keep-daily=7&keep-monthly=12. Without one it is zero.
-func KeepOf(where string) (incremental.Keep, error) {
+func KeepOf(where string) (retention.Keep, error) {
 	q, err := parseQuery(where)
 	return q.keep, err
 }
@@ -92,7 +92,7 @@ func locate(where string) (at location, q query, err error) {
 type query struct {
 	limitRate int64
 	timeout   time.Duration
-	keep      incremental.Keep
+	keep      retention.Keep
 	own       url.Values // those of the scheme
 }
 

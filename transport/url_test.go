@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport/sftp"
 )
@@ -93,7 +93,7 @@ func TestAURLHasOptionsForItsPlace(t *testing.T) {
 	require.Equal(t, Options{LimitRate: 500 << 10, Timeout: 10 * time.Minute}, applied(where, Options{LimitRate: 1}))
 	keep, err := KeepOf("file:///mnt/a?keep-last=-1&limit-rate=2M&keep-within=14d")
 	require.NoError(t, err)
-	require.Equal(t, incremental.Keep{Last: -1, Within: incremental.Age{Days: 14}}, keep)
+	require.Equal(t, retention.Keep{Last: -1, Within: retention.Age{Days: 14}}, keep)
 	require.Equal(t, time.Second, applied(where, Options{Timeout: time.Second}).Timeout,
 		"a person waits for this command")
 	require.Equal(t, Options{}, applied("/mnt/a?limit-rate=2M", Options{}), "a path has none")

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
@@ -16,7 +17,7 @@ import (
 // WaitOptions name a transaction and the standbys that must have it.
 type WaitOptions struct {
 	// Places are the repositories of one database that the standbys follow. The first determines the lineage.
-	Places []incremental.Place
+	Places []backend.Place
 	TID    filestorage.TID
 	// Data is the path of a Data.fs that has the transaction, against which the positions of the standbys are checked.
 	// "": they are checked against the history in their place.
@@ -28,7 +29,7 @@ type WaitOptions struct {
 // Wait returns the statuses of the standbys that have a transaction durably, as soon as there are enough. A greater
 // tid alone does not count: the standby may follow another master. After the timeout the error is of the kind Gap.
 // Wait changes nothing, and does not close the places.
-func Wait(ctx context.Context, o WaitOptions) ([]incremental.StandbyStatus, error) {
+func Wait(ctx context.Context, o WaitOptions) ([]repository.StandbyStatus, error) {
 	if len(o.Places) == 0 {
 		return nil, fault.New(fault.Usage, "no repository is given in which to wait for standbys")
 	}
@@ -41,18 +42,18 @@ const waitPause = 200 * time.Millisecond
 // waiting is the state of a Wait.
 type waiting struct {
 	WaitOptions
-	held  *incremental.Held // the transaction, once it was found in the place
-	again time.Time         // when to look for it again
+	held  *repository.Held // the transaction, once it was found in the place
+	again time.Time        // when to look for it again
 }
 
 // wait returns the standbys that have it, as soon as they are enough.
-func (w *waiting) wait(ctx context.Context) ([]incremental.StandbyStatus, error) {
+func (w *waiting) wait(ctx context.Context) ([]repository.StandbyStatus, error) {
 	short, cancel := clock.Within(ctx, w.Timeout)
 	defer cancel()
-	var have []incremental.StandbyStatus
+	var have []repository.StandbyStatus
 	for lineage := ""; ; {
 		if lineage == "" { // the first increment may not be there yet
-			lineage = incremental.ReadLog(w.Places[0]).Sight(short, history.Line{}, history.Hint{}).Lineage
+			lineage = repository.ReadLog(w.Places[0]).Sight(short, history.Line{}, history.Hint{}).Lineage
 		}
 		now, err := w.have(short, lineage)
 		if err == nil {
@@ -77,16 +78,16 @@ func (w *waiting) wait(ctx context.Context) ([]incremental.StandbyStatus, error)
 
 // have returns the standbys that have the transaction. A place that cannot be read is an error if it is the only one:
 // the standbys of the others may be enough.
-func (w *waiting) have(ctx context.Context, lineage string) ([]incremental.StandbyStatus, error) {
-	have := []incremental.StandbyStatus{}
+func (w *waiting) have(ctx context.Context, lineage string) ([]repository.StandbyStatus, error) {
+	have := []repository.StandbyStatus{}
 	var errs []error
 	for _, place := range w.Places {
-		all, _, err := incremental.ReadStandbyStatuses(ctx, place)
+		all, _, err := repository.ReadStandbyStatuses(ctx, place)
 		if err != nil {
 			errs = append(errs, err)
 		}
 		for _, s := range all {
-			again := func(o incremental.StandbyStatus) bool { return o.Host == s.Host && o.Data == s.Data }
+			again := func(o repository.StandbyStatus) bool { return o.Host == s.Host && o.Data == s.Data }
 			if slices.ContainsFunc(have, again) { // it was built anew
 				continue
 			}
@@ -107,10 +108,10 @@ func (w *waiting) have(ctx context.Context, lineage string) ([]incremental.Stand
 }
 
 // holds reports whether a standby with a greater tid has the transaction: another master may have gone on.
-func (w *waiting) holds(ctx context.Context, place incremental.Place, s incremental.StandbyStatus) (bool, error) {
+func (w *waiting) holds(ctx context.Context, place backend.Place, s repository.StandbyStatus) (bool, error) {
 	if w.Data == "" {
 		if begun := time.Now(); w.held == nil && begun.After(w.again) {
-			held, ok, err := incremental.FindTransaction(ctx, place, w.TID)
+			held, ok, err := repository.FindTransaction(ctx, place, w.TID)
 			if err != nil {
 				return false, err
 			}

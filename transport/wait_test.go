@@ -11,18 +11,19 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
 // statusAt returns the status of a standby that has applied an increment.
-func statusAt(host string, inc incremental.Increment) incremental.StandbyStatus {
-	return incremental.StandbyStatus{Node: uuid.NewString(), Host: host, Data: "/srv/Data.fs", Role: "standby",
+func statusAt(host string, inc repository.Increment) repository.StandbyStatus {
+	return repository.StandbyStatus{Node: uuid.NewString(), Host: host, Data: "/srv/Data.fs", Role: "standby",
 		Lineage: inc.Entry.Lineage, Epoch: inc.Entry.Epoch, Boundary: inc.Boundary(), Condition: "current"}
 }
 
 // waitSimulated is Wait in simulated time.
-func waitSimulated(t *testing.T, o WaitOptions) (have []incremental.StandbyStatus, err error) {
+func waitSimulated(t *testing.T, o WaitOptions) (have []repository.StandbyStatus, err error) {
 	o.Timeout = time.Second
 	synctest.Test(t, func(t *testing.T) { have, err = Wait(t.Context(), o) })
 	return have, err
@@ -39,13 +40,13 @@ func TestWaitCountsOnlyStandbysThatHaveTheTransaction(t *testing.T) {
 	// It has a greater tid, from a master that was promoted before the transaction.
 	forked := statusAt("forked", incs[1])
 	forked.Epoch, forked.Entry.Epoch, forked.LastTID = 2, 2, forked.LastTID+1
-	for _, s := range []incremental.StandbyStatus{current, statusAt("current", incs[1]), behind, foreign, promoted,
+	for _, s := range []repository.StandbyStatus{current, statusAt("current", incs[1]), behind, foreign, promoted,
 		forked} {
-		require.NoError(t, incremental.WriteStandbyStatus(t.Context(), m.repo, s))
+		require.NoError(t, repository.WriteStandbyStatus(t.Context(), m.repo, s))
 	}
 	for name, data := range map[string]string{"by the history": "", "by Data.fs": m.g.Path()} {
 		t.Run(name, func(t *testing.T) {
-			o := WaitOptions{Places: []incremental.Place{m.repo}, TID: m.g.LastTID(), Data: data, Standbys: 1}
+			o := WaitOptions{Places: []backend.Place{m.repo}, TID: m.g.LastTID(), Data: data, Standbys: 1}
 			have, err := waitSimulated(t, o)
 			require.NoError(t, err)
 			require.Len(t, have, 1)
@@ -63,7 +64,7 @@ func TestWaitCountsOnlyStandbysThatHaveTheTransaction(t *testing.T) {
 
 // listed is a place that calls before ahead of each listing of the statuses.
 type listed struct {
-	incremental.Dir
+	backend.Dir
 	before func()
 }
 
@@ -80,21 +81,21 @@ func TestWaitEndsAsSoonAsAStandbyReports(t *testing.T) {
 	status := statusAt("bms2", m.increments()[0])
 	place := listed{m.repo, func() {
 		if readings++; readings == 3 {
-			require.NoError(t, incremental.WriteStandbyStatus(context.Background(), m.repo, status))
+			require.NoError(t, repository.WriteStandbyStatus(context.Background(), m.repo, status))
 		}
 	}}
-	have, err := waitSimulated(t, WaitOptions{Places: []incremental.Place{place}, TID: m.g.LastTID(), Standbys: 1})
+	have, err := waitSimulated(t, WaitOptions{Places: []backend.Place{place}, TID: m.g.LastTID(), Standbys: 1})
 	require.NoError(t, err)
-	require.Equal(t, []incremental.StandbyStatus{status}, have)
+	require.Equal(t, []repository.StandbyStatus{status}, have)
 	require.Equal(t, 3, readings)
 }
 
 func TestWaitNeedsOneReadablePlace(t *testing.T) {
 	m := newMaster(t)
 	m.backup()
-	require.NoError(t, incremental.WriteStandbyStatus(t.Context(), m.repo, statusAt("bms2", m.increments()[0])))
-	missing := incremental.Dir(filepath.Join(t.TempDir(), "missing"))
-	o := WaitOptions{Places: []incremental.Place{m.repo, missing}, TID: m.g.LastTID(), Standbys: 1}
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), m.repo, statusAt("bms2", m.increments()[0])))
+	missing := backend.Dir(filepath.Join(t.TempDir(), "missing"))
+	o := WaitOptions{Places: []backend.Place{m.repo, missing}, TID: m.g.LastTID(), Standbys: 1}
 	have, err := waitSimulated(t, o)
 	require.NoError(t, err)
 	require.Len(t, have, 1)
@@ -113,7 +114,7 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 	m := newMaster(t)
 	m.backup()
 	ctx, cancel := context.WithCancel(t.Context())
-	_, err := Wait(ctx, WaitOptions{Places: []incremental.Place{listed{m.repo, cancel}}, TID: m.g.LastTID(),
+	_, err := Wait(ctx, WaitOptions{Places: []backend.Place{listed{m.repo, cancel}}, TID: m.g.LastTID(),
 		Standbys: 1, Timeout: time.Hour})
 	require.ErrorIs(t, err, context.Canceled)
 }

@@ -14,7 +14,9 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/restoretest"
@@ -27,7 +29,7 @@ func (m *master) commitLive(dir string, n int) (file string) {
 		_, err := m.g.CommitRandom(m.rng, 5, 500)
 		require.NoError(m.t, err)
 	}
-	name, _, ok := restoretest.WriteJournal(m.t, m.repo, m.g.Path(), "", incremental.Dir(dir))
+	name, _, ok := restoretest.WriteJournal(m.t, m.repo, m.g.Path(), "", backend.Dir(dir))
 	require.True(m.t, ok)
 	return name
 }
@@ -60,7 +62,7 @@ func TestAHistoryThatLacksWhatALiveBackupHasBroughtIsNotShipped(t *testing.T) {
 
 			before := tree(t, dir)
 			_, err := Ship(t.Context(), m.to(dir))
-			require.ErrorIs(t, err, incremental.ErrWentBack)
+			require.ErrorIs(t, err, repository.ErrWentBack)
 			require.Equal(t, 5, fault.ExitCode(err))
 			require.Contains(t, fault.Next(err), "recover -r "+dir)
 			after := tree(t, dir)
@@ -117,7 +119,7 @@ func TestARelayDoesNotTakeThePlaceOfWhatALiveBackupHasBrought(t *testing.T) {
 	m.backup()
 	require.NoError(t, os.Rename(m.g.Path(), m.g.Path()+".away"))
 	_, err := Ship(t.Context(), m.to(dir))
-	require.ErrorIs(t, err, incremental.ErrWentBack)
+	require.ErrorIs(t, err, repository.ErrWentBack)
 	require.Contains(t, fault.Next(err), "--anew --to "+dir)
 	o := m.to(dir)
 	o.Anew = true
@@ -150,7 +152,7 @@ func TestAJournalBesideItsNextEntryIsNotForgotten(t *testing.T) {
 	_, err = m.g.CommitRandom(m.rng, 5, 500)
 	require.NoError(t, err)
 	_, err = incremental.Backup(t.Context(), o)
-	require.ErrorIs(t, err, incremental.ErrWentBack)
+	require.ErrorIs(t, err, repository.ErrWentBack)
 	var log bytes.Buffer
 	o.Replaced, o.Log = true, slog.New(slog.NewTextHandler(&log, nil))
 	_, err = incremental.Backup(t.Context(), o)

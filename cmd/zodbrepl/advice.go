@@ -8,7 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
@@ -47,10 +48,10 @@ var adviceLimit = time.Second
 // afterRecovery finds out whether this host backs up into the repository that was read. Otherwise it is a copy, and a
 // backup into it would be another history. One that does not answer at once counts as a copy.
 func (a advisor) afterRecovery() advisor {
-	dir := incremental.Dir(transport.LocalDir(a.repository))
+	dir := backend.Dir(transport.LocalDir(a.repository))
 	backsUp, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: adviceLimit},
 		func() (bool, error) {
-			_, ok := incremental.Backups.LastSuccess(dir)
+			_, ok := hints.Backups.LastSuccess(dir)
 			return ok, nil
 		}, nil)
 	if !backsUp {
@@ -105,7 +106,11 @@ func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool
 	}
 	for _, f := range flags {
 		name, short := namesOf(f)
-		if _, ok := f.(needed); given[name] || !ok && name != "output" {
+		_, isNeeded := f.(needed)
+		if name == "output" { // without it, recover --blobs only copies the missing blobs
+			isNeeded = given["at"] || !given["blobs"]
+		}
+		if given[name] || !isNeeded {
 			continue
 		}
 		if known[name] == "" {

@@ -34,6 +34,7 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 			"recover -r '/a b' --at 03f6 -o /srv/Data.fs --blobs '/srv/my blobs'"},
 		"a value like an option": {recovery, fault.Run("recover", "--at", "-r"),
 			"recover --at -r -r /share -o out.fs"},
+		"only blobs":         {backup, fault.Run("recover", "-r", "/x", "--blobs", "b"), "recover -r /x --blobs b"},
 		"it has all":         {backup, fault.Run("list", "-r", "/x"), "list -r /x"},
 		"it takes arguments": {backup, fault.Run("inspect", "--tail"), "inspect --tail"},
 		"a copy is no place": {recovery, fault.Run("backup", "--full"), "backup --full"},

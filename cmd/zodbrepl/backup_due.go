@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 )
 
@@ -36,7 +37,7 @@ func (o *fullOptions) policy() (p incremental.FullPolicy, err error) {
 		return p, fault.New(fault.Usage, "backup: --full-above %d is less than 0", p.Above)
 	}
 	if age := o.fullEvery; age != "" {
-		if p.Every, err = incremental.ParseAge(age); err != nil {
+		if p.Every, err = retention.ParseAge(age); err != nil {
 			return p, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/vbauerster/mpb/v8"
 	"github.com/vbauerster/mpb/v8/decor"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/units"
 )
 
@@ -116,7 +116,7 @@ func (r *rate) add(now time.Time, done, total int64) string {
 }
 
 // progress shows a bar on a terminal, and nothing elsewhere. Call done at the end.
-func (c *console) progress(what string) (tell incremental.Progress, done func()) {
+func (c *console) progress(what string) (tell backend.Progress, done func()) {
 	b := c.newBars()
 	if b == nil {
 		return nil, func() {}
@@ -126,7 +126,7 @@ func (c *console) progress(what string) (tell incremental.Progress, done func())
 }
 
 // siteProgress is progress for a Data.fs and its blobs. Their bar is there when the first of them is.
-func (c *console) siteProgress(what string) (data incremental.Progress, blobs func(done, total, bytes int64),
+func (c *console) siteProgress(what string) (data backend.Progress, blobs func(done, total, bytes int64),
 	done func()) {
 	b := c.newBars()
 	if b == nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore"
@@ -80,7 +80,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 	return cmp.Or(err, out.quietly(res, func(w io.Writer) { printDrill(w, res) }))
 }
 
-func printDrill(w io.Writer, d incremental.Drill) {
+func printDrill(w io.Writer, d repository.Drill) {
 	for _, m := range d.Moments {
 		fmt.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %d transactions, %d objects, %s (%s)\n", m.LastTID,
 			tidTimeText(m.LastTID), secondsText(m.Seconds), units.Bytes(m.Position), m.Transactions, m.Objects,

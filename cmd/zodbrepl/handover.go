@@ -11,7 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
@@ -106,7 +107,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 		return nil, err
 	}
 	defer place.Close()
-	h := handover.Options{Data: o.data, Repository: incremental.Dir(repo), Place: place, Blobs: blobs,
+	h := handover.Options{Data: o.data, Repository: backend.Dir(repo), Place: place, Blobs: blobs,
 		Alone: func(ctx context.Context) (func(), error) {
 			release, err := live.StepAside(ctx, dir)
 			return release, keeping(err, "nothing was handed over")
@@ -114,7 +115,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 		Standby: o.standby, Wait: o.wait, DryRun: o.dryRun, Version: version, Log: log}
 	if !sameDir(repo, where) {
 		h.Ship = func(ctx context.Context) error {
-			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: incremental.Dir(repo),
+			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
 				Targets: []string{where}, Connect: to, Blobs: blobs.Directory, Log: log})
 			return keeping(err, "nothing was handed over; the repository is unchanged")
 		}
@@ -139,10 +140,10 @@ func accepting(ctx context.Context, places []string, to transport.Options) (stri
 	for _, where := range places {
 		place, err := transport.OpenWith(where, to)
 		if err == nil {
-			var standbys []incremental.StandbyStatus
-			standbys, _, err = incremental.ReadStandbyStatuses(ctx, place)
+			var standbys []repository.StandbyStatus
+			standbys, _, err = repository.ReadStandbyStatuses(ctx, place)
 			place.Close()
-			if slices.ContainsFunc(standbys, func(a incremental.StandbyStatus) bool { return a.Acceptance != "" }) {
+			if slices.ContainsFunc(standbys, func(a repository.StandbyStatus) bool { return a.Acceptance != "" }) {
 				return where, nil
 			}
 		}

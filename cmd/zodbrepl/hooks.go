@@ -8,7 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/timeout"
@@ -95,8 +96,8 @@ func countFailure(ctx context.Context, o options, err error) {
 	if err == nil || o.mode().uncounted || ctx.Err() != nil {
 		return
 	}
-	of, dir := incremental.Operation(o.shared().command), incremental.Dir(transport.LocalDir(o.shared().repository))
-	if !slices.Contains(incremental.Remembered, of) || dir == "" {
+	of, dir := hints.Operation(o.shared().command), backend.Dir(transport.LocalDir(o.shared().repository))
+	if !slices.Contains(hints.Remembered, of) || dir == "" {
 		return
 	}
 	_ = timeout.Do(ctx, timeout.Limit{Where: dir, After: reportedLimit}, func() error {

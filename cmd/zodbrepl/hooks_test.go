@@ -12,7 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 )
 
 // The processes of the hook hold a pipe open until they end.
@@ -49,7 +50,7 @@ func TestSIGTERMEndsAHookWithAllItsProcesses(t *testing.T) {
 
 func TestABackupThatFindsAnotherRunAtWorkIsNoFailure(t *testing.T) {
 	data, repo, failed := fixturetest.Copy(t, "blobs-lawn.fs"), t.TempDir(), filepath.Join(t.TempDir(), "failed")
-	lock, err := incremental.LockRepository(incremental.Dir(repo))
+	lock, err := repository.Lock(backend.Dir(repo))
 	require.NoError(t, err)
 	defer lock.Close()
 	var out, errs bytes.Buffer

@@ -20,8 +20,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // hostileSite is a master with a repository, a target and a standby, which lack the newest increments.
@@ -119,8 +120,8 @@ func bomb(t *testing.T) []byte {
 
 // promotions writes a log of valid entries, each as large as it may be: a promotion after the other.
 func (s hostileSite) promotions(t *testing.T, n int) {
-	dir := incremental.Dir(filepath.Join(s.dir, "repository"))
-	log := incremental.ReadLog(dir)
+	dir := backend.Dir(filepath.Join(s.dir, "repository"))
+	log := repository.ReadLog(dir)
 	head, err := log.Read(context.Background(), history.Name{Epoch: 1, Number: 3})
 	require.NoError(t, err)
 	long := strings.Repeat("x", 4000)
@@ -190,7 +191,7 @@ func TestNothingThatIsReadTakesMuchMemoryOrTime(t *testing.T) {
 			}
 		}},
 		{"an endless directory", `repository.*more than \d+ names`, func(t *testing.T, s hostileSite) {
-			s.names(t, "repository", incremental.MaxNames+1, func(i int) string { return fmt.Sprintf("%040d", i) })
+			s.names(t, "repository", backend.MaxNames+1, func(i int) string { return fmt.Sprintf("%040d", i) })
 		}},
 		{"a log of many damaged entries", `log/00001-\d+: .*further entries`, func(t *testing.T, s hostileSite) {
 			s.names(t, "repository/log", 10_000, func(i int) string {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 )
@@ -50,13 +50,13 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 		return err
 	}
 	defer source.Close()
-	listing, err := incremental.List(ctx, source)
+	listing, err := repository.List(ctx, source)
 	if err != nil {
 		return err
 	}
 	all := o.increments
 	if stamp := o.chain; stamp != "" {
-		other := func(l incremental.ListedChain) bool { return string(l.Chain) != stamp }
+		other := func(l repository.ListedChain) bool { return string(l.Chain) != stamp }
 		if listing.Chains = slices.DeleteFunc(listing.Chains, other); len(listing.Chains) == 0 {
 			return fault.New(fault.Gap, "%s has no chain %s", source, stamp).
 				Remedy("%s", fault.Run("list", "-r", source))
@@ -66,7 +66,7 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 	return out.report(listing, func(w io.Writer) { printListing(w, listing, all) })
 }
 
-func printListing(w io.Writer, l incremental.Listing, all bool) {
+func printListing(w io.Writer, l repository.Listing, all bool) {
 	if l.Lineage != "" {
 		fmt.Fprintf(w, "lineage %s\n", l.Lineage)
 	}
@@ -85,7 +85,7 @@ func printListing(w io.Writer, l incremental.Listing, all bool) {
 	}
 }
 
-func printChains(w io.Writer, chains []incremental.ListedChain) {
+func printChains(w io.Writer, chains []repository.ListedChain) {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "CHAIN\tENTRIES\tINCREMENTS\tRAW\tSTORED\tBLOBS\tLAST TID\tLAST TIME")
 	for _, c := range chains {
@@ -106,7 +106,7 @@ func printChains(w io.Writer, chains []incremental.ListedChain) {
 	t.Flush()
 }
 
-func printIncrements(w io.Writer, increments []incremental.ListedIncrement) {
+func printIncrements(w io.Writer, increments []repository.ListedIncrement) {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "  FILE\tENTRY\tEND\tRAW\tSTORED\tTRANSACTIONS\tLAST TID\tLAST TIME")
 	for _, i := range increments {

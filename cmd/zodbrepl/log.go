@@ -13,8 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -93,9 +94,9 @@ const maxDamaged = 100
 
 // readHistory reads every entry of the log. The error is not nil when one cannot be read for another reason than its
 // damage.
-func readHistory(ctx context.Context, src incremental.Source) (logDocument, error) {
+func readHistory(ctx context.Context, src backend.Source) (logDocument, error) {
 	doc := logDocument{Repository: src.String()}
-	log := incremental.ReadLog(src)
+	log := repository.ReadLog(src)
 	listing, err := log.Listing(ctx)
 	if err != nil {
 		return doc, err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
@@ -65,7 +65,7 @@ func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {
 	for limit, age := range map[*time.Duration]string{&limits.Drill: o.maxDrillAge, &limits.Verified: o.maxVerifyAge,
 		&limits.Full: o.minFreeFor} {
 		if age != "" {
-			oldest, err := incremental.ParseAge(age)
+			oldest, err := retention.ParseAge(age)
 			if err != nil {
 				return limits, err
 			}

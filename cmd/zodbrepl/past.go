@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -33,7 +33,7 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 	if where == "" || st.Role == node.Standby {
 		where = cmp.Or(c.from, st.Source)
 	}
-	var next incremental.PruneOptions // of what another host has shipped here, that one decides
+	var next retention.Options // of what another host has shipped here, that one decides
 	if where == "" {
 		return monitor.ReadPast(ctx, c.data, nil, next, time.Now()), nil
 	}
@@ -50,10 +50,10 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 
 // nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says
 // what to keep.
-func nextPrune(c *common) (incremental.PruneOptions, error) {
+func nextPrune(c *common) (retention.Options, error) {
 	o, err := pruneOptionsFor(c, c.repository)
 	if err != nil {
-		return incremental.PruneOptions{}, err
+		return retention.Options{}, err
 	}
 	o.dryRun = true
 	return o.policy()

@@ -11,7 +11,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
@@ -54,7 +53,7 @@ func (c *common) connect(log *slog.Logger) (o transport.Options, err error) {
 }
 
 // open returns the place at where.
-func (c *common) open(where string, log *slog.Logger) (incremental.Place, error) {
+func (c *common) open(where string, log *slog.Logger) (backend.Place, error) {
 	o, err := c.connect(log)
 	if err != nil {
 		return nil, err
@@ -67,7 +66,7 @@ var shortPatience = 10 * time.Second
 
 // openBriefly is open for such a command. One that asks repeatedly has probes, and others nil.
 func (c *common) openBriefly(ctx context.Context, where string, probes *timeout.Probes,
-	log *slog.Logger) (incremental.Place, error) {
+	log *slog.Logger) (backend.Place, error) {
 	o, err := c.connect(log)
 	if err != nil {
 		return nil, err
@@ -82,7 +81,7 @@ func (c *common) openBriefly(ctx context.Context, where string, probes *timeout.
 }
 
 // unresponsive is a directory whose probe has timed out. It refuses at once to be read.
-type unresponsive struct{ incremental.Place }
+type unresponsive struct{ backend.Place }
 
 func (u unresponsive) err() error {
 	return fault.New(fault.Unreachable, "%s does not answer", u).Remedy("check the mount, and the host behind it")
@@ -91,10 +90,10 @@ func (u unresponsive) err() error {
 // Abilities returns those of the place: see backend.AbilitiesOf.
 func (u unresponsive) Abilities() backend.Abilities { return backend.AbilitiesOf(u.Place) }
 
-// List implements incremental.Source.
+// List implements backend.Source.
 func (u unresponsive) List(context.Context, string) ([]fs.DirEntry, error) { return nil, u.err() }
 
-// Open implements incremental.Source.
+// Open implements backend.Source.
 func (u unresponsive) Open(context.Context, string) (io.ReadCloser, error) { return nil, u.err() }
 
 // followed returns what --from names, or else the repository that this node follows; "" if there is none.
@@ -108,15 +107,15 @@ func (c *common) followed() (string, error) {
 
 // localRepository returns the repository of a command that reads or writes it on this host. A URL is no path: it would
 // name a directory on the same disk.
-func localRepository(where string) (incremental.Dir, error) {
+func localRepository(where string) (backend.Dir, error) {
 	if !strings.Contains(where, "://") {
-		return incremental.Dir(where), nil
+		return backend.Dir(where), nil
 	}
 	if err := transport.CheckTarget(where); err != nil {
 		return "", err
 	}
 	if dir := transport.LocalDir(where); dir != "" {
-		return incremental.Dir(dir), nil
+		return backend.Dir(dir), nil
 	}
 	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
 		Remedy("give a directory of this host, from which backup --ship and ship --to send to others; to bring what " +

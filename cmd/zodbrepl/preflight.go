@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/transport"
@@ -49,8 +49,8 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 		p.Targets = append(p.Targets, name(target))
 	}
 	var mu sync.Mutex
-	var places []incremental.Place
-	p.Open = func(where string) (incremental.Place, string, error) {
+	var places []backend.Place
+	p.Open = func(where string) (backend.Place, string, error) {
 		if as, ok := given[where]; ok {
 			where = as
 		}
@@ -63,7 +63,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 		return place, transport.LocalDir(where), err
 	}
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
-		return transport.Shares(ctx, transport.ContinueOptions{Repository: incremental.Dir(p.Repository), Data: data,
+		return transport.Shares(ctx, transport.ContinueOptions{Repository: backend.Dir(p.Repository), Data: data,
 			Connect: to}, where)
 	}
 	p.Known = configFindings(ctx, &o.common)

@@ -10,7 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
@@ -46,7 +47,7 @@ continued by the next.`,
 
 type pruneOptions struct {
 	common
-	keep                               incremental.Keep // without Within
+	keep                               retention.Keep // without Within
 	keepWithin, quarantineAge          optional
 	cutChains, orphans, ignoreStandbys bool
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
@@ -89,7 +90,7 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	shown := o.dryRun || out.isShown() // else cron would mail it
 	tell, done := out.progress("verify")
 	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
-	res, err := incremental.Prune(ctx, place, p)
+	res, err := retention.Prune(ctx, place, p)
 	done()
 	if err != nil || !shown {
 		return err
@@ -98,16 +99,16 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 }
 
 // policy returns what to keep and to remove. The words of the repository's URL take precedence.
-func (o *pruneOptions) policy() (p incremental.PruneOptions, err error) {
-	p = incremental.PruneOptions{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
-		DryRun: o.dryRun, Jobs: o.jobs, Local: incremental.Dir(transport.LocalDir(o.repository))}
-	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (incremental.Keep{}) {
+func (o *pruneOptions) policy() (p retention.Options, err error) {
+	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
+		DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(transport.LocalDir(o.repository))}
+	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (retention.Keep{}) {
 		if p.Keep = o.keep; o.keepWithin.given {
-			p.Keep.Within, err = incremental.ParseAge(o.keepWithin.text)
+			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)
 		}
 	}
 	if err == nil && o.quarantineAge.given {
-		p.Quarantine, err = incremental.ParseAge(o.quarantineAge.text)
+		p.Quarantine, err = retention.ParseAge(o.quarantineAge.text)
 	}
 	return p, err
 }
@@ -120,7 +121,7 @@ func pruneOptionsFor(c *common, where string) (*pruneOptions, error) {
 	return o, err
 }
 
-func printPrune(w io.Writer, r incremental.PruneResult) {
+func printPrune(w io.Writer, r retention.Result) {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "CHAIN\tMOMENTS\tFROM\tTO\tSTORED\tREMOVED\tKEPT BECAUSE")
 	for _, c := range r.Chains {

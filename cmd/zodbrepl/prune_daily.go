@@ -4,19 +4,16 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport"
 )
-
-// pruneHint is the hint about the last prunes that followed a backup or a shipment.
-const pruneHint = "prune"
 
 // targetsLimit is the time that a run may take to prune targets. It may have to read a long chain over a slow line,
 // and systemd begins no backup meanwhile. The targets that are left have their turn in the next run.
@@ -31,12 +28,13 @@ func pruneTargetsFlag(to *bool) cli.Flag {
 type dailyPrune struct {
 	after *common // the options of that command
 	out   *console
-	repo  incremental.Dir
+	repo  backend.Dir
 }
 
 // ofRepository is the daily prune of the repository after a backup.
 func (d dailyPrune) ofRepository(ctx context.Context) error {
-	log, err := d.out.logger(), d.run(ctx, ctx, string(d.repo), false)
+	log := d.out.logger()
+	err := d.onceADay(ctx, string(d.repo), func() error { return d.prune(ctx, string(d.repo), false) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
 		log.Info("no prune: the next backup tries again", "repository", d.repo, "err", err)
@@ -59,10 +57,13 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 		if r.Error != "" || limited.Err() != nil {
 			continue
 		}
-		err := d.run(ctx, limited, r.Target, true)
-		if err != nil && limited.Err() != nil {
-			err = context.Cause(limited)
-		}
+		err := d.onceADay(ctx, r.Target, func() error {
+			err := d.prune(limited, r.Target, true)
+			if err != nil && limited.Err() != nil { // it counts as done, or no other target would get its turn
+				return context.Cause(limited)
+			}
+			return err
+		})
 		switch {
 		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
 			log.Info("no prune of a target: the next run tries again", "target", r.Target, "err", err)
@@ -71,6 +72,10 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 				"err", err)
 		}
 	}
+}
+
+func (d dailyPrune) onceADay(ctx context.Context, where string, prune func() error) error {
+	return retention.Daily(ctx, d.repo, transport.TargetName(where), d.out.logger(), prune)
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
@@ -82,45 +87,4 @@ func (d dailyPrune) prune(ctx context.Context, where string, brief bool) error {
 	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
 	o.brief, out.stdout, out.json = brief, io.Discard, false
 	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
-}
-
-// pruneDaily runs zodbrepl prune on the repository, or on a target of it, unless it has run there today. The
-// environment and the configuration say what stays. If the place is busy or away, the next run tries again.
-func (d dailyPrune) run(outer, ctx context.Context, where string, brief bool) error {
-	repo, out := d.repo, d.out
-	now, err := clock.Now()
-	if err != nil {
-		return err
-	}
-	place := transport.TargetName(where)
-	isDone := func() bool {
-		last := incremental.ReadHint(ctx, repo, pruneHint).Pruned[place]
-		return now.Format(time.DateOnly) == last.In(now.Location()).Format(time.DateOnly)
-	}
-	if isDone() {
-		return nil
-	}
-	lock, err := incremental.LockFile(repo.Path("zodbrepl.prune.lock"), "prune") // cron starts more runs meanwhile
-	if err != nil {
-		return err
-	}
-	defer lock.Close()
-	if isDone() {
-		return nil
-	}
-	err = d.prune(ctx, where, brief)
-	isAway := errors.Is(err, fault.Busy) || errors.Is(err, fault.Unreachable)
-	if isAway && ctx.Err() == nil || outer.Err() != nil {
-		return err
-	}
-	hint := incremental.ReadHint(outer, repo, pruneHint)
-	hint.Pruned = maps.Clone(hint.Pruned)
-	if hint.Pruned == nil {
-		hint.Pruned = map[string]time.Time{}
-	}
-	hint.Pruned[place] = now.UTC()
-	if err := incremental.WriteHint(outer, repo, pruneHint, hint); err != nil {
-		out.logger().Info("the hint could not be recorded: the next run prunes again", "repository", repo, "err", err)
-	}
-	return err
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/sshtest"
 )
 
@@ -93,7 +93,7 @@ func TestOnlyOneOfSeveralBackupsPrunes(t *testing.T) {
 	}
 	backup()
 	backup("--full")
-	lock, err := incremental.LockFile(filepath.Join(repo, "zodbrepl.prune.lock"), "prune")
+	lock, err := backend.LockFile(filepath.Join(repo, "zodbrepl.prune.lock"), "prune")
 	require.NoError(t, err)
 	chains := func() int {
 		fulls, err := filepath.Glob(filepath.Join(repo, "*.fsz"))

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 )
@@ -32,7 +32,7 @@ func (o *recoverOptions) isAsking(out *console) bool {
 
 // askMoment shows what can be recovered and returns the moment that a person chooses. An answer that is not understood
 // is asked for again.
-func askMoment(ctx context.Context, source incremental.Place, w io.Writer) (at restore.Moment, err error) {
+func askMoment(ctx context.Context, source backend.Place, w io.Writer) (at restore.Moment, err error) {
 	m, err := restore.FindMoments(ctx, source, shownMoments)
 	if err != nil {
 		return at, err

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
@@ -38,16 +38,16 @@ func (c *common) writeReported(ctx context.Context, record []byte) error {
 func (c *common) onReported(ctx context.Context, do func(path string, write func([]byte) error) ([]byte, error)) (
 	[]byte, error) {
 	beside, dir := filepath.Dir(c.data), transport.LocalDir(c.repository)
-	limit := timeout.Limit{Where: incremental.Dir(beside), After: reportedLimit}
+	limit := timeout.Limit{Where: backend.Dir(beside), After: reportedLimit}
 	return timeout.Get(ctx, limit, func() ([]byte, error) {
 		if c.data != "" && unix.Access(beside, unix.W_OK) == nil {
 			path := c.data + reportedExt
 			return do(path, func(b []byte) error { return durable.WriteFile(path, c.data, b) })
 		}
-		repo, name := incremental.Dir(dir), "hints/reported"
+		repo, name := backend.Dir(dir), "hints/reported"
 		if _, err := os.Stat(repo.Path(path.Dir(name))); dir == "" || err != nil { // it may be no repository at all
 			return nil, errors.New("there is no repository with hints/")
 		}
-		return do(repo.Path(name), func(b []byte) error { return incremental.WriteFile(ctx, repo, name, b) })
+		return do(repo.Path(name), func(b []byte) error { return backend.WriteFile(ctx, repo, name, b) })
 	}, nil)
 }

@@ -13,6 +13,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
 	"zodbrepl/internal/plain"
@@ -66,7 +69,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 // repozo is one run of repozo.
 type repozo struct {
 	repozoOptions
-	dir    incremental.Dir
+	dir    backend.Dir
 	stdout io.Writer
 	stderr io.Writer
 	log    *slog.Logger
@@ -150,7 +153,7 @@ func (r *repozo) isAboutData(err error) bool {
 
 // newestChainIsGood reads the stored increments of the newest chain. Those with an entry need no decompression.
 func (r *repozo) newestChainIsGood(ctx context.Context) error {
-	repo, err := incremental.Open(ctx, r.dir)
+	repo, err := repository.Open(ctx, r.dir)
 	if err != nil {
 		return err
 	}
@@ -178,7 +181,7 @@ func (r *repozo) newestChainIsGood(ctx context.Context) error {
 }
 
 func (r *repozo) makeData(ctx context.Context) error {
-	o := restore.RecoverOptions{Source: r.dir, Until: incremental.Stamp(r.date), Log: r.log,
+	o := restore.RecoverOptions{Source: r.dir, Until: repository.Stamp(r.date), Log: r.log,
 		Blobs: restore.BlobOptions{Directory: r.blobs, None: r.blobs == "", Local: string(r.dir)}}
 	switch {
 	case r.output != "":
@@ -203,7 +206,7 @@ func (r *repozo) makeData(ctx context.Context) error {
 }
 
 func (r *repozo) verifyAll(ctx context.Context) error {
-	res, err := incremental.Verify(ctx, r.dir, incremental.VerifyOptions{Quick: r.quick})
+	res, err := verify.Repository(ctx, r.dir, verify.Options{Quick: r.quick})
 	if err != nil || r.verbose {
 		printVerification(r.stderr, res, r.verbose)
 	}

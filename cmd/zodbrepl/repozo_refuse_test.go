@@ -10,7 +10,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 )
 
 func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
@@ -25,7 +26,7 @@ func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
 	require.NoError(t, err)
 	defer lock.Release()
 	require.NoError(t, os.CopyFS(at("busy"), os.DirFS(fixturetest.Path(t, "repozo/plain"))))
-	busy, err := incremental.LockRepository(incremental.Dir(at("busy")))
+	busy, err := repository.Lock(backend.Dir(at("busy")))
 	require.NoError(t, err)
 	defer busy.Close()
 	require.NoError(t, os.CopyFS(at("rotten"), os.DirFS(fixturetest.Path(t, "repozo/plain"))))

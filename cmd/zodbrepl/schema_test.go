@@ -19,7 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/restore"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/monitor"
@@ -47,23 +49,23 @@ var documents = map[string][]any{
 	"check-fs": {filestorage.FileReport{}},
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
-	"drill":    {incremental.Drill{}},
+	"drill":    {repository.Drill{}},
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},
 	"inspect":  {divergedLine{}, shownTransaction{}, endLine{}},
-	"list":     {incremental.Listing{}},
+	"list":     {repository.Listing{}},
 	"log":      {logDocument{}},
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
-	"prune":    {incremental.PruneResult{}},
+	"prune":    {retention.Result{}},
 	"recover":  {restore.RecoverResult{}},
 	"rejoin":   {rejoin.Result{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},
 	"ship":     {[]transport.TargetResult{}},
 	"status":   {monitor.Status{}},
-	"verify":   {incremental.VerifyResult{}},
+	"verify":   {verify.Result{}},
 	"version":  {versionDocument{}},
 	"wait":     {waitDocument{}},
 	"watch":    {standby.WatchResult{}},

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nice"
@@ -96,7 +97,7 @@ var settings = append([]setting{
 	{"log-level", onPlaces, nil},
 }, slices.Concat(hookSettings(), notificationSettings())...)
 
-func isAge(text string) error { _, err := incremental.ParseAge(text); return err }
+func isAge(text string) error { _, err := retention.ParseAge(text); return err }
 
 func isSize(text string) error {
 	if _, err := transport.ParseRate(text); err != nil {

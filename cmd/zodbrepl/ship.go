@@ -13,6 +13,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
@@ -144,7 +145,7 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 }
 
 // lagText returns the lag of a standby when the run began, as a text.
-func lagText(lags []transport.Lag, a incremental.StandbyStatus) string {
+func lagText(lags []transport.Lag, a repository.StandbyStatus) string {
 	for _, l := range lags {
 		if l.Host == a.Host && l.Data == a.Data {
 			return fmt.Sprintf("; %d increments behind, the oldest made at %s", l.Increments, timeText(l.Since))

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/monitor"
@@ -77,7 +77,7 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 func runsText(s monitor.Status, now time.Time) string {
 	var texts []string
 	add := func(name string, at time.Time, took float64) {
-		if at.IsZero() || incremental.IsAhead(at, now) {
+		if at.IsZero() || repository.IsAhead(at, now) {
 			return
 		}
 		text := name + " " + units.Duration(max(now.Sub(at), 0))
@@ -133,10 +133,10 @@ func copyText(c monitor.Copy, since string) string {
 }
 
 // appliedText tells how much a standby has of the repository that it follows.
-func appliedText(s monitor.Status, repository monitor.Copy, now time.Time) string {
+func appliedText(s monitor.Status, repo monitor.Copy, now time.Time) string {
 	switch {
-	case repository.Problem != "":
-		return repository.Problem
+	case repo.Problem != "":
+		return repo.Problem
 	case s.Pending > 0:
 		text := fmt.Sprintf("%d entries, %s, are not applied", s.Pending, units.Bytes(s.PendingBytes))
 		if !s.BehindSince.IsZero() {

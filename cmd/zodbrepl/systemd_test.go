@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
@@ -116,7 +116,7 @@ func TestAServiceIsToldOfASocketThatIsNotThere(t *testing.T) {
 
 // held is a source whose listing waits.
 type held struct {
-	incremental.Place
+	backend.Place
 	reached, goOn chan struct{}
 }
 
@@ -139,7 +139,7 @@ func TestTheWatchdogHearsNothingOfAWatchThatHangs(t *testing.T) {
 
 	h := &monitor.Health{}
 	n := &notifier{health: h}
-	src := held{incremental.Dir(repo), make(chan struct{}), make(chan struct{})}
+	src := held{backend.Dir(repo), make(chan struct{}), make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {

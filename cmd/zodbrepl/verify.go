@@ -9,7 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
@@ -63,14 +64,14 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 		return err
 	}
 	defer source.Close()
-	local, limit := incremental.Dir(transport.LocalDir(o.repository)), o.maxTime
+	local, limit := backend.Dir(transport.LocalDir(o.repository)), o.maxTime
 	if limit < 0 || limit > 0 && local == "" {
 		return fault.New(fault.Usage, "verify: --max-time needs a time, and a directory of this host")
 	}
 	tell, done := out.progress("verify")
-	res, err := incremental.Verify(ctx, source,
-		incremental.VerifyOptions{Quick: o.quick, Blobs: o.blobs, Jobs: o.jobs,
-			Local: local, MaxTime: limit, Progress: tell})
+	res, err := verify.Repository(ctx, source,
+		verify.Options{Quick: o.quick, Blobs: o.blobs, Jobs: o.jobs,
+			Local: local, MaxTime: limit, Progress: tell, Complete: o.advisor().complete})
 	done()
 	if res.Repository == "" {
 		return err
@@ -80,7 +81,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	}))
 }
 
-func printVerification(w io.Writer, r incremental.VerifyResult, verbose bool) {
+func printVerification(w io.Writer, r verify.Result, verbose bool) {
 	n := 0
 	for _, chain := range r.Chains {
 		for _, inc := range chain.Increments {

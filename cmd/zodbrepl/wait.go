@@ -9,7 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport"
 )
@@ -50,8 +51,8 @@ func (o *waitOptions) flags() []cli.Flag {
 
 // waitDocument is the result of wait in JSON.
 type waitDocument struct {
-	TID      filestorage.TID             `json:"last_tid"`
-	Standbys []incremental.StandbyStatus `json:"standbys"` // that have it
+	TID      filestorage.TID            `json:"last_tid"`
+	Standbys []repository.StandbyStatus `json:"standbys"` // that have it
 }
 
 func runWait(ctx context.Context, o *waitOptions, out *console) error {
@@ -74,7 +75,7 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 	if err != nil {
 		return err
 	}
-	doc.Standbys, err = transport.Wait(ctx, transport.WaitOptions{Places: []incremental.Place{place}, TID: doc.TID,
+	doc.Standbys, err = transport.Wait(ctx, transport.WaitOptions{Places: []backend.Place{place}, TID: doc.TID,
 		Data: o.data, Standbys: o.standbys, Timeout: o.timeout})
 	if err != nil {
 		return err

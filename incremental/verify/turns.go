@@ -29,7 +29,11 @@ func (v *verifier) recordDamage(ctx context.Context) {
 	readAll := !v.turn.cut && !v.turn.Fault && (!v.Quick || h.Damage.Quick)
 	switch {
 	case errors.Is(v.first, fault.Corrupt) || errors.Is(v.first, fault.Gap):
-		h.Damage = hints.Damage{Problem: v.first.Error(), Next: fault.Next(v.first), Quick: v.Quick}
+		next := fault.NextStep(v.first)
+		if v.Complete != nil {
+			next = next.Map(v.Complete)
+		}
+		h.Damage = hints.Damage{Problem: v.first.Error(), Next: next.String(), Quick: v.Quick}
 		if v.MaxTime == 0 { // a round that has read a part before proves nothing
 			h.Verified = hints.Verified{Since: h.Verified.Since}
 		}

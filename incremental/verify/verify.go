@@ -41,6 +41,9 @@ type Options struct {
 	Local    backend.Dir
 	Jobs     int              // pieces decoded in parallel, at most 8; 0: the number of cores
 	Progress backend.Progress // raw bytes, when Quick of whole increments; nil: none
+	// Complete adds the options that select the database to a command in the next step for damage. Local remembers
+	// that step as text, which its readers cannot complete. May be nil.
+	Complete func(fault.Command) fault.Command
 }
 
 // Result is the result of Repository, which checks every chain.

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -29,7 +30,7 @@ func TestDiffReadsDataWhereAProofDoesNotHold(t *testing.T) {
 		b := v.Bytes()
 		b[len(b)-8-42-1] ^= 1 // of the last record's data
 		require.NoError(t, os.WriteFile(altered, b, 0o644))
-		other := incremental.Dir(t.TempDir())
+		other := backend.Dir(t.TempDir())
 		require.NoError(t, os.CopyFS(string(other), os.DirFS(string(v.Repo))))
 		last := v.G.LastTID()
 		v.Backup()

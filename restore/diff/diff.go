@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 )
 
 // Options name the sides to compare, and the callbacks that receive each difference. The callbacks may be nil.
@@ -41,14 +41,14 @@ type ChangedObject struct {
 
 // SideResult describes one side and counts its differences from the other.
 type SideResult struct {
-	Name         string               `json:"location"`
-	Kind         string               `json:"side_kind"`         // "data.fs", "diverged" or "repository"
-	Lineage      string               `json:"lineage,omitempty"` // empty when unknown
-	Epoch        int                  `json:"epoch,omitempty"`
-	Last         incremental.Boundary `json:"last"`              // the last commit boundary
-	InFlight     int64                `json:"in_flight_bytes"`   // bytes behind Last
-	Transactions int64                `json:"transaction_count"` // that only this side has, Unsure included
-	Blobs        int64                `json:"blob_count"`        // that those name
+	Name         string              `json:"location"`
+	Kind         string              `json:"side_kind"`         // "data.fs", "diverged" or "repository"
+	Lineage      string              `json:"lineage,omitempty"` // empty when unknown
+	Epoch        int                 `json:"epoch,omitempty"`
+	Last         repository.Boundary `json:"last"`              // the last commit boundary
+	InFlight     int64               `json:"in_flight_bytes"`   // bytes behind Last
+	Transactions int64               `json:"transaction_count"` // that only this side has, Unsure included
+	Blobs        int64               `json:"blob_count"`        // that those name
 	// Unsure counts those Transactions for which no object proves that the other side never had them.
 	Unsure  int64 `json:"maybe_packed_count"`
 	Objects int64 `json:"object_count"` // that only this side has changed, or only this side has
@@ -61,11 +61,11 @@ type Result struct {
 	Same bool `json:"same"` // both have the same transactions with the same records
 	// Common is the last commit boundary up to which both sides have the same bytes; its position is 0 when a pack
 	// has left none. LastCommon is the last transaction that both sides have.
-	Common     incremental.Boundary `json:"common"`
-	LastCommon filestorage.TID      `json:"last_common_tid"`
-	A          SideResult           `json:"a"`
-	B          SideResult           `json:"b"`
-	Both       int64                `json:"both_changed_count"` // objects that both sides have changed
+	Common     repository.Boundary `json:"common"`
+	LastCommon filestorage.TID     `json:"last_common_tid"`
+	A          SideResult          `json:"a"`
+	B          SideResult          `json:"b"`
+	Both       int64               `json:"both_changed_count"` // objects that both sides have changed
 	// Altered counts transactions with the same tid but different records that no pack explains.
 	Altered int64 `json:"altered_transaction_count"`
 	// Packed counts common transactions that a pack has changed on one side.
@@ -107,7 +107,7 @@ func Compare(ctx context.Context, o Options) (Result, error) {
 }
 
 // commonBoundary returns the last boundary that both sides have, and the zero Boundary when there is none.
-func commonBoundary(ctx context.Context, a, b *Side) (incremental.Boundary, error) {
+func commonBoundary(ctx context.Context, a, b *Side) (repository.Boundary, error) {
 	from, in := a, b
 	if b.repo != nil || a.file != nil && b.file != nil && b.first().Position > a.first().Position {
 		from, in = b, a // a repository has few boundaries, and a part begins late
@@ -117,11 +117,11 @@ func commonBoundary(ctx context.Context, a, b *Side) (incremental.Boundary, erro
 			err = ctx.Err()
 		}
 		if err != nil || x.Position < in.first().Position {
-			return incremental.Boundary{}, err
+			return repository.Boundary{}, err
 		}
 		if held, err := in.holds(x, from); held || err != nil {
 			return x, err
 		}
 	}
-	return incremental.Boundary{}, nil
+	return repository.Boundary{}, nil
 }

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
@@ -104,7 +105,7 @@ func TestDiffOfEveryKindOfSides(t *testing.T) {
 	require.NoError(t, os.WriteFile(before, restoretest.Read(t, f.Former), 0o644))
 	former := p.Dir + "/former-repo"
 	require.NoError(t, os.CopyFS(former, os.DirFS(string(p.Repo))))
-	p.Backup(func(o *incremental.BackupOptions) { o.Repository = incremental.Dir(former) })
+	p.Backup(func(o *incremental.BackupOptions) { o.Repository = backend.Dir(former) })
 	f.Continue(2)
 	f.Continue(2)
 	res, err := f.Rejoin()
@@ -300,7 +301,7 @@ func TestDiffReadsRepositoriesThatRepozoMade(t *testing.T) {
 		if !e.IsDir() {
 			continue
 		}
-		side, err := diff.OpenRepository(t.Context(), incremental.Dir(repo))
+		side, err := diff.OpenRepository(t.Context(), backend.Dir(repo))
 		if err != nil {
 			continue
 		}
@@ -308,7 +309,7 @@ func TestDiffReadsRepositoriesThatRepozoMade(t *testing.T) {
 		out := filepath.Join(t.TempDir(), "Data.fs")
 		if _, err := restore.Recover(
 			t.Context(),
-			restore.RecoverOptions{Source: incremental.Dir(repo), Output: out},
+			restore.RecoverOptions{Source: backend.Dir(repo), Output: out},
 		); err != nil {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -35,15 +35,15 @@ import (
 
 // Diverged is the head of a file of diverged bytes.
 type Diverged struct {
-	Lineage              string    `json:"lineage"` // of the history that it left; "" when not known
-	Epoch                int       `json:"epoch"`   // of the node that wrote these bytes
-	incremental.Boundary           // the last common boundary; no increment need end there
-	Before               int64     `json:"before_bytes"`   // common bytes in front of the position
-	Bytes                int64     `json:"diverged_bytes"` // behind the position
-	SHA256               string    `json:"sha256"`         // of all raw bytes here
-	Data                 string    `json:"data"`           // path of the Data.fs
-	Host                 string    `json:"host"`
-	Saved                time.Time `json:"saved_at,omitzero"`
+	Lineage             string    `json:"lineage"` // of the history that it left; "" when not known
+	Epoch               int       `json:"epoch"`   // of the node that wrote these bytes
+	repository.Boundary           // the last common boundary; no increment need end there
+	Before              int64     `json:"before_bytes"`   // common bytes in front of the position
+	Bytes               int64     `json:"diverged_bytes"` // behind the position
+	SHA256              string    `json:"sha256"`         // of all raw bytes here
+	Data                string    `json:"data"`           // path of the Data.fs
+	Host                string    `json:"host"`
+	Saved               time.Time `json:"saved_at,omitzero"`
 }
 
 const (
@@ -145,10 +145,10 @@ func (c cutReader) ReadAt(p []byte, pos int64) (int, error) {
 // the same bytes, and takes another name otherwise. A crash leaves a temporary file, which the next run overwrites, or
 // the complete file. The caller fills d except for EndHash, Before, Bytes and SHA256. Data.fs is never changed.
 func KeepDiverged(ctx context.Context, f *filestorage.File, d Diverged, size int64) (path string, err error) {
-	if d.EndHash, err = incremental.HashEnd(f, d.Position); err != nil {
+	if d.EndHash, err = repository.HashEnd(f, d.Position); err != nil {
 		return "", err
 	}
-	d.Before = min(d.Position, incremental.EndHashSpan)
+	d.Before = min(d.Position, repository.EndHashSpan)
 	d.Bytes = size - d.Position
 	raw := func() io.Reader { return &streams.Meter{Ctx: ctx, R: f.Section(d.Position-d.Before, size)} }
 	if d.SHA256, err = streams.HexSum(sha256.New(), raw()); err != nil {

@@ -4,7 +4,7 @@
 // revisions differ. [KeepDiverged] writes the bytes behind a boundary to a file that [OpenFileSide] reads again.
 //
 //	a, err := diff.OpenFileSide(ctx, "/srv/Data.fs")
-//	b, err := diff.OpenRepository(ctx, incremental.Dir("/backup"))
+//	b, err := diff.OpenRepository(ctx, backend.Dir("/backup"))
 //	res, err := diff.Compare(ctx, diff.Options{A: a, B: b})
 //
 // Promises: a comparison changes neither side. A difference that a pack may have caused is reported as unsure. An

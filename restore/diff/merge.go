@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -53,7 +53,7 @@ type stream struct {
 // start advances to the first transaction behind the common position. Without a common position, when the other side
 // is a part, it advances to the beginning of the part; meets reports whether this side has the transaction that ends
 // there.
-func (s *stream) start(ctx context.Context, common int64, other incremental.Boundary) (meets bool, err error) {
+func (s *stream) start(ctx context.Context, common int64, other repository.Boundary) (meets bool, err error) {
 	from := common
 	if common == 0 {
 		from = s.side.boundaryBefore(other)
@@ -96,7 +96,7 @@ func (s *stream) advance() (err error) {
 	return nil
 }
 
-func (m *diffMerge) run(ctx context.Context, common incremental.Boundary) error {
+func (m *diffMerge) run(ctx context.Context, common repository.Boundary) error {
 	metA, err := m.a.start(ctx, common.Position, m.B.first())
 	if err != nil {
 		return err

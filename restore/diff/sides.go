@@ -10,8 +10,9 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -26,8 +27,8 @@ type Side struct {
 	file *filestorage.File
 	kept *Diverged // the head of a file of diverged bytes
 
-	repo  *incremental.Repository
-	chain incremental.Chain
+	repo  *repository.Repository
+	chain repository.Chain
 
 	last   filestorage.TID
 	closer io.Closer
@@ -58,8 +59,8 @@ func OpenFileSide(ctx context.Context, path string) (*Side, error) {
 
 // OpenRepository opens the newest chain of a repository's timeline as a Side. It returns fault.Gap when the
 // repository holds no chain, or when an increment of the chain is missing or corrupt.
-func OpenRepository(ctx context.Context, src incremental.Source) (*Side, error) {
-	repo, err := incremental.Open(ctx, src)
+func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
+	repo, err := repository.Open(ctx, src)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +123,7 @@ func (s *Side) result() SideResult {
 }
 
 // first returns the boundary at which the side begins: a part of a Data.fs begins at its common position.
-func (s *Side) first() incremental.Boundary {
+func (s *Side) first() repository.Boundary {
 	if s.kept != nil {
 		return s.kept.Boundary
 	}
@@ -130,14 +131,14 @@ func (s *Side) first() incremental.Boundary {
 }
 
 // boundary returns a boundary without its end hash.
-func boundary(position int64, last filestorage.TID) (b incremental.Boundary) {
+func boundary(position int64, last filestorage.TID) (b repository.Boundary) {
 	b.Position, b.LastTID = position, last
 	return b
 }
 
 // boundaries yields the boundaries that the side can distinguish, the newest first. Those of a file have no end hash
 // yet.
-func (s *Side) boundaries(yield func(incremental.Boundary, error) bool) {
+func (s *Side) boundaries(yield func(repository.Boundary, error) bool) {
 	for _, inc := range slices.Backward(s.chain.Increments) {
 		if inc.Entry != nil && !yield(inc.Boundary(), nil) {
 			return
@@ -157,9 +158,9 @@ func (s *Side) boundaries(yield func(incremental.Boundary, error) bool) {
 }
 
 // holds reports whether the side has the boundary b of the side of.
-func (s *Side) holds(b incremental.Boundary, of *Side) (bool, error) {
+func (s *Side) holds(b repository.Boundary, of *Side) (bool, error) {
 	if s.repo != nil {
-		return slices.ContainsFunc(s.chain.Increments, func(inc incremental.Increment) bool {
+		return slices.ContainsFunc(s.chain.Increments, func(inc repository.Increment) bool {
 			return inc.Entry != nil && inc.Entry.Data.Boundary == b.Boundary
 		}), nil
 	}
@@ -175,7 +176,7 @@ func (s *Side) holds(b incremental.Boundary, of *Side) (bool, error) {
 	}
 	if b.EndHash == (history.Hash{}) {
 		var err error
-		if b.EndHash, err = incremental.HashEnd(of.file, b.Position); err != nil {
+		if b.EndHash, err = repository.HashEnd(of.file, b.Position); err != nil {
 			return false, of.unreadable(err)
 		}
 	}
@@ -184,7 +185,7 @@ func (s *Side) holds(b incremental.Boundary, of *Side) (bool, error) {
 
 // boundaryBefore returns the end of the last increment before b; 0 is the beginning. Transactions before it have lower
 // tids than b, so reading a stored history from it on is enough to meet b.
-func (s *Side) boundaryBefore(b incremental.Boundary) (position int64) {
+func (s *Side) boundaryBefore(b repository.Boundary) (position int64) {
 	for _, inc := range s.chain.Increments {
 		if inc.Entry != nil && inc.End < b.Position && inc.Entry.Data.LastTID < b.LastTID {
 			position = inc.End

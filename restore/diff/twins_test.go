@@ -13,7 +13,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/diff"
 )
 
@@ -38,7 +39,7 @@ func compare(t require.TestingT, a, b string) (c compared, err error) {
 	var sides [2]*diff.Side
 	for i, path := range []string{a, b} {
 		if fi, serr := os.Stat(path); serr == nil && fi.IsDir() {
-			sides[i], err = diff.OpenRepository(context.Background(), incremental.Dir(path))
+			sides[i], err = diff.OpenRepository(context.Background(), backend.Dir(path))
 		} else {
 			sides[i], err = diff.OpenFileSide(context.Background(), path)
 		}
@@ -60,7 +61,7 @@ type twins struct {
 	clock time.Time
 	a, b  *fixtures.Grower
 	// common is the position and the last transaction up to which they are the same.
-	common incremental.Boundary
+	common repository.Boundary
 }
 
 func newTwins(t require.TestingT, dir string, transactions int) *twins {
@@ -84,7 +85,7 @@ func (w *twins) split() {
 	}
 	w.b, err = fixtures.Open(path, fixtures.Options{NoSync: true, Now: w.now})
 	require.NoError(w.t, err)
-	w.common = incremental.Boundary{}
+	w.common = repository.Boundary{}
 	w.common.Position, w.common.LastTID = w.a.Size(), w.a.LastTID()
 }
 

@@ -13,8 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
@@ -152,7 +153,7 @@ func TestAHandoverThatIsKilledOnTheStandbyIsFinishedByTheNextRun(t *testing.T) {
 
 // faulty is a place whose line may be cut. A call may also do its work and lose the answer.
 type faulty struct {
-	incremental.Dir
+	backend.Dir
 	fault func(call string) (before, after error)
 }
 
@@ -285,8 +286,8 @@ func TestAnOfferThatHasNotReachedThePlace(t *testing.T) {
 }
 
 // head returns the last entry of a log.
-func head(t *testing.T, dir incremental.Dir) history.Record {
-	log := incremental.ReadLog(dir)
+func head(t *testing.T, dir backend.Dir) history.Record {
+	log := repository.ReadLog(dir)
 	listing, err := log.Listing(t.Context())
 	require.NoError(t, err)
 	r, err := log.Read(t.Context(), slices.MaxFunc(listing.Entries, history.Name.Compare))
@@ -363,7 +364,7 @@ func TestAnOfferIsWithdrawnOnlyWhereItIsDecided(t *testing.T) {
 	w.write(1)
 	w.willing()
 	w.killHandover("offer shipped")
-	another := incremental.Dir(restoretest.Mkdir(t, w.Dir, "another"))
+	another := backend.Dir(restoretest.Mkdir(t, w.Dir, "another"))
 	require.NoError(t, restoretest.Carry(w.master.Shipped, another)) // with the offer
 	o := restoretest.HandoverOptions(w.master.Data, w.master.Shipped, another)
 	before := restoretest.Tree(t, w.Dir)

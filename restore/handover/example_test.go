@@ -10,6 +10,8 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -23,9 +25,9 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	repository := incremental.Dir(filepath.Join(dir, "repository"))
+	repo := backend.Dir(filepath.Join(dir, "repository"))
 	master, other := filepath.Join(dir, "bms1", "Data.fs"), filepath.Join(dir, "bms2", "Data.fs")
-	for _, d := range []string{string(repository), filepath.Dir(master), filepath.Dir(other)} {
+	for _, d := range []string{string(repo), filepath.Dir(master), filepath.Dir(other)} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			panic(err)
 		}
@@ -37,19 +39,19 @@ func Example() {
 	if _, err := server.CommitRandom(rand.New(rand.NewPCG(1, 2)), 3, 400); err != nil {
 		panic(err)
 	}
-	if _, err := node.Backup(ctx, incremental.BackupOptions{Data: master, Repository: repository}); err != nil {
+	if _, err := node.Backup(ctx, incremental.BackupOptions{Data: master, Repository: repo}); err != nil {
 		panic(err)
 	}
 	server.Close()
 
 	accepted := make(chan bool)
 	go func() {
-		res, _ := standby.Watch(ctx, standby.WatchOptions{Source: repository, Data: other, AcceptHandover: true,
+		res, _ := standby.Watch(ctx, standby.WatchOptions{Source: repo, Data: other, AcceptHandover: true,
 			Interval: 10 * time.Millisecond}) // its error says that this node is the master now
 		accepted <- res.TookOver
 	}()
 	for willing := false; !willing; { // the standby reports that it accepts
-		statuses, _, err := incremental.ReadStandbyStatuses(ctx, repository)
+		statuses, _, err := repository.ReadStandbyStatuses(ctx, repo)
 		if err != nil {
 			panic(err)
 		}
@@ -57,7 +59,7 @@ func Example() {
 		time.Sleep(10 * time.Millisecond)
 	}
 
-	res, err := handover.Run(ctx, handover.Options{Data: master, Repository: repository, Place: repository,
+	res, err := handover.Run(ctx, handover.Options{Data: master, Repository: repo, Place: repo,
 		Poll: 10 * time.Millisecond})
 	fmt.Println(res.State, res.Epoch, err)
 	fmt.Println(<-accepted)

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -80,7 +80,7 @@ func (h *handover) committed(ctx context.Context) (ext filestorage.Extent, grown
 
 // promoted reports whether the successor has reported that it is the master.
 func (h *handover) promoted(ctx context.Context) bool {
-	a, err := incremental.ReadStandbyStatus(ctx, h.Place, h.offer.Offer.Successor)
+	a, err := repository.ReadStandbyStatus(ctx, h.Place, h.offer.Offer.Successor)
 	return err == nil && a.Role == string(node.Promoted)
 }
 

@@ -12,7 +12,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -22,10 +24,10 @@ import (
 // required.
 type Options struct {
 	Data       string // path of the master's Data.fs
-	Repository incremental.Dir
+	Repository backend.Dir
 	Blobs      incremental.BlobOptions // of the last backup
 	// Place is what the standby follows; it may be the repository itself.
-	Place incremental.Place
+	Place backend.Place
 	// Ship brings the place up to date with the repository; nil when it is the repository.
 	Ship func(context.Context) error
 	// Alone makes the live backup of the repository stop, and keeps others from beginning until release is called;
@@ -64,7 +66,7 @@ type Result struct {
 	Place     string `json:"target"`
 	Lineage   string `json:"lineage"`
 	Epoch     int    `json:"successor_epoch"` // the successor's
-	incremental.Boundary
+	repository.Boundary
 	LastTime time.Time `json:"last_time,omitzero"`
 	// Promoted: the standby has reported that it is the master.
 	Promoted bool `json:"promoted"`
@@ -195,7 +197,7 @@ func (h *handover) already(ctx context.Context) (res Result, done bool, err erro
 		return res, false, err
 	}
 	standby := ok && st.Role == node.Standby
-	m, err := node.OfMaster(ctx, h.Data, incremental.ReadLog(h.Repository))
+	m, err := node.OfMaster(ctx, h.Data, repository.ReadLog(h.Repository))
 	if err != nil {
 		return res, false, err
 	}

@@ -13,7 +13,10 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -36,8 +39,8 @@ type twin struct {
 func newTwin(t require.TestingT, dir string, shared bool) *twin {
 	p := restoretest.NewPairIn(t, dir)
 	w := &twin{Pair: p}
-	w.a = p.Node("a", incremental.Dir(restoretest.Mkdir(t, dir, "repo-a")))
-	w.b = p.Node("b", incremental.Dir(restoretest.Mkdir(t, dir, "repo-b")))
+	w.a = p.Node("a", backend.Dir(restoretest.Mkdir(t, dir, "repo-a")))
+	w.b = p.Node("b", backend.Dir(restoretest.Mkdir(t, dir, "repo-b")))
 	if shared {
 		w.b.Shipped = w.a.Shipped
 	}
@@ -148,11 +151,11 @@ func (w *twin) untilAccepted() {
 }
 
 // accepted returns the status of the standby when it accepts the role, else the zero status.
-func (w *twin) accepted() incremental.StandbyStatus {
+func (w *twin) accepted() repository.StandbyStatus {
 	s := w.standby()
-	a, err := incremental.ReadStandbyStatus(context.Background(), s.Shipped, s.State().Node)
+	a, err := repository.ReadStandbyStatus(context.Background(), s.Shipped, s.State().Node)
 	if err != nil || a.Condition != node.ConditionCurrent {
-		return incremental.StandbyStatus{}
+		return repository.StandbyStatus{}
 	}
 	return a
 }
@@ -244,7 +247,7 @@ func TestTenHandoversBackAndForthLoseNothingAndCopyNothingWhole(t *testing.T) {
 			now, err := os.Stat(p.Data)
 			require.NoError(t, err)
 			require.True(t, os.SameFile(fi, now), "a whole copy was made of %s", p.Data)
-			res, err := incremental.Verify(context.Background(), p.Shipped, incremental.VerifyOptions{})
+			res, err := verify.Repository(context.Background(), p.Shipped, verify.Options{})
 			require.NoError(t, err)
 			require.Len(t, res.Chains, 1)
 		}
@@ -357,7 +360,7 @@ func TestOfATakeOverAndAWithdrawalAtTheSameMomentOneWins(t *testing.T) {
 
 // atThePlace calls do before the first entry of a kind is created in a directory.
 type atThePlace struct {
-	incremental.Dir
+	backend.Dir
 	kind history.Kind
 	do   func()
 }

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -66,7 +67,7 @@ func (h *handover) makeOffer(ctx context.Context) error {
 	e := h.master.NewEntry(history.Offered, at.Next(), at, h.Now(), h.Version)
 	e.Offer = &history.Offer{Successor: s.Node, SuccessorHost: history.Printable(s.Host), Acceptance: s.Acceptance,
 		Target: h.target()}
-	r, won, err := incremental.Log(h.Repository).Append(ctx, e)
+	r, won, err := repository.Log(h.Repository).Append(ctx, e)
 	if err != nil {
 		return err
 	}
@@ -90,7 +91,7 @@ func (h *handover) backUp(ctx context.Context) error {
 	if res.Unasked {
 		h.Log.Warn("a new full was made", "increment", res.File, "reason", res.Reason)
 	}
-	m, err := node.OfMaster(ctx, h.Data, incremental.ReadLog(h.Repository))
+	m, err := node.OfMaster(ctx, h.Data, repository.ReadLog(h.Repository))
 	h.master = m.State
 	return err
 }
@@ -99,7 +100,7 @@ func (h *handover) backUp(ctx context.Context) error {
 func (h *handover) judge(ctx context.Context, s ...history.Successor) history.Verdict {
 	n := h.master.View("")
 	return history.Judge(history.Handover, history.View{Node: n, Successors: s,
-		Log: incremental.ReadLog(h.Place).Sight(ctx, n.Line, history.Hint{})})
+		Log: repository.ReadLog(h.Place).Sight(ctx, n.Line, history.Hint{})})
 }
 
 // stillMaster returns nil when nobody else has become the master, as far as the place shows. What it lacks is still to
@@ -138,7 +139,7 @@ func (h *handover) await(ctx context.Context) error {
 func (h *handover) outcome(ctx context.Context) (none history.Record, err error) {
 	var failed error
 	for shipped := false; ; shipped = true {
-		log := incremental.ReadLog(h.Place)
+		log := repository.ReadLog(h.Place)
 		for _, at := range []history.Ref{h.offer.Ref(), *h.offer.Previous} {
 			r, err := log.Read(ctx, at.Next())
 			switch {
@@ -183,7 +184,7 @@ func (h *handover) withdraw(ctx context.Context, why error) error {
 	r, err := h.outcome(ctx)
 	if err == nil && r.Entry == nil {
 		offer := h.offer.Ref()
-		r, _, err = incremental.Log(h.Place).Append(ctx,
+		r, _, err = repository.Log(h.Place).Append(ctx,
 			h.master.NewEntry(history.Withdrawn, offer.Next(), offer, h.Now(), h.Version))
 	}
 	if err != nil {
@@ -202,7 +203,7 @@ func (h *handover) settle(ctx context.Context, outcome history.Record, withdrawn
 		}
 	}
 	// The place may be the repository, or a ship that runs meanwhile have been faster, with the same outcome.
-	if _, _, err := incremental.Log(h.Repository).Append(ctx, outcome.Entry); err != nil {
+	if _, _, err := repository.Log(h.Repository).Append(ctx, outcome.Entry); err != nil {
 		return h.pending(err)
 	}
 	crashpoint.At(ctx, "copied")

@@ -9,7 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
@@ -30,7 +31,7 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 		{"on a standby", func(_ *testing.T, w *twin, o *handover.Options) { o.Data = w.standby().Data }, 3,
 			"is a standby", "on the master"},
 		{"when the repository is of another master", func(t *testing.T, _ *twin, o *handover.Options) {
-			o.Repository = incremental.Dir(t.TempDir())
+			o.Repository = backend.Dir(t.TempDir())
 		}, 6, "has no backup of", "name the repository"},
 		{"when the place cannot be read", func(t *testing.T, w *twin, _ *handover.Options) {
 			require.NoError(t, os.RemoveAll(string(w.standby().Shipped)))
@@ -39,13 +40,13 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 			require.NoError(t, os.RemoveAll(w.standby().Shipped.Path("standby")))
 		}, 6, "0 standbys", "--accept-handover"},
 		{"when the standby was not told to accept", func(_ *testing.T, w *twin, _ *handover.Options) {
-			w.reports(func(a *incremental.StandbyStatus) { a.Acceptance = "" })
+			w.reports(func(a *repository.StandbyStatus) { a.Acceptance = "" })
 		}, 6, "was not started with --accept-handover", "--accept-handover"},
 		{"when the standby does not follow", func(_ *testing.T, w *twin, _ *handover.Options) {
-			w.reports(func(a *incremental.StandbyStatus) { a.Condition = "gap" })
+			w.reports(func(a *repository.StandbyStatus) { a.Condition = "gap" })
 		}, 6, "condition gap", "zodbrepl status"},
 		{"when the standby is of another database", func(_ *testing.T, w *twin, _ *handover.Options) {
-			w.reports(func(a *incremental.StandbyStatus) { a.Lineage = "another" })
+			w.reports(func(a *repository.StandbyStatus) { a.Lineage = "another" })
 		}, 6, "of another database", ""},
 		{"when another host was promoted", func(t *testing.T, w *twin, _ *handover.Options) {
 			_, err := w.standby().Promote()
@@ -55,7 +56,7 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 			w.standby().Kill("promote", "closed", 1)
 		}, 3, "nobody is the master", "zodbrepl promote"},
 		{"when two would take over", func(_ *testing.T, w *twin, _ *handover.Options) {
-			w.reports(func(a *incremental.StandbyStatus) { a.Node, a.Host = uuid.NewString(), "bms3" })
+			w.reports(func(a *repository.StandbyStatus) { a.Node, a.Host = uuid.NewString(), "bms3" })
 		}, 6, "2 standbys", "--standby HOST"},
 		{"when the one that was asked for is another", func(_ *testing.T, _ *twin, o *handover.Options) {
 			o.Standby = "bms9"
@@ -82,10 +83,10 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 }
 
 // reports writes a status as that of the standby that accepts, changed.
-func (w *twin) reports(change func(*incremental.StandbyStatus)) {
+func (w *twin) reports(change func(*repository.StandbyStatus)) {
 	a := node.StandbyStatusOf(w.standby().State(), w.accepted().Acceptance)
 	change(&a)
-	require.NoError(w.T, incremental.WriteStandbyStatus(context.Background(), w.standby().Shipped, a))
+	require.NoError(w.T, repository.WriteStandbyStatus(context.Background(), w.standby().Shipped, a))
 }
 
 func TestADryRunOfAHandoverNamesTheSuccessorAndChangesNothing(t *testing.T) {

@@ -6,21 +6,21 @@ import (
 	"fmt"
 	"strings"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
 
 // choose finds the standby that takes over.
-func (h *handover) choose(ctx context.Context) (incremental.StandbyStatus, error) {
+func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error) {
 	if err := h.stillMaster(ctx); err != nil {
-		return incremental.StandbyStatus{}, err
+		return repository.StandbyStatus{}, err
 	}
-	statuses, problems, err := incremental.ReadStandbyStatuses(ctx, h.Place)
+	statuses, problems, err := repository.ReadStandbyStatuses(ctx, h.Place)
 	if err != nil {
-		return incremental.StandbyStatus{}, err
+		return repository.StandbyStatus{}, err
 	}
-	var willing []incremental.StandbyStatus
+	var willing []repository.StandbyStatus
 	var others []string
 	for _, p := range problems {
 		others = append(others, p.Error())
@@ -50,12 +50,12 @@ func (h *handover) choose(ctx context.Context) (incremental.StandbyStatus, error
 	e := fault.New(fault.Gap, "%d standbys at %s would take over, one must", len(willing), h.Place).
 		Keeping("nothing was handed over")
 	if len(willing) > 1 {
-		return incremental.StandbyStatus{}, e.Remedy("choose one with --standby HOST")
+		return repository.StandbyStatus{}, e.Remedy("choose one with --standby HOST")
 	}
 	if len(others) > 0 {
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}
-	return incremental.StandbyStatus{}, e.Remedy(
+	return repository.StandbyStatus{}, e.Remedy(
 		"start on the standby: zodbrepl watch --accept-handover; and check that it is current: %s",
 		fault.Run("status"))
 }
@@ -75,7 +75,7 @@ func (h *handover) rehearse(ctx context.Context) (Result, error) {
 	}
 	res := h.result(Possible)
 	res.Successor = a.Host
-	res.Boundary = incremental.Boundary{}
+	res.Boundary = repository.Boundary{}
 	res.Position, res.LastTID, res.LastTime = ext.End, ext.Last, ext.Last.Time()
 	return res, nil
 }

@@ -6,8 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 )
 
@@ -30,14 +32,14 @@ func (s *Status) dateMissing(ctx context.Context, places []Place) error {
 	if ahead == nil {
 		return nil
 	}
-	since := s.Run(incremental.Backups).Began
+	since := s.Run(hints.Backups).Began
 	if fi, err := os.Stat(s.Data); err == nil && (since.IsZero() || since.After(now)) {
 		since = fi.ModTime()
 	}
 	for _, c := range ahead {
 		c.Since = earlier(since, now).UTC()
 	}
-	for r := range newestFirst(ctx, incremental.ReadLog(places[0].Source), s.Copies[0].newest) {
+	for r := range newestFirst(ctx, repository.ReadLog(places[0].Source), s.Copies[0].newest) {
 		lacks := false
 		for _, c := range ahead {
 			if c.LastTID < r.Data.LastTID {
@@ -53,7 +55,7 @@ func (s *Status) dateMissing(ctx context.Context, places []Place) error {
 
 // madeAt returns when an entry was made. If that is in the future, it returns when the entry came to its source, by
 // the clock there.
-func madeAt(ctx context.Context, src incremental.Source, r history.Record) time.Time {
+func madeAt(ctx context.Context, src backend.Source, r history.Record) time.Time {
 	now, err := clock.Now()
 	if err != nil || !r.Created.After(now) {
 		return r.Created

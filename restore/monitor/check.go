@@ -7,7 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -168,7 +169,7 @@ func (v *Verdict) late(label string, since, now time.Time, limit time.Duration, 
 	if !since.IsZero() {
 		age = max(now.Sub(since), 0).Round(time.Second)
 	}
-	if incremental.IsAhead(since, now) {
+	if repository.IsAhead(since, now) {
 		age = since.Sub(now).Round(time.Second)
 	}
 	v.Measures = append(v.Measures, Measure{label, age.Seconds(), limit.Seconds() / 2, limit.Seconds()})
@@ -195,7 +196,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 		})
 	}
 	for _, c := range s.Copies {
-		if d := c.damage; d != (incremental.Damage{}) {
+		if d := c.damage; d != (hints.Damage{}) {
 			next := fault.Stepf("%s; then %s, which ends this when it finds none",
 				fault.Text(cmp.Or(d.Next, "repair it")), fault.Run("verify", "-r", c.Where))
 			v.about(c.Where, func() {
@@ -300,7 +301,7 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	}
 	if len(s.Copies) > 0 && s.Copies[0].look.Lacking > 0 {
 		c := s.Copies[0]
-		v.find(Critical, incremental.BringBlobs(c.Where, c.look.Directory), "the blob directory %s lacks %s "+
+		v.advise(Critical, repository.BringBlobs(c.Where, c.look.Directory), "the blob directory %s lacks %s "+
 			"that Data.fs names, or has them with another size", c.look.Directory, fault.Count(c.look.Lacking, "blob"))
 	}
 	standbys := 0

@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -181,7 +182,7 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 
 // slow is a repository that needs time to answer. The master goes on meanwhile.
 type slow struct {
-	incremental.Source
+	backend.Source
 	meanwhile func()
 }
 
@@ -236,7 +237,7 @@ func TestATargetOfTheSuccessorIsNoCopyOfAFormerMaster(t *testing.T) {
 	p.Grow(2) // only here
 	p.PromoteAnother("successor")
 	target := monitor.Place{Source: p.Shipped, Local: string(p.Shipped)}
-	requireUncounted := func(own incremental.Dir) {
+	requireUncounted := func(own backend.Dir) {
 		t.Helper()
 		s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{
 			{Source: own, Local: string(own)}, target}})
@@ -282,7 +283,7 @@ func TestAnUndeliveredPromotionIsNotAnotherOnes(t *testing.T) {
 func TestACheckOfAStandby(t *testing.T) {
 	p := restoretest.Following(t)
 	limits := monitor.Limits{Age: time.Minute, Lag: time.Hour}
-	check := func(source incremental.Source, after time.Duration) (monitor.Level, []string) {
+	check := func(source backend.Source, after time.Duration) (monitor.Level, []string) {
 		s := statusOf(t, p.Data, source)
 		require.Equal(t, monitor.Critical, s.Check(limits, p.Clock).Level, "no watch runs")
 		s.LockedBy = 1
@@ -299,7 +300,7 @@ func TestACheckOfAStandby(t *testing.T) {
 	level, texts = check(p.Shipped, 2*time.Hour)
 	require.Equal(t, monitor.Critical, level)
 	require.Contains(t, texts[0], "2 entries are not applied for 2h")
-	level, _ = check(incremental.Dir(p.Dir+"/missing"), 0)
+	level, _ = check(backend.Dir(p.Dir+"/missing"), 0)
 	require.Equal(t, monitor.Unknown, level)
 }
 

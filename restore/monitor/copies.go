@@ -13,7 +13,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -21,7 +24,7 @@ import (
 
 // Place is a repository that a master writes to: its own, or a target.
 type Place struct {
-	Source incremental.Source
+	Source backend.Source
 	Local  string // its directory on this host; "": it is on another one
 }
 
@@ -51,17 +54,17 @@ type Copy struct {
 	// Verified is the time since which this host has read all that a local repository had then, without a fault.
 	Verified time.Time `json:"verified_since,omitzero"`
 
-	place    incremental.Source   // nil: it is a standby
-	apart    bool                 // it has a transaction that Data.fs lacks, and no pack explains it
-	updated  time.Time            // when a standby reported this
-	follows  string               // the repository that a standby follows
-	over     string               // what to do if a standby is no more
-	newest   incremental.Boundary // that it has
-	look     incremental.BlobLook // at the blob directory of the master
-	damage   incremental.Damage   // that this host has found in a local repository
-	lost     filestorage.TID      // without which the last backup there has refused Data.fs
-	step     fault.Step           // Next with its commands
-	unlogged unlogged             // the Problem, if it is that the repository has no log
+	place    backend.Source      // nil: it is a standby
+	apart    bool                // it has a transaction that Data.fs lacks, and no pack explains it
+	updated  time.Time           // when a standby reported this
+	follows  string              // the repository that a standby follows
+	over     string              // what to do if a standby is no more
+	newest   repository.Boundary // that it has
+	look     hints.BlobLook      // at the blob directory of the master
+	damage   hints.Damage        // that this host has found in a local repository
+	lost     filestorage.TID     // without which the last backup there has refused Data.fs
+	step     fault.Step          // Next with its commands
+	unlogged unlogged            // the Problem, if it is that the repository has no log
 }
 
 // unlogged tells what a repository without a log holds. The zero value: it has a log, or another problem.
@@ -120,7 +123,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		case i == 0:
 			st, repository = s.findOthers(ctx, p.Source, st, false)
 			if sight = repository; sight.Known && p.Local != "" { // else it may not answer
-				s.readRuns(ctx, p, incremental.Remembered...)
+				s.readRuns(ctx, p, hints.Remembered...)
 			}
 			if s.Role == roleNone && st.Epoch() > 0 { // it has no state, but its log knows it
 				s.Role, s.Lineage, s.Epoch = roleMaster, st.Lineage, st.Epoch()
@@ -147,7 +150,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 				return err
 			}
 			if dir := places[0].Local; dir != "" && repository.Known && c.isCounted() {
-				live := incremental.Delivered(ctx, incremental.Dir(dir), sight.Line().At.Name, c.Where)
+				live := hints.Delivered(ctx, backend.Dir(dir), sight.Line().At.Name, c.Where)
 				c.LastTID = max(c.LastTID, live)
 			}
 			if c.unlogged == noBackupYet {
@@ -164,13 +167,13 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 }
 
 // judgeTarget finds out whether a target can continue with what the repository has.
-func (s *Status) judgeTarget(ctx context.Context, repository incremental.Source, own history.Sight,
-	target incremental.Source, st node.State) history.Sight {
-	log, line := incremental.ReadLog(target), own.Line()
+func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own history.Sight,
+	target backend.Source, st node.State) history.Sight {
+	log, line := repository.ReadLog(target), own.Line()
 	v := history.View{Log: log.Sight(ctx, line, history.Hint{}), Node: history.Node{Lineage: own.Lineage,
 		Role: history.Master, Line: line}}
 	if len(v.Log.Epochs) > 0 {
-		from := incremental.ReadLog(repository)
+		from := repository.ReadLog(repo)
 		at, err := from.Read(ctx, line.At.Name)
 		if err == nil {
 			if v.Node.ID, v.Node.Kind = at.Node, at.Kind; st.Node != "" && at.Node != st.Node {
@@ -185,7 +188,7 @@ func (s *Status) judgeTarget(ctx context.Context, repository incremental.Source,
 	d := history.Judge(history.Ship, v)
 	if d.Rule == history.WentBack { // or a backup was made and shipped since the repository was read
 		head := v.Log.Hint().Head
-		if now, err := incremental.ReadLog(repository).Read(ctx, head.Name); err == nil && now.Ref() == head {
+		if now, err := repository.ReadLog(repo).Read(ctx, head.Name); err == nil && now.Ref() == head {
 			return v.Log
 		}
 	}
@@ -205,10 +208,10 @@ func concernsMaster(condition string, isOwn bool) bool {
 }
 
 // readStandbys adds the standbys that follow a place.
-func (s *Status) readStandbys(ctx context.Context, place incremental.Source, host string) {
-	statuses, problems, err := incremental.ReadStandbyStatuses(ctx, place)
+func (s *Status) readStandbys(ctx context.Context, place backend.Source, host string) {
+	statuses, problems, err := repository.ReadStandbyStatuses(ctx, place)
 	if err != nil {
-		problems = append(problems, incremental.Problem{File: "standby", Err: err})
+		problems = append(problems, repository.Problem{File: "standby", Err: err})
 	}
 	for _, p := range problems {
 		c := Copy{Where: place.String() + "/" + p.File, Standby: true, Unknown: true}
@@ -237,8 +240,8 @@ func (s *Status) readStandbys(ctx context.Context, place incremental.Source, hos
 }
 
 // findRepozo looks for chains of repozo in a repository without a log.
-func (c *Copy) findRepozo(ctx context.Context, src incremental.Source) {
-	repo, err := incremental.Open(ctx, src)
+func (c *Copy) findRepozo(ctx context.Context, src backend.Source) {
+	repo, err := repository.Open(ctx, src)
 	if err != nil {
 		return
 	}
@@ -252,14 +255,14 @@ func (c *Copy) findRepozo(ctx context.Context, src incremental.Source) {
 func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i int) {
 	var err error
 	if own := places[0].Source; i == 0 {
-		err = incremental.CheckLost(ctx, own, s.Data, s.blobs)
+		err = hints.CheckLost(ctx, own, s.Data, s.blobs)
 		c.findRepozo(ctx, own)
 	} else {
 		c.setUnlogged(noBackupYet,
 			fault.Stepf("check that it is mounted, and the right one; then fill it: %s", fault.Run("backup")))
 		var entries []fs.DirEntry
 		if entries, err = places[i].Source.List(ctx, ""); err == nil {
-			err = incremental.CheckUnlogged(ctx, own, c.Where, entries)
+			err = repository.CheckUnlogged(ctx, own, c.Where, entries)
 		}
 	}
 	if err != nil {
@@ -284,22 +287,22 @@ func (s *Status) measure(ctx context.Context, c *Copy, p Place, sight history.Si
 // measure finds what a repository has, and what room there is.
 func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error {
 	if p.Local != "" {
-		facts, err := incremental.Dir(p.Local).Facts(ctx, "")
+		facts, err := backend.Dir(p.Local).Facts(ctx, "")
 		if err != nil {
 			return err
 		}
 		c.Free = &facts.Free
-		c.Verified = incremental.ReadVerified(ctx, incremental.Dir(p.Local)).Since
-		c.BlobsOut = incremental.LeavesBlobsOut(ctx, incremental.Dir(p.Local))
-		c.look = incremental.LastBlobLook(ctx, incremental.Dir(p.Local))
-		c.damage = incremental.FoundDamage(ctx, incremental.Dir(p.Local))
-		c.lost = incremental.LastLost(ctx, incremental.Dir(p.Local))
+		c.Verified = hints.ReadVerified(ctx, backend.Dir(p.Local)).Since
+		c.BlobsOut = hints.LeavesBlobsOut(ctx, backend.Dir(p.Local))
+		c.look = hints.LastBlobLook(ctx, backend.Dir(p.Local))
+		c.damage = hints.FoundDamage(ctx, backend.Dir(p.Local))
+		c.lost = hints.LastLost(ctx, backend.Dir(p.Local))
 	}
 	if len(sight.Epochs) == 0 {
 		c.setUnlogged(noBackupYet, runBackup())
 		return nil
 	}
-	log := incremental.ReadLog(p.Source)
+	log := repository.ReadLog(p.Source)
 	newest, ok, err := log.NewestIncrement(ctx, sight.Line().At)
 	if err != nil {
 		return err
@@ -309,15 +312,15 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		return nil
 	}
 	c.LastTID = newest.Data.LastTID
-	c.newest = incremental.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
+	c.newest = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
 	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok {
 		c.Full = full.Data.StoredSize
 	}
 	if p.Local != "" {
-		if size, err := incremental.SizeOf(ctx, p.Source); err == nil {
+		if size, err := repository.SizeOf(ctx, p.Source); err == nil {
 			c.Size = &size
 		}
-		if err := incremental.FindBlobProblem(ctx, incremental.Dir(p.Local), newest); err != nil {
+		if err := incremental.FindBlobProblem(ctx, backend.Dir(p.Local), newest); err != nil {
 			c.fail(err)
 		}
 	}
@@ -334,22 +337,22 @@ func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 		if c.place == nil || !c.apart && !refused {
 			continue
 		}
-		m, err := node.OfMaster(ctx, s.Data, incremental.ReadLog(c.place))
+		m, err := node.OfMaster(ctx, s.Data, repository.ReadLog(c.place))
 		if err != nil || m.Last.Entry != nil {
 			continue // the problem is what it is
 		}
-		repository, err := incremental.Open(ctx, c.place)
+		repo, err := repository.Open(ctx, c.place)
 		if err != nil {
 			continue
 		}
-		shares, err := repository.Shares(ctx, f, slog.New(slog.DiscardHandler))
+		shares, err := repo.Shares(ctx, f, slog.New(slog.DiscardHandler))
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil || shares {
 			continue
 		}
-		another := conditionOf(incremental.AnotherDatabase(s.Data, c.Where))
+		another := conditionOf(repository.AnotherDatabase(s.Data, c.Where))
 		if s.Condition.Message == c.Problem {
 			s.replace(another)
 		}
@@ -371,7 +374,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		if c.LastTID == 0 {
 			continue
 		}
-		has, packed, err := incremental.KeepsBefore(ctx, f, end, c.LastTID)
+		has, packed, err := repository.KeepsBefore(ctx, f, end, c.LastTID)
 		if err != nil {
 			return err
 		}
@@ -385,7 +388,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
-			wentBack = conditionOf(incremental.WentBack(s.Data, c.Where, s.blobs, c.LastTID))
+			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, c.LastTID))
 			if s.Condition.Next == "" {
 				s.replace(wentBack)
 			}

@@ -4,8 +4,9 @@ import (
 	"context"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 )
 
@@ -76,11 +77,11 @@ func (g *growth) forecast(ctx context.Context, c *Copy, p Place) error {
 		return err
 	}
 	if g.since.IsZero() {
-		*g = readGrowth(ctx, incremental.ReadLog(p.Source), c.newest.Entry.Name, now)
+		*g = readGrowth(ctx, repository.ReadLog(p.Source), c.newest.Entry.Name, now)
 	}
 	if daily, known := g.daily(now); known {
 		c.Daily = &daily
-		if !incremental.PrunedSince(incremental.Dir(p.Local), g.since) {
+		if !repository.PrunedSince(backend.Dir(p.Local), g.since) {
 			c.FullAt = g.fullAt(*c.Free, now)
 		}
 	}

@@ -11,15 +11,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
 
 // counting counts the entries of the log that are read.
 type counting struct {
-	incremental.Dir
+	backend.Dir
 	read *atomic.Int64
 }
 
@@ -35,7 +36,7 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 	t.Helper()
 	first := p.Clock.Truncate(time.Second).Add(every)
 	t.Setenv("ZODBREPL_NOW", first.Add(time.Duration(count-1)*every).Format(time.RFC3339))
-	log := incremental.Log(p.Repo)
+	log := repository.Log(p.Repo)
 	head := log.Sight(t.Context(), history.Line{}, history.Hint{}).Line().At
 	r, _, err := log.NewestIncrement(t.Context(), head)
 	require.NoError(t, err)
@@ -44,7 +45,7 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 		at := e.Ref()
 		e.Name, e.Previous, e.Kind, e.Data = at.Next(), &at, history.Delta, &data
 		e.Created = first.Add(time.Duration(i) * every)
-		data.File = string(incremental.StampAt(e.Created)) + ".deltafsz"
+		data.File = string(repository.StampAt(e.Created)) + ".deltafsz"
 		data.Start, data.StoredSize, data.Reason = data.Position, 1<<20, ""
 		data.Position++
 		data.ChainStored += data.StoredSize
@@ -107,10 +108,10 @@ func TestWhereRetentionIsAtWorkADiskMayNeverBeFull(t *testing.T) {
 	p := restoretest.NewPair(t)
 	p.Step(1)
 	now := time.Now()
-	require.False(t, incremental.PrunedSince(p.Repo, now.Add(-time.Hour)))
+	require.False(t, repository.PrunedSince(p.Repo, now.Add(-time.Hour)))
 	require.NoError(t, os.MkdirAll(p.Repo.Path("pruned"), 0o755))
-	require.False(t, incremental.PrunedSince(p.Repo, now.Add(-time.Hour)))
+	require.False(t, repository.PrunedSince(p.Repo, now.Add(-time.Hour)))
 	require.NoError(t, os.WriteFile(p.Repo.Path("pruned/00001-0000000001_00001-0000000002"), nil, 0o644))
-	require.True(t, incremental.PrunedSince(p.Repo, now.Add(-time.Hour)))
-	require.False(t, incremental.PrunedSince(p.Repo, now.Add(time.Hour)))
+	require.True(t, repository.PrunedSince(p.Repo, now.Add(-time.Hour)))
+	require.False(t, repository.PrunedSince(p.Repo, now.Add(time.Hour)))
 }

@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
 )
 
@@ -43,10 +44,10 @@ type Health struct {
 	phase      phase
 	resting    bool
 	state      node.State
-	cond       node.Condition        // after the last poll; the zero value before
-	conditions map[string]int64      // how often each began that keeps the watch from following
-	steps      incremental.Durations // how long each step took that applied something
-	stepped    time.Time             // when the step before ended, or the poll began
+	cond       node.Condition   // after the last poll; the zero value before
+	conditions map[string]int64 // how often each began that keeps the watch from following
+	steps      hints.Durations  // how long each step took that applied something
+	stepped    time.Time        // when the step before ended, or the poll began
 	newest     *history.Record
 	polling    time.Time // when the last poll of the source began
 	listed     time.Time // when the poll began that listed the source last
@@ -87,10 +88,10 @@ type Report struct {
 
 	Lineage string `json:"lineage,omitempty"`
 	Epoch   int    `json:"epoch,omitempty"`
-	incremental.Boundary
+	repository.Boundary
 	LastTime time.Time `json:"last_time,omitzero"` // of the last transaction, by the master's clock
 	// Newest is the boundary of the newest increment that is known.
-	Newest incremental.Boundary `json:"newest"`
+	Newest repository.Boundary `json:"newest"`
 	// Created is when the master made the newest increment, by its clock; zero: this watch has seen none arrive.
 	Created   time.Time      `json:"created_at,omitzero"`
 	Condition node.Condition `json:"condition"`
@@ -130,7 +131,7 @@ func (h *Health) Report() Report {
 	if n := h.newest; n != nil {
 		r.Created = n.Created
 		if n.Compare(a.Entry.Name) > 0 {
-			r.Newest = incremental.Boundary{Entry: n.Ref(), Boundary: n.Data.Boundary}
+			r.Newest = repository.Boundary{Entry: n.Ref(), Boundary: n.Data.Boundary}
 		}
 	}
 	h.judge(&r, now)

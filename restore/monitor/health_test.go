@@ -15,8 +15,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -53,7 +54,7 @@ func TestHealthOfAWatch(t *testing.T) {
 	const limit = time.Minute
 	at := func(number int64) node.State {
 		return node.State{Role: node.Standby,
-			Applied: node.Applied{Boundary: incremental.Boundary{Entry: entryAt(number).Ref()}}}
+			Applied: node.Applied{Boundary: repository.Boundary{Entry: entryAt(number).Ref()}}}
 	}
 	gap := fault.New(fault.Gap, "a piece is missing").Remedy("ship again")
 	const one, two = 1, 2
@@ -292,7 +293,7 @@ func TestHealthOverHTTP(t *testing.T) {
 
 // blocking is a source whose reads hang while the gate is locked.
 type blocking struct {
-	incremental.Place
+	backend.Place
 	gate    *sync.RWMutex
 	hanging *atomic.Bool // a read has found the gate locked
 }

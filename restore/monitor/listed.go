@@ -4,13 +4,13 @@ import (
 	"context"
 	"io/fs"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // listedOnce is a source of which each directory is listed once. A reading of the status has several questions about
 // the same listing: a long log takes time, and so does a slow line. Files are read anew.
 type listedOnce struct {
-	incremental.Source
+	backend.Source
 	lists map[string]listing
 }
 
@@ -19,11 +19,11 @@ type listing struct {
 	err     error
 }
 
-func listOnce(src incremental.Source) incremental.Source {
+func listOnce(src backend.Source) backend.Source {
 	return listedOnce{src, map[string]listing{}}
 }
 
-// List implements incremental.Source.
+// List implements backend.Source.
 func (s listedOnce) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	l, known := s.lists[dir]
 	if !known {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 )
 
@@ -35,8 +35,8 @@ const stillAtMost = 10 * time.Minute
 
 // livePlace is a repository that gets the commits.
 type livePlace struct {
-	delays  incremental.Durations // from the reading of a commit to its delivery
-	lacks   time.Time             // when the oldest commit was read that it lacks; zero: none
+	delays  hints.Durations // from the reading of a commit to its delivery
+	lacks   time.Time       // when the oldest commit was read that it lacks; zero: none
 	trouble obstacle
 }
 

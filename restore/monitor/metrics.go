@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/node"
 )
@@ -102,7 +102,7 @@ func compareLabels(a, b string) int {
 }
 
 // setHistogram sets the parts of a histogram.
-func (m Metrics) setHistogram(name string, d incremental.Durations, labels ...string) {
+func (m Metrics) setHistogram(name string, d hints.Durations, labels ...string) {
 	for i, limit := range []string{"0.01", "0.1", "1", "10", "100", "1000", "+Inf"} {
 		m.set(name+"_bucket", float64(d.Counts[i]), append(labels, "le", limit)...)
 	}
@@ -143,7 +143,7 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 	}
 	runs := slices.Clip(s.Runs)
 	if !s.Drilled.IsZero() {
-		drill := incremental.Run{Operation: incremental.Drills, Began: s.Drilled}
+		drill := hints.Run{Operation: hints.Drills, Began: s.Drilled}
 		if s.Drill.Started.Equal(s.Drilled) { // else that one took another time
 			drill.Seconds = s.Drill.Seconds
 		}
@@ -158,7 +158,7 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 	}
 	for of, t := range s.tallies {
 		labels := []string{"storage", storage, "operation", string(of)}
-		if t.Took != (incremental.Durations{}) {
+		if t.Took != (hints.Durations{}) {
 			m.setHistogram("zodbrepl_run_seconds", t.Took, labels...)
 		}
 		for kind, n := range t.Failed {

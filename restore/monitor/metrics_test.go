@@ -10,7 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -134,12 +136,12 @@ func TestMetricsCountTheConditionsOfAWatch(t *testing.T) {
 // The faces, the documentation, the alerts and the dashboard know the same metrics.
 func TestEveryMetricIsKnownEverywhere(t *testing.T) {
 	p := restoretest.Following(t)
-	require.NoError(t, incremental.WriteDrill(t.Context(), p.Repo, incremental.Drill{OK: true, Started: time.Now(),
-		Moments: make([]incremental.DrilledMoment, 1)}))
-	_, err := incremental.Verify(t.Context(), p.Repo, incremental.VerifyOptions{Local: p.Repo,
+	require.NoError(t, repository.WriteDrill(t.Context(), p.Repo, repository.Drill{OK: true, Started: time.Now(),
+		Moments: make([]repository.DrilledMoment, 1)}))
+	_, err := verify.Repository(t.Context(), p.Repo, verify.Options{Local: p.Repo,
 		MaxTime: time.Hour})
 	require.NoError(t, err)
-	incremental.Backups.HasFailed(t.Context(), p.Repo, fault.Refused)
+	hints.Backups.HasFailed(t.Context(), p.Repo, fault.Refused)
 	s, v := checkMaster(t, p, 0)
 	daily := int64(1)
 	s.Copies[0].Daily, s.Copies[0].FullAt = &daily, time.Now()

@@ -6,8 +6,9 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -40,9 +41,9 @@ const (
 // condition, and so is an unreadable source: it may hold the promotion of another host. It returns what it has seen of
 // the log, and the state; that of a master that has none of its own is in the log. adopt: the log may be that of
 // another host.
-func (s *Status) findOthers(ctx context.Context, src incremental.Source, st node.State, adopt bool) (node.State,
+func (s *Status) findOthers(ctx context.Context, src backend.Source, st node.State, adopt bool) (node.State,
 	history.Sight) {
-	log := incremental.ReadLog(src)
+	log := repository.ReadLog(src)
 	vouches, err := st.Vouches(s.Data, adopt)
 	if err == nil && !vouches { // as for a backup, the log shows what it has written
 		var m node.Master

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
@@ -107,7 +107,7 @@ func viewOf(s Site, now time.Time) siteView {
 func (v *siteView) showPast(p Past, s Site, now time.Time) {
 	if v.Chains = chainsOf(p, now); v.Chains != nil {
 		v.Lags = append(v.Lags, backupLag(p, s, now))
-		if pruned := s.Status.Run(incremental.Retentions).Began; !pruned.IsZero() {
+		if pruned := s.Status.Run(hints.Retentions).Began; !pruned.IsZero() {
 			v.Chains.Text += ", pruned " + moment{pruned, now}.Ago()
 		}
 		if p.Prunes {
@@ -180,7 +180,7 @@ func masterFacts(s Status, at func(time.Time) moment) []fact {
 		safe.Detail = fmt.Sprintf("%s since then, %s", fault.Count(own.Missing, "transaction"), units.Bytes(own.Bytes))
 	default:
 		safe.Value, safe.Detail = "everything", "last transaction "+at(s.LastTime).Ago()
-		if run := s.Run(incremental.Backups); !run.Began.IsZero() {
+		if run := s.Run(hints.Backups); !run.Began.IsZero() {
 			safe.Detail = "last run " + at(run.Began).Ago()
 		}
 	}

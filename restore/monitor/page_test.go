@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -84,7 +84,7 @@ func TestThePastIsInTheLog(t *testing.T) {
 	p.Forward(time.Hour)
 	p.Step(1)
 	late := p.Clock
-	next := incremental.PruneOptions{}
+	next := retention.Options{}
 	past := monitor.ReadPast(t.Context(), p.G.Path(), p.Repo, next, p.Now())
 	require.Empty(t, past.Problem)
 	require.Len(t, past.Chains, 1)
@@ -119,10 +119,10 @@ func TestThePageShowsWhatTheNextPruneRemoves(t *testing.T) {
 	}
 	_, err := p.Watch()
 	require.NoError(t, err)
-	for name, next := range map[string]incremental.PruneOptions{
-		"chains":             {Keep: incremental.Keep{Last: 1}},
-		"the ends of chains": {Keep: incremental.Keep{Daily: 3, Last: 4}, CutChains: true},
-		"none":               {Keep: incremental.Keep{Last: -1}},
+	for name, next := range map[string]retention.Options{
+		"chains":             {Keep: retention.Keep{Last: 1}},
+		"the ends of chains": {Keep: retention.Keep{Daily: 3, Last: 4}, CutChains: true},
+		"none":               {Keep: retention.Keep{Last: -1}},
 		"not known":          {},
 	} {
 		next.DryRun, next.Now = true, p.Now
@@ -130,7 +130,7 @@ func TestThePageShowsWhatTheNextPruneRemoves(t *testing.T) {
 		require.Empty(t, past.Problem)
 		want := "What can be recovered"
 		if past.Prunes {
-			planned, err := incremental.Prune(t.Context(), p.Repo, next)
+			planned, err := retention.Prune(t.Context(), p.Repo, next)
 			require.NoError(t, err)
 			removed := 0
 			for i, c := range planned.Chains {

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 )
 
@@ -54,7 +56,7 @@ const (
 // ReadPast reads the log of src, the repository of a master or the one that a standby follows, and the end of Data.fs.
 // src may be nil, and data "". next is the next prune of src, with a zero Keep if none is known. What cannot be read
 // is missing, and Problem says why.
-func ReadPast(ctx context.Context, data string, src incremental.Source, next incremental.PruneOptions,
+func ReadPast(ctx context.Context, data string, src backend.Source, next retention.Options,
 	now time.Time) Past {
 	var p Past
 	var errs [2]error
@@ -93,22 +95,22 @@ func readRecent(ctx context.Context, data string) (recent []Commit, err error) {
 	return recent, nil
 }
 
-func (p *Past) readChains(ctx context.Context, src incremental.Source, next incremental.PruneOptions,
+func (p *Past) readChains(ctx context.Context, src backend.Source, next retention.Options,
 	now time.Time) error {
-	repository, err := incremental.Open(ctx, src)
+	repo, err := repository.Open(ctx, src)
 	if err != nil {
 		return err
 	}
-	chains, problems, err := repository.Chains(ctx)
+	chains, problems, err := repo.Chains(ctx)
 	if err != nil {
 		return err
 	}
-	removed := map[incremental.Stamp]int{}
-	if p.Prunes = next.Keep != (incremental.Keep{}); p.Prunes {
+	removed := map[repository.Stamp]int{}
+	if p.Prunes = next.Keep != (retention.Keep{}); p.Prunes {
 		next.Now = func() time.Time { return now }
-		planned, err := repository.Outlook(ctx, chains, problems, next)
+		planned, err := retention.Outlook(ctx, repo, chains, problems, next)
 		if err != nil {
-			problems, p.Prunes = append(problems, incremental.Problem{File: "the next prune", Err: err}), false
+			problems, p.Prunes = append(problems, repository.Problem{File: "the next prune", Err: err}), false
 		}
 		for _, c := range planned {
 			removed[c.Chain] = c.Removed

@@ -4,8 +4,9 @@ import (
 	"context"
 	"iter"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -13,7 +14,7 @@ import (
 // of that the others have, and the standbys that follow them.
 func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 	for i, p := range places {
-		sight := incremental.ReadLog(p.Source).Sight(ctx, history.Line{}, history.Hint{})
+		sight := repository.ReadLog(p.Source).Sight(ctx, history.Line{}, history.Hint{})
 		c := Copy{Where: p.Source.String()}
 		if !sight.Known {
 			c.setUnreadable(sight.Err, fault.Text("check the path"))
@@ -27,7 +28,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 			s.Lineage, s.Epoch, s.Newest = sight.Lineage, sight.Epochs[n-1].Head.Epoch, c.newest
 		}
 		if i == 0 && !c.Unknown && p.Local != "" {
-			s.readRuns(ctx, p, incremental.Remembered...)
+			s.readRuns(ctx, p, hints.Remembered...)
 		}
 		if s.Copies = append(s.Copies, c); !c.Unknown {
 			s.readDrills(ctx, p.Source)
@@ -38,7 +39,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		return nil
 	}
 	s.LastTime = s.Newest.LastTID.Time()
-	s.countEntries(ctx, incremental.ReadLog(places[0].Source))
+	s.countEntries(ctx, repository.ReadLog(places[0].Source))
 	return ctx.Err()
 }
 
@@ -73,7 +74,7 @@ const countedEntries = 500
 
 // newestFirst returns the increments of a log from newest back. It ends at the begin of the epoch, and before an entry
 // that cannot be read: it may be damaged, or removed by retention.
-func newestFirst(ctx context.Context, log *history.Log, newest incremental.Boundary) iter.Seq[history.Record] {
+func newestFirst(ctx context.Context, log *history.Log, newest repository.Boundary) iter.Seq[history.Record] {
 	var names []history.Name
 	for n := newest.Entry.Name; n.Number > 0 && len(names) < countedEntries; n.Number-- {
 		names = append(names, n)

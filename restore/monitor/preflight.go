@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
@@ -21,7 +21,7 @@ type PreflightOptions struct {
 	Targets    []string // to which it ships as the master
 	From       string   // which it follows as a standby; "": the one that watch has followed
 	// Open opens a repository, without I/O. local is its directory on this host, "" for one on another host.
-	Open func(where string) (place incremental.Place, local string, err error)
+	Open func(where string) (place backend.Place, local string, err error)
 	// Shares reports whether a repository has the history of Data.fs. If it has, the error tells why a backup could
 	// not continue it.
 	Shares func(ctx context.Context, where string) (bool, error)
@@ -63,7 +63,7 @@ type preflight struct {
 type site struct {
 	where string
 	later string // the role in which it is needed, if that is not the present one
-	place incremental.Place
+	place backend.Place
 	works bool // it can be read, and written if that is needed
 }
 

@@ -6,8 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -124,7 +125,7 @@ func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
 	default:
 		v.find(OK, "", "%s can be followed", from)
 	}
-	p.checkRoom(ctx, v, incremental.ReadLog(from), sight.Line().At)
+	p.checkRoom(ctx, v, repository.ReadLog(from), sight.Line().At)
 }
 
 // checkLater finds out whether a standby could write to its own repositories if it were promoted.
@@ -135,7 +136,7 @@ func (p *preflight) checkLater(ctx context.Context, v *Verdict) {
 		if !s.works || s.later == "" {
 			continue
 		}
-		log := incremental.ReadLog(s.place).Sight(ctx, n.Line, history.Hint{})
+		log := repository.ReadLog(s.place).Sight(ctx, n.Line, history.Hint{})
 		d := history.Judge(history.Backup, history.View{Node: n, Log: log})
 		if errors.Is(d.Error(), fault.Diverged) {
 			v.advise(Warning, d.NextStep(), "%s (this host needs it when it is %s)", d.Text(), s.later)
@@ -149,7 +150,7 @@ func (p *preflight) checkRoom(ctx context.Context, v *Verdict, log *history.Log,
 	if err != nil || !ok {
 		return // Look has found out why
 	}
-	facts, err := incremental.Dir(filepath.Dir(p.Data)).Facts(ctx, ".")
+	facts, err := backend.Dir(filepath.Dir(p.Data)).Facts(ctx, ".")
 	if err != nil {
 		v.fail(err)
 	} else if facts.Free < newest.Data.Position {

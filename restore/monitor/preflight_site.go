@@ -14,7 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -37,7 +38,7 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 		return
 	}
 	s.place = place
-	facts, ahead, err := incremental.Probe(ctx, place)
+	facts, ahead, err := backend.Probe(ctx, place)
 	if s.where == p.From && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true
@@ -77,7 +78,7 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 }
 
 // checkFree finds out whether the disk of a repository has room for the next backup.
-func (p *preflight) checkFree(v *Verdict, place incremental.Place, facts incremental.Facts, need int64) {
+func (p *preflight) checkFree(v *Verdict, place backend.Place, facts backend.Facts, need int64) {
 	room := makeRoom()
 	if facts.Files == 0 {
 		v.advise(Critical, room, "%s: its disk has no inode left", place)
@@ -92,7 +93,7 @@ func (p *preflight) checkFree(v *Verdict, place incremental.Place, facts increme
 }
 
 // newBlobs returns what the blobs take that the next backup copies. On one file system they may share the room.
-func (p *preflight) newBlobs(ctx context.Context, place incremental.Place, local string) int64 {
+func (p *preflight) newBlobs(ctx context.Context, place backend.Place, local string) int64 {
 	if p.blobBytes == 0 || local != "" && isSameDisk(local, p.Blobs) {
 		return 0
 	}
@@ -114,7 +115,7 @@ func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
 		v.advise(Critical, fault.NextStep(err), "%s", err)
 	}
 	if s.where == p.Repository {
-		if err := incremental.TryLock(incremental.Dir(dir)); err != nil {
+		if err := repository.TryLock(backend.Dir(dir)); err != nil {
 			v.advise(Warning, fault.NextStep(err), "%s", err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -21,7 +22,7 @@ import (
 
 // silent is a place that does not answer until it is released.
 type silent struct {
-	incremental.Place
+	backend.Place
 	released chan struct{}
 }
 
@@ -44,8 +45,8 @@ func TestAPlaceThatHangsIsUnknownAndTheOthersAreTried(t *testing.T) {
 		released := make(chan struct{})
 		v := monitor.Preflight(t.Context(), monitor.PreflightOptions{Data: filepath.Join(dir, "Data.fs"),
 			Repository: "repository", Targets: []string{"hangs", "target"}, Limit: time.Minute,
-			Open: func(name string) (incremental.Place, string, error) {
-				place := incremental.Place(incremental.Dir(filepath.Join(dir, name)))
+			Open: func(name string) (backend.Place, string, error) {
+				place := backend.Place(backend.Dir(filepath.Join(dir, name)))
 				if name == "hangs" {
 					place = silent{place, released}
 				}
@@ -80,7 +81,7 @@ func TestAStaleRepositoryIsFoundBeforeItsHostIsTheMasterAgain(t *testing.T) {
 	f.Follow()
 	v := monitor.Preflight(t.Context(), monitor.PreflightOptions{Data: f.Former, Repository: string(p.Repo),
 		From: string(p.Shipped), Limit: time.Minute,
-		Open: func(name string) (incremental.Place, string, error) { return incremental.Dir(name), name, nil }})
+		Open: func(name string) (backend.Place, string, error) { return backend.Dir(name), name, nil }})
 	require.Equal(t, monitor.Warning, v.Level)
 	require.Contains(t, v.Summary, string(p.Repo)+" holds a stale history")
 

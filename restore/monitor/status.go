@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -25,7 +27,7 @@ import (
 type StatusOptions struct {
 	Data   string
 	Blobs  string // its blob directory, for what a person is told; "": it is not known
-	Source incremental.Source
+	Source backend.Source
 	Local  string
 	Places []Place
 }
@@ -36,15 +38,15 @@ type Status struct {
 	Role    string `json:"role"` // "standby", "promoted", "master": one that never was a standby, or "none": not known
 	Lineage string `json:"lineage,omitempty"`
 	Epoch   int    `json:"epoch,omitempty"`
-	incremental.Boundary
-	LastTime     time.Time            `json:"last_time,omitzero"`
-	Applied      time.Time            `json:"applied_at,omitzero"`
-	Size         int64                `json:"size_bytes"` // of Data.fs now
-	Condition    node.Condition       `json:"condition"`
-	LockedBy     int                  `json:"locked_by_pid"` // pid that holds the lock of Data.fs; 0: none
-	Pending      int64                `json:"pending_count"` // entries of the source that are to be applied
-	PendingBytes int64                `json:"pending_bytes"` // of Data.fs that they write
-	Newest       incremental.Boundary `json:"newest"`        // in the source; zero when the source was not read
+	repository.Boundary
+	LastTime     time.Time           `json:"last_time,omitzero"`
+	Applied      time.Time           `json:"applied_at,omitzero"`
+	Size         int64               `json:"size_bytes"` // of Data.fs now
+	Condition    node.Condition      `json:"condition"`
+	LockedBy     int                 `json:"locked_by_pid"` // pid that holds the lock of Data.fs; 0: none
+	Pending      int64               `json:"pending_count"` // entries of the source that are to be applied
+	PendingBytes int64               `json:"pending_bytes"` // of Data.fs that they write
+	Newest       repository.Boundary `json:"newest"`        // in the source; zero when the source was not read
 	// Standing is the epoch and the last transaction with which the node would be the master. It sorts as text.
 	Standing  string                `json:"standing,omitempty"`
 	Promotion *node.PromotionReport `json:"promotion_report,omitempty"`
@@ -60,13 +62,13 @@ type Status struct {
 	Copies []Copy `json:"copies,omitempty"`
 	// Drill is the newest recovery on trial of the repositories that were read, or one that has found a fault that is
 	// not known to be over. Drilled is when the newest one without a fault began.
-	Drill   *incremental.Drill `json:"last_drill,omitempty"`
-	Drilled time.Time          `json:"drilled_at,omitzero"`
+	Drill   *repository.Drill `json:"last_drill,omitempty"`
+	Drilled time.Time         `json:"drilled_at,omitzero"`
 	// Runs are the last runs that have succeeded, as far as they are known: for the first repository of a master, or
 	// the one that a standby follows, if it is on this host. A standby has none of backup and ship.
-	Runs []incremental.Run `json:"last_runs,omitempty"`
+	Runs []hints.Run `json:"last_runs,omitempty"`
 
-	tallies map[incremental.Operation]incremental.Tally // of the same operations
+	tallies map[hints.Operation]hints.Tally // of the same operations
 	growth  growth
 	blobs   string    // StatusOptions.Blobs
 	found   condition // Condition, unless that is the recorded one
@@ -241,7 +243,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 	if sight.Known {
 		s.readDrills(ctx, src)
 		if p.Local != "" {
-			s.readRuns(ctx, p, incremental.Remembered[2:]...)
+			s.readRuns(ctx, p, hints.Remembered[2:]...)
 		}
 		c := Copy{Where: src.String()}
 		if err := s.measure(ctx, &c, p, sight); err != nil {
@@ -266,7 +268,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 	case (s.Pending > 0 || !s.BehindSince.IsZero()) && slices.Contains([]string{"", node.ConditionCurrent},
 		s.Condition.Name):
 		// A full disk does not take the state of a watch that fails. The source does.
-		told, err := incremental.ReadStandbyStatus(ctx, src, st.Node)
+		told, err := repository.ReadStandbyStatus(ctx, src, st.Node)
 		if err == nil && told.Condition == node.ConditionFailed && told.Boundary == st.Applied.Boundary {
 			s.Condition = node.Condition{Name: told.Condition, Message: told.Message, Since: told.Updated,
 				Next: "check the disk (space, rights, errors), then start watch again unless it runs"}
@@ -281,16 +283,16 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 }
 
 // count finds the newest increment of the source, and counts the entries from the one that is to be applied next.
-func (s *Status) count(ctx context.Context, src incremental.Source, v history.Verdict, sight history.Sight,
+func (s *Status) count(ctx context.Context, src backend.Source, v history.Verdict, sight history.Sight,
 	st node.State) error {
-	log := incremental.ReadLog(src)
+	log := repository.ReadLog(src)
 	head := sight.Line().At
 	newest, ok, err := log.NewestIncrement(ctx, head)
 	if err != nil {
 		return err
 	}
 	if ok && newest.Compare(st.Applied.Entry.Name) > 0 {
-		s.Newest = incremental.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
+		s.Newest = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
 	}
 	if v.Step != history.ApplyNext && v.Step != history.ApplyFull {
 		if ok && standby.Refusal(v, st) == nil {
@@ -321,28 +323,28 @@ func (s Status) Follows() bool {
 }
 
 // readRuns reads what this host remembers of its runs in a local repository.
-func (s *Status) readRuns(ctx context.Context, p Place, of ...incremental.Operation) {
-	dir := incremental.Dir(p.Local)
-	s.Runs, s.tallies = incremental.LastRuns(dir, of...), map[incremental.Operation]incremental.Tally{}
+func (s *Status) readRuns(ctx context.Context, p Place, of ...hints.Operation) {
+	dir := backend.Dir(p.Local)
+	s.Runs, s.tallies = hints.LastRuns(dir, of...), map[hints.Operation]hints.Tally{}
 	for _, o := range of {
 		s.tallies[o] = o.ReadTally(ctx, dir)
 	}
 }
 
 // Run returns the last run of an operation that has succeeded, a zero Run if none is known.
-func (s Status) Run(of incremental.Operation) incremental.Run {
+func (s Status) Run(of hints.Operation) hints.Run {
 	for _, r := range s.Runs {
 		if r.Operation == of {
 			return r
 		}
 	}
-	return incremental.Run{}
+	return hints.Run{}
 }
 
 // readDrills adds the evidence of a repository. If it cannot be read, there is none. A fault in one repository is not
 // over because another one was recovered since.
-func (s *Status) readDrills(ctx context.Context, src incremental.Source) {
-	last, proven, _ := incremental.ReadDrills(ctx, src)
+func (s *Status) readDrills(ctx context.Context, src backend.Source) {
+	last, proven, _ := repository.ReadDrills(ctx, src)
 	if last != nil && (s.Drill == nil || s.Drill.OK && (!last.OK || last.Started.After(s.Drill.Started))) {
 		s.Drill = last
 	}

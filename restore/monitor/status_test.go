@@ -11,8 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -35,7 +36,7 @@ func readStatus(t *testing.T, o monitor.StatusOptions) (monitor.Status, error) {
 	return monitor.ReadStatus(t.Context(), o)
 }
 
-func statusOf(t *testing.T, data string, source incremental.Source) monitor.Status {
+func statusOf(t *testing.T, data string, source backend.Source) monitor.Status {
 	t.Helper()
 	s, err := readStatus(t, monitor.StatusOptions{Data: data, Source: source})
 	require.NoError(t, err)
@@ -170,7 +171,7 @@ func TestAStatusNamesWhoIsTheMasterInstead(t *testing.T) {
 	})
 	t.Run("two were promoted to one epoch, and one of them had less", func(t *testing.T) {
 		p := restoretest.Following(t)
-		other := p.Node("other", incremental.Dir(p.Dir+"/dir"))
+		other := p.Node("other", backend.Dir(p.Dir+"/dir"))
 		restoretest.CopyDir(t, string(p.Shipped), string(other.Shipped))
 		_, err := other.Watch()
 		require.NoError(t, err)
@@ -198,7 +199,7 @@ func TestAStatusNamesWhoIsTheMasterInstead(t *testing.T) {
 
 // reply creates an entry of the master behind the newest one of its repository.
 func reply(p *restoretest.Pair, kind history.Kind, change func(*history.Entry)) {
-	log := incremental.Log(p.Repo)
+	log := repository.Log(p.Repo)
 	at := log.Sight(context.Background(), history.Line{}, history.Hint{}).Line().At
 	r, err := log.Read(context.Background(), at.Name)
 	require.NoError(p.T, err)
@@ -229,23 +230,23 @@ func TestAStatusOfAMasterThatHandsOver(t *testing.T) {
 func TestAnUnreadableRepositoryIsNeverFine(t *testing.T) {
 	for _, c := range []struct {
 		name      string
-		do        func(t *testing.T, dir incremental.Dir)
+		do        func(t *testing.T, dir backend.Dir)
 		condition string
 	}{
-		{"it is gone", func(t *testing.T, dir incremental.Dir) { require.NoError(t, os.RemoveAll(string(dir))) },
+		{"it is gone", func(t *testing.T, dir backend.Dir) { require.NoError(t, os.RemoveAll(string(dir))) },
 			"source-unreadable"},
-		{"its log is no directory", func(t *testing.T, dir incremental.Dir) {
+		{"its log is no directory", func(t *testing.T, dir backend.Dir) {
 			require.NoError(t, os.RemoveAll(dir.Path(history.Dir)))
 			require.NoError(t, os.WriteFile(dir.Path(history.Dir), nil, 0o644))
 		}, "bad-increment"},
-		{"an entry is damaged", func(t *testing.T, dir incremental.Dir) {
+		{"an entry is damaged", func(t *testing.T, dir backend.Dir) {
 			names := restoretest.FileNames(t, dir.Path(history.Dir))
 			require.NoError(t, os.WriteFile(dir.Path(history.Dir+"/"+names[len(names)-1]), []byte("{"), 0o644))
 		}, "bad-increment"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := restoretest.Following(t)
-			other := p.Node("other", incremental.Dir(p.Dir+"/dir"))
+			other := p.Node("other", backend.Dir(p.Dir+"/dir"))
 			restoretest.CopyDir(t, string(p.Shipped), string(other.Shipped))
 			_, err := other.Watch()
 			require.NoError(t, err)
@@ -264,7 +265,7 @@ func TestAnUnreadableRepositoryIsNeverFine(t *testing.T) {
 
 // flickering is a repository whose first listing fails.
 type flickering struct {
-	incremental.Dir
+	backend.Dir
 	failed bool
 }
 
@@ -286,7 +287,7 @@ func TestAFormerMasterThatCouldNotBeIdentifiedIsNotFine(t *testing.T) {
 
 // counted counts how often each directory is listed.
 type counted struct {
-	incremental.Dir
+	backend.Dir
 	lists map[string]int
 }
 

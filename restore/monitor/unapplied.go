@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
 )
 
@@ -16,13 +17,13 @@ const underWay = time.Second
 // countJournal finds what a live backup has brought behind the newest increment, and a standby lacks that has every
 // entry. So a watch that hangs or fails is noticed before the next increment. A journal that cannot be read shows
 // nothing: the increment will.
-func (s *Status) countJournal(ctx context.Context, src incremental.Source, head history.Ref, newest history.Record,
+func (s *Status) countJournal(ctx context.Context, src backend.Source, head history.Ref, newest history.Record,
 	st node.State) {
-	last, err := incremental.IncrementOf(newest)
+	last, err := repository.IncrementOf(newest)
 	if err != nil {
 		return
 	}
-	journal, err := incremental.JournalAfter(ctx, incremental.ReadLog(src), src, head, last)
+	journal, err := repository.JournalAfter(ctx, repository.ReadLog(src), src, head, last)
 	first := journal.After(st.Applied.Boundary.Boundary)
 	if err != nil || first == 0 || time.Since(first.Time()).Abs() < underWay {
 		return

@@ -11,6 +11,8 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -42,13 +44,13 @@ func TestAStandbyThatLacksCommitsOfALiveBackupIsLate(t *testing.T) {
 	// A full disk takes no state. The repository has the reason.
 	told := node.StandbyStatusOf(p.State(), "")
 	told.Condition, told.Message = "failed", "no space left on device"
-	require.NoError(t, incremental.WriteStandbyStatus(context.Background(), p.Shipped, told))
+	require.NoError(t, repository.WriteStandbyStatus(context.Background(), p.Shipped, told))
 	_, v = check()
 	require.Contains(t, v.Summary+v.Findings[1].Text, "failed: no space left on device")
 }
 
 func TestACopyOfAnEmptyDataFsLacksWhatWasCommittedSince(t *testing.T) {
-	dir, repo := t.TempDir(), incremental.Dir(t.TempDir())
+	dir, repo := t.TempDir(), backend.Dir(t.TempDir())
 	g, err := fixtures.Create(filepath.Join(dir, "Data.fs"), fixtures.Options{NoSync: true})
 	require.NoError(t, err)
 	defer g.Close()

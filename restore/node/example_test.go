@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore/node"
 )
 
@@ -29,7 +30,7 @@ func Example() {
 	st, ok, err := node.ReadState(data)
 	fmt.Println(st.Role, st.Condition.Name, ok, err)
 
-	_, err = node.Backup(context.Background(), incremental.BackupOptions{Data: data, Repository: incremental.Dir(dir)})
+	_, err = node.Backup(context.Background(), incremental.BackupOptions{Data: data, Repository: backend.Dir(dir)})
 	fmt.Println(err)
 	// Output:
 	// false <nil>

@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // Master is a master as the log of its repository shows it. Its role, id and line are those of the log, which a
@@ -38,7 +38,7 @@ func OfMaster(ctx context.Context, data string, log *history.Log) (m Master, err
 	}
 	r, ok, err := log.NewestIncrement(ctx, last.Ref())
 	if ok {
-		m.Applied.Boundary.Boundary, m.Applied.Stamp = r.Data.Boundary, incremental.StampOf(r.Data.File)
+		m.Applied.Boundary.Boundary, m.Applied.Stamp = r.Data.Boundary, repository.StampOf(r.Data.File)
 	}
 	return m, err
 }

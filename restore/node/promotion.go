@@ -5,19 +5,20 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
 
 // PromotionUnderWay reports whether a promotion of the Data.fs at the path data waits for its lock, or holds it.
-func PromotionUnderWay(data string) bool { return incremental.IsLocked(data + PromoteExt) }
+func PromotionUnderWay(data string) bool { return backend.IsLocked(data + PromoteExt) }
 
 // AnnouncePromotion takes a lock that makes a running watch of the Data.fs at the path data end, and keeps others from
 // starting, until the lock is closed or this process ends. The error is of the kind Busy while another promotion has
 // it.
-func AnnouncePromotion(data string) (*incremental.Lock, error) {
-	return incremental.LockBeside(data, PromoteExt, "promotion of "+data)
+func AnnouncePromotion(data string) (*backend.Lock, error) {
+	return backend.LockBeside(data, PromoteExt, "promotion of "+data)
 }
 
 // PromotionReport is the record of a promotion in the state of the promoted node. The Boundary is the end of Data.fs
@@ -25,7 +26,7 @@ func AnnouncePromotion(data string) (*incremental.Lock, error) {
 type PromotionReport struct {
 	Time time.Time `json:"promoted_at,omitzero"`
 	Host string    `json:"host"`
-	incremental.Boundary
+	repository.Boundary
 	Missing []Missing `json:"missing,omitempty"` // known, and not applied
 	// Unapplied counts the increments among Missing.
 	Unapplied int `json:"unapplied_count,omitempty"`
@@ -48,7 +49,7 @@ type PromotionReport struct {
 type Missing struct {
 	Increment string `json:"increment,omitempty"` // name of its file, or of its entry
 	// Boundary is its end; zero when that is not known.
-	incremental.Boundary
+	repository.Boundary
 	// Transactions counts those that its entry announces; TIDs lists those that could be read.
 	Transactions int64             `json:"transaction_count,omitempty"`
 	TIDs         []filestorage.TID `json:"tids,omitempty"`
@@ -58,7 +59,7 @@ type Missing struct {
 // Newest is the last increment of a master that was known when another node was promoted in its place.
 type Newest struct {
 	Increment string `json:"increment"` // name of its file
-	incremental.Boundary
+	repository.Boundary
 	Created time.Time `json:"created_at,omitzero"`
 	Age     float64   `json:"age_at_promotion_seconds"` // seconds before the promotion, by the two hosts' clocks
 }

@@ -3,17 +3,17 @@ package node
 import (
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
 // Rejoined is the record of a rejoin in the state of the node.
 type Rejoined struct {
-	Time    time.Time            `json:"rejoined_at,omitzero"`
-	Common  incremental.Boundary `json:"common"`               // the last that both sides had
-	Saved   string               `json:"saved_path"`           // file of the transactions that only this node had
-	Epoch   int                  `json:"epoch_before"`         // of this node, before it
-	Pending bool                 `json:"unfinished,omitempty"` // it has not ended
+	Time    time.Time           `json:"rejoined_at,omitzero"`
+	Common  repository.Boundary `json:"common"`               // the last that both sides had
+	Saved   string              `json:"saved_path"`           // file of the transactions that only this node had
+	Epoch   int                 `json:"epoch_before"`         // of this node, before it
+	Pending bool                `json:"unfinished,omitempty"` // it has not ended
 }
 
 // IsPending reports whether a rejoin died before its end; r may be nil.

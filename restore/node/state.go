@@ -15,6 +15,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/strictjson"
@@ -90,10 +91,10 @@ type Blobs struct {
 // Applied is a position in a history: Data.fs holds the timeline up to the Boundary, whose Entry may be one without
 // data.
 type Applied struct {
-	incremental.Boundary
+	repository.Boundary
 	// Stamp is that of the newest increment that led there; "" when it is not known.
-	Stamp incremental.Stamp `json:"stamp,omitempty"`
-	Time  time.Time         `json:"applied_at,omitzero"` // when it was applied
+	Stamp repository.Stamp `json:"stamp,omitempty"`
+	Time  time.Time        `json:"applied_at,omitzero"` // when it was applied
 	// Whole: a full replaces the whole Data.fs; otherwise a delta is appended to it.
 	Whole bool `json:"whole,omitempty"`
 }

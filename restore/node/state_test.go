@@ -13,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -41,7 +43,7 @@ func following() State {
 	promoted := zero(&fork, lineage)
 	return State{Format: stateFormat, Node: uuid.NewString(), Host: "bms2", Data: "/srv/Data.fs", Lineage: lineage,
 		Role: Standby, Zeros: history.Zeros{begin, promoted},
-		Applied: Applied{Boundary: incremental.Boundary{Entry: promoted.Ref(), Boundary: boundary(300)}}}
+		Applied: Applied{Boundary: repository.Boundary{Entry: promoted.Ref(), Boundary: boundary(300)}}}
 }
 
 func TestReadStateRefusesWhateverIsNotExactlyOneState(t *testing.T) {
@@ -76,10 +78,10 @@ func TestReadStateRefusesWhateverIsNotExactlyOneState(t *testing.T) {
 		"no end hash":                         encoded(func(s *State) { s.Applied.EndHash = history.Hash{} }),
 		"an entry without a hash":             encoded(func(s *State) { s.Applied.Entry.SHA256 = history.Hash{} }),
 		"no end hash of what comes next": encoded(func(s *State) {
-			s.Next = &Applied{Boundary: incremental.Boundary{Boundary: history.Boundary{Position: 400}}}
+			s.Next = &Applied{Boundary: repository.Boundary{Boundary: history.Boundary{Position: 400}}}
 		}),
 		"next to nothing, and no whole file": encoded(func(s *State) {
-			s.Applied, s.Next = Applied{}, &Applied{Boundary: incremental.Boundary{Boundary: boundary(400)}}
+			s.Applied, s.Next = Applied{}, &Applied{Boundary: repository.Boundary{Boundary: boundary(400)}}
 		}),
 		"epochs in the wrong order": encoded(func(s *State) { s.Zeros = history.Zeros{s.Zeros[1], s.Zeros[0]} }),
 		"no epoch":                  encoded(func(s *State) { s.Zeros = nil }),
@@ -135,7 +137,7 @@ func TestACopyOfAStateGetsAnIDOfItsOwn(t *testing.T) {
 }
 
 func TestAStatusIsNotReplacedByOneOfAnOlderEpoch(t *testing.T) {
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	st := following()
 	now := time.Unix(2e9, 0).UTC()
 	require.NoError(t, Report(t.Context(), dir, StandbyStatusOf(st, ""), now, time.Time{}))
@@ -143,7 +145,7 @@ func TestAStatusIsNotReplacedByOneOfAnOlderEpoch(t *testing.T) {
 	old := st
 	old.Applied.Entry = *st.Zeros[1].Previous
 	require.ErrorIs(t, Report(t.Context(), dir, StandbyStatusOf(old, ""), now, time.Time{}), fault.Refused)
-	a, err := incremental.ReadStandbyStatus(t.Context(), dir, st.Node)
+	a, err := repository.ReadStandbyStatus(t.Context(), dir, st.Node)
 	require.NoError(t, err)
 	require.Equal(t, 2, a.Epoch)
 	st.Role = Promoted

@@ -6,7 +6,8 @@ import (
 	"io/fs"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -15,8 +16,8 @@ const reportTimeout = 10 * time.Second
 
 // StandbyStatusOf returns the standby status that this host reports in a state. Updated is left zero. acceptance is
 // the id that an offer of the master must name, "" when the node accepts none.
-func StandbyStatusOf(st State, acceptance string) incremental.StandbyStatus {
-	return incremental.StandbyStatus{
+func StandbyStatusOf(st State, acceptance string) repository.StandbyStatus {
+	return repository.StandbyStatus{
 		Node: st.Node, Host: st.Host, Data: st.Data, Lineage: st.Lineage, Epoch: st.Epoch(), Role: string(st.Role),
 		Acceptance: acceptance, Boundary: st.Applied.Boundary, Applied: st.Applied.Time,
 		Condition: st.Condition.Name, Message: st.Condition.Message,
@@ -31,11 +32,11 @@ var ErrSameName = errors.New("another host has the same name and path of Data.fs
 // Report writes the status of this node to the place within 10 s, and replaces the one before. It refuses when that
 // one is of a higher epoch: the state of this node was put back to an older copy. last is when the process has written
 // it last, zero if it has not, or if another host may have written it since.
-func Report(ctx context.Context, place incremental.Place, a incremental.StandbyStatus, now, last time.Time) error {
+func Report(ctx context.Context, place backend.Place, a repository.StandbyStatus, now, last time.Time) error {
 	a.Updated = now.UTC()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	there, err := incremental.ReadStandbyStatus(ctx, place, a.Node)
+	there, err := repository.ReadStandbyStatus(ctx, place, a.Node)
 	switch {
 	case err == nil && there.Epoch > a.Epoch:
 		return fault.New(fault.Refused, "%s has a status of this node of epoch %d, and this one is of epoch %d", place,
@@ -46,5 +47,5 @@ func Report(ctx context.Context, place incremental.Place, a incremental.StandbyS
 	case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fault.Corrupt):
 		return err
 	}
-	return incremental.WriteStandbyStatus(ctx, place, a)
+	return repository.WriteStandbyStatus(ctx, place, a)
 }

@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
@@ -42,16 +42,16 @@ func (r *rejoin) findChain(ctx context.Context) error {
 }
 
 // agree returns how far Data.fs agrees with the newest chain and the journal behind it.
-func (r *rejoin) agree(ctx context.Context) (incremental.Agreement, error) {
-	agreed, err := incremental.Agree(ctx, incremental.Comparison{Data: r.file, End: r.ext.End,
-		Chain: incremental.Ends{Len: len(r.chain), At: func(i int) (incremental.Boundary, error) {
+func (r *rejoin) agree(ctx context.Context) (repository.Agreement, error) {
+	agreed, err := repository.Agree(ctx, repository.Comparison{Data: r.file, End: r.ext.End,
+		Chain: repository.Ends{Len: len(r.chain), At: func(i int) (repository.Boundary, error) {
 			inc, err := r.increment(ctx, i)
 			if err != nil {
-				return incremental.Boundary{}, err
+				return repository.Boundary{}, err
 			}
 			return inc.Boundary(), nil
 		}},
-		Raw: func(ctx context.Context, next incremental.Boundary, w io.Writer) error {
+		Raw: func(ctx context.Context, next repository.Boundary, w io.Writer) error {
 			i, _ := slices.BinarySearchFunc(r.chain, next.Entry.Name, history.Name.Compare)
 			inc, err := r.increment(ctx, i)
 			if err != nil {
@@ -71,25 +71,25 @@ func (r *rejoin) agree(ctx context.Context) (incremental.Agreement, error) {
 }
 
 // increment returns the first increment of the chain that is not before its i-th entry: some entries carry no data.
-func (r *rejoin) increment(ctx context.Context, i int) (incremental.Increment, error) {
+func (r *rejoin) increment(ctx context.Context, i int) (repository.Increment, error) {
 	for ; ; i++ {
 		e, err := r.log.Read(ctx, r.chain[i])
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return incremental.Increment{}, fault.New(fault.Gap, "%s/%s is not here: no older increment can be "+
+			return repository.Increment{}, fault.New(fault.Gap, "%s/%s is not here: no older increment can be "+
 				"compared", r.Source, r.chain[i].Path()).Keeping("nothing was changed").
 				Remedy("copy it from another copy of the repository, or make a new full on the new master: " +
 					"zodbrepl backup --full")
 		case err != nil:
-			return incremental.Increment{}, r.blame(ctx, r.chain[i].Path(), err)
+			return repository.Increment{}, r.blame(ctx, r.chain[i].Path(), err)
 		case e.Data != nil:
-			return incremental.IncrementOf(e)
+			return repository.IncrementOf(e)
 		}
 	}
 }
 
 // copy writes the raw bytes of an increment to w. The error is streams.ErrEnough when w has seen enough.
-func (r *rejoin) copy(ctx context.Context, inc incremental.Increment, w io.Writer) error {
+func (r *rejoin) copy(ctx context.Context, inc repository.Increment, w io.Writer) error {
 	err := inc.Copy(ctx, r.Source, w, 0)
 	if err == nil || errors.Is(err, streams.ErrEnough) {
 		return err

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/standby"
@@ -22,7 +23,7 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	repository := incremental.Dir(filepath.Join(dir, "repository"))
+	repository := backend.Dir(filepath.Join(dir, "repository"))
 	former, other := filepath.Join(dir, "bms1", "Data.fs"), filepath.Join(dir, "bms2", "Data.fs")
 	for _, d := range []string{string(repository), filepath.Dir(former), filepath.Dir(other)} {
 		if err := os.Mkdir(d, 0o755); err != nil {

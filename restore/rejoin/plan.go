@@ -10,6 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
@@ -18,7 +19,7 @@ import (
 // plan asks the judge, and finds the last position that Data.fs has in common with the new history, and what that asks
 // for. It changes nothing.
 func (r *rejoin) plan(ctx context.Context) error {
-	r.log = incremental.ReadLog(r.Source)
+	r.log = repository.ReadLog(r.Source)
 	head, must, err := r.judge(ctx)
 	if err != nil {
 		return err
@@ -29,7 +30,7 @@ func (r *rejoin) plan(ctx context.Context) error {
 	}
 	if found {
 		r.newest = newest
-		r.res.Newest = incremental.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
+		r.res.Newest = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
 	}
 	if !must {
 		follows, err := r.follows(ctx)
@@ -44,11 +45,11 @@ func (r *rejoin) plan(ctx context.Context) error {
 	if !found {
 		return r.lacks("an increment that leads to " + head.Path())
 	}
-	inc, err := incremental.IncrementOf(newest)
+	inc, err := repository.IncrementOf(newest)
 	if err != nil {
 		return err
 	}
-	if r.journal, err = incremental.JournalAfter(ctx, r.log, r.Source, head, inc); err != nil {
+	if r.journal, err = repository.JournalAfter(ctx, r.log, r.Source, head, inc); err != nil {
 		r.Log.Info("a journal is no part of the new history", "repository", r.Source, "err", err)
 	}
 	if err := r.compare(ctx); err != nil {
@@ -69,10 +70,10 @@ func (r *rejoin) plan(ctx context.Context) error {
 // advance lets applied name the newest entry that this node had and that led to head, instead of the increment before
 // it: some entries carry no data, such as a promotion. So no node goes back to an earlier epoch without need.
 func (r *rejoin) advance(ctx context.Context, head history.Ref, applied *node.Applied) {
-	had := []incremental.Boundary{r.state.Applied.Boundary}
+	had := []repository.Boundary{r.state.Applied.Boundary}
 	for _, zero := range slices.Backward(r.state.Zeros) {
 		if zero.Kind == history.Promoted {
-			had = append(had, incremental.Boundary{Entry: zero.Ref(), Boundary: *zero.Promotion.Boundary})
+			had = append(had, repository.Boundary{Entry: zero.Ref(), Boundary: *zero.Promotion.Boundary})
 		}
 	}
 	for _, own := range had {
@@ -219,11 +220,11 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 	res, at := &r.res, agreed.Held
 	own = agreed.Same
 	switch {
-	case at != incremental.Boundary{}: // the end of an increment; the last common commit may be behind it
+	case at != repository.Boundary{}: // the end of an increment; the last common commit may be behind it
 		last, lerr := r.lastCommit(ctx, at.Boundary, own)
 		res.Way, res.Common, res.Applied = Deltas, at, &node.Applied{Boundary: at, Stamp: r.state.Applied.Stamp}
 		if err = lerr; last.Position > at.Position {
-			res.Common = incremental.Boundary{Boundary: last}
+			res.Common = repository.Boundary{Boundary: last}
 		}
 		own, res.Again = last.Position, last.Position-at.Position
 	case own == r.ext.End:
@@ -234,7 +235,7 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 		err = r.merge(ctx)
 	}
 	if err == nil && res.Common.EndHash == (history.Hash{}) {
-		res.Common.EndHash, err = incremental.HashEnd(r.file, res.Common.Position)
+		res.Common.EndHash, err = repository.HashEnd(r.file, res.Common.Position)
 	}
 	if err != nil {
 		return 0, err

@@ -11,7 +11,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -140,7 +142,7 @@ func TestABackupIsRefusedAfterARejoin(t *testing.T) {
 }
 
 // closeEpoch ends the newest epoch of a log, as a promotion does that dies then.
-func closeEpoch(t *testing.T, repo incremental.Dir) {
+func closeEpoch(t *testing.T, repo backend.Dir) {
 	t.Helper()
 	create(t, repo, func(e *history.Entry) {
 		e.Kind, e.Promotion = history.Closed, &history.Promotion{ID: uuid.NewString()}
@@ -148,9 +150,9 @@ func closeEpoch(t *testing.T, repo incremental.Dir) {
 }
 
 // create appends an entry of the host bms3 to the newest epoch of a log. set gives it its kind.
-func create(t *testing.T, repo incremental.Dir, set func(*history.Entry)) {
+func create(t *testing.T, repo backend.Dir, set func(*history.Entry)) {
 	t.Helper()
-	log := incremental.Log(repo)
+	log := repository.Log(repo)
 	sight := log.Sight(t.Context(), history.Line{}, history.Hint{})
 	require.NoError(t, sight.Err)
 	head := sight.Epochs[len(sight.Epochs)-1].Head

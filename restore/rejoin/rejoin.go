@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/restore/diff"
@@ -24,7 +25,7 @@ import (
 type Options struct {
 	Data string
 	// Source gets the node's status as well.
-	Source incremental.Place
+	Source backend.Place
 	// YieldPromotion lets a node follow a host that was promoted to the same epoch as this one, or as the master that
 	// it has followed: it gives up that promotion.
 	YieldPromotion bool
@@ -58,8 +59,8 @@ type Result struct {
 	Epoch   int    `json:"epoch"`
 	Host    string `json:"host"` // that wrote its newest increment
 	// Newest is where that increment ends, Common the last boundary that both have.
-	Newest incremental.Boundary `json:"newest"`
-	Common incremental.Boundary `json:"common"`
+	Newest repository.Boundary `json:"newest"`
+	Common repository.Boundary `json:"common"`
 	// Only counts the transactions that only this node has, Shown are the first of them.
 	Only  Extra         `json:"only_here"`
 	Shown []diff.Change `json:"transactions"`
@@ -170,6 +171,6 @@ type rejoin struct {
 	newest history.Record // the newest increment of the new history
 	chain  []history.Name // see findChain
 	// journal is what the new master has brought behind the newest increment.
-	journal incremental.Increment
+	journal repository.Increment
 	zeros   history.Zeros // that led to what Data.fs will have
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"
@@ -47,7 +48,7 @@ func TestAFormerMasterRejoinsWithDeltas(t *testing.T) {
 
 	require.Equal(t, res.Saved, dryRes.Saved)
 	require.Equal(t, res.Common, dryRes.Common)
-	common, err := incremental.BoundaryOf(bytes.NewReader(before), f.Common, res.Common.LastTID)
+	common, err := repository.BoundaryOf(bytes.NewReader(before), f.Common, res.Common.LastTID)
 	require.NoError(t, err)
 	common.Entry = res.Applied.Entry
 	require.Equal(t, common, res.Common, "all of a boundary is told")
@@ -121,7 +122,7 @@ func TestRejoinFindsTheLastCommonCommitWhereverItIs(t *testing.T) {
 			require.Equal(t, rejoin.Deltas, res.Way)
 			require.Equal(t, c.only, res.Only.Transactions)
 			require.Equal(t, c.again, res.Again > 0)
-			proof, err := incremental.HashEnd(bytes.NewReader(before), res.Common.Position)
+			proof, err := repository.HashEnd(bytes.NewReader(before), res.Common.Position)
 			require.NoError(t, err)
 			require.Equal(t, proof, res.Common.EndHash)
 			restoretest.RequireSame(t, before[:res.Common.Position], newest(f)[:res.Common.Position])
@@ -362,7 +363,7 @@ func TestADryRunKeepsNobodyFromDataFS(t *testing.T) {
 
 // usedSource calls use before each file that is opened.
 type usedSource struct {
-	incremental.Dir
+	backend.Dir
 	use func()
 }
 
@@ -372,7 +373,7 @@ func (s *usedSource) Open(ctx context.Context, name string) (io.ReadCloser, erro
 }
 
 type entryCounter struct {
-	incremental.Dir
+	backend.Dir
 	opened int
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -112,7 +112,7 @@ func TestAStandbyWhoseRepositoryWasBegunAnewRejoins(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, p.G.Close())
 			require.NoError(t, os.WriteFile(p.G.Path(), earlier, 0o644))
-			for _, dir := range []incremental.Dir{p.Repo, p.Shipped} {
+			for _, dir := range []backend.Dir{p.Repo, p.Shipped} {
 				require.NoError(t, os.RemoveAll(string(dir)))
 				restoretest.CopyDir(t, snapshot, string(dir))
 			}

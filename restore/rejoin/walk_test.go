@@ -15,6 +15,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
@@ -28,7 +29,7 @@ type duo struct {
 	t       *rapid.T
 	rng     *rand.Rand
 	clock   time.Time
-	shared  incremental.Dir
+	shared  backend.Dir
 	master  string // Data.fs of either
 	standby string
 }
@@ -143,7 +144,7 @@ func TestAnyNumberOfFailoversAndRejoinsLosesNothing(t *testing.T) {
 			t:     t,
 			rng:   rand.New(rand.NewPCG(7, 8)),
 			clock: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC),
-			shared: incremental.Dir(
+			shared: backend.Dir(
 				filepath.Join(dir, "shared"),
 			),
 			master:  filepath.Join(dir, "bms1", "Data.fs"),

@@ -9,16 +9,17 @@ import (
 
 	"github.com/google/uuid"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // Carry brings a directory up to date with the repository of a master, as transport does: it does what the judge says,
 // step by step. The error is that of the verdict with which it ends.
-func Carry(from, to incremental.Dir) error {
+func Carry(from, to backend.Dir) error {
 	ctx := context.Background()
-	own, there := incremental.Log(from), incremental.Log(to)
+	own, there := repository.Log(from), repository.Log(to)
 	for {
 		origin := own.Sight(ctx, history.Line{}, history.Hint{})
 		if origin.Err != nil || len(origin.Epochs) == 0 {
@@ -50,8 +51,8 @@ func Carry(from, to incremental.Dir) error {
 }
 
 // carry does one step.
-func carry(ctx context.Context, d history.Verdict, seen, origin history.Sight, from, to incremental.Dir) error {
-	own, there := incremental.Log(from), incremental.Log(to)
+func carry(ctx context.Context, d history.Verdict, seen, origin history.Sight, from, to backend.Dir) error {
+	own, there := repository.Log(from), repository.Log(to)
 	switch d.Step {
 	case history.CreateClosed:
 		return appendTo(ctx, there, closing(seen, d.Promotion))
@@ -100,27 +101,27 @@ func appendTo(ctx context.Context, log *history.Log, e *history.Entry) error {
 }
 
 // carryData copies the files of an increment.
-func carryData(ctx context.Context, r history.Record, from, to incremental.Dir) error {
-	full, err := incremental.ReadLog(from).Read(ctx, r.Data.Chain)
+func carryData(ctx context.Context, r history.Record, from, to backend.Dir) error {
+	full, err := repository.ReadLog(from).Read(ctx, r.Data.Chain)
 	if err != nil {
 		return err
 	}
-	inc, err := incremental.IncrementOf(r)
+	inc, err := repository.IncrementOf(r)
 	if err != nil {
 		return err
 	}
-	list := blob.InStore(incremental.Blobs(ctx, from, inc))
+	list := blob.InStore(repository.Blobs(ctx, from, inc))
 	if err := to.PutBlobs(ctx, list, from, func(int64) {}); err != nil {
 		return err
 	}
-	blobs := string(incremental.StampOf(r.Data.File)) + ".blobs"
-	for _, name := range []string{r.Data.File, blobs, string(incremental.StampOf(full.Data.File)) + ".dat"} {
+	blobs := string(repository.StampOf(r.Data.File)) + ".blobs"
+	for _, name := range []string{r.Data.File, blobs, string(repository.StampOf(full.Data.File)) + ".dat"} {
 		b, err := os.ReadFile(from.Path(name))
 		if errors.Is(err, fs.ErrNotExist) && (name != r.Data.File || r.Data.Empty()) {
 			continue
 		}
 		if err == nil {
-			err = incremental.WriteFile(ctx, to, name, b)
+			err = backend.WriteFile(ctx, to, name, b)
 		}
 		if err != nil {
 			return err

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/restore"
 	"zodbrepl/restore/handover"
@@ -57,20 +57,20 @@ func BeChild(t *testing.T) {
 		return
 	case "watch":
 		start := time.Now() // time stands still, so that a busy machine does not decide how many deltas a step takes
-		_, err = standby.Watch(ctx, standby.WatchOptions{Source: incremental.Dir(c.Source), Data: c.Data, Once: true,
+		_, err = standby.Watch(ctx, standby.WatchOptions{Source: backend.Dir(c.Source), Data: c.Data, Once: true,
 			Blobs: standby.BlobOptions{Directory: c.Blobs}, Now: func() time.Time { return start }})
 	case "drill":
-		_, err = restore.Drill(ctx, restore.DrillOptions{Place: incremental.Dir(c.Repository), Scratch: c.Data})
+		_, err = restore.Drill(ctx, restore.DrillOptions{Place: backend.Dir(c.Repository), Scratch: c.Data})
 	case "rejoin":
-		_, err = rejoin.Run(ctx, rejoin.Options{Source: incremental.Dir(c.Source), Data: c.Data, Blobs: c.Blobs})
+		_, err = rejoin.Run(ctx, rejoin.Options{Source: backend.Dir(c.Source), Data: c.Data, Blobs: c.Blobs})
 	case "accept": // until it has taken over
-		_, err = standby.Watch(ctx, standby.WatchOptions{Source: incremental.Dir(c.Source), Data: c.Data,
+		_, err = standby.Watch(ctx, standby.WatchOptions{Source: backend.Dir(c.Source), Data: c.Data,
 			Interval: 5 * time.Millisecond, AcceptHandover: true})
 	case "handover":
-		o := HandoverOptions(c.Data, incremental.Dir(c.Repository), incremental.Dir(c.Source))
+		o := HandoverOptions(c.Data, backend.Dir(c.Repository), backend.Dir(c.Source))
 		_, err = handover.Run(ctx, o)
 	case "promote":
-		_, err = standby.Promote(ctx, standby.PromoteOptions{Source: incremental.Dir(c.Source), Data: c.Data})
+		_, err = standby.Promote(ctx, standby.PromoteOptions{Source: backend.Dir(c.Source), Data: c.Data})
 	}
 	if err != nil {
 		fmt.Println("error:", err)

@@ -9,9 +9,11 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 )
 
 // Journal is what a live backup writes behind the newest increment in the directory that the standby follows.
@@ -70,7 +72,7 @@ func (j *Journal) Lead() {
 		enc, content, err = journal.Begin(dec.Header)
 		require.NoError(p.T, err)
 	}
-	next := incremental.ReadLog(p.Repo).Sight(context.Background(), history.Line{}, history.Hint{}).Line().At
+	next := repository.ReadLog(p.Repo).Sight(context.Background(), history.Line{}, history.Hint{}).Line().At
 	content = enc.Append(content, journal.Frame{Start: j.end.Position, End: j.end.Position, Last: j.end.LastTID,
 		Next: next})
 	require.NoError(p.T, p.Shipped.Extend(context.Background(), j.Name, 0, content))
@@ -84,10 +86,10 @@ func (j *Journal) End() history.Boundary { return j.end }
 // WriteJournal brings a directory what a master's Data.fs has behind the newest increment in its repository, as a live
 // backup does: one frame for each transaction, and the blobs from that directory before. ok is false when only an
 // increment can bring it.
-func WriteJournal(t require.TestingT, repository incremental.Dir, data, blobs string, to incremental.Dir) (name string,
+func WriteJournal(t require.TestingT, repo backend.Dir, data, blobs string, to backend.Dir) (name string,
 	end history.Boundary, ok bool) {
 	ctx := context.Background()
-	log := incremental.ReadLog(repository)
+	log := repository.ReadLog(repo)
 	head := log.Sight(ctx, history.Line{}, history.Hint{}).Line().At
 	r, ok, err := log.NewestIncrement(ctx, head)
 	if err != nil || !ok {
@@ -99,7 +101,7 @@ func WriteJournal(t require.TestingT, repository incremental.Dir, data, blobs st
 	require.NoError(t, err)
 	defer closer.Close()
 	end = r.Data.Boundary
-	if holds, err := (incremental.Boundary{Boundary: end}).Holds(f); err != nil || !holds {
+	if holds, err := (repository.Boundary{Boundary: end}).Holds(f); err != nil || !holds {
 		return "", end, false
 	}
 	committed, err := f.Committed(ctx, end.Position)
@@ -110,17 +112,17 @@ func WriteJournal(t require.TestingT, repository incremental.Dir, data, blobs st
 		if err != nil || txn.End() > committed.End {
 			break
 		}
-		named, err := incremental.StoreBlobs(ctx, repository, incremental.BlobOptions{Directory: blobs}, f, txn.Pos,
+		named, err := incremental.StoreBlobs(ctx, repo, incremental.BlobOptions{Directory: blobs}, f, txn.Pos,
 			txn.End())
 		if err != nil {
 			return "", end, false
 		}
-		if to != repository {
-			require.NoError(t, to.PutBlobs(ctx, blob.Each(named), repository, nil))
+		if to != repo {
+			require.NoError(t, to.PutBlobs(ctx, blob.Each(named), repo, nil))
 		}
 		content = enc.Append(content, journal.Frame{Start: txn.Pos, End: txn.End(), Last: txn.TID,
 			Raw: b[txn.Pos:txn.End()], Blobs: named})
-		at, err := incremental.BoundaryOf(bytes.NewReader(b), txn.End(), txn.TID)
+		at, err := repository.BoundaryOf(bytes.NewReader(b), txn.End(), txn.TID)
 		require.NoError(t, err)
 		end = at.Boundary
 	}

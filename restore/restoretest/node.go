@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore/node"
 )
 
@@ -27,7 +28,7 @@ func (p *Pair) PromoteAnother(name string) *Pair {
 }
 
 // Node returns another node of the same database, with the Data.fs <name>/Data.fs and its own source, or target.
-func (p *Pair) Node(name string, source incremental.Dir) *Pair {
+func (p *Pair) Node(name string, source backend.Dir) *Pair {
 	q := *p
 	q.Data, q.Shipped = filepath.Join(Mkdir(p.T, p.Dir, name), "Data.fs"), source
 	return &q
@@ -54,7 +55,7 @@ func (p *Pair) Pack() {
 }
 
 // BackupInto backs the node's Data.fs up into a directory, as the command does: refused on a standby.
-func (p *Pair) BackupInto(dir incremental.Dir, change ...func(*incremental.BackupOptions)) (incremental.BackupResult,
+func (p *Pair) BackupInto(dir backend.Dir, change ...func(*incremental.BackupOptions)) (incremental.BackupResult,
 	error) {
 	p.Forward(time.Minute)
 	o := incremental.BackupOptions{Data: p.Data, Repository: dir, Now: p.Now}
@@ -67,7 +68,7 @@ func (p *Pair) BackupInto(dir incremental.Dir, change ...func(*incremental.Backu
 }
 
 // MustBackupInto is BackupInto that must succeed.
-func (p *Pair) MustBackupInto(dir incremental.Dir,
+func (p *Pair) MustBackupInto(dir backend.Dir,
 	change ...func(*incremental.BackupOptions)) incremental.BackupResult {
 	res, err := p.BackupInto(dir, change...)
 	require.NoError(p.T, err)
@@ -81,8 +82,8 @@ func Split(t *testing.T) (one, two, third *Pair) {
 	p := NewPair(t)
 	p.Step(4)
 	p.Step(2)
-	dirs := [2]incremental.Dir{incremental.Dir(filepath.Join(p.Dir, "dir1")),
-		incremental.Dir(filepath.Join(p.Dir, "dir2"))}
+	dirs := [2]backend.Dir{backend.Dir(filepath.Join(p.Dir, "dir1")),
+		backend.Dir(filepath.Join(p.Dir, "dir2"))}
 	for _, d := range dirs {
 		CopyDir(t, string(p.Shipped), string(d))
 	}

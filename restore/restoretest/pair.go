@@ -15,7 +15,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
@@ -29,13 +31,13 @@ type Pair struct {
 	Rng     *rand.Rand       // the same in every run
 	ticking *sync.Mutex      // protects Clock
 	Clock   time.Time
-	Repo    incremental.Dir // the master's repository
-	Shipped incremental.Dir // the directory that the standby follows
-	Data    string          // the standby's Data.fs
-	Codec   string          // of backups; "": the default
+	Repo    backend.Dir // the master's repository
+	Shipped backend.Dir // the directory that the standby follows
+	Data    string      // the standby's Data.fs
+	Codec   string      // of backups; "": the default
 	// At has, by the end of each increment, the bytes of a standby that has applied it.
 	At   map[history.Boundary][]byte
-	made *[]incremental.Boundary // of the increments, in their order
+	made *[]repository.Boundary // of the increments, in their order
 }
 
 // NewPair returns a pair with an empty database: nothing is backed up.
@@ -48,9 +50,9 @@ func NewPair(t testing.TB) *Pair {
 func NewPairIn(t require.TestingT, dir string) *Pair {
 	p := &Pair{T: t, Dir: dir, ticking: &sync.Mutex{}, Rng: rand.New(rand.NewPCG(1, 2)),
 		Clock: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC),
-		Repo:  incremental.Dir(filepath.Join(dir, "repo")), Shipped: incremental.Dir(filepath.Join(dir, "shipped")),
+		Repo:  backend.Dir(filepath.Join(dir, "repo")), Shipped: backend.Dir(filepath.Join(dir, "shipped")),
 		Data: filepath.Join(dir, "standby", "Data.fs"), At: map[history.Boundary][]byte{},
-		made: new([]incremental.Boundary)}
+		made: new([]repository.Boundary)}
 	for _, d := range []string{"master", "repo", "shipped", "standby"} {
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, d), 0o755))
 	}
@@ -140,7 +142,7 @@ func (p *Pair) Remember(data string, res incremental.BackupResult) {
 		defer closer.Close()
 		ext, err := f.Committed(context.Background(), filestorage.MagicSize)
 		require.NoError(p.T, err)
-		end, err := incremental.BoundaryOf(f, ext.End, ext.Last)
+		end, err := repository.BoundaryOf(f, ext.End, ext.Last)
 		require.NoError(p.T, err)
 		b, err := os.ReadFile(data + ".old")
 		require.NoError(p.T, err)
@@ -218,9 +220,9 @@ func (p *Pair) StandbyBytes() []byte {
 }
 
 // Newest returns the end of the newest increment that was remembered.
-func (p *Pair) Newest() incremental.Boundary {
+func (p *Pair) Newest() repository.Boundary {
 	if len(*p.made) == 0 {
-		return incremental.Boundary{}
+		return repository.Boundary{}
 	}
 	return (*p.made)[len(*p.made)-1]
 }

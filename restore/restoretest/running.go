@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
@@ -78,7 +78,7 @@ func (p *Pair) Until(what string, ok func(node.State) bool) {
 }
 
 // UntilApplied waits until the increment that ends at b is applied and the standby is current.
-func (p *Pair) UntilApplied(b incremental.Boundary) {
+func (p *Pair) UntilApplied(b repository.Boundary) {
 	p.Until("applied "+b.Entry.Name.String(), func(st node.State) bool {
 		return st.Applied.Boundary.Boundary == b.Boundary && st.Condition.Name == node.ConditionCurrent
 	})

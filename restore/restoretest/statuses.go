@@ -7,19 +7,19 @@ import (
 	"os"
 	"strings"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 )
 
 // RefuseStatus is a StatusRecorder.Sent of a place that cannot be written.
-func RefuseStatus(incremental.StandbyStatus) error { return os.ErrPermission }
+func RefuseStatus(repository.StandbyStatus) error { return os.ErrPermission }
 
 // StatusRecorder is a place that remembers the standby statuses that are written to it.
 type StatusRecorder struct {
-	incremental.Place
-	Statuses []incremental.StandbyStatus
+	backend.Place
+	Statuses []repository.StandbyStatus
 	// Sent, when set, is called with each status; its error is returned in place of writing the status.
-	Sent func(incremental.StandbyStatus) error
+	Sent func(repository.StandbyStatus) error
 }
 
 // Abilities returns those of the place.
@@ -27,9 +27,9 @@ func (p *StatusRecorder) Abilities() backend.Abilities { return backend.Abilitie
 
 // Put remembers the content when it is a standby status, and passes it on.
 func (p *StatusRecorder) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
-	progress incremental.Progress) (int64, error) {
+	progress backend.Progress) (int64, error) {
 	if strings.HasPrefix(name, "standby/") {
-		var a incremental.StandbyStatus
+		var a repository.StandbyStatus
 		if err := json.NewDecoder(io.NewSectionReader(content, 0, size)).Decode(&a); err != nil {
 			return 0, err
 		}

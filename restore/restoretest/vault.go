@@ -13,6 +13,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 )
@@ -23,13 +25,13 @@ type Vault struct {
 	G     *fixtures.Grower // the database
 	Rng   *rand.Rand
 	Clock time.Time
-	Repo  incremental.Dir
+	Repo  backend.Dir
 }
 
 // NewVault returns a vault with an empty database and an empty repository.
 func NewVault(t *testing.T) *Vault {
 	v := &Vault{T: t, Rng: rand.New(rand.NewPCG(3, 4)), Clock: time.Date(2024, 3, 1, 10, 0, 0, 0, time.UTC),
-		Repo: incremental.Dir(t.TempDir())}
+		Repo: backend.Dir(t.TempDir())}
 	var err error
 	v.G, err = fixtures.Create(filepath.Join(t.TempDir(), "Data.fs"), fixtures.Options{NoSync: true, Now: v.Now})
 	require.NoError(t, err)
@@ -81,9 +83,9 @@ func (v *Vault) Bytes() []byte {
 }
 
 // Increments returns all increments of the repository's timeline, oldest first.
-func (v *Vault) Increments() []incremental.Increment {
+func (v *Vault) Increments() []repository.Increment {
 	v.T.Helper()
-	repo, err := incremental.Open(v.T.Context(), v.Repo)
+	repo, err := repository.Open(v.T.Context(), v.Repo)
 	require.NoError(v.T, err)
 	past, err := repo.Past(v.T.Context())
 	require.NoError(v.T, err)

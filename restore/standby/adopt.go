@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -20,7 +20,7 @@ import (
 // adopt gives a state to a Data.fs that has none, if it is a prefix of the newest chain of the repository. It reads
 // the whole file: no record vouches for its bytes.
 func (s *follower) adopt(ctx context.Context) error {
-	repo, err := incremental.Open(ctx, s.src)
+	repo, err := repository.Open(ctx, s.src)
 	if err != nil {
 		return node.Unreadable(err)
 	}
@@ -34,7 +34,7 @@ func (s *follower) adopt(ctx context.Context) error {
 			Keeping("it is unchanged").Remedy("run on the master: zodbrepl backup, then zodbrepl ship")
 	}
 	chain := chains[len(chains)-1]
-	master, err := node.OfMaster(ctx, s.data, incremental.ReadLog(s.src))
+	master, err := node.OfMaster(ctx, s.data, repository.ReadLog(s.src))
 	switch {
 	case err != nil:
 		return node.Unreadable(err)
@@ -51,8 +51,8 @@ func (s *follower) adopt(ctx context.Context) error {
 	s.logger.Info("comparing a Data.fs that has no state with the chain", "data", s.data, "bytes", ext.End,
 		"chain", chain.Stamp)
 	// Those that Data.fs has, and one of which it has a part.
-	held, next := chain.Increments, []incremental.Increment(nil)
-	if i := slices.IndexFunc(held, func(inc incremental.Increment) bool { return inc.End > ext.End }); i >= 0 {
+	held, next := chain.Increments, []repository.Increment(nil)
+	if i := slices.IndexFunc(held, func(inc repository.Increment) bool { return inc.End > ext.End }); i >= 0 {
 		held, next = held[:i], held[i:i+1]
 	}
 	for _, inc := range slices.Concat(held, next) {
@@ -63,7 +63,7 @@ func (s *follower) adopt(ctx context.Context) error {
 		}
 	}
 	// An end hash is not enough for a file without a state: its bytes in the middle may be damaged.
-	different, err := incremental.FirstDifferent(ctx, s.file, held, nil)
+	different, err := repository.FirstDifferent(ctx, s.file, held, nil)
 	switch {
 	case err != nil:
 		return err
@@ -75,7 +75,7 @@ func (s *follower) adopt(ctx context.Context) error {
 	same := &streams.Comparer{With: s.file, End: ext.End}
 	if len(held) > 0 {
 		last := held[len(held)-1]
-		s.log = incremental.Log(s.src)
+		s.log = repository.Log(s.src)
 		if st.Zeros, err = s.zeros(ctx, *last.Entry); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (s *follower) refuse(how string, next fault.Step) error {
 }
 
 // differs returns the divergence of a Data.fs without a state inside an increment of the chain.
-func (s *follower) differs(chain incremental.Chain, inc incremental.Increment) error {
+func (s *follower) differs(chain repository.Chain, inc repository.Increment) error {
 	return s.refuse(
 		fmt.Sprintf("it differs from the chain %s between positions %d and %d", chain.Stamp, inc.Start, inc.End),
 		fault.Stepf("if this host was the master: %s; "+

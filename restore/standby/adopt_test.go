@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -113,11 +114,11 @@ func TestADataFsWithoutAStateIsRefusedAndNotChanged(t *testing.T) {
 			return all
 		}, fault.Diverged, "has no entry in the log"},
 		{"when the directory is empty", func(p *restoretest.Pair, _ []int64, all []byte) []byte {
-			p.Shipped = incremental.Dir(restoretest.Mkdir(p.T, p.Dir, "empty"))
+			p.Shipped = backend.Dir(restoretest.Mkdir(p.T, p.Dir, "empty"))
 			return all
 		}, fault.Gap, "holds no chain"},
 		{"when the directory is not there", func(p *restoretest.Pair, _ []int64, all []byte) []byte {
-			p.Shipped = incremental.Dir(filepath.Join(p.Dir, "none"))
+			p.Shipped = backend.Dir(filepath.Join(p.Dir, "none"))
 			return all
 		}, nil, "does not exist"},
 		{"when it is no Data.fs", func(*restoretest.Pair, []int64, []byte) []byte { return []byte("no Data.fs") }, nil,
@@ -147,13 +148,13 @@ func TestADataFsWithoutAStateIsRefusedAndNotChanged(t *testing.T) {
 func TestADataFsThatIsDamagedInTheMiddleIsNotAdopted(t *testing.T) {
 	p := restoretest.NewPair(t)
 	end := p.Step(3).Position
-	big, err := p.G.Commit("x", "big", fixtures.Record{OID: 1, Data: make([]byte, 3*incremental.EndHashSpan)})
+	big, err := p.G.Commit("x", "big", fixtures.Record{OID: 1, Data: make([]byte, 3*repository.EndHashSpan)})
 	require.NoError(t, err)
 	require.NotZero(t, big)
 	p.Step(1)
 	p.Step(1)
 	all := bytes.Clone(p.At[p.Newest().Boundary])
-	all[end+incremental.EndHashSpan]++ // in the data of a record
+	all[end+repository.EndHashSpan]++ // in the data of a record
 	require.NoError(t, os.WriteFile(p.Data, all, 0o644))
 	before := restoretest.Tree(t, filepath.Dir(p.Data))
 	_, err = p.Watch()

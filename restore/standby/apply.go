@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
@@ -31,7 +32,7 @@ const listEvery = 10 * time.Minute
 // look reads what is new in the log of the source.
 func (s *follower) look(ctx context.Context) history.Sight {
 	s.o.Polling()
-	s.log = incremental.Log(s.src)
+	s.log = repository.Log(s.src)
 	if now := s.now(); now.Sub(s.listed).Abs() >= listEvery {
 		s.hint, s.listed = history.Hint{}, now
 	}
@@ -157,7 +158,7 @@ func (s *follower) applyNext(ctx context.Context, name history.Name, sight histo
 	var st step
 	var err error
 	before := s.state.Applied.Entry
-	for e, delta := range streams.Ahead(ctx, s.log.Entries(ctx, names), incremental.FetchAhead, s.fetch) {
+	for e, delta := range streams.Ahead(ctx, s.log.Entries(ctx, names), repository.FetchAhead, s.fetch) {
 		var more bool
 		if more, err = s.take(ctx, &st, e, delta); !more || err != nil {
 			break

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -79,7 +79,7 @@ func (s *follower) useBlobs(ctx context.Context) error {
 // bringBlobs copies the blobs that increments list from the repository into the blob directory. They are durable there
 // before the records that name them are in Data.fs, so a run that dies leaves blobs that nobody names yet. all: the
 // increments list all blobs that Data.fs will name, and not only new ones.
-func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...incremental.Increment) error {
+func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...repository.Increment) error {
 	s.brought = nil
 	count, size := int64(0), int64(0)
 	for _, inc := range incs {
@@ -149,7 +149,7 @@ func (t *tally) stored(list iter.Seq2[blob.Blob, error], first filestorage.TID) 
 }
 
 // copyBlobs copies all blobs that it can, and returns the first error.
-func (s *follower) copyBlobs(ctx context.Context, incs []incremental.Increment, t *tally) error {
+func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t *tally) error {
 	if err := s.findBlobDirectory(ctx); err != nil {
 		return err
 	}
@@ -174,8 +174,8 @@ func (s *follower) copyBlobs(ctx context.Context, incs []incremental.Increment, 
 			return err
 		}
 		defer closer.Close()
-		list := incremental.AllBlobs(ctx, s.src, incs)
-		first := slices.MinFunc(incs, func(a, b incremental.Increment) int { return cmp.Compare(a.Start, b.Start) })
+		list := repository.AllBlobs(ctx, s.src, incs)
+		first := slices.MinFunc(incs, func(a, b repository.Increment) int { return cmp.Compare(a.Start, b.Start) })
 		if first.Entry != nil { // the blobs of a journal are all stored, and those of its transactions
 			list = t.stored(list, first.Entry.Data.Begins())
 		}
@@ -202,7 +202,7 @@ func (s *follower) copyBlobs(ctx context.Context, incs []incremental.Increment, 
 
 // tryBlobs is copyBlobs of a promotion, which goes on without the blobs that the repository lacks, or that cannot be
 // brought in half of its time: the transactions are worth more, and recover brings blobs later.
-func (s *follower) tryBlobs(ctx context.Context, incs []incremental.Increment, t *tally) error {
+func (s *follower) tryBlobs(ctx context.Context, incs []repository.Increment, t *tally) error {
 	err := s.blobsFail
 	if err == nil {
 		limited, cancel := ctx, func() {}
@@ -297,11 +297,11 @@ func (s *follower) completeBlobs(ctx context.Context) error {
 	if err != nil || !ok {
 		return unreadable(ctx, err)
 	}
-	inc, err := incremental.IncrementOf(last)
+	inc, err := repository.IncrementOf(last)
 	if err != nil {
 		return unusable(fault.New(fault.Corrupt, "%s", last.Name.Path()).Because(err))
 	}
-	chain, missing, err := incremental.ChainTo(ctx, s.log, inc)
+	chain, missing, err := repository.ChainTo(ctx, s.log, inc)
 	if err != nil {
 		return unreadable(ctx, err)
 	}

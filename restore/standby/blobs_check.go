@@ -12,8 +12,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
@@ -35,7 +37,7 @@ const DefaultBlobLimit = 2 * time.Second
 // checkBlobs looks for the blobs that the Data.fs of a new master names, and warns if some are missing. It returns nil
 // for a node without a known blob directory. It is called when the server runs, and ends within the limit, also when
 // the directory hangs.
-func checkBlobs(ctx context.Context, data string, src incremental.Place, limit time.Duration,
+func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.Duration,
 	log *slog.Logger) *BlobCheck {
 	st, _, err := node.ReadState(data)
 	if err != nil || st.Blobs == nil || len(st.Zeros) == 0 {
@@ -58,7 +60,7 @@ func checkBlobs(ctx context.Context, data string, src incremental.Place, limit t
 	}
 	switch {
 	case c.Lacking > 0 || err != nil && c.Found == 0:
-		c.Next = incremental.BringBlobs(from, dir)
+		c.Next = repository.BringBlobs(from, dir).String()
 	case err != nil:
 		c.Next = fault.Run("verify", "--quick", "-r", from, "--blobs", dir).String()
 	}
@@ -83,7 +85,7 @@ type blobLook struct {
 }
 
 // look goes by the lists of the repository, which have the sizes. Without them, Data.fs tells which blobs it names.
-func (l *blobLook) look(ctx context.Context, data string, src incremental.Place, st node.State) error {
+func (l *blobLook) look(ctx context.Context, data string, src backend.Place, st node.State) error {
 	tree, err := blob.OpenDirectory(st.Blobs.Directory)
 	if err != nil {
 		return err
@@ -139,17 +141,17 @@ func (l *blobLook) compare(ctx context.Context, tree *blob.Tree, named iter.Seq2
 // listedBlobs yields the blobs that the transactions up to an entry name, by the lists of the increments, the newest
 // first: what was brought last is missing most easily. Before them come those that Data.fs names between the last
 // increment and end: a journal has brought that part.
-func listedBlobs(ctx context.Context, src incremental.Source, at history.Ref, data *filestorage.File, end int64) (
+func listedBlobs(ctx context.Context, src backend.Source, at history.Ref, data *filestorage.File, end int64) (
 	all iter.Seq2[blob.Blob, error]) {
 	return func(yield func(blob.Blob, error) bool) {
-		for log := incremental.ReadLog(src); ; {
+		for log := repository.ReadLog(src); ; {
 			r, ok, err := log.NewestIncrement(ctx, at)
 			if err == nil && !ok {
 				err = fmt.Errorf("%s lacks an increment that led to %s", src, at.Name)
 			}
-			var inc incremental.Increment
+			var inc repository.Increment
 			if err == nil {
-				inc, err = incremental.IncrementOf(r)
+				inc, err = repository.IncrementOf(r)
 			}
 			if err != nil {
 				yield(blob.Blob{}, err)
@@ -168,7 +170,7 @@ func listedBlobs(ctx context.Context, src incremental.Source, at history.Ref, da
 				}
 			}
 			end = 0
-			for b, err := range incremental.Blobs(ctx, src, inc) {
+			for b, err := range repository.Blobs(ctx, src, inc) {
 				if err == nil && (b.State == blob.Packed || b.TID < r.Data.Begins()) { // of an earlier increment
 					continue
 				}

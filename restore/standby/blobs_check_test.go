@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -191,7 +192,7 @@ func TestNoBlobDirectoryKeepsANodeFromItsPromotion(t *testing.T) {
 
 // silent is a directory whose blobs, or whose lists of them, never arrive.
 type silent struct {
-	incremental.Dir
+	backend.Dir
 	pattern string
 }
 

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/restore/diff"
 )
@@ -28,7 +29,7 @@ const packedExt = ".zodbrepl-packed-"
 // period: who still reads the old file needs them, and a pack may have been a mistake.
 //
 // What Data.fs names when the period ends is not removed, so a list whose full was never swapped in does no harm.
-func (s *follower) retireBlobs(ctx context.Context, full incremental.Increment) error {
+func (s *follower) retireBlobs(ctx context.Context, full repository.Increment) error {
 	if s.state.Blobs == nil || s.state.Applied.Position == 0 {
 		return nil
 	}
@@ -37,7 +38,7 @@ func (s *follower) retireBlobs(ctx context.Context, full incremental.Increment) 
 		return err
 	}
 	s.retired = time.Time{}
-	return Retire(s.data, s.now(), blob.Without(old, incremental.Blobs(ctx, s.src, full)))
+	return Retire(s.data, s.now(), blob.Without(old, repository.Blobs(ctx, s.src, full)))
 }
 
 // Retire lets watch remove blobs when its grace period after a time has ended, except those that Data.fs names then.

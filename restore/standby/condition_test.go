@@ -14,8 +14,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
@@ -25,7 +26,7 @@ import (
 
 func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.T) {
 	type pair = *restoretest.Pair
-	type end = incremental.Boundary
+	type end = repository.Boundary
 	for _, c := range []struct {
 		name      string
 		do        func(pair, end) // breaks the increment that ends there
@@ -115,7 +116,7 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 			require.Equal(t, 1, w.Log.Count("not following"), "once, not for every poll")
 			restoretest.RequireSame(t, old, p.StandbyBytes())
 
-			healthy := p.Node("healthy", incremental.Dir(p.Dir+"/healthy"))
+			healthy := p.Node("healthy", backend.Dir(p.Dir+"/healthy"))
 			require.NoError(t, restoretest.Carry(p.Repo, healthy.Shipped))
 			if err := os.Rename(string(p.Shipped), string(p.Shipped)+".away"); err != nil {
 				require.ErrorIs(t, err, fs.ErrNotExist)
@@ -221,7 +222,7 @@ func TestIncrementsBeforeABadOneAreApplied(t *testing.T) {
 
 // failingSource fails with a number that is different at each attempt.
 type failingSource struct {
-	incremental.Place
+	backend.Place
 	attempts atomic.Int64
 	cause    atomic.Uintptr // a syscall.Errno
 }

@@ -27,7 +27,7 @@
 //
 // A watch of a directory that another host ships to, and later its promotion:
 //
-//	source, data := incremental.Dir("/srv/backup"), "/srv/zeo/Data.fs"
+//	source, data := backend.Dir("/srv/backup"), "/srv/zeo/Data.fs"
 //	res, err := standby.Watch(ctx, standby.WatchOptions{Source: source, Data: data})
 //	...
 //	promoted, err := standby.Promote(ctx, standby.PromoteOptions{Source: source, Data: data})

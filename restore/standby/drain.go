@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
@@ -176,7 +176,7 @@ func (p *promotion) compareOthers() error {
 			s.logger.Info("the journal cannot be read", "data", s.data, "err", err)
 		}
 	}
-	statuses, _, err := incremental.ReadStandbyStatuses(p.limited, s.src)
+	statuses, _, err := repository.ReadStandbyStatuses(p.limited, s.src)
 	if err != nil {
 		if p.MostAdvanced {
 			return fault.New(fault.Refused, "it is not known what other standbys have").Because(err).
@@ -190,8 +190,8 @@ func (p *promotion) compareOthers() error {
 			why := fmt.Sprintf("%s was promoted with transactions up to %s, and neither an increment nor a journal "+
 				"brings them here", z.Host, node.TimeText(z.Promotion.Boundary.LastTID))
 			p.missing = append(p.missing, node.Missing{Why: why})
-			statuses = append(statuses, incremental.StandbyStatus{Node: z.Node, Host: z.Host, Data: z.Path,
-				Lineage: z.Lineage, Boundary: incremental.Boundary{Boundary: *z.Promotion.Boundary}})
+			statuses = append(statuses, repository.StandbyStatus{Node: z.Node, Host: z.Host, Data: z.Path,
+				Lineage: z.Lineage, Boundary: repository.Boundary{Boundary: *z.Promotion.Boundary}})
 		}
 	}
 	for _, o := range statuses {
@@ -313,8 +313,8 @@ func (p *promotion) lookBack(ctx context.Context, record *node.PromotionReport) 
 	record.Unapplied = len(missing)
 }
 
-func boundaryOf(r history.Record) incremental.Boundary {
-	return incremental.Boundary{Entry: r.Ref(), Boundary: r.Data.Boundary}
+func boundaryOf(r history.Record) repository.Boundary {
+	return repository.Boundary{Entry: r.Ref(), Boundary: r.Data.Boundary}
 }
 
 // tidsOf returns the tids of an increment that are not here, as far as it can be read, at most most.

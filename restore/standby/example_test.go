@@ -10,12 +10,13 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore/standby"
 )
 
 // exampleRepository returns a repository with one backup, and the Data.fs that it was made of.
-func exampleRepository(dir string) (repository incremental.Dir, master string, err error) {
-	repository, master = incremental.Dir(filepath.Join(dir, "repository")), filepath.Join(dir, "Data.fs")
+func exampleRepository(dir string) (repository backend.Dir, master string, err error) {
+	repository, master = backend.Dir(filepath.Join(dir, "repository")), filepath.Join(dir, "Data.fs")
 	g, err := fixtures.Create(master, fixtures.Options{})
 	if err != nil {
 		return "", "", err

@@ -13,6 +13,8 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -23,7 +25,7 @@ import (
 // memory is a directory one of whose files is another: b in place of what is there, from the from-th time that it
 // is opened, failing after n bytes unless n is negative.
 type memory struct {
-	incremental.Dir
+	backend.Dir
 	name   string
 	b      []byte
 	n      int
@@ -183,7 +185,7 @@ func TestAStateThatCannotBeWrittenIsNoDivergenceAndTheWatchContinues(t *testing.
 				}, restoretest.WaitLimit, restoretest.WaitTick)
 				if c.point == "verified" { // and the master learns of it
 					require.Eventually(t, func() bool {
-						all, _, err := incremental.ReadStandbyStatuses(t.Context(), p.Shipped)
+						all, _, err := repository.ReadStandbyStatuses(t.Context(), p.Shipped)
 						return err == nil && len(all) == 1 && all[0].Condition == node.ConditionFailed
 					}, restoretest.WaitLimit, restoretest.WaitTick)
 				}

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -192,10 +192,10 @@ func TestANewEntryInALocalDirectoryEndsThePause(t *testing.T) {
 func TestTheStandbyStatusIsSentAgainUntilItArrives(t *testing.T) {
 	restoretest.Simulate(t, func(t *testing.T) {
 		p := restoretest.Following(t)
-		sent := make(chan incremental.StandbyStatus, 100)
+		sent := make(chan repository.StandbyStatus, 100)
 		fails := 3
 		w := p.Start(func(o *standby.WatchOptions) {
-			o.Source = &restoretest.StatusRecorder{Place: p.Shipped, Sent: func(a incremental.StandbyStatus) error {
+			o.Source = &restoretest.StatusRecorder{Place: p.Shipped, Sent: func(a repository.StandbyStatus) error {
 				if fails--; fails >= 0 {
 					return io.ErrClosedPipe
 				}
@@ -225,7 +225,7 @@ func TestACloneGetsAnIDOfItsOwn(t *testing.T) {
 	_, err := clone.Watch()
 	require.NoError(t, err)
 	require.NotEqual(t, first, clone.State().Node)
-	statuses, problems, err := incremental.ReadStandbyStatuses(t.Context(), p.Shipped)
+	statuses, problems, err := repository.ReadStandbyStatuses(t.Context(), p.Shipped)
 	require.NoError(t, err)
 	require.Empty(t, problems)
 	require.Len(t, statuses, 2)
@@ -236,15 +236,15 @@ func TestTwoHostsOfOneNameAreReported(t *testing.T) {
 	restoretest.Simulate(t, func(t *testing.T) {
 		p := restoretest.Following(t)
 		id := p.State().Node
-		status := func() incremental.StandbyStatus {
-			a, err := incremental.ReadStandbyStatus(t.Context(), p.Shipped, id)
+		status := func() repository.StandbyStatus {
+			a, err := repository.ReadStandbyStatus(t.Context(), p.Shipped, id)
 			require.NoError(t, err)
 			return a
 		}
 		// What is there when a watch begins may be its own, and so may be what is older: the place was put back.
 		clone := status()
 		clone.Updated = time.Now().Add(time.Hour)
-		require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, clone))
+		require.NoError(t, repository.WriteStandbyStatus(t.Context(), p.Shipped, clone))
 		w := p.Start()
 		for _, since := range []time.Duration{-time.Hour, time.Hour} {
 			p.Step(1)
@@ -252,7 +252,7 @@ func TestTwoHostsOfOneNameAreReported(t *testing.T) {
 				time.Millisecond)
 			require.Equal(t, node.ConditionCurrent, status().Condition)
 			clone.Updated = time.Now().Add(since)
-			require.NoError(t, incremental.WriteStandbyStatus(t.Context(), p.Shipped, clone))
+			require.NoError(t, repository.WriteStandbyStatus(t.Context(), p.Shipped, clone))
 		}
 		p.Step(1)
 		require.Eventually(t, func() bool { return status().Entry == p.Newest().Entry }, restoretest.WaitLimit,

@@ -11,8 +11,9 @@ import (
 	"github.com/google/uuid"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -29,7 +30,7 @@ type follower struct {
 	file    *filestorage.File
 	found   int64 // bytes of a Data.fs that is a part of a full, while nothing is applied
 
-	src    incremental.Place // nil: none
+	src    backend.Place // nil: none
 	o      Observer
 	log    *history.Log // of src; opened anew for each look
 	hint   history.Hint // of the last look
@@ -82,9 +83,9 @@ type follower struct {
 }
 
 // newFollower returns the follower of a source, which may be nil. observer is unobserved{} when nobody is notified.
-func newFollower(data string, src incremental.Place, observer Observer) *follower {
+func newFollower(data string, src backend.Place, observer Observer) *follower {
 	if src != nil {
-		src = incremental.Answering(src, incremental.Limits{Moved: observer.Moved})
+		src = backend.Answering(src, backend.Limits{Moved: observer.Moved})
 	}
 	allowed := func(context.Context) error { return nil }
 	return &follower{data: data, src: src, allowed: allowed, o: observer, spool: defaultSpool,
@@ -141,7 +142,7 @@ func (s *follower) hasBegun(ctx context.Context) bool {
 	if s.src == nil || p == nil || p.Entry == nil {
 		return false
 	}
-	r, err := incremental.ReadLog(s.src).Read(ctx, p.Entry.Name)
+	r, err := repository.ReadLog(s.src).Read(ctx, p.Entry.Name)
 	return err == nil && r.Ref() == p.Entry.Ref()
 }
 

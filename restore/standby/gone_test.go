@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -24,13 +24,13 @@ import (
 // hanging is a place whose server is gone: from the moment that hangs is set no operation answers, whatever its
 // context says.
 type hanging struct {
-	incremental.Dir
+	backend.Dir
 	from  string // hangs when a name with this part is opened
 	hangs atomic.Bool
 	end   chan struct{}
 }
 
-func newHanging(t *testing.T, dir incremental.Dir, from string) *hanging {
+func newHanging(t *testing.T, dir backend.Dir, from string) *hanging {
 	h := &hanging{Dir: dir, from: from, end: make(chan struct{})}
 	t.Cleanup(func() {
 		close(h.end)
@@ -58,7 +58,7 @@ func (h *hanging) Create(ctx context.Context, name string, content []byte) error
 	return h.Dir.Create(ctx, name, content)
 }
 
-func (h *hanging) Put(ctx context.Context, name string, r io.ReaderAt, size int64, p incremental.Progress) (int64,
+func (h *hanging) Put(ctx context.Context, name string, r io.ReaderAt, size int64, p backend.Progress) (int64,
 	error) {
 	h.wait()
 	return h.Dir.Put(ctx, name, r, size, p)
@@ -96,11 +96,11 @@ func TestAPlaceThatHangsKeepsNeitherTheLockNorAPromotion(t *testing.T) {
 }
 
 // readOnly is a place that cannot be changed.
-type readOnly struct{ incremental.Dir }
+type readOnly struct{ backend.Dir }
 
 func (readOnly) Create(context.Context, string, []byte) error { return os.ErrPermission }
 
-func (readOnly) Put(context.Context, string, io.ReaderAt, int64, incremental.Progress) (int64, error) {
+func (readOnly) Put(context.Context, string, io.ReaderAt, int64, backend.Progress) (int64, error) {
 	return 0, os.ErrPermission
 }
 
@@ -153,7 +153,7 @@ func TestAMasterThatHasLostItsDataFsTakesNothingFromAStandby(t *testing.T) {
 		restoretest.CopyDir(t, filepath.Dir(p.Data), filepath.Join(p.Dir, "copy"))
 
 		// The master gets its Data.fs back, and the standby follows it.
-		shipped := incremental.Dir(filepath.Join(p.Dir, "shipped before"))
+		shipped := backend.Dir(filepath.Join(p.Dir, "shipped before"))
 		restoretest.CopyDir(t, string(p.Shipped), string(shipped))
 		require.NoError(t, p.G.Close())
 		require.NoError(t, os.WriteFile(p.G.Path(), kept, 0o644))

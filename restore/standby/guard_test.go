@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -184,7 +184,7 @@ func TestTheSourceIsRefusedAndNothingIsApplied(t *testing.T) {
 			p.ChangeEntry(p.Newest(), func(e *history.Entry) { e.Version = "another" })
 		}, "holds another history", false},
 		{"a new master that never had our last transaction", func(p *restoretest.Pair) {
-			before := incremental.Dir(restoretest.Mkdir(p.T, p.Dir, "before"))
+			before := backend.Dir(restoretest.Mkdir(p.T, p.Dir, "before"))
 			require.NoError(p.T, restoretest.Carry(p.Repo, before))
 			p.Step(1) // only the standby gets it
 			_, err := p.Watch()

@@ -11,13 +11,15 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
 )
 
 func TestAFullThatCameAcrossAHoleIsFoundByTheNextListing(t *testing.T) {
 	dir := t.TempDir()
-	data, repo := filepath.Join(dir, "Data.fs"), incremental.Dir(filepath.Join(dir, "repo"))
+	data, repo := filepath.Join(dir, "Data.fs"), backend.Dir(filepath.Join(dir, "repo"))
 	require.NoError(t, os.Mkdir(string(repo), 0o755))
 	g, err := fixtures.Create(data, fixtures.Options{NoSync: true})
 	require.NoError(t, err)
@@ -34,7 +36,7 @@ func TestAFullThatCameAcrossAHoleIsFoundByTheNextListing(t *testing.T) {
 	f.now = func() time.Time { return clock }
 	f.state.Role = node.Standby
 	f.state.Applied.Boundary = backup(false).Boundary
-	f.state.Zeros, err = incremental.ReadLog(repo).Zeros(t.Context(), f.state.Applied.Entry)
+	f.state.Zeros, err = repository.ReadLog(repo).Zeros(t.Context(), f.state.Applied.Entry)
 	require.NoError(t, err)
 	judge := func() history.Rule { return history.Judge(history.Watch, f.view(f.look(t.Context()))).Rule }
 	require.Equal(t, history.Current, judge())

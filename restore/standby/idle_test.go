@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
@@ -24,7 +24,7 @@ import (
 
 // counting is a place that counts what is asked of it.
 type counting struct {
-	incremental.Dir
+	backend.Dir
 	mu    sync.Mutex
 	lists int
 	reads int // of entries

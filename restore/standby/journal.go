@@ -12,10 +12,11 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -76,7 +77,7 @@ func (s *follower) applyFrom(ctx context.Context, limit int64, counts func(conte
 		case errors.Is(err, fs.ErrNotExist):
 			s.tail = tail{}
 			return false, nil
-		case errors.Is(err, incremental.ErrShort): // it was begun anew
+		case errors.Is(err, backend.ErrShort): // it was begun anew
 			s.tail = tail{entry: at.Entry, of: t.of}
 			return true, nil
 		case err != nil:
@@ -154,7 +155,7 @@ func (s *follower) applyFrames(ctx context.Context, t *tail, limit int64) error 
 	default:
 		t.doubt = time.Time{}
 	}
-	inc := incremental.InJournal(t.of.Name, from, raw, blobs)
+	inc := repository.InJournal(t.of.Name, from, raw, blobs)
 	var err error
 	if len(raw) > 0 {
 		err = s.applyRaw(ctx, t, inc, raw)
@@ -186,7 +187,7 @@ func (s *follower) lostInJournal(ctx context.Context) error {
 		return nil
 	}
 	why := s.tail.lost
-	found, err := incremental.JournalProblems(ctx, s.src, s.state.Applied.Entry)
+	found, err := repository.JournalProblems(ctx, s.src, s.state.Applied.Entry)
 	switch {
 	case err != nil:
 		return unreadable(ctx, err)
@@ -203,7 +204,7 @@ func (s *follower) lostInJournal(ctx context.Context) error {
 }
 
 // applyRaw appends transactions of a journal to Data.fs.
-func (s *follower) applyRaw(ctx context.Context, t *tail, inc incremental.Increment, raw []byte) error {
+func (s *follower) applyRaw(ctx context.Context, t *tail, inc repository.Increment, raw []byte) error {
 	if err := s.mayReplay(ctx); err != nil {
 		return err
 	}
@@ -225,14 +226,14 @@ func (s *follower) applyRaw(ctx context.Context, t *tail, inc incremental.Increm
 		s.leaveJournal(t, err)
 		return nil
 	}
-	var hash incremental.EndHasher
+	var hash repository.EndHasher
 	if err := hash.Seed(s.file, from); err != nil {
 		return err
 	}
 	hash.Write(raw)
 	seg.Position, seg.LastTID, seg.EndHash = check.Extent().End, check.Extent().Last, hash.EndHash()
 	seg.Whole = false
-	return s.append(ctx, &step{last: seg, deltas: 1, lists: []incremental.Increment{inc}, spool: raw})
+	return s.append(ctx, &step{last: seg, deltas: 1, lists: []repository.Increment{inc}, spool: raw})
 }
 
 // overlap passes on what is written to it, but for the first bytes, which are here already. It compares those, unless

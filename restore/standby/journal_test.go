@@ -13,7 +13,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -137,11 +137,11 @@ func TestATransactionIsFoundInTheIncrementsAndInTheJournal(t *testing.T) {
 	defer closer.Close()
 	for txn, err := range f.Transactions(filestorage.MagicSize) {
 		require.NoError(t, err)
-		held, ok, err := incremental.FindTransaction(t.Context(), p.Shipped, txn.TID)
+		held, ok, err := repository.FindTransaction(t.Context(), p.Shipped, txn.TID)
 		require.NoError(t, err)
 		require.True(t, ok, txn.TID)
 		require.Equal(t, 1, held.Epoch)
-		_, ok, err = incremental.FindTransaction(t.Context(), p.Shipped, txn.TID+1)
+		_, ok, err = repository.FindTransaction(t.Context(), p.Shipped, txn.TID+1)
 		require.NoError(t, err)
 		require.False(t, ok, txn.TID)
 	}

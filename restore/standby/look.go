@@ -4,16 +4,17 @@ import (
 	"context"
 	"errors"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
 
 // Look returns what a watch in the state st would do next with the source, and what the log of the source shows. It
 // changes nothing and needs no lock. Refusal makes an error of the verdict.
-func Look(ctx context.Context, src incremental.Source, st node.State) (history.Verdict, history.Sight) {
-	sight := incremental.ReadLog(src).Sight(ctx, st.Line(), history.Hint{})
+func Look(ctx context.Context, src backend.Source, st node.State) (history.Verdict, history.Sight) {
+	sight := repository.ReadLog(src).Sight(ctx, st.Line(), history.Hint{})
 	return history.Judge(history.Watch, history.View{Node: st.View(""), Log: sight}), sight
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -77,7 +78,7 @@ func TestTheMasterIsPromotedWhenThePromotionOfAnotherNeverEnded(t *testing.T) {
 
 func TestTheMasterIsPromotedWhenThePlaceOfItsOfferIsGone(t *testing.T) {
 	p := restoretest.Following(t)
-	log := incremental.Log(p.Repo)
+	log := repository.Log(p.Repo)
 	head := log.Sight(t.Context(), history.Line{}, history.Hint{}).Line().At
 	r, err := log.Read(t.Context(), head.Name)
 	require.NoError(t, err)

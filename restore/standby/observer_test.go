@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // steps counts the steps of progress.
@@ -30,10 +30,10 @@ func TestEveryReadIsProgress(t *testing.T) {
 		require.Equal(t, i+1, o.n)
 	}
 
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	require.NoError(t, os.WriteFile(dir.Path("file"), make([]byte, 1<<20), 0o600))
 	o.n = 0
-	src := incremental.Answering(dir, incremental.Limits{Moved: o.Moved})
+	src := backend.Answering(dir, backend.Limits{Moved: o.Moved})
 	f, err := src.Open(context.Background(), "file")
 	require.NoError(t, err)
 	require.Equal(t, 1, o.n)

@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -21,10 +22,10 @@ type PromoteOptions struct {
 	Data string // path of Data.fs
 	// Source is the repository that the node follows, or that a master backs up into. Its epoch is closed and drained,
 	// and the next one begins there. nil: there is none.
-	Source incremental.Place
+	Source backend.Place
 	// Repository is, for a master that has offered its role to the standbys of another Source, the one that it backs
 	// up into. nil: Source.
-	Repository incremental.Source
+	Repository backend.Source
 	// NoDrain promotes the standby as it is: what Source has beyond it is not applied, and what a server has committed
 	// to it by mistake is kept.
 	NoDrain bool
@@ -55,7 +56,7 @@ type PromoteResult struct {
 	Data    string `json:"data"`
 	Lineage string `json:"lineage"`
 	Epoch   int    `json:"epoch"`
-	incremental.Boundary
+	repository.Boundary
 	LastTime time.Time `json:"last_time,omitzero"`
 	// Applied counts the increments that this run applied first.
 	Applied int  `json:"applied_count"`
@@ -110,7 +111,7 @@ func Promote(ctx context.Context, o PromoteOptions) (PromoteResult, error) {
 
 func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err error) {
 	deadline := time.Now().Add(o.Wait)
-	var intent *incremental.Lock
+	var intent *backend.Lock
 	err = retry(ctx, deadline, func() (err error) {
 		intent, err = node.AnnouncePromotion(o.Data)
 		return err
@@ -194,7 +195,7 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.DrainLimit)
 	defer cancel()
-	m, err := node.OfMaster(ctx, p.Data, incremental.ReadLog(repo))
+	m, err := node.OfMaster(ctx, p.Data, repository.ReadLog(repo))
 	switch {
 	case err != nil && !there:
 		return false, node.Unreadable(err)

@@ -11,7 +11,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -43,7 +45,7 @@ func TestAPromotionAppliesWhatIsCompleteFirst(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, held)
 
-	log := incremental.ReadLog(p.Shipped)
+	log := repository.ReadLog(p.Shipped)
 	promoted, err := log.Read(t.Context(), history.Name{Epoch: 2})
 	require.NoError(t, err)
 	require.Equal(t, st.Applied.Entry, promoted.Ref())
@@ -80,24 +82,24 @@ func TestAPromotionWithoutDrainingTakesTheStandbyAsItIs(t *testing.T) {
 func TestNothingThatTheSourceHasOrLacksPreventsAPromotion(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		do      func(p *restoretest.Pair, bad incremental.Boundary)
+		do      func(p *restoretest.Pair, bad repository.Boundary)
 		missing []string // parts of their names, "" for a reason only
 		told    bool     // the repository has the promotion
 	}{
-		{"a source that is gone", func(p *restoretest.Pair, _ incremental.Boundary) {
+		{"a source that is gone", func(p *restoretest.Pair, _ repository.Boundary) {
 			require.NoError(p.T, os.RemoveAll(string(p.Shipped)))
 		}, nil, false},
-		{"an increment that is damaged", func(p *restoretest.Pair, bad incremental.Boundary) {
+		{"an increment that is damaged", func(p *restoretest.Pair, bad repository.Boundary) {
 			restoretest.Change(p.T, p.DataFileOf(bad), func(b []byte) []byte { return b[:9] })
 		}, []string{"", "delta"}, true},
-		{"an increment whose data is not there", func(p *restoretest.Pair, bad incremental.Boundary) {
+		{"an increment whose data is not there", func(p *restoretest.Pair, bad repository.Boundary) {
 			require.NoError(p.T, os.Remove(p.DataFileOf(bad)))
 		}, []string{"", "delta"}, true},
-		{"an increment that is missing before another", func(p *restoretest.Pair, bad incremental.Boundary) {
+		{"an increment that is missing before another", func(p *restoretest.Pair, bad repository.Boundary) {
 			p.Step(1)
 			p.Unship(bad)
 		}, []string{"", "log/00001-", "delta"}, true},
-		{"an entry that cannot be read", func(p *restoretest.Pair, bad incremental.Boundary) {
+		{"an entry that cannot be read", func(p *restoretest.Pair, bad repository.Boundary) {
 			restoretest.Change(p.T, p.EntryFileOf(bad), func(b []byte) []byte { return b[9:] })
 		}, nil, false},
 	} {
@@ -210,7 +212,7 @@ func TestAPromotionIsRefused(t *testing.T) {
 		{"of nothing", func(t *testing.T, p *restoretest.Pair) {
 			p.Data = filepath.Join(restoretest.Mkdir(t, p.Dir, "new"), "Data.fs")
 		},
-			func(o *standby.PromoteOptions) { o.Source = incremental.Dir(filepath.Dir(o.Data)) }, 6,
+			func(o *standby.PromoteOptions) { o.Source = backend.Dir(filepath.Dir(o.Data)) }, 6,
 			"holds no full to begin with"},
 		{"of nothing, and without a repository", func(t *testing.T, p *restoretest.Pair) {
 			require.NoError(t, node.State{Role: node.Standby}.Write(p.Data))
@@ -356,7 +358,7 @@ func TestAPromotionWithoutDrainingAppliesNothingAndIsReported(t *testing.T) {
 	require.False(t, res.Drained)
 	require.Equal(t, 1, res.Unapplied)
 	require.Equal(t, at.Boundary, p.State().Applied.Boundary.Boundary)
-	statuses, _, err := incremental.ReadStandbyStatuses(t.Context(), p.Shipped)
+	statuses, _, err := repository.ReadStandbyStatuses(t.Context(), p.Shipped)
 	require.NoError(t, err)
 	require.Len(t, statuses, 1)
 	require.Equal(t, "promoted", statuses[0].Role)

@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -23,7 +24,7 @@ import (
 // segment is an increment of the log that is applied: raw bytes of a master's Data.fs, from one commit boundary to
 // another, with the end hash that proves them.
 type segment struct {
-	inc          incremental.Increment
+	inc          repository.Increment
 	node.Applied               // its end
 	Zeros        history.Zeros // that led to a full
 	// Raw writes the raw bytes and fails, at the end, unless they were the right ones. It may be called twice.
@@ -33,8 +34,8 @@ type segment struct {
 }
 
 // segmentOf returns a stored increment as a segment. It reads a small one at once.
-func segmentOf(ctx context.Context, src incremental.Source, r history.Record) (segment, error) {
-	inc, err := incremental.IncrementOf(r)
+func segmentOf(ctx context.Context, src backend.Source, r history.Record) (segment, error) {
+	inc, err := repository.IncrementOf(r)
 	if err != nil {
 		return segment{}, unusable(fault.New(fault.Corrupt, "%s", r.Name.Path()).Because(err).
 			Remedy("use the zodbrepl that wrote it, or a newer one"))
@@ -48,7 +49,7 @@ const defaultSpool = 32 << 20
 
 // check reads and verifies the whole segment; Data.fs is unchanged. hash is seeded with the bytes before it. out
 // receives the bytes; the caller reports its errors.
-func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *incremental.EndHasher,
+func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *repository.EndHasher,
 	out io.Writer) error {
 	if err := seg.Raw(ctx, io.MultiWriter(check, hash, out)); err != nil {
 		return seg.blame(ctx, err)
@@ -89,11 +90,11 @@ func (seg segment) blame(ctx context.Context, err error) error {
 type step struct {
 	begun  time.Time
 	last   segment
-	deltas int                     // that are verified
-	lists  []incremental.Increment // those of them that list blobs
-	hash   incremental.EndHasher   // of Data.fs with them
-	here   int64                   // bytes at the begin of the first that a journal has brought before
-	spool  []byte                  // their other bytes; nil when they are more than follower.spool, and it is one
+	deltas int                    // that are verified
+	lists  []repository.Increment // those of them that list blobs
+	hash   repository.EndHasher   // of Data.fs with them
+	here   int64                  // bytes at the begin of the first that a journal has brought before
+	spool  []byte                 // their other bytes; nil when they are more than follower.spool, and it is one
 }
 
 // A step takes no further delta after stepTime, or when it would have more than stepBytes: what is verified is not
@@ -327,7 +328,7 @@ func (s *follower) build(ctx context.Context, seg segment, into io.Writer) (*fil
 		return nil
 	}
 	out := &streams.Sink{W: into}
-	var hash incremental.EndHasher
+	var hash repository.EndHasher
 	err := seg.check(ctx, check, &hash, out)
 	if out.Err != nil {
 		return nil, s.unwritable(out.Err)

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -64,7 +65,7 @@ func (s *follower) keepForeign(diverged error) error {
 // Sound returns an error, of the kind Diverged, for a Data.fs that a watch would refuse: it is not what its state st
 // says, and no run that died explains the difference. file is the open Data.fs at the path data; src, which may be
 // nil, has the increment of such a run. Sound changes nothing, and needs no lock.
-func Sound(ctx context.Context, data string, st node.State, file *filestorage.File, src incremental.Place) error {
+func Sound(ctx context.Context, data string, st node.State, file *filestorage.File, src backend.Place) error {
 	_, err := (&follower{data: data, state: st, file: file, src: src}).sound(ctx)
 	return err
 }
@@ -158,7 +159,7 @@ func (s *follower) tidsBetween(ctx context.Context, from, to history.Ref) map[fi
 		tids[tid] = true
 		return nil
 	}
-	log := incremental.ReadLog(s.src)
+	log := repository.ReadLog(s.src)
 	for at := to; at != from; {
 		r, err := log.Read(ctx, at.Name)
 		if err != nil || r.Ref() != at || r.Previous == nil || at.Name.Compare(from.Name) <= 0 {
@@ -173,7 +174,7 @@ func (s *follower) tidsBetween(ctx context.Context, from, to history.Ref) map[fi
 }
 
 // transactionsOf calls each with the tid of every transaction of a stored increment, until that fails.
-func transactionsOf(ctx context.Context, src incremental.Source, r history.Record,
+func transactionsOf(ctx context.Context, src backend.Source, r history.Record,
 	each func(filestorage.TID) error) error {
 	seg, err := segmentOf(ctx, src, r)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -123,7 +123,7 @@ func (s *follower) entry(kind history.Kind, name history.Name, previous history.
 // publish creates an entry in the log. Another host may have been faster: the next look tells.
 func (s *follower) publish(ctx context.Context, e *history.Entry) (err error) {
 	if !s.proven {
-		err = incremental.ProveExclusive(ctx, s.src)
+		err = backend.ProveExclusive(ctx, s.src)
 		s.proven = err == nil
 	}
 	if err == nil {

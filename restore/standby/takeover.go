@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -15,7 +15,7 @@ import (
 // another one was promoted since.
 func (w *watcher) serve(ctx context.Context, st node.State) (WatchResult, error) {
 	self := st.View("")
-	sight := incremental.ReadLog(w.Source).Sight(ctx, self.Line, history.Hint{})
+	sight := repository.ReadLog(w.Source).Sight(ctx, self.Line, history.Hint{})
 	if err := history.Judge(history.Backup, history.View{Node: self, Log: sight}).Error(); err != nil {
 		return WatchResult{}, err
 	}

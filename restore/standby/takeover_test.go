@@ -8,8 +8,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -18,7 +18,7 @@ import (
 
 // reply creates an entry of the master behind the newest one of the shared directory, and reports whether it won.
 func reply(p *restoretest.Pair, kind history.Kind, offer *history.Offer) (history.Record, bool) {
-	log := incremental.Log(p.Shipped)
+	log := repository.Log(p.Shipped)
 	s := log.Sight(context.Background(), history.Line{}, history.Hint{})
 	require.NoError(p.T, s.Err)
 	head := s.Epochs[len(s.Epochs)-1].Head
@@ -36,9 +36,9 @@ func accepting(p *restoretest.Pair, change ...func(*standby.WatchOptions)) (*res
 }
 
 func acceptanceOf(p *restoretest.Pair) *history.Offer {
-	var a incremental.StandbyStatus
+	var a repository.StandbyStatus
 	require.Eventually(p.T, func() bool {
-		a, _ = incremental.ReadStandbyStatus(context.Background(), p.Shipped, p.State().Node)
+		a, _ = repository.ReadStandbyStatus(context.Background(), p.Shipped, p.State().Node)
 		return a.Acceptance != "" && a.Boundary == p.Newest() && a.Condition == node.ConditionCurrent
 	}, restoretest.WaitLimit, restoretest.WaitTick)
 	return &history.Offer{Successor: a.Node, SuccessorHost: a.Host, Acceptance: a.Acceptance, Target: "/mnt/zodb"}
@@ -63,7 +63,7 @@ func TestAnOfferIsTakenOnce(t *testing.T) {
 		p.RequireTrue()
 		p.RequireFreshIndex()
 		require.Equal(t, p.Data+"\n", string(restoretest.Read(t, out)))
-		taken, err := incremental.ReadLog(p.Shipped).Read(t.Context(), made.Next())
+		taken, err := repository.ReadLog(p.Shipped).Read(t.Context(), made.Next())
 		require.NoError(t, err)
 		require.Equal(t, history.Taken, taken.Kind)
 	})

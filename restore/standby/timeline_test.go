@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -87,7 +87,7 @@ func TestInACascadeTheOthersFollowThePromotedOneWithoutAFull(t *testing.T) {
 		t.Run([]string{"the first", "the second", "the third"}[promoted], func(t *testing.T) {
 			p := restoretest.NewPair(t)
 			x := p.Shipped
-			y := incremental.Dir(restoretest.Mkdir(t, p.Dir, "y"))
+			y := backend.Dir(restoretest.Mkdir(t, p.Dir, "y"))
 			nodes := []*restoretest.Pair{p.Node("first", x), p.Node("second", y), p.Node("third", y)}
 			for range 3 {
 				p.Step(2)
@@ -109,7 +109,7 @@ func TestInACascadeTheOthersFollowThePromotedOneWithoutAFull(t *testing.T) {
 			for range 2 {
 				head.Write(2)
 				require.Equal(t, "delta", head.MustBackupInto(head.Shipped).Action)
-				other := map[incremental.Dir]incremental.Dir{x: y, y: x}[head.Shipped]
+				other := map[backend.Dir]backend.Dir{x: y, y: x}[head.Shipped]
 				require.NoError(t, restoretest.Carry(head.Shipped, other))
 				for i, n := range nodes {
 					if n == head {

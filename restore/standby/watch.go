@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -19,8 +20,8 @@ import (
 
 // WatchOptions are the options of Watch. Source and Data are required.
 type WatchOptions struct {
-	Source incremental.Place // the repository that is followed; standby statuses are written to it
-	Data   string            // path of the standby's Data.fs
+	Source backend.Place // the repository that is followed; standby statuses are written to it
+	Data   string        // path of the standby's Data.fs
 	// Once ends the watch after one poll.
 	Once bool
 	// Spool is the number of raw bytes up to which a verified increment is kept in memory and applied from there; a
@@ -158,16 +159,16 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 type watcher struct {
 	WatchOptions
 	follower *follower
-	tookOver bool                      // this node has become the master
-	quiet    quiet                     // of the last poll
-	live     time.Time                 // when the source had a journal last
-	deaf     bool                      // the file system does not report its changes
-	reread   time.Time                 // when a journal that could not be used was read again last
-	reported incremental.StandbyStatus // the last that was written to the source
-	told     time.Time                 // when that was; zero: not yet
-	twin     bool                      // another host with the same name writes it, too
-	found    node.Condition            // in the state file at the start
-	problems problem.Tracker           // that were logged
+	tookOver bool                     // this node has become the master
+	quiet    quiet                    // of the last poll
+	live     time.Time                // when the source had a journal last
+	deaf     bool                     // the file system does not report its changes
+	reread   time.Time                // when a journal that could not be used was read again last
+	reported repository.StandbyStatus // the last that was written to the source
+	told     time.Time                // when that was; zero: not yet
+	twin     bool                     // another host with the same name writes it, too
+	found    node.Condition           // in the state file at the start
+	problems problem.Tracker          // that were logged
 }
 
 func (w *watcher) newFollower() *follower {

@@ -17,8 +17,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/testkit"
 )
 
@@ -73,7 +74,7 @@ func TestBlobsAreBackedUpBesideZODB(t *testing.T) {
 	t.Parallel()
 	eachVersion(t, func(t *testing.T, p *peer) {
 		for _, keep := range []bool{true, false} {
-			site, repo, there := t.TempDir(), incremental.Dir(t.TempDir()), incremental.Dir(t.TempDir())
+			site, repo, there := t.TempDir(), backend.Dir(t.TempDir()), backend.Dir(t.TempDir())
 			data, blobs := filepath.Join(site, "Data.fs"), filepath.Join(site, "blobs")
 			p.grow(data, "plain")
 			backup := func(args ...string) {
@@ -109,7 +110,7 @@ func TestBlobsAreBackedUpBesideZODB(t *testing.T) {
 				maps.Copy(written, a.Blobs)
 			}
 			backup()
-			for _, dir := range []incremental.Dir{repo, there} {
+			for _, dir := range []backend.Dir{repo, there} {
 				states := stored(t, dir, written)
 				require.Greater(t, states[blob.Stored], 20)
 				require.Zero(t, states[blob.Missing]+states[blob.Elsewhere])
@@ -124,11 +125,11 @@ func TestBlobsAreBackedUpBesideZODB(t *testing.T) {
 			for id, sum := range found.Blobs {
 				require.Equal(t, written[id], sum, id)
 			}
-			repository, err := incremental.Open(t.Context(), repo)
+			repoDir, err := repository.Open(t.Context(), repo)
 			require.NoError(t, err)
-			chains, _, err := repository.Chains(t.Context())
+			chains, _, err := repoDir.Chains(t.Context())
 			require.NoError(t, err)
-			for b, err := range incremental.AllBlobs(t.Context(), repo, chains[len(chains)-1].Increments) {
+			for b, err := range repository.AllBlobs(t.Context(), repo, chains[len(chains)-1].Increments) {
 				require.NoError(t, err)
 				require.Equal(t, blob.Stored, b.State)
 			}
@@ -137,14 +138,14 @@ func TestBlobsAreBackedUpBesideZODB(t *testing.T) {
 }
 
 // stored compares the blobs of a repository with those that ZODB wrote, and returns how many are in each state.
-func stored(t *testing.T, dir incremental.Dir, written map[string]string) map[blob.State]int {
+func stored(t *testing.T, dir backend.Dir, written map[string]string) map[blob.State]int {
 	t.Helper()
-	repo, err := incremental.Open(t.Context(), dir)
+	repo, err := repository.Open(t.Context(), dir)
 	require.NoError(t, err)
 	past, err := repo.Past(t.Context())
 	require.NoError(t, err)
 	states := make(map[blob.State]int)
-	for b, err := range incremental.AllBlobs(t.Context(), dir, past.Increments) {
+	for b, err := range repository.AllBlobs(t.Context(), dir, past.Increments) {
 		require.NoError(t, err)
 		if states[b.State]++; b.State == blob.Stored {
 			require.Equal(t, written[b.OID.String()+" "+b.TID.String()], hex.EncodeToString(b.SHA256[:]))

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/repository"
 )
 
 func TestADrillOpensTheDataFsWithZODB(t *testing.T) {
@@ -18,7 +18,7 @@ func TestADrillOpensTheDataFsWithZODB(t *testing.T) {
 		data, repo := fixturetest.Copy(t, file), t.TempDir()
 		zodbrepl(t, "backup", "-f", data, "-r", repo, "--no-blobs")
 		for name, venv := range versions() {
-			var d incremental.Drill
+			var d repository.Drill
 			out := zodbrepl(t, "drill", "-r", repo, "--scratch", t.TempDir(), "--no-blobs", "--python",
 				python(t, venv), "--json")
 			require.NoError(t, json.Unmarshal([]byte(out), &d))

@@ -18,7 +18,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/restore/restoretest"
 )
@@ -244,11 +244,11 @@ func TestBlobsOnTheirOwnDiskSurviveAPowerFailure(t *testing.T) {
 	image, left := disk(t, "mkfs.ext4", "-q", "-F"), filepath.Join(t.TempDir(), "left")
 	mount(t, image, store, "commit=300", "noinit_itable")
 	zodbrepl(t, "backup", "-f", data, "-r", repo, "--blobs", blobs)
-	facts, err := incremental.Dir(repo).Facts(t.Context(), "")
+	facts, err := backend.Dir(repo).Facts(t.Context(), "")
 	require.NoError(t, err)
 	require.Less(t, facts.Free, int64(512<<20), "the room for blobs counts")
 	out, err := exec.Command("cp", image, left).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	mount(t, left, store)
-	require.Equal(t, map[blob.State]int{blob.Stored: len(oids)}, stored(t, incremental.Dir(repo), written))
+	require.Equal(t, map[blob.State]int{blob.Stored: len(oids)}, stored(t, backend.Dir(repo), written))
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
@@ -23,7 +24,7 @@ type shown struct {
 }
 
 // siteOf reads what a page shows of a node whose server, or watch, runs.
-func siteOf(t *testing.T, data string, src incremental.Dir, now time.Time, places ...monitor.Place) monitor.Site {
+func siteOf(t *testing.T, data string, src backend.Dir, now time.Time, places ...monitor.Place) monitor.Site {
 	t.Helper()
 	lock, err := os.Create(data + ".lock")
 	require.NoError(t, err)
@@ -33,14 +34,14 @@ func siteOf(t *testing.T, data string, src incremental.Dir, now time.Time, place
 	require.NoError(t, err)
 	s, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: data, Source: src, Places: places})
 	require.NoError(t, err)
-	past := monitor.ReadPast(t.Context(), data, src, incremental.PruneOptions{Keep: incremental.Keep{Last: 2}}, now)
+	past := monitor.ReadPast(t.Context(), data, src, retention.Options{Keep: retention.Keep{Last: 2}}, now)
 	return monitor.Site{Storage: "plone", Read: now, Status: &s, Past: &past,
 		Verdict: s.Check(monitor.Limits{Age: 15 * time.Minute, Lag: 5 * time.Minute, Free: 1}, now)}
 }
 
 // states returns the states in which an operator may find a site, the usual one first.
 func states(t *testing.T) (all []shown) {
-	add := func(name, role, data string, src incremental.Dir, now time.Time, places ...monitor.Place) {
+	add := func(name, role, data string, src backend.Dir, now time.Time, places ...monitor.Place) {
 		t.Helper()
 		s := siteOf(t, data, src, now, places...)
 		all = append(all, shown{name, role, now, monitor.Sites{Level: s.Level, Databases: []monitor.Site{s}}})

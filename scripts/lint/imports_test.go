@@ -53,36 +53,40 @@ var allowed = []struct{ from, to string }{
 	{"incremental/blob", "internal/... filestorage"},
 	{"incremental/journal", "internal/... filestorage incremental/blob incremental/history"},
 
-	{"transport", "internal/... filestorage incremental incremental/history incremental/blob transport/sftp " +
-		"transport/ssh incremental/backend"},
-	{"transport/live", "internal/... filestorage incremental incremental/blob incremental/history " +
-		"incremental/journal incremental/backend"},
-	{"transport/sftp", "internal/... incremental incremental/backend incremental/blob transport/ssh"},
+	{"transport", "internal/... filestorage incremental incremental/backend incremental/blob incremental/hints " +
+		"incremental/history incremental/repository incremental/retention transport/sftp transport/ssh"},
+	{"transport/live", "internal/... filestorage incremental incremental/backend incremental/blob " +
+		"incremental/hints incremental/history incremental/journal incremental/repository"},
+	{"transport/sftp", "internal/... incremental/backend incremental/blob transport/ssh"},
 	{"transport/ssh", "internal/..."},
-	{"transport/placetest", "internal/... filestorage incremental incremental/backend incremental/blob"},
+	{"transport/placetest", "internal/... filestorage incremental/backend incremental/blob"},
 
-	{"restore", "internal/... filestorage incremental incremental/blob incremental/history restore/node " +
-		"restore/stage"},
-	{"restore/node", "internal/... filestorage incremental incremental/history"},
+	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/history " +
+		"incremental/repository restore/node restore/stage"},
+	{"restore/node", "internal/... filestorage incremental incremental/backend incremental/history " +
+		"incremental/repository"},
 	{"restore/stage", "internal/... filestorage"},
-	{"restore/standby", "internal/... filestorage incremental incremental/blob incremental/history " +
-		"incremental/journal restore/node restore/stage restore/diff"},
-	{"restore/handover", "internal/... filestorage incremental incremental/history restore/node"},
-	{"restore/diff", "internal/... filestorage incremental incremental/history"},
-	{"restore/rejoin", "internal/... filestorage incremental incremental/blob incremental/history restore/node " +
-		"restore/standby restore/diff"},
-	{"restore/monitor", "internal/... filestorage incremental incremental/history restore/node restore/standby"},
+	{"restore/standby", "internal/... filestorage incremental incremental/backend incremental/blob " +
+		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage"},
+	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
+		"incremental/repository restore/node"},
+	{"restore/diff", "internal/... filestorage incremental/backend incremental/history incremental/repository"},
+	{"restore/rejoin", "internal/... filestorage incremental incremental/backend incremental/blob " +
+		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
+	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
+		"incremental/history incremental/repository incremental/retention restore/node restore/standby"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
-	{"restore/restoretest", "internal/... filestorage incremental incremental/blob incremental/history " +
-		"incremental/backend incremental/journal fixtures " +
-		"restore restore/node restore/standby restore/handover restore/diff restore/rejoin"},
+	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
+		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +
+		"restore/node restore/rejoin restore/standby fixtures"},
 
-	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/history " +
-		"transport transport/live transport/ssh " +
-		"restore restore/node restore/standby restore/handover restore/diff restore/rejoin restore/monitor " +
-		"restore/zeo"},
+	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/hints " +
+		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
+		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
+		"restore/rejoin restore/standby restore/zeo"},
 	{"fixtures/...", "filestorage fixtures"},
-	{"scripts/...", "internal/... filestorage incremental incremental/codec incremental/history fixtures"},
+	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
+		"fixtures"},
 }
 
 // libraries lists, for a library of another module, the packages that may import it: the others use those packages.
@@ -172,7 +176,7 @@ func TestTheRulesRefuseWhatTheyShould(t *testing.T) {
 		allowed        bool
 	}{
 		{"a command uses the standby", "zodbrepl/cmd/zodbrepl", "zodbrepl/restore", true},
-		{"the standby uses the repository", "zodbrepl/restore/standby", "zodbrepl/incremental", true},
+		{"the standby uses the repository", "zodbrepl/restore/standby", "zodbrepl/incremental/repository", true},
 		{"the node is the ground of restore", "zodbrepl/restore/handover", "zodbrepl/restore/node", true},
 		{"the demo uses the fixtures", "zodbrepl/scripts/demo", "zodbrepl/fixtures", true},
 		{"the format does not know the repository", "zodbrepl/filestorage", "zodbrepl/incremental", false},

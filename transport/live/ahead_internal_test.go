@@ -10,12 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 )
 
 // PutBlobs takes two round trips where Append takes one.
-func (m *memory) PutBlobs(_ context.Context, blobs iter.Seq2[blob.Blob, error], _ incremental.Dir,
+func (m *memory) PutBlobs(_ context.Context, blobs iter.Seq2[blob.Blob, error], _ backend.Dir,
 	_ func(int64)) error {
 	m.mu.Lock()
 	takes := 2 * m.takes

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -29,14 +30,14 @@ var errAside = errors.New("a handover needs the repository")
 // StepAside makes a running live backup of the repository bring a last increment to all targets and then wait, and
 // keeps every other one from beginning, until release is called or this process ends. The error is of the kind Busy
 // when it does not stop within half a minute.
-func StepAside(ctx context.Context, repository incremental.Dir) (release func(), err error) {
-	wish, err := awaitLock(ctx, lockPatience, func() (*incremental.Lock, error) { // whoever looks has it for a moment
-		return incremental.LockFile(repository.Path(asideName), "handover from "+repository.String())
+func StepAside(ctx context.Context, repository backend.Dir) (release func(), err error) {
+	wish, err := awaitLock(ctx, lockPatience, func() (*backend.Lock, error) { // whoever looks has it for a moment
+		return backend.LockFile(repository.Path(asideName), "handover from "+repository.String())
 	})
 	if err != nil {
 		return nil, err
 	}
-	lock, err := awaitLock(ctx, asidePatience, func() (*incremental.Lock, error) { return Lock(repository) })
+	lock, err := awaitLock(ctx, asidePatience, func() (*backend.Lock, error) { return Lock(repository) })
 	if err != nil {
 		wish.Close()
 		return nil, err
@@ -45,8 +46,8 @@ func StepAside(ctx context.Context, repository incremental.Dir) (release func(),
 }
 
 // awaitLock takes a lock that another process may have for a time. It returns the last refusal, also when ctx ends.
-func awaitLock(ctx context.Context, limit time.Duration, take func() (*incremental.Lock, error)) (
-	lock *incremental.Lock, err error) {
+func awaitLock(ctx context.Context, limit time.Duration, take func() (*backend.Lock, error)) (
+	lock *backend.Lock, err error) {
 	_ = clock.Poll(ctx, limit, lockPatience/30, func() bool {
 		lock, err = take()
 		return !errors.Is(err, fault.Busy)
@@ -55,8 +56,8 @@ func awaitLock(ctx context.Context, limit time.Duration, take func() (*increment
 }
 
 // mustStepAside reports whether a handover needs the repository.
-func mustStepAside(repository incremental.Dir) bool {
-	return incremental.IsLocked(repository.Path(asideName))
+func mustStepAside(repository backend.Dir) bool {
+	return backend.IsLocked(repository.Path(asideName))
 }
 
 // stepAside ends a run when a handover needs the repository.
@@ -93,7 +94,7 @@ func (o Options) awaitHandover(ctx context.Context) {
 }
 
 // isOffered reports whether the log of the repository ends with an offer.
-func isOffered(ctx context.Context, repository incremental.Dir) bool {
-	all := incremental.ReadLog(repository).Sight(ctx, history.Line{}, history.Hint{}).Epochs
+func isOffered(ctx context.Context, repo backend.Dir) bool {
+	all := repository.ReadLog(repo).Sight(ctx, history.Line{}, history.Hint{}).Epochs
 	return len(all) > 0 && all[len(all)-1].Kind == history.Offered
 }

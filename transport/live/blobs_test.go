@@ -12,16 +12,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport/live"
 )
 
 // strict is a target that requires the blobs of a frame before the frame.
 type strict struct {
-	incremental.Dir
+	backend.Dir
 	s *site
 }
 
@@ -74,8 +75,8 @@ func TestBlobsTravelWithTheJournal(t *testing.T) {
 		require.GreaterOrEqual(t, s.brought.Load(), int64(10))
 		require.Zero(t, s.early.Load(), "a frame came before its blobs")
 		require.NoError(t, s.end())
-		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
-			res, err := incremental.Verify(t.Context(), d, incremental.VerifyOptions{})
+		for _, d := range []backend.Dir{s.o.Repository, s.target} {
+			res, err := verify.Repository(t.Context(), d, verify.Options{})
 			require.NoError(t, err)
 			require.EqualValues(t, 11, res.Blobs)
 			require.Empty(t, res.Warnings)
@@ -85,11 +86,11 @@ func TestBlobsTravelWithTheJournal(t *testing.T) {
 
 // apart is a target that must not get blobs from a shipment and beside it at once: both would write the same file.
 type apart struct {
-	incremental.Dir
+	backend.Dir
 	sending, both atomic.Int64
 }
 
-func (a *apart) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from incremental.Dir,
+func (a *apart) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from backend.Dir,
 	progress func(int64)) error {
 	a.both.Add(a.sending.Load())
 	return a.Dir.PutBlobs(ctx, blobs, from, progress)

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -61,7 +62,7 @@ func (m *master) follow(ctx context.Context) (why error) {
 	if err != nil {
 		return err
 	}
-	if holds, err := (incremental.Boundary{Boundary: m.at}).Holds(data); err != nil || !holds {
+	if holds, err := (repository.Boundary{Boundary: m.at}).Holds(data); err != nil || !holds {
 		return fault.New(nil, "Data.fs is not the one that was backed up")
 	}
 	var changed <-chan struct{}
@@ -102,7 +103,7 @@ func (m *master) follow(ctx context.Context) (why error) {
 				return fault.New(nil, "Data.fs was replaced")
 			}
 			if !m.busy { // else the backup creates one
-				if _, err := incremental.ReadLog(m.Repository).Read(ctx, m.head.Next()); err == nil {
+				if _, err := repository.ReadLog(m.Repository).Read(ctx, m.head.Next()); err == nil {
 					return fault.New(nil, "the log has an entry of another process")
 				}
 			}
@@ -181,7 +182,7 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	if _, err := io.ReadFull(data.Section(m.at.Position, end.Position), raw); err != nil {
 		return err
 	}
-	to, err := incremental.BoundaryOf(data, end.Position, end.LastTID)
+	to, err := repository.BoundaryOf(data, end.Position, end.LastTID)
 	if err != nil {
 		return err
 	}

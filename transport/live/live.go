@@ -11,8 +11,10 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
@@ -20,7 +22,7 @@ import (
 // Options are the options of Run. Data, Repository and Backup are required.
 type Options struct {
 	Data       string // path of the live Data.fs
-	Repository incremental.Dir
+	Repository backend.Dir
 	Targets    []Target
 	// Backup makes an increment of everything that was committed, if there is something. It is told the end of what
 	// the journal has brought.
@@ -48,7 +50,7 @@ type Options struct {
 
 // Target is a repository that gets the increments and the journal.
 type Target struct {
-	incremental.Place
+	backend.Place
 	// Ship sends the increments that it lacks. known: the journals there are of this run.
 	Ship func(ctx context.Context, known bool) error
 }
@@ -83,8 +85,8 @@ const (
 
 // Lock refuses, as busy, while a live backup of the repository runs, and keeps another one from beginning until it is
 // closed.
-func Lock(repository incremental.Dir) (*incremental.Lock, error) {
-	return incremental.LockFile(repository.Path(lockName), "repository "+repository.String()+" for live backups")
+func Lock(repository backend.Dir) (*backend.Lock, error) {
+	return backend.LockFile(repository.Path(lockName), "repository "+repository.String()+" for live backups")
 }
 
 // Run backs up until ctx is done, which is no error: then it makes and ships a last increment. It does the same when a
@@ -112,7 +114,7 @@ func Run(ctx context.Context, o Options) error {
 
 // run is Run up to a handover, for which it returns errAside.
 func run(ctx context.Context, o Options) error {
-	lock, err := awaitLock(ctx, lockPatience, func() (*incremental.Lock, error) { return Lock(o.Repository) })
+	lock, err := awaitLock(ctx, lockPatience, func() (*backend.Lock, error) { return Lock(o.Repository) })
 	if err != nil {
 		return err
 	}
@@ -288,7 +290,7 @@ func (m *master) backup(ctx context.Context) (err error) {
 
 // begin begins the journal behind the newest entry, unless it has begun.
 func (m *master) begin(ctx context.Context) error {
-	log := incremental.ReadLog(m.Repository)
+	log := repository.ReadLog(m.Repository)
 	sight := log.Sight(ctx, history.Line{}, m.hint)
 	if sight.Err != nil {
 		return sight.Err
@@ -332,7 +334,7 @@ func (m *master) lead(ctx context.Context, next history.Ref, from history.Bounda
 	}
 	defer closer.Close()
 	for _, b := range []history.Boundary{m.at, from} {
-		if holds, err := (incremental.Boundary{Boundary: b}).Holds(data); err != nil || !holds {
+		if holds, err := (repository.Boundary{Boundary: b}).Holds(data); err != nil || !holds {
 			return // it was packed
 		}
 	}
@@ -393,7 +395,7 @@ func (m *master) record(ctx context.Context) {
 		d.mu.Lock()
 		entry, tids := d.entry, maps.Clone(d.tids)
 		d.mu.Unlock()
-		if err := incremental.RecordDelivered(ctx, m.Repository, entry, tids); err != nil && ctx.Err() == nil {
+		if err := hints.RecordDelivered(ctx, m.Repository, entry, tids); err != nil && ctx.Err() == nil {
 			m.Log.Debug("status does not know what was delivered", "repository", m.Repository, "err", err)
 		}
 	}

@@ -17,8 +17,11 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -33,7 +36,7 @@ type site struct {
 	g       *fixtures.Grower
 	rng     *rand.Rand
 	o       live.Options
-	target  incremental.Dir
+	target  backend.Dir
 	backups atomic.Int64
 	refused atomic.Bool  // the target was taken over by another master
 	brought atomic.Int64 // blobs of frames on a strict target
@@ -44,8 +47,8 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	dir := t.TempDir()
-	s := &site{t: t, rng: rand.New(rand.NewPCG(1, 2)), target: incremental.Dir(filepath.Join(dir, "target"))}
-	repo := incremental.Dir(filepath.Join(dir, "repo"))
+	s := &site{t: t, rng: rand.New(rand.NewPCG(1, 2)), target: backend.Dir(filepath.Join(dir, "target"))}
+	repo := backend.Dir(filepath.Join(dir, "repo"))
 	require.NoError(t, errors.Join(os.Mkdir(string(s.target), 0o755), os.Mkdir(string(repo), 0o755)))
 	var err error
 	s.g, err = fixtures.Create(filepath.Join(dir, "Data.fs"), fixtures.Options{NoSync: true})
@@ -116,9 +119,9 @@ func (s *site) end() error {
 }
 
 // has returns the bytes of Data.fs that a repository has, in its increments and the journal behind them.
-func (s *site) has(d incremental.Dir) []byte {
+func (s *site) has(d backend.Dir) []byte {
 	ctx := context.Background()
-	log := incremental.ReadLog(d)
+	log := repository.ReadLog(d)
 	head := log.Sight(ctx, history.Line{}, history.Hint{}).Line().At
 	r, ok, err := log.NewestIncrement(ctx, head)
 	if err != nil || !ok {
@@ -148,7 +151,7 @@ func (s *site) has(d incremental.Dir) []byte {
 	}
 }
 
-func (s *site) until(d incremental.Dir, what string) {
+func (s *site) until(d backend.Dir, what string) {
 	s.t.Helper()
 	want, err := os.ReadFile(s.g.Path())
 	require.NoError(s.t, err)
@@ -168,14 +171,14 @@ func TestEachCommitIsInTheRepositoryAndOnTheTargetAtOnce(t *testing.T) {
 			s.until(s.target, "the target")
 		}
 		require.Equal(t, before, s.backups.Load(), "no increment was needed")
-		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+		for _, d := range []backend.Dir{s.o.Repository, s.target} {
 			require.Eventually(t, func() bool {
 				behind := history.Name{Epoch: 1, Number: 1}
-				return incremental.Delivered(t.Context(), s.o.Repository, behind, d.String()) == s.g.LastTID()
+				return hints.Delivered(t.Context(), s.o.Repository, behind, d.String()) == s.g.LastTID()
 			}, time.Minute, 10*time.Millisecond, "status knows what was delivered")
 		}
 		require.NoError(t, s.end())
-		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+		for _, d := range []backend.Dir{s.o.Repository, s.target} {
 			left, err := os.ReadDir(d.Path(journal.Dir))
 			require.NoError(t, err)
 			require.Empty(t, left, "the last increment has everything")
@@ -282,7 +285,7 @@ func TestAPromotionEndsItAtTheNextCommit(t *testing.T) {
 			onSite(t, func(t *testing.T, s *site) {
 				s.run()
 				s.until(s.target, "the first increment")
-				place := map[string]incremental.Dir{"the repository": s.o.Repository, "the target": s.target}[where]
+				place := map[string]backend.Dir{"the repository": s.o.Repository, "the target": s.target}[where]
 				data := filepath.Join(t.TempDir(), "Data.fs")
 				_, err := standby.Watch(t.Context(), standby.WatchOptions{Source: place, Data: data, Once: true})
 				require.NoError(t, err)
@@ -321,7 +324,7 @@ func TestTheNextRunGoesOnFromWhatAKilledOneLeft(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		old := journal.Name(history.Name{Epoch: 1, Number: 0})
 		later := journal.Name(history.Name{Epoch: 2, Number: 0}) // of a host that was promoted since
-		for _, d := range []incremental.Dir{s.o.Repository, s.target} {
+		for _, d := range []backend.Dir{s.o.Repository, s.target} {
 			require.NoError(t, os.Mkdir(d.Path(journal.Dir), 0o755))
 			require.NoError(t, os.WriteFile(d.Path(old), []byte("a part"), 0o644))
 			require.NoError(t, os.WriteFile(d.Path(later), []byte("a part"), 0o644))
@@ -346,7 +349,7 @@ func TestADataFSThatWentBackBehindAJournalIsRefused(t *testing.T) {
 			require.NoError(t, s.o.Targets[0].Ship(t.Context(), false))
 			old := s.g.Size()
 			s.commit(2)
-			place := map[string]incremental.Dir{"the repository": s.o.Repository, "the target": s.target}[where]
+			place := map[string]backend.Dir{"the repository": s.o.Repository, "the target": s.target}[where]
 			name, _, ok := restoretest.WriteJournal(t, s.o.Repository, s.g.Path(), "", place)
 			require.True(t, ok)
 			before, err := os.ReadFile(place.Path(name))
@@ -406,7 +409,7 @@ func TestAPackOfWhatOnlyAJournalHasBroughtNeedsAFull(t *testing.T) {
 		require.NoError(s.t, s.g.Pack(s.g.LastTID()))
 	}
 	full := func(s *site) bool {
-		log := incremental.ReadLog(s.o.Repository)
+		log := repository.ReadLog(s.o.Repository)
 		head := log.Sight(s.t.Context(), history.Line{}, history.Hint{}).Line().At
 		r, ok, err := log.NewestIncrement(s.t.Context(), head)
 		return err == nil && ok && r.Kind == history.Full && r.Data.LastTID == s.g.LastTID()

@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -115,12 +116,12 @@ func (s streamed) firstNamed(sent int) int {
 // sender keeps one place current.
 type sender struct {
 	Target
-	repository incremental.Dir // has the blobs
+	repository backend.Dir // has the blobs
 	stream     *stream
 	log        *slog.Logger
 	stop       context.CancelCauseFunc // ends all, for an error that time does not heal
 	// tidy is called before the first change of the place.
-	tidy func(context.Context, incremental.Place, history.Name) error
+	tidy func(context.Context, backend.Place, history.Name) error
 	// delivered receives what the place has.
 	delivered func(place string, all streamed)
 
@@ -181,7 +182,7 @@ func (s *sender) run(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case errors.Is(err, fault.Refused), errors.Is(err, incremental.ErrWentBack):
+		case errors.Is(err, fault.Refused), errors.Is(err, repository.ErrWentBack):
 			s.stop(err) // a target with another history holds back nobody else
 			return
 		case err != nil:
@@ -327,7 +328,7 @@ func (s *sender) extend(ctx context.Context, now streamed, end int) error {
 		return extend(ctx, journal.Name(now.entry), int64(h.sent), content)
 	})
 	if err != nil {
-		short := errors.Is(err, incremental.ErrShort) && h.sent > 0
+		short := errors.Is(err, backend.ErrShort) && h.sent > 0
 		if short && durably { // somebody has removed it, or the place is another one: Ship knows
 			h.durable, s.shipped, s.beside = 0, 0, false
 		}
@@ -363,7 +364,7 @@ func (s *sender) lookBehind(ctx context.Context) {
 	next := s.increments.Next()
 	go func() {
 		defer s.looking.Store(false)
-		if _, err := incremental.ReadLog(s.Place).Read(ctx, next); err == nil {
+		if _, err := repository.ReadLog(s.Place).Read(ctx, next); err == nil {
 			s.stream.ship()
 		}
 	}()

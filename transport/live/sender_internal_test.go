@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
@@ -22,7 +22,7 @@ import (
 
 // memory is a place with one journal. Time passes in it only where a test lets it.
 type memory struct {
-	incremental.Place
+	backend.Place
 	mu       sync.Mutex // held by those that change the fields below
 	err      error
 	takes    time.Duration // each change
@@ -66,7 +66,7 @@ func (m *memory) Append(_ context.Context, name string, at int64, content []byte
 	defer m.mu.Unlock()
 	if m.forgets {
 		m.bytes, m.forgets = m.bytes[:m.durable], false
-		return incremental.Short(m, name, int64(m.durable), at)
+		return backend.Short(m, name, int64(m.durable), at)
 	}
 	if m.err != nil {
 		return m.err
@@ -78,7 +78,7 @@ func (m *memory) Append(_ context.Context, name string, at int64, content []byte
 func (m *memory) Extend(ctx context.Context, name string, at int64, content []byte) error {
 	m.change(func() { m.forgets = false })
 	if int64(len(m.bytes)) < at {
-		return incremental.Short(m, name, int64(len(m.bytes)), at)
+		return backend.Short(m, name, int64(len(m.bytes)), at)
 	}
 	if err := m.Append(ctx, name, at, content); err != nil {
 		return err
@@ -103,7 +103,7 @@ func sending(t *testing.T, every time.Duration, do func(m *memory, s *stream, co
 		ctx, stop := context.WithCancelCause(t.Context())
 		s := &sender{Target: Target{Place: m, Ship: m.ship},
 			stream: stream, log: slog.New(slog.DiscardHandler), stop: stop, durableEvery: every,
-			tidy: func(context.Context, incremental.Place, history.Name) error { return nil },
+			tidy: func(context.Context, backend.Place, history.Name) error { return nil },
 			delivered: func(_ string, all streamed) {
 				require.Len(t, all.bytes, m.durable, "what counts as delivered is durable")
 				m.reported = all.last

@@ -4,26 +4,27 @@ import (
 	"context"
 	"slices"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 )
 
 // tidy settles the journals that other runs have left in a place, before the one behind entry is written there.
-func (m *master) tidy(ctx context.Context, p incremental.Place, entry history.Name) error {
-	all, err := incremental.Journals(ctx, p)
+func (m *master) tidy(ctx context.Context, p backend.Place, entry history.Name) error {
+	all, err := repository.Journals(ctx, p)
 	if err != nil {
 		return err
 	}
-	left := incremental.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Replaced: m.Replaced, Log: m.Log}
+	left := repository.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Replaced: m.Replaced, Log: m.Log}
 	return left.Settle(ctx, p, entry.Epoch, slices.DeleteFunc(all, func(of history.Name) bool {
 		return of.Epoch > entry.Epoch
 	}))
 }
 
 // removeOlder removes the journals before the one behind entry. The increments have what they had.
-func removeOlder(ctx context.Context, p incremental.Place, entry history.Name) error {
-	all, err := incremental.Journals(ctx, p)
+func removeOlder(ctx context.Context, p backend.Place, entry history.Name) error {
+	all, err := repository.Journals(ctx, p)
 	var old []string
 	for _, of := range all {
 		if of.Compare(entry) < 0 {

@@ -12,14 +12,14 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 )
 
 // dying is a place that its user changes so many times, and dies.
 type dying struct {
-	incremental.Dir
+	backend.Dir
 	changes int
 }
 
@@ -53,7 +53,7 @@ func TestADeathWhileOldJournalsGoLosesNone(t *testing.T) {
 	had, err := g.Commit("", "", fixtures.Record{OID: 1, Data: []byte("N.")})
 	require.NoError(t, err)
 	hash := history.Hash{1}
-	write := func(dir incremental.Dir, number int64, tids ...filestorage.TID) []byte {
+	write := func(dir backend.Dir, number int64, tids ...filestorage.TID) []byte {
 		of := history.Name{Epoch: 1, Number: number}
 		enc, b, err := journal.Begin(journal.Header{Entry: history.Ref{Name: of, SHA256: hash},
 			Boundary: history.Boundary{Position: 4, EndHash: hash}})
@@ -67,12 +67,12 @@ func TestADeathWhileOldJournalsGoLosesNone(t *testing.T) {
 	}
 	now := history.Name{Epoch: 2, Number: 3}
 	for changes, died := 0, true; died; changes++ {
-		dir := incremental.Dir(t.TempDir())
+		dir := backend.Dir(t.TempDir())
 		write(dir, 7, had)
 		write(dir, 8, had)
 		lost := write(dir, 9, had, had+1)
 		m := &master{Options: Options{Data: g.Path(), Log: slog.New(slog.DiscardHandler)}}
-		clean := func(p incremental.Place) error {
+		clean := func(p backend.Place) error {
 			if err := m.tidy(t.Context(), p, now); err != nil {
 				return err
 			}

@@ -16,6 +16,7 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/transport"
 	"zodbrepl/transport/sftp"
@@ -43,7 +44,7 @@ func TestATargetOnAnotherHostHasEverythingAfterEachTrouble(t *testing.T) {
 	home.TrustAt(line.Addr, h)
 	host, port, err := net.SplitHostPort(line.Addr)
 	require.NoError(t, err)
-	s.target = incremental.Dir(filepath.Join(h.Dir, "target"))
+	s.target = backend.Dir(filepath.Join(h.Dir, "target"))
 	require.NoError(t, os.Mkdir(string(s.target), 0o755))
 	url := sftp.Remote{User: sshtest.User, Host: host, Port: port, Path: string(s.target)}.String()
 	over := transport.Options{Timeout: 100 * time.Millisecond,
@@ -96,7 +97,7 @@ func TestATargetOnAnotherHostHasEverythingAfterEachTrouble(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.Mkdir(other, 0o755))
 	_, err = incremental.Backup(t.Context(), incremental.BackupOptions{Data: g.Path(),
-		Repository: incremental.Dir(other)})
+		Repository: backend.Dir(other)})
 	require.NoError(t, err)
 	had := sizes(t, other)
 	during(func() {

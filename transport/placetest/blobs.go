@@ -11,15 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 )
 
 // repositoryOf returns a repository that has blobs of these sizes, and their list.
-func repositoryOf(t *testing.T, sizes ...int) (incremental.Dir, []blob.Blob) {
+func repositoryOf(t *testing.T, sizes ...int) (backend.Dir, []blob.Blob) {
 	t.Helper()
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	var blobs []blob.Blob
 	for i, size := range sizes {
 		content := bytes.Repeat([]byte{byte(i), 1, 2, 3, 5, 8, 13}, size/7+1)[:size]
@@ -36,7 +36,7 @@ func repositoryOf(t *testing.T, sizes ...int) (incremental.Dir, []blob.Blob) {
 func (p Place) hasBlobs(t *testing.T, blobs []blob.Blob) {
 	t.Helper()
 	for _, b := range blobs {
-		require.NoError(t, blob.Check(t.Context(), blob.In(incremental.Dir(p.Dir)), b))
+		require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(p.Dir)), b))
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package placetest is the suite of tests that every incremental.Place must pass: in the tests of its package, and
+// Package placetest is the suite of tests that every backend.Place must pass: in the tests of its package, and
 // against real servers.
 //
 // A test passes a function that makes an empty place, together with the local directory behind it, which the suite
@@ -6,8 +6,8 @@
 //
 //	placetest.Contract(t, func(t *testing.T) placetest.Place {
 //		dir := t.TempDir()
-//		return placetest.Place{Place: incremental.Dir(dir), Dir: dir, Sub: func(name string) incremental.Place {
-//			return incremental.Dir(filepath.Join(dir, name))
+//		return placetest.Place{Place: backend.Dir(dir), Dir: dir, Sub: func(name string) backend.Place {
+//			return backend.Dir(filepath.Join(dir, name))
 //		}}
 //	})
 //
@@ -19,17 +19,16 @@ import (
 	"path/filepath"
 	"testing"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 )
 
 // Place is an empty place and the local directory behind it, which the suite reads and changes.
 type Place struct {
-	incremental.Place
+	backend.Place
 	Dir string
 	// Sub returns the place of a directory below Dir, which need not exist.
-	Sub func(name string) incremental.Place
+	Sub func(name string) backend.Place
 }
 
 func (p Place) path(name string) string { return filepath.Join(p.Dir, name) }

@@ -17,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
@@ -41,13 +40,13 @@ func contractCreate(t *testing.T, p Place) {
 	require.NoError(t, os.Chmod(p.Dir, 0o755))
 	umask := unix.Umask(0o077) // the modes must not depend on it
 	defer unix.Umask(umask)
-	for i, n := range []int{0, 1, 300, incremental.MaxCreate} {
+	for i, n := range []int{0, 1, 300, backend.MaxCreate} {
 		for _, name := range []string{fmt.Sprintf("log/00001-%010d", i), fmt.Sprintf("file-%d", i)} {
 			require.NoError(t, p.Create(t.Context(), name, text(9, n)))
 			sameBytes(t, text(9, n), get(t, p, name))
 			fi, err := os.Lstat(p.path(name))
 			require.NoError(t, err)
-			require.Equal(t, incremental.FileMode, fi.Mode())
+			require.Equal(t, backend.FileMode, fi.Mode())
 		}
 	}
 	require.Equal(t, []string{"file-0", "file-1", "file-2", "file-3", "log", "log/00001-0000000000",
@@ -82,9 +81,9 @@ func contractCreateExists(t *testing.T, p Place) {
 	for _, second := range [][]byte{other, first[:4999], append(bytes.Clone(first), 0), nil} {
 		before := files(t, p)
 		err := p.Create(t.Context(), entry, second)
-		require.ErrorIs(t, err, incremental.ErrExists)
+		require.ErrorIs(t, err, backend.ErrExists)
 		require.ErrorIs(t, err, fs.ErrExist)
-		require.NotErrorIs(t, err, incremental.ErrUnknown)
+		require.NotErrorIs(t, err, backend.ErrUnknown)
 		require.ErrorContains(t, err, p.String()+"/"+entry)
 		sameBytes(t, first, get(t, p, entry))
 		require.Equal(t, before, files(t, p))
@@ -97,12 +96,12 @@ func contractCreateRefused(t *testing.T, p Place) {
 		"a.tmp", "log/a.tmp"} {
 		require.ErrorContains(t, p.Create(t.Context(), name, nil), "not a name", "%q", name)
 	}
-	require.ErrorContains(t, p.Create(t.Context(), "log/a", make([]byte, incremental.MaxCreate+1)), "at most 65536")
+	require.ErrorContains(t, p.Create(t.Context(), "log/a", make([]byte, backend.MaxCreate+1)), "at most 65536")
 	require.Empty(t, files(t, p))
 }
 
 // racers opens the place several times, as several processes would.
-func racers(t *testing.T, p Place, n int) (places []incremental.Place) {
+func racers(t *testing.T, p Place, n int) (places []backend.Place) {
 	for range n {
 		place := p.Sub("")
 		t.Cleanup(func() { place.Close() })
@@ -123,7 +122,7 @@ func contractCreateOnce(t *testing.T, p Place) {
 			wg.Go(func() { errs[i] = place.Create(t.Context(), name, content(i)) })
 		}
 		wg.Wait()
-		won := winner(t, errs, incremental.ErrExists)
+		won := winner(t, errs, backend.ErrExists)
 		sameBytes(t, content(won), get(t, p, name))
 	}
 	require.Len(t, files(t, p), 1+rounds, "temporary files were left")
@@ -145,7 +144,7 @@ func contractCreateSame(t *testing.T, p Place) {
 }
 
 func contractCreateWhole(t *testing.T, p Place) {
-	content := text(12, incremental.MaxCreate)
+	content := text(12, backend.MaxCreate)
 	for i := range testkit.Size(2, 5) {
 		name := p.path(fmt.Sprintf("whole-%d", i))
 		stop := make(chan struct{})
@@ -188,8 +187,8 @@ func contractCreateOdd(t *testing.T, p Place) {
 			err := p.Create(t.Context(), name, []byte(content))
 			require.ErrorContains(t, err, says)
 			require.ErrorContains(t, err, p.String()+"/"+name)
-			require.NotErrorIs(t, err, incremental.ErrExists)
-			require.NotErrorIs(t, err, incremental.ErrUnknown)
+			require.NotErrorIs(t, err, backend.ErrExists)
+			require.NotErrorIs(t, err, backend.ErrUnknown)
 		}
 	}
 	require.Equal(t, before, files(t, p))
@@ -207,8 +206,8 @@ func contractCreateBesidePut(t *testing.T, p Place) {
 }
 
 func contractProve(t *testing.T, p Place) {
-	require.NoError(t, incremental.ProveExclusive(t.Context(), p))
-	facts, ahead, err := incremental.Probe(t.Context(), p)
+	require.NoError(t, backend.ProveExclusive(t.Context(), p))
+	facts, ahead, err := backend.Probe(t.Context(), p)
 	require.NoError(t, err)
 	require.Less(t, ahead.Abs(), time.Minute)
 	require.NotZero(t, facts.Free)
@@ -216,8 +215,8 @@ func contractProve(t *testing.T, p Place) {
 	require.Empty(t, files(t, p), "the probe was left")
 
 	replacing := replacer{p}
-	err = incremental.ProveExclusive(t.Context(), replacing)
-	require.ErrorIs(t, err, incremental.ErrNotExclusive)
+	err = backend.ProveExclusive(t.Context(), replacing)
+	require.ErrorIs(t, err, backend.ErrNotExclusive)
 	require.ErrorContains(t, err, p.String())
 	require.Empty(t, files(t, p), "the probe was left")
 }
@@ -228,11 +227,11 @@ type replacer struct{ Place }
 func (r replacer) Abilities() backend.Abilities { return r.Place.Abilities() }
 
 func (r replacer) Create(ctx context.Context, name string, content []byte) error {
-	if err := incremental.WriteFile(ctx, r.Place, name, content); err != nil {
+	if err := backend.WriteFile(ctx, r.Place, name, content); err != nil {
 		return err
 	}
 	if strings.HasPrefix(string(content), "second") {
-		return incremental.ErrExists
+		return backend.ErrExists
 	}
 	return nil
 }

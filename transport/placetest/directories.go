@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
@@ -124,7 +123,7 @@ func contractOddDirectory(t *testing.T, p Place) {
 			err := try()
 			require.ErrorContains(t, err, p.String()+says, use)
 			require.ErrorIs(t, err, fault.Corrupt, use)
-			for _, kind := range []error{fs.ErrNotExist, incremental.ErrExists, incremental.ErrShort} {
+			for _, kind := range []error{fs.ErrNotExist, backend.ErrExists, backend.ErrShort} {
 				require.False(t, errors.Is(err, kind), "%s: %v", use, err)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 func contractExtend(t *testing.T, p Place) {
@@ -54,8 +54,8 @@ func contractAppend(t *testing.T, p Place) {
 	require.NoError(t, os.Remove(p.path(name)))
 	_ = p.Append(t.Context(), name, int64(len(want))+7, []byte("lost")) // it need not notice
 	err := p.Extend(t.Context(), name, int64(len(want))+11, nil)
-	require.ErrorIs(t, err, incremental.ErrShort, "what is lost is not durable")
-	require.ErrorIs(t, p.Append(t.Context(), "missing", 5, []byte("more")), incremental.ErrShort)
+	require.ErrorIs(t, err, backend.ErrShort, "what is lost is not durable")
+	require.ErrorIs(t, p.Append(t.Context(), "missing", 5, []byte("more")), backend.ErrShort)
 	require.Equal(t, []string{"directory"}, files(t, p))
 }
 
@@ -71,7 +71,7 @@ func contractExtendShort(t *testing.T, p Place) {
 	mustWrite(t, p, file, []byte("four"))
 	for _, name := range []string{file, "missing", "missing/missing"} {
 		err := p.Extend(t.Context(), name, 5, []byte("more"))
-		require.ErrorIs(t, err, incremental.ErrShort)
+		require.ErrorIs(t, err, backend.ErrShort)
 		require.ErrorContains(t, err, p.String()+"/"+name)
 	}
 	require.Equal(t, "four", string(get(t, p, file)))
@@ -94,12 +94,12 @@ func contractTail(t *testing.T, p Place) {
 	require.NoError(t, err)
 	require.Equal(t, " second", string(got))
 	_, err = p.Tail(ctx, "journal/a", 13)
-	require.ErrorIs(t, err, incremental.ErrShort)
-	long := bytes.Repeat([]byte("0123456789abcdef"), incremental.MaxTail/16+1)
+	require.ErrorIs(t, err, backend.ErrShort)
+	long := bytes.Repeat([]byte("0123456789abcdef"), backend.MaxTail/16+1)
 	require.NoError(t, os.WriteFile(p.path("long"), long, 0o644))
 	got, err = p.Tail(ctx, "long", 0)
 	require.NoError(t, err)
-	require.True(t, bytes.Equal(long[:incremental.MaxTail], got))
+	require.True(t, bytes.Equal(long[:backend.MaxTail], got))
 }
 
 func contractExtendOdd(t *testing.T, p Place) {

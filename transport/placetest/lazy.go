@@ -11,12 +11,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
 
 // everyUse calls every operation of the place, and returns the errors.
-func everyUse(t *testing.T, p incremental.Place) map[string]error {
+func everyUse(t *testing.T, p backend.Place) map[string]error {
 	errs := make(map[string]error)
 	_, errs["list"] = p.List(t.Context(), "")
 	_, errs["list a directory"] = p.List(t.Context(), "log")
@@ -37,7 +37,7 @@ func everyUse(t *testing.T, p incremental.Place) map[string]error {
 }
 
 // refuses requires errors that name the directory, and no file: it is unknown which files it has.
-func refuses(t *testing.T, p incremental.Place, says string) {
+func refuses(t *testing.T, p backend.Place, says string) {
 	t.Helper()
 	for use, err := range everyUse(t, p) {
 		require.ErrorContains(t, err, says, use)
@@ -56,7 +56,7 @@ func contractNoDirectory(t *testing.T, p Place) {
 
 	require.NoError(t, os.Mkdir(p.path("missing"), 0o777))
 	require.NoError(t, os.Chmod(p.path("missing"), 0o777)) // the server may be of another user
-	require.NoError(t, incremental.WriteFile(t.Context(), sub, file, []byte("new")))
+	require.NoError(t, backend.WriteFile(t.Context(), sub, file, []byte("new")))
 	require.FileExists(t, filepath.Join(p.path("missing"), file))
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 )
 
@@ -39,7 +39,7 @@ func contractPublishTaken(t *testing.T, p Place) {
 		before := files(t, p)
 		for range 2 {
 			err := p.Publish(t.Context(), file, name)
-			require.ErrorIs(t, err, incremental.ErrExists)
+			require.ErrorIs(t, err, backend.ErrExists)
 			require.ErrorContains(t, err, p.String()+"/"+name)
 		}
 		require.Equal(t, before, files(t, p))
@@ -83,7 +83,7 @@ func contractPublishOnce(t *testing.T, p Place) {
 			wg.Go(func() { errs[i] = place.Publish(t.Context(), temp(i), name) })
 		}
 		wg.Wait()
-		won := winner(t, errs, incremental.ErrExists)
+		won := winner(t, errs, backend.ErrExists)
 		sameBytes(t, content(won), get(t, p, name))
 		for i := range places {
 			require.Equal(t, i != won, exists(p.temp(temp(i))), "what was put is kept until it is published")

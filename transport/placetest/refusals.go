@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -37,7 +36,7 @@ func ReadOnly(t *testing.T, p Place) {
 		"remove":                p.Remove(t.Context(), file),
 		"create":                p.Create(t.Context(), "created", []byte("new")),
 		"create in a directory": p.Create(t.Context(), entry, []byte("new")),
-		"prove":                 incremental.ProveExclusive(t.Context(), p),
+		"prove":                 backend.ProveExclusive(t.Context(), p),
 	}) {
 		require.ErrorContains(t, err, "cannot be written", what)
 		require.NotEmpty(t, fault.Next(err), what)
@@ -67,11 +66,11 @@ func Full(t *testing.T, p Place, size int, makeRoom func()) {
 	if p.Abilities().Has(backend.CanCreateExclusively) {
 		err = nil // some room may be left, less than a write of Put takes at once
 		for i := 0; err == nil && i < 64; i++ {
-			err = p.Create(t.Context(), fmt.Sprintf("%s-%d", entry, i), text(5, incremental.MaxCreate))
+			err = p.Create(t.Context(), fmt.Sprintf("%s-%d", entry, i), text(5, backend.MaxCreate))
 		}
 		require.ErrorContains(t, err, "is full")
 		require.NotEmpty(t, fault.Next(err))
-		require.NotErrorIs(t, err, incremental.ErrUnknown)
+		require.NotErrorIs(t, err, backend.ErrUnknown)
 	}
 	half, err := os.Stat(p.temp(file))
 	require.NoError(t, err)

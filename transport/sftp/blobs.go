@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
 )
@@ -36,9 +36,9 @@ func buffersOf(b blob.Blob) int64 {
 	return min(b.Size, window*packet) + packet
 }
 
-// PutBlobs implements incremental.Place. A blob gets its name when it is whole and durable there. The names are made
+// PutBlobs implements backend.Place. A blob gets its name when it is whole and durable there. The names are made
 // durable at the end, once for each directory.
-func (t *Target) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from incremental.Dir,
+func (t *Target) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from backend.Dir,
 	progress func(int64)) error {
 	if progress == nil {
 		progress = func(int64) {}
@@ -74,12 +74,12 @@ func (t *Target) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error]
 }
 
 // putBlob brings one blob, and reports whether its name is durable.
-func (t *Target) putBlob(ctx context.Context, b blob.Blob, from incremental.Dir, begun time.Time,
+func (t *Target) putBlob(ctx context.Context, b blob.Blob, from backend.Dir, begun time.Time,
 	progress func(int64)) (named bool, err error) {
 	name := blob.Store.Path(b.OID, b.TID)
 	f, err := from.OpenAt(ctx, name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, incremental.LostBlob(from, b.ID, err)
+		return false, backend.LostBlob(from, b.ID, err)
 	}
 	if err != nil {
 		return false, err
@@ -113,7 +113,7 @@ func (t *Target) putBlob(ctx context.Context, b blob.Blob, from incremental.Dir,
 }
 
 // readSmall reads a small blob from its file in a repository, and proves that it is the listed one.
-func readSmall(ctx context.Context, b blob.Blob, from incremental.Dir, f io.Reader) ([]byte, error) {
+func readSmall(ctx context.Context, b blob.Blob, from backend.Dir, f io.Reader) ([]byte, error) {
 	content := make([]byte, b.Size+1) // one more than it should have
 	n, err := io.ReadFull(f, content)
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
@@ -200,10 +200,10 @@ func (t *Target) createBlob(ctx context.Context, s *session, c *channel, dir *ha
 	}
 	dir.first.Do(func() {
 		fi, err := s.lstat(ctx, temp)
-		dir.modes = err == nil && fi.Mode().Perm() == incremental.FileMode
+		dir.modes = err == nil && fi.Mode().Perm() == backend.FileMode
 	})
 	if !dir.modes {
-		err := unlessRefused(s.ask(ctx, func() error { return s.client.Chmod(temp, incremental.FileMode) }))
+		err := unlessRefused(s.ask(ctx, func() error { return s.client.Chmod(temp, backend.FileMode) }))
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -24,9 +24,9 @@ import (
 )
 
 // smallBlobs returns a repository with n small blobs, and their list. They are in 256 directories.
-func smallBlobs(t *testing.T, n int) (incremental.Dir, []blob.Blob) {
+func smallBlobs(t *testing.T, n int) (backend.Dir, []blob.Blob) {
 	t.Helper()
-	dir := incremental.Dir(t.TempDir())
+	dir := backend.Dir(t.TempDir())
 	var blobs []blob.Blob
 	for i := range n {
 		content := bytes.Repeat([]byte{byte(i), byte(i >> 8), 1, 2, 3}, i%1000)
@@ -44,7 +44,7 @@ func smallBlobs(t *testing.T, n int) (incremental.Dir, []blob.Blob) {
 func arrived(t *testing.T, s *sshtest.Server, blobs []blob.Blob) {
 	t.Helper()
 	for _, b := range blobs {
-		require.NoError(t, blob.Check(t.Context(), blob.In(incremental.Dir(s.Dir)), b))
+		require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(s.Dir)), b))
 	}
 	files := 0
 	require.NoError(t, filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
@@ -52,7 +52,7 @@ func arrived(t *testing.T, s *sshtest.Server, blobs []blob.Blob) {
 			files++
 			fi, err := d.Info()
 			require.NoError(t, err)
-			require.Equal(t, incremental.FileMode, fi.Mode(), path)
+			require.Equal(t, backend.FileMode, fi.Mode(), path)
 		}
 		return err
 	}))
@@ -226,7 +226,7 @@ func TestALateRenamingPublishesNoHalfBlob(t *testing.T) {
 		require.NoError(t, target.PutBlobs(t.Context(), blob.Each([]blob.Blob{b}), from, nil), moment)
 	}
 	for _, b := range blobs {
-		require.NoError(t, blob.Check(t.Context(), blob.In(incremental.Dir(s.Dir)), b))
+		require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(s.Dir)), b))
 	}
 }
 

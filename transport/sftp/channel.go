@@ -15,7 +15,7 @@ import (
 	"github.com/pkg/sftp"
 	"golang.org/x/sync/semaphore"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // channel is an SFTP client on a further channel of a session. It knows only what writes a file. But it can send
@@ -142,7 +142,7 @@ func (c *channel) renameDurably(from, to, dir string) error {
 
 // open opens a file. A new one gets the mode of those of a repository, less the umask of the server.
 func (c *channel) open(path string, flags uint32) (channelFile, error) {
-	handle, err := c.ask(request(typeOpen, path, flags, uint32(hasMode), uint32(incremental.FileMode)))
+	handle, err := c.ask(request(typeOpen, path, flags, uint32(hasMode), uint32(backend.FileMode)))
 	return channelFile{c, handle}, err
 }
 
@@ -171,7 +171,7 @@ func (f channelFile) finish(content []byte) error {
 
 // setMode gives the file the mode of those of a repository, whatever the umask of the server.
 func (f channelFile) setMode() error {
-	_, err := f.c.ask(request(typeSetMode, f.handle, uint32(hasMode), uint32(incremental.FileMode)))
+	_, err := f.c.ask(request(typeSetMode, f.handle, uint32(hasMode), uint32(backend.FileMode)))
 	return err
 }
 

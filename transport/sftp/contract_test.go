@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/placetest"
@@ -13,13 +13,13 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-var _ incremental.Place = (*sftp.Target)(nil)
+var _ backend.Place = (*sftp.Target)(nil)
 
 // place is the served directory.
 func place(t *testing.T, s *sshtest.Server) placetest.Place {
 	t.Helper()
 	o := ssh.Options{Timing: hurried}
-	return placetest.Place{Place: open(t, s, o), Dir: s.Dir, Sub: func(name string) incremental.Place {
+	return placetest.Place{Place: open(t, s, o), Dir: s.Dir, Sub: func(name string) backend.Place {
 		return open(t, s, o, name)
 	}}
 }

@@ -11,16 +11,16 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // createTries limits how often Create begins again because another process removed its temporary file, or the name
 // that was in the way.
 const createTries = 5
 
-// Create implements incremental.Place: with hardlink@openssh.com, or where the server does not have that, with a plain
+// Create implements backend.Place: with hardlink@openssh.com, or where the server does not have that, with a plain
 // rename, which OpenSSH and others refuse for an existing name. The answers of a server do not show whether its plain
-// rename replaces; incremental.ProveExclusive finds out.
+// rename replaces; backend.ProveExclusive finds out.
 //
 // When the server has hardlink@openssh.com and refuses it, the file system there has no links. Then a plain rename is
 // not used: OpenSSH checks the name before it renames, and two hosts could both succeed.
@@ -28,7 +28,7 @@ const createTries = 5
 // When the connection breaks, the next attempt removes the temporary file before it looks for the name. A request
 // that the server still carries out finds no file then, so a name that is absent stays absent.
 func (t *Target) Create(ctx context.Context, name string, content []byte) error {
-	n := &newFile{t: t, Creation: incremental.Creation{Place: t, Name: name, Content: content}}
+	n := &newFile{t: t, Creation: backend.Creation{Place: t, Name: name, Content: content}}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (t *Target) Create(ctx context.Context, name string, content []byte) error 
 
 // newFile is one call of Create, perhaps over several connections.
 type newFile struct {
-	incremental.Creation
+	backend.Creation
 	t     *Target
 	temp  string // the temporary name of this or an earlier attempt; "" when there is none
 	asked bool   // the server was asked to give the file its name, and the outcome is not known or not durable
@@ -134,7 +134,7 @@ func (t *Target) withoutLinks(s *session, refused error) error {
 	var status *sftp.StatusError
 	unsupported := errors.As(refused, &status) && status.FxCode() == sftp.ErrSSHFxOpUnsupported
 	if s.hardlink && (unsupported || errors.Is(refused, fs.ErrPermission)) {
-		return incremental.Creation{Place: t}.NotExclusive("the file system there has no hard links",
+		return backend.Creation{Place: t}.NotExclusive("the file system there has no hard links",
 			"put the repository on a file system that has them").Because(refused)
 	}
 	return refused
@@ -150,7 +150,7 @@ func (n *newFile) found(ctx context.Context, s *session) (bool, error) {
 		return false, err
 	case !fi.Mode().IsRegular():
 		n.asked = false
-		return false, incremental.NotFile(n.t, n.Name, fi.Mode(), "regular file")
+		return false, backend.NotFile(n.t, n.Name, fi.Mode(), "regular file")
 	}
 	same := fi.Size() == int64(len(n.Content))
 	if same {
@@ -160,7 +160,7 @@ func (n *newFile) found(ctx context.Context, s *session) (bool, error) {
 	}
 	if !same {
 		n.asked = false
-		return false, incremental.Taken(n.t, n.Name)
+		return false, backend.Taken(n.t, n.Name)
 	}
 	return true, n.finish(ctx, s)
 }
@@ -191,7 +191,7 @@ func (n *newFile) writeTemp(ctx context.Context, s *session) error {
 
 // setMode sets the mode of a file, which must not depend on the umask of the server: other accounts read it there.
 func (s *session) setMode(ctx context.Context, f *sftp.File) error {
-	return unlessRefused(s.ask(ctx, func() error { return f.Chmod(incremental.FileMode) }))
+	return unlessRefused(s.ask(ctx, func() error { return f.Chmod(backend.FileMode) }))
 }
 
 // unlessRefused ignores what a server answers. One that does not set modes decides about them; a temporary file that

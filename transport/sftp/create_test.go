@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -51,7 +51,7 @@ func created(t *testing.T, h *sshtest.Server) (content string, left int) {
 			b, err = os.ReadFile(path)
 			content = string(b)
 		default:
-			require.True(t, incremental.IsCreateTemp(d.Name()), path)
+			require.True(t, backend.IsCreateTemp(d.Name()), path)
 			left++
 		}
 		return err
@@ -90,17 +90,17 @@ func TestACreateWhoseConnectionBreaksAtAnyRequestHappensOnceOrNotAtAll(t *testin
 							if err == nil {
 								require.Equal(t, content, got, "cut %d", n)
 							} else {
-								require.NotErrorIs(t, err, incremental.ErrExists)
+								require.NotErrorIs(t, err, backend.ErrExists)
 								require.NotErrorIs(t, err, fs.ErrExist)
 								require.ErrorIs(t, err, fault.Unreachable)
 								require.Contains(t, []string{"", content}, got, "cut %d", n)
 								if got != "" {
-									require.ErrorIs(t, err, incremental.ErrUnknown, "cut %d", n)
+									require.ErrorIs(t, err, backend.ErrUnknown, "cut %d", n)
 								}
 							}
 							p := creator(t, h, 0)
 							require.NoError(t, p.Create(t.Context(), logEntry, []byte(content)), "cut %d", n)
-							require.ErrorIs(t, p.Create(t.Context(), logEntry, []byte("other")), incremental.ErrExists)
+							require.ErrorIs(t, p.Create(t.Context(), logEntry, []byte("other")), backend.ErrExists)
 							got, _ = created(t, h)
 							require.Equal(t, content, got)
 							if !happened.Load() {
@@ -155,7 +155,7 @@ func TestAnotherHostThatIsFasterWhileTheLineIsCutWins(t *testing.T) {
 		require.NoError(t, os.WriteFile(r.NewPath, []byte("theirs"), 0o644))
 		return sshtest.CutBefore
 	})
-	require.ErrorIs(t, creator(t, h, 0).Create(t.Context(), logEntry, []byte("ours")), incremental.ErrExists)
+	require.ErrorIs(t, creator(t, h, 0).Create(t.Context(), logEntry, []byte("ours")), backend.ErrExists)
 	got, left := created(t, h)
 	require.Equal(t, "theirs", got)
 	require.Zero(t, left)
@@ -192,7 +192,7 @@ func TestACreateThatIsCancelledWhileTheServerIsSilentIsUnknown(t *testing.T) {
 	timing := hurried
 	timing.Grace = time.Millisecond // no answer will come
 	err := open(t, h, ssh.Options{Timing: timing}).Create(ctx, logEntry, []byte("ours"))
-	require.ErrorIs(t, err, incremental.ErrUnknown)
+	require.ErrorIs(t, err, backend.ErrUnknown)
 	require.ErrorIs(t, err, context.Canceled)
 	require.NotErrorIs(t, err, fs.ErrExist)
 	require.NotEmpty(t, fault.Next(err))
@@ -202,8 +202,8 @@ func TestACreateThatIsCancelledWhileTheServerIsSilentIsUnknown(t *testing.T) {
 func TestAServerWhosePlainRenameReplacesIsRefused(t *testing.T) {
 	h := start(t, sshtest.Options{Without: []string{hardlink}, Replaces: true})
 	p := creator(t, h, 0)
-	err := incremental.ProveExclusive(t.Context(), p)
-	require.ErrorIs(t, err, incremental.ErrNotExclusive)
+	err := backend.ProveExclusive(t.Context(), p)
+	require.ErrorIs(t, err, backend.ErrNotExclusive)
 	require.ErrorContains(t, err, p.String())
 	require.ErrorContains(t, err, "replaced the first")
 	require.Contains(t, fault.Next(err), hardlink)
@@ -219,8 +219,8 @@ func TestAServerWithoutHardLinksOnItsDiskIsRefused(t *testing.T) {
 		p := creator(t, h, 0)
 		put(t, p, "put", "ours")
 		for _, err := range []error{p.Create(t.Context(), logEntry, []byte("ours")),
-			p.Publish(t.Context(), "put", "file"), incremental.ProveExclusive(t.Context(), p)} {
-			require.ErrorIs(t, err, incremental.ErrNotExclusive)
+			p.Publish(t.Context(), "put", "file"), backend.ProveExclusive(t.Context(), p)} {
+			require.ErrorIs(t, err, backend.ErrNotExclusive)
 			require.ErrorContains(t, err, p.String())
 			require.NotEmpty(t, fault.Next(err))
 		}
@@ -235,7 +235,7 @@ func TestAServerThatFailsForNoReasonHasCreatedNothing(t *testing.T) {
 	h := start(t, sshtest.Options{Rule: sshtest.Refuse(sshtest.Failure, "hardlink")})
 	err := creator(t, h, 0).Create(t.Context(), logEntry, []byte("ours"))
 	require.Error(t, err)
-	for _, kind := range []error{incremental.ErrNotExclusive, incremental.ErrExists, incremental.ErrUnknown} {
+	for _, kind := range []error{backend.ErrNotExclusive, backend.ErrExists, backend.ErrUnknown} {
 		require.NotErrorIs(t, err, kind)
 	}
 	got, left := created(t, h)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
 // handle is a directory opened as a file, which OpenSSH allows, to make its names durable. It stays open for the next
@@ -53,7 +53,7 @@ func (t *Target) checkDir(ctx context.Context, s *session, dir string) error {
 		return err
 	}
 	if !fi.IsDir() {
-		return incremental.NotFile(t, dir, fi.Mode(), "directory")
+		return backend.NotFile(t, dir, fi.Mode(), "directory")
 	}
 	s.dir(t.at(dir))
 	return nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 )
 
@@ -35,7 +35,7 @@ type extended struct {
 	channel atomic.Pointer[channel] // nil: there is none yet, or none is allowed
 }
 
-// Extend implements incremental.Place. An attempt whose connection broke is repeated from the beginning.
+// Extend implements backend.Place. An attempt whose connection broke is repeated from the beginning.
 func (t *Target) Extend(ctx context.Context, name string, at int64, content []byte) error {
 	return t.extend(ctx, name, at, func(ctx context.Context, s *session, x *extended) error {
 		if x.f == nil || x.name != name || x.end != at || at == 0 {
@@ -49,7 +49,7 @@ func (t *Target) Extend(ctx context.Context, name string, at int64, content []by
 			func() error { // the name may be that of another file by now
 				fi, err := s.lstat(ctx, t.at(name))
 				if err == nil && (fi.Size() < before || fi.Size() > after) {
-					err = incremental.Short(t, name, fi.Size(), at)
+					err = backend.Short(t, name, fi.Size(), at)
 				}
 				return err
 			})
@@ -60,13 +60,13 @@ func (t *Target) Extend(ctx context.Context, name string, at int64, content []by
 	})
 }
 
-// Append implements incremental.Place. It returns when the content is on its way. If the server refuses that, a later
+// Append implements backend.Place. It returns when the content is on its way. If the server refuses that, a later
 // call returns the error. Only the connection that has extended the file last can append: before there was another
 // one, the server may have died.
 func (t *Target) Append(ctx context.Context, name string, at int64, content []byte) error {
 	return t.extend(ctx, name, at, func(ctx context.Context, s *session, x *extended) error {
 		if x.f == nil || x.name != name || x.end != at {
-			return incremental.Short(t, name, 0, at)
+			return backend.Short(t, name, 0, at)
 		}
 		x.begin.Do(func() { go t.prepare(s) })
 		if err := t.useChannel(ctx, s, x); err != nil || len(content) == 0 {
@@ -89,7 +89,7 @@ func (t *Target) extend(ctx context.Context, name string, at int64,
 		return err
 	})
 	if errors.Is(err, fs.ErrNotExist) && at > 0 {
-		return incremental.Short(t, name, 0, at)
+		return backend.Short(t, name, 0, at)
 	}
 	return t.explain(ctx, err)
 }
@@ -108,7 +108,7 @@ func (t *Target) openAt(ctx context.Context, s *session, x *extended, name strin
 	}
 	x.f, x.name, x.end, x.durable = f, name, at, at
 	if size < at {
-		return incremental.Short(t, name, size, at)
+		return backend.Short(t, name, size, at)
 	}
 	if size > at { // a part of an extension that was cut
 		err = s.ask(ctx, func() error { return f.Truncate(at) })
@@ -151,7 +151,7 @@ func (t *Target) useChannel(ctx context.Context, s *session, x *extended) error 
 	x.f = f
 	fi, err := s.lstat(ctx, t.at(x.name))
 	if err == nil && fi.Size() != x.end {
-		err = incremental.Short(t, x.name, fi.Size(), x.end)
+		err = backend.Short(t, x.name, fi.Size(), x.end)
 	}
 	return err
 }
@@ -214,7 +214,7 @@ func (x *extended) answered(all bool) (err error) {
 	return err
 }
 
-// Tail implements incremental.Place. While nothing is new it is one request.
+// Tail implements backend.Place. While nothing is new it is one request.
 func (t *Target) Tail(ctx context.Context, name string, at int64) (b []byte, err error) {
 	err = t.withSession(ctx, func(ctx context.Context, s *session) error {
 		b = nil
@@ -228,9 +228,9 @@ func (t *Target) Tail(ctx context.Context, name string, at int64) (b []byte, err
 		}
 		defer s.release(f)
 		if fi.Size() < at {
-			return incremental.Short(t, name, fi.Size(), at)
+			return backend.Short(t, name, fi.Size(), at)
 		}
-		ahead := newReadAhead(ctx, s, f, at, min(fi.Size(), at+incremental.MaxTail))
+		ahead := newReadAhead(ctx, s, f, at, min(fi.Size(), at+backend.MaxTail))
 		defer ahead.stop()
 		b, err = io.ReadAll(ahead)
 		return err

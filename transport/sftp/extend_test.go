@@ -9,12 +9,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/sshtest"
 )
 
 // prepare waits until the journal, which has the bytes "begin", is open on its channel, and nothing is under way.
-func prepare(t *testing.T, h *sshtest.Server, p incremental.Place) {
+func prepare(t *testing.T, h *sshtest.Server, p backend.Place) {
 	t.Helper()
 	h.Reset()
 	require.Eventually(t, func() bool {
@@ -44,7 +44,7 @@ func TestAnotherConnectionDoesNotTrustWhatWasAppended(t *testing.T) {
 	require.NoError(t, p.Append(t.Context(), "journal/a", 5, []byte(", more")))
 	h.CutAll()
 	require.Eventually(t, func() bool { // until then this end does not know that the line is cut
-		return errors.Is(p.Append(t.Context(), "journal/a", 11, nil), incremental.ErrShort)
+		return errors.Is(p.Append(t.Context(), "journal/a", 11, nil), backend.ErrShort)
 	}, time.Minute, time.Millisecond)
 	require.NoError(t, p.Extend(t.Context(), "journal/a", 5, []byte(", and the end")))
 	require.Equal(t, map[string]string{"journal/a": "begin, and the end"}, found(t, h))
@@ -57,7 +57,7 @@ func TestAJournalThatSomebodyHasBegunAnewIsNotContinued(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(h.Dir, "journal/a")))
 	require.NoError(t, os.WriteFile(filepath.Join(h.Dir, "journal/a"), []byte("new"), 0o640))
 	require.Eventually(t, func() bool {
-		return errors.Is(p.Append(t.Context(), "journal/a", 5, nil), incremental.ErrShort)
+		return errors.Is(p.Append(t.Context(), "journal/a", 5, nil), backend.ErrShort)
 	}, time.Minute, time.Millisecond)
 	require.Equal(t, map[string]string{"journal/a": "new"}, found(t, h))
 }
@@ -77,7 +77,7 @@ func TestWhatAServerRefusedToAppendIsReported(t *testing.T) {
 		err = p.Extend(t.Context(), "journal/a", 11, nil)
 	}
 	require.Error(t, err)
-	require.ErrorIs(t, p.Append(t.Context(), "journal/a", 11, []byte("more")), incremental.ErrShort)
+	require.ErrorIs(t, p.Append(t.Context(), "journal/a", 11, []byte("more")), backend.ErrShort)
 	require.NoError(t, p.Extend(t.Context(), "journal/a", 5, []byte(", and the end")))
 	require.Equal(t, map[string]string{"journal/a": "begin, and the end"}, found(t, h))
 }

@@ -6,11 +6,11 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 )
 
-// Facts implements incremental.Place.
-func (t *Target) Facts(ctx context.Context, name string) (f incremental.Facts, err error) {
+// Facts implements backend.Place.
+func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err error) {
 	err = t.withSession(ctx, func(ctx context.Context, s *session) error {
 		var dir os.FileInfo
 		err := s.ask(ctx, func() (err error) { dir, err = s.client.Stat(t.remote.Path); return err })
@@ -21,7 +21,7 @@ func (t *Target) Facts(ctx context.Context, name string) (f incremental.Facts, e
 		if err != nil {
 			return err
 		}
-		f = incremental.Facts{Written: file.ModTime(), Apart: groupOf(file) != groupOf(dir), Free: -1, Files: -1}
+		f = backend.Facts{Written: file.ModTime(), Apart: groupOf(file) != groupOf(dir), Free: -1, Files: -1}
 		for _, e := range []struct {
 			name string
 			has  bool

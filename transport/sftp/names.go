@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/transport/ssh"
 )
 
-// Publish implements incremental.Place: with hardlink@openssh.com, or where the server does not have that, with a
+// Publish implements backend.Place: with hardlink@openssh.com, or where the server does not have that, with a
 // plain rename, as Create does. When the answer is lost, the next attempt is refused, and detects whether the file of
 // that name is the one that was put.
 func (t *Target) Publish(ctx context.Context, name, to string) error {
@@ -72,7 +72,7 @@ func (t *Target) give(ctx context.Context, s *session, name, to string) (left bo
 	}
 	same, err := s.sameFile(ctx, t.temp(name), t.at(to), there)
 	if err == nil && !same {
-		err = incremental.Taken(t, to)
+		err = backend.Taken(t, to)
 	}
 	return true, err
 }
@@ -98,7 +98,7 @@ func (s *session) sameFile(ctx context.Context, first, second string, there os.F
 	return err == nil && there.ModTime().Equal(other), unlessRefused(err)
 }
 
-// Replace implements incremental.Place. When the answer to the renaming is lost, the next attempt detects whether it
+// Replace implements backend.Place. When the answer to the renaming is lost, the next attempt detects whether it
 // was done: then the temporary file is gone, and the file is the one that was put.
 //
 // A server without posix-rename cannot replace a file in one step. Then the old file is first renamed to a temporary
@@ -158,7 +158,7 @@ type putState struct {
 
 func (p putState) is(fi os.FileInfo) bool { return fi.Size() == p.size && fi.ModTime().Equal(p.time) }
 
-// Rename implements incremental.Place. It connects again before the renaming, not after it: when the answer is lost,
+// Rename implements backend.Place. It connects again before the renaming, not after it: when the answer is lost,
 // another host may have renamed the file, and Rename reports that the outcome is unknown.
 func (t *Target) Rename(ctx context.Context, from, to string) error {
 	renamed := false

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -54,7 +54,7 @@ func TestAConnectionThatBreaksAtAnyRequestChangesNoOutcome(t *testing.T) {
 		left  map[string]string
 	}{
 		{"publish", "", publish, nil, map[string]string{"log/file": "ours"}},
-		{"publish under a name that exists", "theirs", publish, incremental.ErrExists,
+		{"publish under a name that exists", "theirs", publish, backend.ErrExists,
 			map[string]string{"log/file": "theirs", "put.tmp": "ours"}},
 		{"extend", "theirs, torn",
 			func(p *sftp.Target) error { return p.Extend(t.Context(), "log/file", 6, []byte(" and ours")) }, nil,
@@ -125,7 +125,7 @@ func TestWhereAPublishedFileCannotBeRecognisedTheNameIsTaken(t *testing.T) {
 		return sshtest.Pass
 	})
 	err := p.Publish(t.Context(), "put", "file")
-	require.ErrorIs(t, err, incremental.ErrExists)
+	require.ErrorIs(t, err, backend.ErrExists)
 	require.NotEmpty(t, fault.Next(err))
 	require.Equal(t, map[string]string{"file": "ours", "put.tmp": "ours"}, found(t, h))
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/streams"
 )
@@ -22,7 +22,7 @@ import (
 // again after a broken connection. It also keeps the last fsync short.
 const checkpoint = 64 << 20
 
-// Put implements incremental.Place. Many writes are under way at once and the server may do them in any order. So
+// Put implements backend.Place. Many writes are under way at once and the server may do them in any order. So
 // after a broken connection, or after this process or the server died, the temporary file may have holes, or zeros
 // where a power failure lost bytes that were not durable. Put trusts none of it: it reads the existing bytes back,
 // compares them with content up to the first difference, and truncates the file there. It does not read back the
@@ -31,7 +31,7 @@ const checkpoint = 64 << 20
 // Only Publish and Replace give the file its name, after all writes were answered, the size was checked and, where the
 // server can, the file was made durable.
 func (t *Target) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
-	progress incremental.Progress) (int64, error) {
+	progress backend.Progress) (int64, error) {
 	p := &put{t: t, name: name, content: content, size: size, progress: progress}
 	err := t.withRetries(ctx, func(s *session, _ int, progressed *atomic.Int64) error {
 		p.progressed = progressed
@@ -50,7 +50,7 @@ type put struct {
 	name       string
 	content    io.ReaderAt
 	size       int64
-	progress   incremental.Progress
+	progress   backend.Progress
 	progressed *atomic.Int64 // when something was achieved last; Unix time in nanoseconds
 
 	sent     int64 // bytes that were sent, perhaps some twice

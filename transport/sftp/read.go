@@ -12,7 +12,7 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
 
@@ -20,7 +20,7 @@ import (
 // MB/s with a round trip of 40 ms, or SSH's own window of 2 MiB.
 const window = 128
 
-// Open implements incremental.Source. The reader requests bytes before Read needs them, and resumes behind the last
+// Open implements backend.Source. The reader requests bytes before Read needs them, and resumes behind the last
 // byte that it returned when the connection broke.
 func (t *Target) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err := ctx.Err(); err != nil {
@@ -72,7 +72,7 @@ func (t *Target) openFile(ctx context.Context, s *session, name string, flags in
 	err error) {
 	err = together(func() error { return t.checkDir(ctx, s, path.Dir(name)) }, func() (err error) {
 		if fi, err = s.lstat(ctx, t.at(name)); err == nil && !fi.Mode().IsRegular() {
-			err = incremental.NotFile(t, name, fi.Mode(), "regular file")
+			err = backend.NotFile(t, name, fi.Mode(), "regular file")
 		}
 		return err
 	}, func() (err error) { f, err = s.open(ctx, t.at(name), flags); return err })

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/transport/ssh"
@@ -114,7 +114,7 @@ func TestAMissingNameCostsOneRoundTrip(t *testing.T) {
 
 // A commit waits for its blobs, and then for its frame.
 func TestTheBlobsOfACommitTakeTwoRoundTripsAndItsFrameHalfAOne(t *testing.T) {
-	server, repository := sshtest.Start(t, sshtest.Options{Dir: t.TempDir()}), incremental.Dir(t.TempDir())
+	server, repository := sshtest.Start(t, sshtest.Options{Dir: t.TempDir()}), backend.Dir(t.TempDir())
 	synctest.Test(t, func(t *testing.T) {
 		target := simulated(t, server, oneWay, patient)
 		roundTrips := func(do func() error) float64 {
@@ -143,7 +143,7 @@ func TestTheBlobsOfACommitTakeTwoRoundTripsAndItsFrameHalfAOne(t *testing.T) {
 				return target.PutBlobs(t.Context(), blob.Each(blobs), repository, nil)
 			})
 			for _, b := range blobs {
-				require.NoError(t, blob.Check(t.Context(), blob.In(incremental.Dir(server.Dir)), b))
+				require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(server.Dir)), b))
 			}
 			require.EqualValues(t, 2, took, "%d blobs", len(blobs))
 			begun := time.Now()
@@ -170,7 +170,7 @@ func TestTheBlobsOfACommitTakeTwoRoundTripsAndItsFrameHalfAOne(t *testing.T) {
 }
 
 // newBlob adds a small blob to a repository.
-func newBlob(t *testing.T, repository incremental.Dir, oid filestorage.OID) blob.Blob {
+func newBlob(t *testing.T, repository backend.Dir, oid filestorage.OID) blob.Blob {
 	t.Helper()
 	content := make([]byte, 40_000)
 	content[0] = byte(oid)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -157,7 +157,7 @@ func TestAServerThatIsSlowToMakeFilesDurableIsWaitedFor(t *testing.T) {
 		return sshtest.Pass
 	})})
 	target := open(t, h, ssh.Options{Timing: slow})
-	require.NoError(t, incremental.WriteFile(t.Context(), target, "file", []byte("content")))
+	require.NoError(t, backend.WriteFile(t.Context(), target, "file", []byte("content")))
 	require.FileExists(t, filepath.Join(h.Dir, "file"))
 	require.Equal(t, 1, connections(h), "the connection was replaced")
 }

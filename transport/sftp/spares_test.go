@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -19,7 +19,7 @@ import (
 )
 
 // goLive lets a target extend a journal and prepare for blobs, of which it gets one.
-func goLive(t *testing.T, s *sshtest.Server, target *sftp.Target, from incremental.Dir, first blob.Blob) {
+func goLive(t *testing.T, s *sshtest.Server, target *sftp.Target, from backend.Dir, first blob.Blob) {
 	t.Helper()
 	before := spareFiles(t, s)
 	require.NoError(t, target.Extend(t.Context(), "journal/1", 0, []byte("begin")))
@@ -28,7 +28,7 @@ func goLive(t *testing.T, s *sshtest.Server, target *sftp.Target, from increment
 		ready := 0
 		for _, f := range spareFiles(t, s) {
 			fi, err := os.Stat(f)
-			if err == nil && fi.Mode() == incremental.FileMode && !slices.Contains(before, f) {
+			if err == nil && fi.Mode() == backend.FileMode && !slices.Contains(before, f) {
 				ready++
 			}
 		}
@@ -62,7 +62,7 @@ func TestABlobOfACommitHasItsNameOnlyWhenItIsDurable(t *testing.T) {
 				require.NoError(t, target.PutBlobs(t.Context(), blob.Each(few), from, nil), "%s: %v", op, v)
 			}
 			for _, b := range few {
-				require.NoError(t, blob.Check(t.Context(), blob.In(incremental.Dir(s.Dir)), b), "%s: %v", op, v)
+				require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(s.Dir)), b), "%s: %v", op, v)
 			}
 			require.NoError(t, target.Close())
 		}
@@ -90,7 +90,7 @@ func TestASessionOfALiveBackupIsTidy(t *testing.T) {
 	damaged := filepath.Join(s.Dir, blob.Store.Path(blobs[2].OID, blobs[2].TID))
 	require.NoError(t, os.WriteFile(damaged, []byte("something else"), 0o600))
 	require.NoError(t, target.PutBlobs(t.Context(), blob.Each(blobs), from, nil))
-	require.NoError(t, blob.Check(t.Context(), blob.In(incremental.Dir(s.Dir)), blobs[2]))
+	require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(s.Dir)), blobs[2]))
 	require.FileExists(t, damaged+".quarantine")
 	require.NoError(t, target.Close())
 	require.ElementsMatch(t, []string{young, others}, spareFiles(t, s))

@@ -167,7 +167,7 @@ func (t *Target) at(name string) string { return path.Join(t.remote.Path, name) 
 
 func (t *Target) temp(name string) string { return t.at(name) + durable.TempSuffix }
 
-// List implements incremental.Source.
+// List implements backend.Source.
 func (t *Target) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	dir = path.Clean(dir)
 	var infos []os.FileInfo
@@ -217,7 +217,7 @@ func (s *session) flush(ctx context.Context, request func() error) error {
 	return s.ask(ctx, request)
 }
 
-// Remove implements incremental.Place.
+// Remove implements backend.Place.
 func (t *Target) Remove(ctx context.Context, names ...string) error {
 	for _, name := range names {
 		if err := t.remove(ctx, name); err != nil {
@@ -248,14 +248,14 @@ func (t *Target) remove(ctx context.Context, name string) error {
 	return t.explain(ctx, err)
 }
 
-// Durable implements incremental.Place. It returns false when the server could not make a file of a Put durable.
+// Durable implements backend.Place. It returns false when the server could not make a file of a Put durable.
 func (t *Target) Durable() bool { return !t.undurable.Load() }
 
 // Abilities states what SFTP can do: see [backend.AbilitiesOf]. Whether a particular server creates exclusively is
 // left to [backend.ProveExclusive].
 func (t *Target) Abilities() backend.Abilities { return backend.FileSystem }
 
-// Close implements incremental.Place.
+// Close implements backend.Place.
 func (t *Target) Close() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

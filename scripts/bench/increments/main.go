@@ -24,9 +24,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/streams"
 )
 
@@ -62,8 +62,8 @@ func run(args []string) error {
 	return errors.New("usage: increments DATA.FS [REPOSITORY COUNT]")
 }
 
-// repository is what is being written.
-type repository struct {
+// writer has the repository that is being written.
+type writer struct {
 	dir  string
 	data *os.File
 	last history.Entry
@@ -88,7 +88,7 @@ func write(data, dir string, count int) error {
 	if data, err = filepath.Abs(data); err != nil {
 		return err
 	}
-	r := &repository{dir: dir, data: f, last: history.Entry{Format: history.Format, Lineage: uuid.NewString(),
+	r := &writer{dir: dir, data: f, last: history.Entry{Format: history.Format, Lineage: uuid.NewString(),
 		Name: history.Name{Epoch: 1}, Kind: history.Begin, Host: host, Path: data, Node: uuid.NewString(),
 		Created: now, Version: "bench"}}
 	if err := os.MkdirAll(filepath.Join(dir, history.Dir), 0o755); err != nil {
@@ -97,7 +97,7 @@ func write(data, dir string, count int) error {
 	if err := r.publish(); err != nil {
 		return err
 	}
-	first := incremental.StampAt(now.Add(every))
+	first := repository.StampAt(now.Add(every))
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range count {
 		now = now.Add(every)
@@ -113,7 +113,7 @@ func write(data, dir string, count int) error {
 }
 
 // add writes the increment that ends with a transaction, as a backup at that time does.
-func (r *repository) add(now time.Time, tid filestorage.TID, end int64) error {
+func (r *writer) add(now time.Time, tid filestorage.TID, end int64) error {
 	previous, start, before := r.last.Ref(), int64(0), r.last.Data
 	d := &history.Data{Codec: "gzip", FirstTID: tid, Transactions: 1}
 	ext := ".fsz"
@@ -124,7 +124,7 @@ func (r *repository) add(now time.Time, tid filestorage.TID, end int64) error {
 		e.Kind, ext, start, d.Chain = history.Delta, ".deltafsz", e.Data.Position, e.Data.Chain
 	}
 	e.Data = d
-	d.File, d.Start, d.Position, d.LastTID = string(incremental.StampAt(now))+ext, start, end, tid
+	d.File, d.Start, d.Position, d.LastTID = string(repository.StampAt(now))+ext, start, end, tid
 	raw := make([]byte, end-start)
 	if _, err := r.data.ReadAt(raw, start); err != nil {
 		return err
@@ -141,7 +141,7 @@ func (r *repository) add(now time.Time, tid filestorage.TID, end int64) error {
 	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum[:]), tree.Sum()
 	d.StoredSize, d.StoredSHA256 = int64(stored.Len()), sha256.Sum256(stored.Bytes())
 	d.Sum(before)
-	if d.EndHash, err = incremental.HashEnd(r.data, end); err != nil {
+	if d.EndHash, err = repository.HashEnd(r.data, end); err != nil {
 		return err
 	}
 	fmt.Fprintf(&r.dat, "%s %d %d %s\n", d.File, start, end, d.MD5)
@@ -151,7 +151,7 @@ func (r *repository) add(now time.Time, tid filestorage.TID, end int64) error {
 	return r.publish()
 }
 
-func (r *repository) publish() error {
+func (r *writer) publish() error {
 	b, err := r.last.Encode()
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/userspace"
@@ -166,7 +166,7 @@ func TestEachFileSystemCreatesExclusively(t *testing.T) {
 			})
 			placetest.Contract(t, func(t *testing.T) placetest.Place {
 				dir, behind := f.repository(t)
-				open := func(name string) incremental.Place { return incremental.Dir(filepath.Join(dir, name)) }
+				open := func(name string) backend.Place { return backend.Dir(filepath.Join(dir, name)) }
 				return placetest.Place{Place: open(""), Dir: behind, Sub: open}
 			})
 		})
@@ -175,9 +175,9 @@ func TestEachFileSystemCreatesExclusively(t *testing.T) {
 
 func TestAFileSystemWithoutAnyExclusiveCallIsRefused(t *testing.T) {
 	dir, _ := inUserSpace(t, userspace.NothingAtAll).repository(t)
-	for _, err := range []error{incremental.ProveExclusive(t.Context(), incremental.Dir(dir)),
-		incremental.Dir(dir).Create(t.Context(), entryName(1), []byte("ours"))} {
-		require.ErrorIs(t, err, incremental.ErrNotExclusive)
+	for _, err := range []error{backend.ProveExclusive(t.Context(), backend.Dir(dir)),
+		backend.Dir(dir).Create(t.Context(), entryName(1), []byte("ours"))} {
+		require.ErrorIs(t, err, backend.ErrNotExclusive)
 		require.ErrorContains(t, err, dir)
 		require.NotEmpty(t, fault.Next(err))
 	}

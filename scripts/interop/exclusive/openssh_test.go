@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/userspace"
@@ -45,8 +45,8 @@ func TestOpenSSHOnAFileSystemWithoutHardLinksIsRefused(t *testing.T) {
 	p, err := open(url(dir), openSSH(t, ""))
 	require.NoError(t, err)
 	defer p.Close()
-	for _, err := range []error{incremental.ProveExclusive(t.Context(), p), p.Create(t.Context(), entryName(1), nil)} {
-		require.ErrorIs(t, err, incremental.ErrNotExclusive)
+	for _, err := range []error{backend.ProveExclusive(t.Context(), p), p.Create(t.Context(), entryName(1), nil)} {
+		require.ErrorIs(t, err, backend.ErrNotExclusive)
 		require.ErrorContains(t, err, "no hard links")
 		require.ErrorContains(t, err, p.String())
 		require.NotEmpty(t, fault.Next(err))

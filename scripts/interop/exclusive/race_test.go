@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/scripts/interop/userspace"
 	"zodbrepl/transport"
 	"zodbrepl/transport/ssh"
@@ -55,7 +55,7 @@ func (r racer) outcomes(shared []byte) []byte {
 }
 
 // open opens a place. A server is reached without SSH: what starts it ignores the words that are meant for ssh.
-func open(where, server string) (incremental.Place, error) {
+func open(where, server string) (backend.Place, error) {
 	return transport.Open(where, ssh.Options{Command: server})
 }
 
@@ -97,7 +97,7 @@ func (r racer) run() error {
 		switch err := place.Create(context.Background(), entryName(r.First+round), entryOf(round, r.ID)); {
 		case err == nil:
 			outcomes[round] = byte(won)
-		case errors.Is(err, incremental.ErrExists):
+		case errors.Is(err, backend.ErrExists):
 			outcomes[round] = byte(lost)
 		default:
 			return fmt.Errorf("round %d: %w", round, err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/transport"
@@ -42,7 +42,7 @@ func (s *sshd) place(t *testing.T, name string) placetest.Place {
 
 func (s *sshd) placeBy(t *testing.T, name string, o ssh.Options) placetest.Place {
 	t.Helper()
-	open := func(sub string) incremental.Place {
+	open := func(sub string) backend.Place {
 		place, err := transport.Open(s.URL(filepath.Join(name, sub)), o)
 		require.NoError(t, err)
 		t.Cleanup(func() { place.Close() })
@@ -125,7 +125,7 @@ func TestADirectoryWhoseDiskIsFull(t *testing.T) {
 	dir := t.TempDir()
 	run(t, "mount", "-t", "tmpfs", "-o", "size=6m", "interop", dir)
 	t.Cleanup(func() { exec.Command("umount", "-l", dir).Run() })
-	p := placetest.Place{Place: incremental.Dir(dir), Dir: dir}
+	p := placetest.Place{Place: backend.Dir(dir), Dir: dir}
 	placetest.Full(t, p, 7<<20, func() { run(t, "mount", "-o", "remount,size=16m", dir) })
 	run(t, "rm", "-r", filepath.Join(dir, "published"))
 }
@@ -136,5 +136,5 @@ func TestAReadOnlyDirectory(t *testing.T) {
 	run(t, "mount", "--bind", dir, dir)
 	t.Cleanup(func() { exec.Command("umount", "-l", dir).Run() })
 	run(t, "mount", "-o", "remount,bind,ro", dir)
-	placetest.ReadOnly(t, placetest.Place{Place: incremental.Dir(dir), Dir: dir})
+	placetest.ReadOnly(t, placetest.Place{Place: backend.Dir(dir), Dir: dir})
 }

@@ -1,0 +1,76 @@
+package lint
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// qualifiedNames visits every name of another package, such as cli.App, in the code that is no test.
+func qualifiedNames(t *testing.T, visit func(file, name string)) {
+	t.Helper()
+	require.NoError(t, filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		for n := range ast.Preorder(file) {
+			if s, ok := n.(*ast.SelectorExpr); ok {
+				visit(strings.TrimPrefix(path, "../../"), types.ExprString(s))
+			}
+		}
+		return nil
+	}))
+}
+
+// The names in a compat.go exist for other programs, which were written against a release.
+func TestOwnCodeUsesNoNameOfACompatFile(t *testing.T) {
+	released := map[string]bool{"node.Pause": true}
+	for _, pkg := range []string{"incremental", "transport"} {
+		file, err := parser.ParseFile(token.NewFileSet(), "../../"+pkg+"/compat.go", nil, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		for n := range ast.Preorder(file) {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				released[pkg+"."+n.Name.Name] = released[pkg+"."+n.Name.Name] || n.Recv == nil
+			case *ast.TypeSpec:
+				released[pkg+"."+n.Name.Name] = true
+			case *ast.ValueSpec:
+				released[pkg+"."+n.Names[0].Name] = true
+			}
+		}
+	}
+	require.True(t, released["incremental.Place"] && released["transport.Open"])
+	qualifiedNames(t, func(file, name string) {
+		if released[name] {
+			t.Errorf("%s: %s is only kept for other programs", file, name)
+		}
+	})
+}
+
+// A command receives its options in a struct and returns its result. It never runs another command line.
+func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
+	parsers := 0
+	qualifiedNames(t, func(file, name string) {
+		switch {
+		case name == "context.WithValue" && file != "internal/crashpoint/crashpoint.go": // which only tests use
+			t.Errorf("%s: a context is for cancellation; pass the value as an argument", file)
+		case name != "cli.App" && name != "cli.Context":
+		case file != "cmd/zodbrepl/parse.go":
+			t.Errorf("%s: %s belongs in parse.go", file, name)
+		case name == "cli.App":
+			parsers++
+		}
+	})
+	require.Equal(t, 1, parsers)
+}
