@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -147,7 +148,9 @@ func (b *backup) hole(ctx context.Context) (string, error) {
 }
 
 // ofRun ends the stem of a temporary file: the id of the run that writes it.
-var ofRun = regexp.MustCompile(`\.[0-9a-f]{16}$`)
+var ofRun = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\.[0-9a-f]{16}$`)
+})
 
 // removeDead removes what a run that died left half-written: its temporary files, but not repozo's tmp.tmp, and the
 // .dat of an increment that never got its name. Its list of blobs is kept in hints/.
@@ -169,7 +172,7 @@ func (b *backup) removeDead(ctx context.Context) error {
 		switch {
 		case strings.HasSuffix(name, layout.BlobsExt) && isNewer:
 			lists = append(lists, name)
-		case temporary && repository.IsKnownName(ofRun.ReplaceAllString(stem, "")), backend.IsCreateTemp(name),
+		case temporary && repository.IsKnownName(ofRun().ReplaceAllString(stem, "")), backend.IsCreateTemp(name),
 			strings.HasSuffix(name, layout.DatExt) && isNewer:
 			half = append(half, b.Repository.Path(name))
 		case !temporary && !strings.HasSuffix(name, layout.DatExt) && !strings.HasSuffix(name, layout.BlobsExt):

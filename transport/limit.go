@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
@@ -97,12 +98,14 @@ func (r *limitedReaderAt) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-var sizeForm = regexp.MustCompile(`^([0-9.]+)([kKmMgG]?)(|B|iB)(|/s)$`)
+var sizeForm = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([0-9.]+)([kKmMgG]?)(|B|iB)(|/s)$`)
+})
 
 // ParseRate parses a number of bytes, or of bytes a second: 500K, 16MiB and 1G are in powers of 1024, 2MB and 2MB/s in
 // powers of 1000.
 func ParseRate(s string) (int64, error) {
-	m := sizeForm.FindStringSubmatch(s)
+	m := sizeForm().FindStringSubmatch(s)
 	if m == nil {
 		return 0, errors.New("it is not a number of bytes, such as 500K, 16MiB or 2MB/s")
 	}

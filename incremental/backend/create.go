@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"zodbrepl/internal/durable"
@@ -57,7 +58,9 @@ func (c Creation) Check() error {
 // path names the file in messages.
 func (c Creation) path() string { return c.Place.String() + "/" + c.Name }
 
-var createTemp = regexp.MustCompile(`^.+\.[0-9a-f]{16}\.new\` + durable.TempSuffix + `$`)
+var createTemp = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^.+\.[0-9a-f]{16}\.new\` + durable.TempSuffix + `$`)
+})
 
 // TempName returns a new temporary name, in the directory of the name. No other process on any host uses it.
 func (c Creation) TempName() string {
@@ -73,7 +76,7 @@ func randomHex() string {
 // IsCreateTemp reports whether a name is the temporary name of a Create. A crash leaves such a file. Anyone may remove
 // it: if its Create is still running, that Create begins again.
 func IsCreateTemp(name string) bool {
-	return strings.HasSuffix(name, durable.TempSuffix) && createTemp.MatchString(name)
+	return strings.HasSuffix(name, durable.TempSuffix) && createTemp().MatchString(name)
 }
 
 // Taken returns the error for a name that something else has.

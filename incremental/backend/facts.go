@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -60,7 +61,9 @@ func (d Dir) Facts(_ context.Context, name string) (Facts, error) {
 const oldProbe = 10 * time.Minute
 
 // probes matches the names of probes, and their temporary names.
-var probes = regexp.MustCompile(`^zodbrepl\.[0-9a-f]{16}\.probe(\.[0-9a-f]{16}\.new\` + durable.TempSuffix + `)?$`)
+var probes = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^zodbrepl\.[0-9a-f]{16}\.probe(\.[0-9a-f]{16}\.new\` + durable.TempSuffix + `)?$`)
+})
 
 // Probe is ProveExclusive, and returns the facts about the probe, and by how much the clock of the place is ahead of
 // that of this host. It removes the probes that killed runs have left.
@@ -94,7 +97,7 @@ func removeProbes(ctx context.Context, p Place, before time.Time) error {
 		return err
 	}
 	for _, e := range entries {
-		if !probes.MatchString(e.Name()) {
+		if !probes().MatchString(e.Name()) {
 			continue
 		}
 		if fi, err := e.Info(); err == nil && fi.ModTime().Before(before) {

@@ -166,7 +166,7 @@ func (p *put) prepare() error {
 		p.group = kernel.SyncsAll(p.temp)
 		// Each Put holds this lock, shared, and a process that dies gives it back.
 		if unix.Flock(int(p.temp.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			p.beginErr = p.sweep(ours)
+			p.beginErr = p.sweep(ours())
 		}
 		_ = unix.Flock(int(p.temp.Fd()), unix.LOCK_SH)
 	})
@@ -214,7 +214,9 @@ func TempName(id ID, run string) string {
 }
 
 // ours matches the names of our unfinished files. ZODB has its own in the same directory.
-var ours = regexp.MustCompile(`^[0-9a-f]{16}\.[0-9a-f]{16}\.[0-9a-f]{16}\` + durable.TempSuffix + `$`)
+var ours = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[0-9a-f]{16}\.[0-9a-f]{16}\.[0-9a-f]{16}\` + durable.TempSuffix + `$`)
+})
 
 // fetch brings one blob into an unfinished file.
 func (p *put) fetch(ctx context.Context, w wanted) *arrival {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"zodbrepl/incremental/history"
@@ -48,13 +49,15 @@ func (k *Keep) Set(option, value string) (err error) {
 // Age is a time in calendar units.
 type Age struct{ Years, Months, Days, Hours int }
 
-var agePart = regexp.MustCompile(`^(\d{1,6})([ymdh])`)
+var agePart = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(\d{1,6})([ymdh])`)
+})
 
 // ParseAge parses the form in which restic writes an age: 1y5m7d2h.
 func ParseAge(text string) (a Age, err error) {
 	units := map[string]*int{"y": &a.Years, "m": &a.Months, "d": &a.Days, "h": &a.Hours}
 	for rest := text; rest != "" || text == ""; {
-		part := agePart.FindStringSubmatch(rest)
+		part := agePart().FindStringSubmatch(rest)
 		if part == nil {
 			return Age{}, fault.New(fault.Usage, "%q is no age", text).
 				Remedy("give years, months, days and hours: 1y5m7d2h, or some of them: 14d")

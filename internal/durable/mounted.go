@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"zodbrepl/internal/fault"
@@ -28,7 +29,7 @@ func MustBeMounted(path string) error {
 		return nil
 	}
 	fstab, err := os.ReadFile("/etc/fstab")
-	if err != nil {
+	if err != nil || !slices.ContainsFunc(points(string(fstab), 1), func(point string) bool { return point != "/" }) {
 		return nil
 	}
 	mounts, err := os.ReadFile("/proc/self/mountinfo")

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -200,7 +201,9 @@ func DivergedPath(data string, last filestorage.TID, n int) string {
 	return path
 }
 
-var divergedName = regexp.MustCompile(`^[0-9a-f]{16}(\.[0-9]+)?$`)
+var divergedName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[0-9a-f]{16}(\.[0-9]+)?$`)
+})
 
 // Saved returns the files that keep diverged bytes of the Data.fs at data, or a whole former one.
 func Saved(data string) (paths []string, err error) {
@@ -212,7 +215,7 @@ func Saved(data string) (paths []string, err error) {
 	names, err := dir.Readdirnames(-1)
 	for _, name := range names {
 		tid, ok := strings.CutPrefix(name, filepath.Base(data)+DivergedExt)
-		if ok && divergedName.MatchString(tid) {
+		if ok && divergedName().MatchString(tid) {
 			paths = append(paths, filepath.Join(filepath.Dir(data), name))
 		}
 	}
