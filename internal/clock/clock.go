@@ -67,5 +67,5 @@ func Every(interval time.Duration, do func()) (stop func()) {
 
 // Within returns a context that ends after the limit, with a cause that states the limit.
 func Within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("it did not end within %s", limit))
+	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
 }

@@ -63,7 +63,7 @@ func Read(path string, known []string) (File, error) {
 		return File{}, err
 	}
 	if fi.Mode()&0o002 != 0 {
-		return File{}, fault.New(fault.Usage, "%s can be changed by everybody", path).Remedy("chmod o-w %s", path)
+		return File{}, fault.New(fault.Usage, "%s is writable by all users", path).Remedy("chmod o-w %s", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
@@ -110,7 +110,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 		}
 		return r.each(value, func(key, value *yaml.Node) error {
 			if len(key.Value) > maxName || !plainName().MatchString(key.Value) {
-				return r.wrong(key, "the name %q: letters, digits, '-', '_' and '.' are possible", key.Value)
+				return r.wrong(key, "invalid name %q: use only letters, digits, '-', '_' and '.'", key.Value)
 			}
 			s := Storage{key.Value, map[string]Setting{}}
 			file.Storages = append(file.Storages, s)
@@ -143,10 +143,10 @@ func (r reader) each(n *yaml.Node, do func(key, value *yaml.Node) error) error {
 	for pair := range slices.Chunk(n.Content, 2) {
 		key, value := pair[0], pair[1]
 		if key.Kind != yaml.ScalarNode {
-			return r.wrong(key, "the name of a setting is text")
+			return r.wrong(key, "the name of a setting must be text")
 		}
 		if line := lines[key.Value]; line > 0 {
-			return r.wrong(key, "%s is there twice, first in line %d", key.Value, line).
+			return r.wrong(key, "%s is given twice, first in line %d", key.Value, line).
 				Remedy("remove one of the two")
 		}
 		lines[key.Value] = key.Line
@@ -175,7 +175,7 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 		return err
 	}
 	if _, ok := to[name]; ok {
-		return r.wrong(key, "%s is there twice", name).Remedy("remove one of the two")
+		return r.wrong(key, "%s is given twice", name).Remedy("remove one of the two")
 	}
 	s := Setting{Line: value.Line, Column: value.Column}
 	items := []*yaml.Node{value}
@@ -184,7 +184,7 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	}
 	for _, item := range items {
 		if item.Kind != yaml.ScalarNode || item.Value == "" || item.Tag == "!!null" {
-			return r.wrong(item, "%s has no value: text or a list of texts is possible", name)
+			return r.wrong(item, "%s has no value: expected a string or a list of strings", name)
 		}
 		s.Values = append(s.Values, item.Value)
 	}

@@ -49,9 +49,9 @@ func TestAWrongFileNamesThePlace(t *testing.T) {
 		"unknown, of a group":  {"keep: {wihin: 3d}\n", "z.yaml:1:8: there is no setting keep-wihin", "within?"},
 		"unknown, like none":   {"colour: red\n", "z.yaml:1:1: there is no setting colour", ""},
 		"storages, misspelt":   {"storage: {}\n", "z.yaml:1:1: there is no setting storage", "storages?"},
-		"twice":                {"codec: zstd\ncodec: gzip\n", "z.yaml:2:1: codec is there twice, first in", "one"},
-		"a database twice":     {"storages:\n  a: {}\n  a: {}\n", "z.yaml:3:3: a is there twice", "one"},
-		"twice, in two forms":  {"keep-last: 1\nkeep: {last: 2}\n", "z.yaml:2:8: keep-last is there twice", "one"},
+		"twice":                {"codec: zstd\ncodec: gzip\n", "z.yaml:2:1: codec is given twice, first in", "one"},
+		"a database twice":     {"storages:\n  a: {}\n  a: {}\n", "z.yaml:3:3: a is given twice", "one"},
+		"twice, in two forms":  {"keep-last: 1\nkeep: {last: 2}\n", "z.yaml:2:8: keep-last is given twice", "one"},
 		"no value":             {"codec:\n", "codec has no value", ""},
 		"a map as a value":     {"codec: {a: b}\n", "z.yaml:1:8: codec has no value", ""},
 		"a list in a list":     {"targets: [[a]]\n", "z.yaml:1:11: targets has no value", ""},
@@ -78,5 +78,5 @@ func TestAFileThatEverybodyMayChangeIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.Chmod(path, 0o666))
 	_, err = Read(path, known)
-	require.ErrorContains(t, err, "can be changed by everybody")
+	require.ErrorContains(t, err, "is writable by all users")
 }

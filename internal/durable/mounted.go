@@ -42,7 +42,8 @@ func MustBeMounted(path string) error {
 	}
 	return fault.New(fault.Unreachable, "%s is a mount point of /etc/fstab, and nothing is mounted there", point).
 		Keeping("nothing was written there").
-		Remedy("mount %s; or, if the directory itself is meant, remove its line from /etc/fstab", point)
+		Remedy("if a file system belongs there: mount %s\n"+
+			"if you want to use the directory without a mount: remove its line from /etc/fstab", point)
 }
 
 // notMounted returns the mount point in fstab that should hold path, if the file system of path is mounted above it.

@@ -180,8 +180,10 @@ func belongs(f, dir *os.File, name string) error {
 	if err == nil && here.Dev == file.Dev && here.Ino == file.Ino && here.Nlink == 1 {
 		return nil
 	}
-	return fault.New(nil, "%s has other names (hard links) and belongs to another user than its directory", f.Name()).
-		Keeping("it is unchanged").Remedy("find out who made it; then remove this name, or run this as its owner")
+	return fault.New(nil, "%s has other hard links, and its owner is not the owner of its directory", f.Name()).
+		Keeping("the file is unchanged").
+		Remedy("if you know who made the link, and why: run zodbrepl as the owner of the file\n" +
+			"if the link does not belong there: remove it; the file remains under its other names")
 }
 
 // OpenDir opens a directory.
@@ -275,9 +277,14 @@ func (l link) leadsTo(f *os.File, need uint32) (*os.File, error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "stat", Path: l.path, Err: err}
 	}
-	return nil, fault.New(nil, "%s is a link to %s, which the owner of the link may not use so", l.path, l.target).
+	why := "the owner of the link does not have the necessary permission there"
+	if l.Uid == 0 {
+		why = "the link has other hard links"
+	}
+	return nil, fault.New(nil, "%s is an untrusted symbolic link to %s: %s", l.path, l.target, why).
 		Keeping("nothing was changed there").
-		Remedy("give the path without the link, or run this as the user that runs ZEO")
+		Remedy("if zodbrepl must run as root: give the path without the link\n" +
+			"otherwise: run zodbrepl as the user that runs ZEO")
 }
 
 // mayUse reports whether the owner of one file may read (4) or write (2) another one.
@@ -302,7 +309,7 @@ func isMember(owner *unix.Stat_t, gid uint32) bool {
 var ErrNotRegular = errors.New("not a regular file")
 
 func notRegular(path string, mode fs.FileMode) error {
-	kind := "something else"
+	kind := "a special file"
 	switch {
 	case mode.IsDir():
 		kind = "a directory"

@@ -119,7 +119,7 @@ func TestAnotherNameIsReadAndNotWritten(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "precious", string(b))
 	_, err = Open(tr.path, os.O_WRONLY, 0)
-	require.ErrorContains(t, err, "has other names")
+	require.ErrorContains(t, err, "has other hard links")
 }
 
 // A Data.fs is a secret, or it is not. What is made from it has the same rights, with any umask.

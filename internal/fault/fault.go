@@ -106,7 +106,7 @@ func (e *Error) Because(err error) *Error {
 // says.
 func Unwritable(path string, err error, again string) *Error {
 	return New(nil, "writing %s", path).Because(err).
-		Remedy("check the disk (space, rights, errors), then %s", again)
+		Remedy("check the disk (free space, permissions, errors), then %s", again)
 }
 
 // Stopped returns the error of an operation, in words if a signal has ended it by canceling ctx.
@@ -165,7 +165,8 @@ func Explain(err error) string {
 // Advice returns the next step that Explain shows: NextStep, or the usual one for an error of the system.
 func Advice(err error) Step { return cmp.Or(NextStep(err), Text(usual(err))) }
 
-// usual returns the next step for an error of the system that nobody has given another one, or "".
+// usual returns the next step for an error of the system that nobody has given another one, or "". It does not
+// ask to run the command again: a service retries by itself.
 func usual(err error) string {
 	file := "the file"
 	var at *fs.PathError
@@ -179,15 +180,15 @@ func usual(err error) string {
 		is   error
 		next string
 	}{
-		{fs.ErrPermission, "run it as the user that owns %s and its directory, or change their rights"},
-		{syscall.EROFS, "mount the file system of %s for writing"},
-		{syscall.ENOSPC, "make room on the disk of %s"},
-		{syscall.EDQUOT, "make room on the disk of %s, or raise the quota"},
+		{fs.ErrPermission, "check the owner and the permissions of %s and its directory; run zodbrepl as that owner"},
+		{syscall.EROFS, "mount the file system of %s read-write"},
+		{syscall.ENOSPC, "free some space on the disk of %s"},
+		{syscall.EDQUOT, "free some space within the disk quota for %s, or raise the quota"},
 		{syscall.EIO, "check the disk of %s"},
 		{fs.ErrNotExist, "check the path %s, and whether its file system is mounted"},
 	} {
 		if errors.Is(err, e.is) {
-			return fmt.Sprintf(e.next, file) + "; then run the command again"
+			return fmt.Sprintf(e.next, file)
 		}
 	}
 	return ""

@@ -79,7 +79,7 @@ func (r *Runner) BeforeReplay(ctx context.Context, command string) error {
 		return nil
 	}
 	return fault.New(nil, "the command before a replay failed: %s", plain.WithoutPassword(command)).Because(err).
-		Keeping("nothing was applied").Remedy("make that command succeed; watch tries again")
+		Keeping("nothing was applied").Remedy("make that command succeed; watch retries by itself")
 }
 
 // check runs a hook, and adds its output to its error.
@@ -108,7 +108,7 @@ func (r *Runner) Follow(ctx context.Context, s Spec) error {
 	if err != nil {
 		r.Log.Warn("a hook has failed", "hook", name, "command", line, "output", output, "err", err)
 	} else if output != "" {
-		r.Log.Info("a hook has ended", "hook", name, "command", line, "output", output)
+		r.Log.Info("a hook has finished", "hook", name, "command", line, "output", output)
 	}
 	return err
 }

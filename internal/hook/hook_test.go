@@ -71,7 +71,7 @@ func TestASilentRunnerRunsNothing(t *testing.T) {
 func TestAHookThatIgnoresItsTimeoutIsKilled(t *testing.T) {
 	r, _ := newRunner(t)
 	r.Timeout, r.Grace = 50*time.Millisecond, time.Millisecond
-	require.ErrorContains(t, r.Before(t.Context(), "backup", "trap '' TERM; sleep 600"), "it did not end within 50ms")
+	require.ErrorContains(t, r.Before(t.Context(), "backup", "trap '' TERM; sleep 600"), "timed out after 50ms")
 }
 
 // The processes of the hook hold a pipe open until they end.

@@ -23,7 +23,7 @@ func (t *tail) Write(p []byte) (int, error) {
 func (t *tail) String() string {
 	text := strings.TrimSpace(string(t.end))
 	if n := t.cut - len(t.end); n > 0 {
-		text = fmt.Sprintf("(%d bytes before this) %s", n, text)
+		text = fmt.Sprintf("(%d earlier bytes omitted) %s", n, text)
 	}
 	return text
 }

@@ -39,7 +39,7 @@ func Parse(s string) (Level, error) {
 	case None, Low, Idle:
 		return l, nil
 	}
-	return "", fmt.Errorf("%q: want %s, %s or %s", s, None, Low, Idle)
+	return "", fmt.Errorf("%q: expected %s, %s or %s", s, None, Low, Idle)
 }
 
 // Apply lowers the priorities of every thread of this process. Later threads inherit them. Apply raises no priority.

@@ -140,7 +140,7 @@ func TestAProblemIsReportedOnceAndItsEndOnce(t *testing.T) {
 		{"", warns("2"), "warning", "target=2"},
 		{"", busy, "", ""},
 		{"2024-03-01T22:29:00Z", busy, "", ""},
-		{"2024-03-01T22:31:00Z", busy, "failure", "each run for 12h1m0s has found another one at work: locked"},
+		{"2024-03-01T22:31:00Z", busy, "failure", "for 12h1m0s, every run has found another one still running: locked"},
 		{"2024-03-01T22:32:00Z", busy, "", ""},
 		{"", ends(nil), "recovery", "works again"},
 		{"", busy, "", ""},
@@ -179,8 +179,8 @@ func TestWithoutARecordEverythingIsReportedAgain(t *testing.T) {
 	for range 2 {
 		mail := s.run(ends(fault.New(fault.Busy, "locked")))
 		require.Contains(t, mail, "zodbrepl: locked")
-		require.Contains(t, mail, "there is no record of the notifications")
-		require.Contains(t, mail, "each run reports this again")
+		require.Contains(t, mail, "cannot record the notifications")
+		require.Contains(t, mail, "each run reports them again")
 		require.Equal(t, "failure", s.events())
 	}
 }

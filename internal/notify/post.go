@@ -21,7 +21,7 @@ import (
 func CheckURL(text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return errors.New("it is no URL that begins with https:// or http://")
+		return errors.New("not a URL that begins with https:// or http://")
 	}
 	return nil
 }

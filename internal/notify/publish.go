@@ -116,7 +116,7 @@ func (n *Notifier) publish(ctx context.Context, what news) {
 		}
 	})
 	if err != nil {
-		n.Hooks.Log.Warn("there is no record of the notifications: each run sends them again", "err", err)
+		n.Hooks.Log.Warn("cannot record the notifications, so each run sends them again", "err", err)
 	}
 }
 

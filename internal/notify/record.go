@@ -161,5 +161,6 @@ func (n *Notifier) lasting(ctx context.Context, err error) error {
 	case waited < longBusy:
 		return nil
 	}
-	return fault.New(nil, "each run for %s has found another one at work", waited.Round(time.Minute)).Because(err)
+	return fault.New(nil, "for %s, every run has found another one still running", waited.Round(time.Minute)).
+		Because(err)
 }

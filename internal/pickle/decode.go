@@ -8,7 +8,7 @@ import (
 )
 
 // ErrNotPlain is the error of Decode for opcodes that it does not run, or that do not fit the stack.
-var ErrNotPlain = errors.New("no pickle of plain values")
+var ErrNotPlain = errors.New("not a pickle of plain values")
 
 // Decode returns the value of the first pickle in b: plain values, the given classes, and their instances. A []byte
 // in it is a part of b. Decode knows the binary opcodes that Python writes for these values, but no integer of more

@@ -22,8 +22,8 @@ func ReadSmall(r io.Reader, name string, limit int64) ([]byte, error) {
 		err = nil
 	}
 	if err == nil && int64(len(b)) > limit {
-		return nil, fault.New(fault.Corrupt, "%s: larger than %d bytes, which no such file is", name, limit).
-			Remedy("find out what has written there, and bring the file again from where it came")
+		return nil, fault.New(fault.Corrupt, "%s: larger than %d bytes, the limit for this kind of file", name, limit).
+			Remedy("find out which program wrote the file, then restore the file from its source")
 	}
 	return b, err
 }

@@ -120,8 +120,8 @@ func inChild(args []string) (code int, started bool) {
 		case <-late:
 			out.end()
 			errs.end()
-			fmt.Fprintf(os.Stderr, "zodbrepl: process %d does not end: a file system does not answer\n"+
-				"  next: check the mounts of this host, then run this again\n", cmd.Process.Pid)
+			fmt.Fprintf(os.Stderr, "zodbrepl: process %d does not exit: a file system is unresponsive\n"+
+				"  next: check the mounts of this host, then run the command again\n", cmd.Process.Pid)
 			return 1, true
 		}
 	}

@@ -80,10 +80,10 @@ func Get[T any](ctx context.Context, l Limit, do func() (T, error), release func
 				why = ctx.Err()
 			}
 		case <-expired:
-			why = fault.New(fault.Unreachable, "%s does not answer", l.Where).
-				Because(fmt.Errorf("nothing has moved there for %s", l.After)).
-				Keeping("what was published there is unchanged").
-				Remedy("check the mount, and the host behind it; then run this again")
+			why = fault.New(fault.Unreachable, "%s is unresponsive", l.Where).
+				Because(fmt.Errorf("no progress for %s", l.After)).
+				Keeping("the files already published there are unchanged").
+				Remedy("check the mount and its file server")
 		}
 		if release != nil {
 			go func() {

@@ -33,7 +33,7 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	switch {
 	case q.Method != http.MethodGet && q.Method != http.MethodHead:
 		h.Set("Allow", "GET, HEAD")
-		refuse(w, http.StatusMethodNotAllowed, "only GET and HEAD are answered")
+		refuse(w, http.StatusMethodNotAllowed, "only GET and HEAD are allowed")
 	case !g.isNamed(q.Host):
 		refuse(w, http.StatusMisdirectedRequest, fmt.Sprintf("this server is not known as %q: use its IP address, or "+
 			"start it with --http-name", hostOf(q.Host)))

@@ -50,7 +50,7 @@ func (r *reread[T]) get() T {
 	if now := r.state(); now != r.seen {
 		r.seen = now
 		if value, err := r.read(); err != nil {
-			r.log.Warn("a file has changed and cannot be used; what it had before stays in force", "file", r.files[0],
+			r.log.Warn("a changed file cannot be loaded; its previous content stays in use", "file", r.files[0],
 				"err", err)
 		} else {
 			r.value = value

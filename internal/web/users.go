@@ -57,8 +57,8 @@ func readUsers(file string) (map[string][]byte, error) {
 		}
 		name, hash, _ := strings.Cut(line, ":")
 		if cost, err := bcrypt.Cost([]byte(hash)); err != nil || cost > maxCost {
-			return nil, fault.New(fault.Usage, "%s:%d: the password of %q is no bcrypt with a cost up to %d", file, n,
-				name, maxCost).Remedy("htpasswd -B %s %s", file, fault.Quote(name))
+			return nil, fault.New(fault.Usage, "%s:%d: the password of %q is not a bcrypt hash with a cost up to %d",
+				file, n, name, maxCost).Remedy("htpasswd -B %s %s", file, fault.Quote(name))
 		}
 		hashes[name] = []byte(hash)
 	}

@@ -46,10 +46,10 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 		return nil, fault.New(nil, "--http %s", o.Address).Because(err).
 			Remedy("find the process that uses the port (ss -ltnp), or give another port")
 	}
-	o.Log.Info("answering over HTTP", "address", l.Addr())
+	o.Log.Info("listening for HTTP requests", "address", l.Addr())
 	if a, ok := l.Addr().(*net.TCPAddr); o.Cert == "" && !(ok && a.IP.IsLoopback()) {
-		o.Log.Warn("other hosts can reach this address, and there is no TLS: whoever is between reads the "+
-			"answers and the password; give --tls-cert and --tls-key", "address", l.Addr())
+		o.Log.Warn("other hosts can reach this address, and there is no TLS: anyone on the network path can read "+
+			"the responses and the password; give --tls-cert and --tls-key", "address", l.Addr())
 	}
 	ended := make(chan struct{})
 	go func() {
@@ -59,7 +59,7 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 			serve = func(l net.Listener) error { return srv.ServeTLS(l, "", "") }
 		}
 		if err := serve(l); !errors.Is(err, http.ErrServerClosed) {
-			o.Log.Error("HTTP is no longer answered; all else continues", "address", l.Addr(), "err", err)
+			o.Log.Error("the HTTP server has stopped; everything else continues", "address", l.Addr(), "err", err)
 		}
 	}()
 	return func() {

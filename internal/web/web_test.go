@@ -203,8 +203,8 @@ func TestAFileOfUsersWithoutBcryptIsRefused(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "htpasswd")
 	for content, want := range map[string]string{
 		"":                                   "has no user",
-		"ada:$apr1$x$2IwLWk7eM4Q0GZ7ol0j5t.": `:1: the password of "ada" is no bcrypt`,
-		"# users\nada":                       `:2: the password of "ada" is no bcrypt`,
+		"ada:$apr1$x$2IwLWk7eM4Q0GZ7ol0j5t.": `:1: the password of "ada" is not a bcrypt hash`,
+		"# users\nada":                       `:2: the password of "ada" is not a bcrypt hash`,
 		"ada:$2y$31$abcdefghijklmnopqrstuuIwLWk7eM4Q0GZ7ol0j5t.abcdefghijklm": "with a cost up to 12",
 	} {
 		require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
