@@ -69,6 +69,6 @@ func (n *Notifier) End(ctx context.Context, err error, stderr io.Writer, format 
 		fmt.Fprintf(stderr, "zodbrepl: %s works again\n", n.subject(n.Operation))
 	}
 	if failed != nil {
-		fmt.Fprintf(stderr, "zodbrepl: cannot record the reported problems, so each run reports them again: %s\n", failed)
+		fmt.Fprintf(stderr, "zodbrepl: cannot record the problems, so each run reports them again: %s\n", failed)
 	}
 }
