@@ -77,7 +77,7 @@ func (c *client) push(message []byte, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.out)+len(message) > c.server.limits.waiting {
-		c.end("it does not take what is sent")
+		c.end("the client does not read its messages")
 		return
 	}
 	c.out = append(c.out, message...)
@@ -137,7 +137,7 @@ func (c *client) send(b []byte) {
 		_ = c.SetWriteDeadline(time.Now().Add(c.server.limits.step))
 		n, err := c.Write(b[:min(writeStep, len(b))])
 		if b = b[n:]; err != nil {
-			c.close("it does not take what is sent: " + err.Error())
+			c.close("the client does not read its messages: " + err.Error())
 			return
 		}
 	}
@@ -166,7 +166,7 @@ func (c *client) serve(ctx context.Context) error {
 		}
 		return errors.Join(err, io.EOF)
 	case string(hello) != protocol:
-		return &malformed{fmt.Sprintf("it speaks %q, not %s", hello, protocol)}
+		return &malformed{fmt.Sprintf("the client uses the protocol %q, not %s", hello, protocol)}
 	}
 	for request := []byte(nil); ; {
 		if request, err = frame(in, request, maxRequest); err != nil {
@@ -226,7 +226,7 @@ func (c *client) answer(ctx context.Context, request []byte) error {
 	message, err := pickle.Decode(request, prefixClass{})
 	m, ok := message.(tuple)
 	if err != nil || !ok || len(m) != 4 || !isPlain(m[0]) { // the reply repeats the id
-		return &malformed{"a message that is no call"}
+		return &malformed{"a message that is not a call"}
 	}
 	if m[0] == int64(-1) { // it is alive
 		return nil
@@ -263,7 +263,7 @@ func (c *client) conclude(ctx context.Context, id any, method string, async bool
 	case errors.As(err, &remote):
 		c.reply(id, 2, tuple{remote.class, remote.args})
 	default:
-		c.server.Log.Error("a client could not be answered", "client", c, "method", method, "err", err)
+		c.server.Log.Error("a request of a client failed", "client", c, "method", method, "err", err)
 		c.reply(id, 2, tuple{"ZODB.POSException.StorageError", tuple{err.Error()}})
 	}
 	return nil

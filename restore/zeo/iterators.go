@@ -107,7 +107,7 @@ func (c *client) iteratorStart(_ context.Context, _ any, args tuple) (any, error
 			i.last = t
 			user, description, ext, ok, err := extensionOf(t)
 			if err == nil && !ok {
-				err = fmt.Errorf("transaction %s has an extension that is not of plain values", t.TID)
+				err = fmt.Errorf("transaction %s has an extension that contains more than plain values", t.TID)
 			}
 			if ext == nil {
 				ext = dict{}

@@ -53,7 +53,7 @@ func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
 			return l
 		}
 		if reported.IsNewReason("listen", o.Address) { // whatever the cause: clients cannot read there
-			s.Log.Error("ZEO clients cannot read; it is tried again", "address", o.Address, "err", err)
+			s.Log.Error("cannot listen for ZEO clients; retrying", "address", o.Address, "err", err)
 		}
 		_ = clock.Sleep(ctx, listenRetry)
 	}
@@ -62,10 +62,10 @@ func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
 
 // announce logs the address, with a warning if it exposes the database.
 func (s *Server) announce(address net.Addr, hasTLS bool) {
-	s.Log.Info("ZEO clients can read", "address", address)
+	s.Log.Info("listening for ZEO clients", "address", address)
 	if a, ok := address.(*net.TCPAddr); ok && !a.IP.IsLoopback() && !hasTLS {
 		s.Log.Warn("other hosts can read the whole database, and there is no TLS; give --zeo-cert, --zeo-key "+
-			"and --zeo-clients, or let a firewall keep others away", "address", address)
+			"and --zeo-clients, or restrict access with a firewall", "address", address)
 	}
 }
 

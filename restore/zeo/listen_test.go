@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const cannotListen = "ZEO clients cannot read; it is tried again"
+const cannotListen = "cannot listen for ZEO clients; retrying"
 
 // socketIn returns the options for a socket in a new directory. The path of t.TempDir can be too long for one.
 func socketIn(t *testing.T) ListenOptions {
@@ -82,7 +82,7 @@ func TestAnAddressInUseIsReportedOnceAndRetried(t *testing.T) {
 
 		require.NoError(t, other.Close())
 		require.NoError(t, (<-listening).Close())
-		require.Contains(t, log.String(), `"ZEO clients can read" address=`+o.Address)
+		require.Contains(t, log.String(), `"listening for ZEO clients" address=`+o.Address)
 	})
 }
 

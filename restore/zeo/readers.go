@@ -51,7 +51,7 @@ func (r *Readers) Show(ctx context.Context, data, blobs string, index *filestora
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	r.serving.Go(func() {
 		if err := r.server.ListenAndServe(ctx, r.listen); err != nil {
-			r.server.Log.Error("ZEO clients can no longer read", "address", r.listen.Address, "err", err)
+			r.server.Log.Error("stopped listening for ZEO clients", "address", r.listen.Address, "err", err)
 		}
 	})
 	r.serving.Go(func() { r.record(ctx) })

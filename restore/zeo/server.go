@@ -30,8 +30,8 @@ var usual = limits{clients: 2000, waiting: 64 << 20, step: 30 * time.Second}
 
 // The reasons for closing a connection that are no problem, and so are not logged.
 const (
-	clientEnded = "it has ended"
-	serverEnds  = "the server ends"
+	clientEnded = "the client has disconnected"
+	serverEnds  = "the server is stopping"
 )
 
 // Server serves storages to the clients of ZEO, by the names under which clients register.
@@ -156,7 +156,7 @@ func (s *Server) forget(c *client, err error) {
 	case reason != clientEnded && reason != serverEnds:
 		s.Log.Warn("a client was disconnected", "client", c, "reason", reason)
 	case err != nil && !errors.Is(err, io.EOF):
-		s.Log.Debug("a client has gone", "client", c, "err", err)
+		s.Log.Debug("a client has disconnected", "client", c, "err", err)
 	}
 }
 

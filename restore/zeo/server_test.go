@@ -341,7 +341,7 @@ func TestAClientCannotTakeTheServerFromOthers(t *testing.T) {
 		other.send(1, "ping")
 		other.reply()
 	}
-	require.Contains(t, s.log.String(), "does not take what is sent")
+	require.Contains(t, s.log.String(), "does not read its messages")
 
 	s.connect()
 	s.connect()

@@ -125,7 +125,7 @@ func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestora
 	}
 	if s.last < known {
 		for c := range s.clients {
-			c.close("the standby has lost transactions that the client knows")
+			c.close("the standby has lost transactions that the client has already seen")
 		}
 	}
 	// A client keeps what it had as valid until the transaction that it is told of. Nobody knows any more when that
