@@ -80,7 +80,8 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 		}
 	}
 	s.log = repository.Log(s.target)
-	s.Log.Warn("the target is begun anew: all that it held is in quarantine", "target", s.where, "directory", dir)
+	s.Log.Warn("starting a new history in the target; its previous history is in quarantine", "target", s.where,
+		"directory", dir)
 	return nil
 }
 

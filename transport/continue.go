@@ -60,8 +60,8 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		if err != nil {
 			return "", fault.New(nil, "the repository %s has no log, and %s may hold its history", o.Repository,
 				where).Because(err).Keeping("nothing was backed up").
-				Remedy("%s; or leave that target out, if it is lost; then run this again",
-					cmp.Or(fault.NextStep(err), fault.Text("make it readable")))
+				Remedy("%s\nif that target is lost: remove it from the targets; its history is then not continued",
+					cmp.Or(fault.NextStep(err), fault.Text("make that target readable")))
 		}
 		if p == nil || p.head().Epoch < o.Promoted { // that target gets the promotion
 			continue
@@ -100,12 +100,12 @@ func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, er
 		return false, ctx.Err()
 	}
 	if failed == nil {
-		o.Log.Info("the repository was empty: it got the newest chain of a target", "repository", o.Repository,
+		o.Log.Info("the repository was empty: copied the newest chain from a target", "repository", o.Repository,
 			"target", from)
 		return true, nil
 	}
-	o.Log.Warn("the newest chain of a target could not be copied: the next backup is a full", "repository",
-		o.Repository, "target", from, "err", failed)
+	o.Log.Warn("the newest chain of a target could not be copied: the next backup is a full backup",
+		"repository", o.Repository, "target", from, "err", failed)
 	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, history.Hint{})
 	return len(own.Epochs) > 0, own.Err
 }
@@ -169,8 +169,8 @@ func readPast(ctx context.Context, o ContinueOptions, where string, f *filestora
 		return nil, err
 	}
 	if !ok {
-		return nil, fault.New(fault.Gap, "%s lacks the full of its newest increment", where).
-			Keeping("nothing was changed").Remedy("zodbrepl verify names what is missing there")
+		return nil, fault.New(fault.Gap, "%s is missing the full backup of its newest chain", where).
+			Keeping("nothing was changed").Remedy("run zodbrepl verify on that target to list the missing files")
 	}
 	zeros, err := log.Zeros(ctx, head)
 	if err != nil {
@@ -252,10 +252,12 @@ func (p *past) mayContinue(o ContinueOptions) error {
 	case v.Step != history.RecordHead && v.Step != history.CreateNext:
 		return incremental.Refusal(v)
 	case p.lacks:
-		return fault.New(fault.Diverged, "%s has transactions of this database that %s lacks", p.where, o.Data).
-			Keeping("nothing was backed up").Remedy("compare them: zodbrepl diff; then recover a Data.fs from that "+
-			"target, or begin it anew: %s, then %s", fault.Run("backup", "-f", o.Data, "-r", o.Repository),
-			fault.Run("ship", "--anew"))
+		return fault.New(fault.Diverged, "%s has transactions of this database that are missing from %s", p.where,
+			o.Data).Keeping("nothing was backed up").
+			Remedy("to see these transactions: zodbrepl diff\n"+
+				"to keep them: recover a Data.fs from that target\n"+
+				"to give them up, and move the target's history to quarantine: %s, then %s",
+				fault.Run("backup", "-f", o.Data, "-r", o.Repository), fault.Run("ship", "--anew"))
 	}
 	return nil
 }

@@ -185,9 +185,9 @@ func (s *shipment) publish(ctx context.Context, f *file) error {
 				return err
 			}
 		case errors.Is(err, fs.ErrNotExist):
-			return fault.New(nil, "%s was removed there before it was complete: another program removes files there",
-				f.name).Because(err).Keeping("this repository and the increments there are unchanged").
-				Remedy("find that program, then ship again")
+			return fault.New(nil, "another program removed %s from the target before the file was complete", f.name).
+				Because(err).Keeping("this repository and the increments in the target are unchanged").
+				Remedy("find the program that removes files from the target")
 		}
 	}
 	return nil
@@ -225,9 +225,10 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 		return err
 	}
 	if named {
-		return fault.New(errUnsendable, "%s there is that of the entry %s (host %s), and not the one of this "+
-			"repository with the same name", f.name, r.Name, r.Host).Because(other).Keeping("it is unchanged").
-			Remedy("make a full, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
+		return fault.New(errUnsendable, "%s in the target belongs to the entry %s (host %s), and differs from "+
+			"this repository's file of the same name", f.name, r.Name, r.Host).Because(other).
+			Keeping("the file in the target is unchanged").
+			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	note := "taken-" + hashOf(s.where+"/"+f.name)
 	h := hints.Read(ctx, s.Repository, note)
@@ -236,9 +237,9 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 		remember(ctx, s.ShipOptions, note, h)
 	}
 	if time.Since(h.Seen) < publishing {
-		return fault.New(fault.Busy, "another host is publishing %s there, or died before its entry", f.name).
-			Because(other).Keeping("it is unchanged").
-			Remedy("ship again: if still no entry names the file after 10 minutes, it is renamed to quarantine")
+		return fault.New(fault.Busy, "another host is publishing %s in the target, or died before it wrote the entry",
+			f.name).Because(other).Keeping("the file in the target is unchanged").
+			Remedy("wait for a later shipment: it quarantines the file if no entry refers to it after 10 minutes")
 	}
 	if err := s.checkQuarantine(); err != nil {
 		return err
@@ -247,7 +248,7 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 		return err
 	}
 	to, err := repository.Quarantine(ctx, s.target, f.name)
-	s.Log.Warn("a file on the target has the name of an increment, and no entry names it: it is in quarantine",
+	s.Log.Warn("quarantined a file in the target: it has the name of an increment, but no entry refers to it",
 		"target", s.where, "increment", to, "err", other)
 	return err
 }

@@ -71,13 +71,13 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 // warnOf warns of a standby that does not follow, or lags too long: once, as it may never come back.
 func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag) {
 	file := "standby/" + a.Node
-	over := "if this standby is no more, remove " + file + " there"
+	over := "if this standby no longer exists, remove " + file + " from the target"
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
 	level := func(reason string) slog.Level { return warnIf(s.reported().IsNewReason(file, reason)) }
 	switch {
 	case a.Role == "promoted":
-		s.Log.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there, after a "+
-			"failover zodbrepl rejoin first", "target", s.where, "host", a.Host)
+		s.Log.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there (after a "+
+			"failover, run zodbrepl rejoin first)", "target", s.where, "host", a.Host)
 	case a.Condition != "" && a.Condition != "current" && a.Condition != "behind":
 		s.Log.Log(ctx, level(a.Condition), "a standby does not follow; "+over, "target", s.where, "standby", a.Host,
 			"condition", a.Condition, "reason", a.Message)

@@ -37,7 +37,7 @@ func (s *shipment) sweep(ctx context.Context) {
 		if err != nil {
 			isNew := s.reported().IsNew("sweep", problem.Of(err))
 			s.Log.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
-				"account the right, or remove them there", "target", s.where, "err", err)
+				"account permission to remove them, or remove them yourself", "target", s.where, "err", err)
 			s.hint.Unswept = true
 			return
 		}

@@ -107,11 +107,11 @@ var sizeForm = sync.OnceValue(func() *regexp.Regexp {
 func ParseRate(s string) (int64, error) {
 	m := sizeForm().FindStringSubmatch(s)
 	if m == nil {
-		return 0, errors.New("it is not a number of bytes, such as 500K, 16MiB or 2MB/s")
+		return 0, errors.New("not a number of bytes, such as 500K, 16MiB or 2MB/s")
 	}
 	v, err := strconv.ParseFloat(m[1], 64)
 	if err != nil {
-		return 0, errors.New("it is not a number of bytes, such as 500K, 16MiB or 2MB/s")
+		return 0, errors.New("not a number of bytes, such as 500K, 16MiB or 2MB/s")
 	}
 	thousand := 1024.0
 	if m[3] == "B" {
@@ -119,7 +119,7 @@ func ParseRate(s string) (int64, error) {
 	}
 	v *= math.Pow(thousand, float64(strings.Index(" KMG", strings.ToUpper(cmp.Or(m[2], " ")))))
 	if !(v >= 1) || v > 1<<50 {
-		return 0, errors.New("it is not between 1 and 2^50")
+		return 0, errors.New("not between 1 and 2^50")
 	}
 	return int64(v), nil
 }

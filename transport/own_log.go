@@ -63,7 +63,7 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 		if !newest.Kind.Closes() {
 			_, won, err := s.own.Append(ctx, closing(now, promoted.Entry))
 			if err == nil && !won {
-				err = errors.New("another host writes there at this moment")
+				err = errors.New("another host is writing to that log right now")
 			}
 			if err != nil {
 				return err
@@ -75,7 +75,7 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 	})
 	v.Err = fmt.Errorf("the promotion was at %s", timeOf(promoted.Entry))
 	if s.from.Line().At.Compare(fork.Name) > 0 {
-		v.Err = fmt.Errorf("%w; the new master lacks the entries behind %s", v.Err, fork.Name)
+		v.Err = fmt.Errorf("%w; the new master does not have the entries after %s", v.Err, fork.Name)
 	}
 	if recorded != nil {
 		v.Err = fmt.Errorf("%w; this could not be recorded in %s: %w", v.Err, s.Repository, recorded)

@@ -41,7 +41,7 @@ func (s *shipment) sendRepozo(ctx context.Context) error {
 			s.Log.Warn("an increment of repozo cannot be sent", "target", s.where, "increment", p.File, "err", p.Err)
 		}
 		if err := s.sendChain(ctx, c, own, there); errors.Is(err, errUnsendable) {
-			s.Log.Warn("a chain of repozo cannot be sent whole", "target", s.where, "chain", c.Stamp, "err", err)
+			s.Log.Warn("a chain of repozo cannot be sent completely", "target", s.where, "chain", c.Stamp, "err", err)
 		} else if err != nil {
 			return err
 		}

@@ -72,7 +72,7 @@ func allForms() string {
 func locateFile(u *url.URL, _ url.Values) (location, error) {
 	switch {
 	case u.User != nil || u.Host != "" && u.Host != "localhost":
-		return location{}, fmt.Errorf("file URL with a host, %q: only local directories can be reached that way",
+		return location{}, fmt.Errorf("file URL with a host, %q: a file URL must name a local directory",
 			u.Host)
 	case !strings.HasPrefix(u.Path, "/"):
 		return location{}, fmt.Errorf("file URL without an absolute path")

@@ -87,9 +87,9 @@ func TestMessagesListTheRowsOfTheTable(t *testing.T) {
 	for where, says := range map[string]string{
 		"vault://":                   "no shelf is named",
 		"vault:/top":                 "a URL has two slashes",
-		"vault://top?zone=1":         ": region, limit-rate, patience and keep-... are possible",
+		"vault://top?zone=1":         "options are region, limit-rate, patience and keep-...",
 		"vault://top?region=%zz":     "invalid URL escape",
-		"sftp://bms2/x?region=north": ": limit-rate, patience and keep-... are possible",
+		"sftp://bms2/x?region=north": "options are limit-rate, patience and keep-...",
 	} {
 		err := CheckTarget(where)
 		require.ErrorIs(t, err, fault.Usage, where)

@@ -127,7 +127,7 @@ func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 		}
 		renamed, err := repository.QuarantineStale(ctx, s.target, s.log, head)
 		for _, name := range renamed {
-			s.Log.Warn("an increment is stale, the promotion did not have it: it is in quarantine", "target", s.where,
+			s.Log.Warn("quarantined a stale increment, which the promoted host did not have", "target", s.where,
 				"increment", name)
 		}
 		if err != nil {
@@ -187,12 +187,14 @@ func (s *shipment) create(ctx context.Context, r history.Record) (there history.
 // increment: then the judge continues with that.
 func (s *shipment) lack(ctx context.Context, name history.Name, err error) error {
 	if ctx.Err() != nil || s.from.Chain.Compare(name) <= 0 {
-		return fault.New(nil, "all before %s is there, and this cannot be sent", name).Because(err).
+		return fault.New(nil, "cannot send %s (the target has all earlier entries)", name).Because(err).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf(
-				"bring it back from another copy of the repository, or make a new full: %s",
+				"if another copy of the repository has the increment: restore it from there\n"+
+					"otherwise make a full backup (the missing increment stays lost): %s",
 				fault.Run("backup", "--full"))))
 	}
-	s.Log.Warn("an increment cannot be sent; a later full replaces it", "target", s.where, "entry", name, "err", err)
+	s.Log.Warn("an increment cannot be sent; a later full backup replaces it", "target", s.where, "entry", name,
+		"err", err)
 	s.lacks = name
 	return nil
 }

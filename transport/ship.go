@@ -131,7 +131,7 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 	case len(from.Epochs) == 0:
 		return from, fault.New(fault.Gap, "repository %s has no entry to ship", o.Repository).
 			Keeping("nothing was sent").
-			Remedy("make an increment: %s; it also adopts those of repozo", fault.Run("backup"))
+			Remedy("make a backup: %s; it also adopts the increments of repozo", fault.Run("backup"))
 	}
 	if now := from.Hint(); now.Head != hint.Log.Head {
 		hint.Log = now

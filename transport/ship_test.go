@@ -528,7 +528,7 @@ func TestWhatAnotherProgramHasRemovedIsReportedAndSentAgain(t *testing.T) {
 			require.NoError(t, os.Remove(found[0]))
 		}
 	}})
-	require.ErrorContains(t, err, file+" was removed there")
+	require.ErrorContains(t, err, "another program removed "+file)
 	require.Equal(t, 1, fault.ExitCode(err))
 	require.Contains(t, fault.Next(err), "ship again")
 	require.NotEmpty(t, fault.Kept(err))

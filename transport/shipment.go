@@ -138,9 +138,9 @@ func (s *shipment) run(ctx context.Context) error {
 			again = 0
 		}
 		if last = v; again == maxAgain {
-			return fault.New(fault.Busy, "%s; it was tried %d times, and something else is there", v.Text(), again).
-				Keeping("every increment there is unchanged").
-				Remedy("ship again; zodbrepl log shows what the target and this repository have")
+			return fault.New(fault.Busy, "%s; tried %d times, but the target did not change as expected", v.Text(),
+				again).Keeping("every increment there is unchanged").
+				Remedy("if the next shipment fails too, compare the target and this repository with zodbrepl log")
 		}
 		done := false
 		switch v.Step {
@@ -288,9 +288,9 @@ func (s *shipment) fork(ctx context.Context) error {
 	fork, err := history.ForkPoint(ctx, s.own, s.log, s.from.Line().At, s.hint.Log.Head)
 	switch {
 	case err != nil:
-		return fmt.Errorf("where the two part is unknown: %w", err)
+		return fmt.Errorf("cannot determine where the two histories diverge: %w", err)
 	case fork == (history.Ref{}):
-		return errors.New("they have no entry in common")
+		return errors.New("the two histories have no entry in common")
 	}
 	return fmt.Errorf("the last entry that both have is %s", fork.Name)
 }
@@ -341,8 +341,8 @@ func (s *shipment) close(ctx context.Context, promotion string) error {
 		}
 		return err
 	}
-	return fault.New(fault.Gap, "%s lacks the promotion %s", s.own, promotion).Keeping("nothing was sent").
-		Remedy("ship from a repository that has it")
+	return fault.New(fault.Gap, "%s does not have the promotion %s", s.own, promotion).Keeping("nothing was sent").
+		Remedy("ship from a repository that has this promotion")
 }
 
 // finish does what can wait until all entries are there.

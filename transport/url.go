@@ -59,9 +59,9 @@ func locate(where string) (at location, q query, err error) {
 	kind, known := schemeNamed(name)
 	switch {
 	case where == "":
-		return at, q, fmt.Errorf("empty")
+		return at, q, fmt.Errorf("the name is empty")
 	case strings.ContainsRune(where, 0):
-		return at, q, fmt.Errorf("holds a byte 0")
+		return at, q, fmt.Errorf("contains a NUL byte")
 	case !isURL:
 		dir, err := localPath(where)
 		return localDirectory(dir), q, err
@@ -82,7 +82,7 @@ func locate(where string) (at location, q query, err error) {
 		return at, q, err
 	}
 	if strings.ContainsRune(u.Path, 0) {
-		return at, q, fmt.Errorf("holds a byte 0")
+		return at, q, fmt.Errorf("contains a NUL byte")
 	}
 	at, err = kind.locate(u, q.own)
 	return at, q, err
@@ -115,7 +115,7 @@ func parseQuery(where string) (q query, err error) {
 	q.own = url.Values{}
 	for option := range strings.SplitSeq(options, "&") {
 		if err := q.set(kind, option); err != nil {
-			return q, fmt.Errorf("option %q behind the '?': %w", option, err)
+			return q, fmt.Errorf("option %q after the '?': %w", option, err)
 		}
 	}
 	return q, nil
@@ -129,7 +129,7 @@ func (q *query) set(kind scheme, option string) (err error) {
 	case name == "patience":
 		var timeout time.Duration
 		if timeout, err = time.ParseDuration(value); err == nil && timeout <= 0 {
-			err = errors.New("it is not more than 0")
+			err = errors.New("must be greater than 0")
 		}
 		q.timeout = cmp.Or(q.timeout, timeout)
 	case strings.HasPrefix(name, "keep-"):
@@ -139,7 +139,8 @@ func (q *query) set(kind scheme, option string) (err error) {
 		q.own.Add(name, value)
 	default:
 		names := slices.Concat(kind.options, []string{"limit-rate", "patience"})
-		err = fmt.Errorf("%s and keep-... are possible; a '?' in the path is written %%3F", strings.Join(names, ", "))
+		err = fmt.Errorf("the options are %s and keep-...; a '?' in the path is written %%3F",
+			strings.Join(names, ", "))
 	}
 	return err
 }
@@ -152,12 +153,12 @@ func localPath(where string) (string, error) {
 	}
 	what := fmt.Sprintf("%q before the ':' looks like a host or a scheme", before)
 	if _, known := schemeNamed(before); known {
-		return "", fmt.Errorf("%s; a URL has two slashes behind it", what)
+		return "", fmt.Errorf("%s; a URL has two slashes after the ':'", what)
 	}
 	if !strings.HasPrefix(after, "/") {
 		after = "/~/" + after
 	}
-	next := fmt.Sprintf("a directory of another host is written sftp://%s%s; a directory of that name here ./%s",
+	next := fmt.Sprintf("for a directory on another host, write sftp://%s%s\nfor a local directory, write ./%s",
 		before, after, where)
 	return "", &fault.Error{What: what, Next: next}
 }

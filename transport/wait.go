@@ -69,9 +69,9 @@ func (w *waiting) wait(ctx context.Context) ([]repository.StandbyStatus, error) 
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		}
-		return nil, fault.New(fault.Gap, "%s have transaction %s after %s, not %d",
-			fault.Count(int64(len(have)), "standby"), w.TID, w.Timeout, w.Standbys).
-			Remedy("see what the standbys wait for: %s",
+		return nil, fault.New(fault.Gap, "timed out after %s: transaction %s has reached %d of %s", w.Timeout, w.TID,
+			len(have), fault.Count(w.Standbys, "required standby")).
+			Remedy("check the condition of the standbys: %s",
 				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))
 	}
 }

@@ -55,8 +55,9 @@ func TestWaitCountsOnlyStandbysThatHaveTheTransaction(t *testing.T) {
 			o.Standbys = 2
 			_, err = waitSimulated(t, o)
 			require.ErrorIs(t, err, fault.Gap)
-			require.EqualError(t, err, "1 standby have transaction "+o.TID.String()+" after 1s, not 2")
-			require.Equal(t, "see what the standbys wait for: zodbrepl status --data DATA.FS --target "+
+			require.EqualError(t, err, "timed out after 1s: transaction "+o.TID.String()+
+				" has reached 1 of 2 required standbys")
+			require.Equal(t, "check the condition of the standbys: zodbrepl status --data DATA.FS --target "+
 				fault.Quote(m.repo.String()), fault.Next(err))
 		})
 	}

@@ -79,9 +79,10 @@ func (o Options) awaitHandover(ctx context.Context) {
 		var state, next string
 		switch {
 		case mustStepAside(o.Repository):
-			state, next = "running", "wait for it to end"
+			state, next = "running", "wait for the handover to finish"
 		case isOffered(ctx, o.Repository):
-			state, next = "offered", "run zodbrepl handover again to finish it, or with --cancel to withdraw the offer"
+			state = "offered"
+			next = "to finish the handover, run zodbrepl handover again; to withdraw the offer, add --cancel"
 		default:
 			return
 		}

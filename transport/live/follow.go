@@ -115,7 +115,7 @@ func (m *master) follow(ctx context.Context) (why error) {
 		told = false
 		select {
 		case <-ctx.Done():
-			return fault.New(nil, "the time has come")
+			return fault.New(nil, "the interval has passed")
 		case <-changed:
 			told = true
 		case <-time.After(pause):
@@ -124,7 +124,7 @@ func (m *master) follow(ctx context.Context) (why error) {
 }
 
 // errHasItsSize is why follow ends while a later call can go on.
-var errHasItsSize = errors.New("the journal has its size")
+var errHasItsSize = errors.New("the journal has reached its maximum size")
 
 func same(f *os.File, path string) bool {
 	opened, err := f.Stat()
@@ -171,7 +171,7 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	var blobs []blob.Blob
 	var err error
 	if size > journal.MaxFrame {
-		err = errors.New("much was committed at once")
+		err = errors.New("the new commits are too large for the journal")
 	} else {
 		blobs, err = incremental.StoreBlobs(ctx, m.Repository, m.Blobs, data, m.at.Position, end.Position)
 	}

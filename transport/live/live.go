@@ -148,7 +148,7 @@ func (m *master) serve(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		m.Log.Warn("the last increment failed: the handover makes it", "data", m.Data, "err", err)
+		m.Log.Warn("the final increment failed; the handover will make it", "data", m.Data, "err", err)
 	}
 	return errAside
 }
@@ -183,13 +183,13 @@ func (m *master) end(ctx context.Context) error {
 	defer cancel()
 	switch err := m.Backup(ctx, m.brought); {
 	case errors.Is(err, context.DeadlineExceeded):
-		m.Log.Warn("there was no time for the last increment: the next run makes it", "data", m.Data)
+		m.Log.Warn("the final increment timed out; the next run will make it", "data", m.Data)
 		return nil
 	case err != nil:
 		return err
 	}
 	if err := removeOlder(ctx, m.Repository, m.head.Next()); err != nil {
-		m.Log.Info("a journal stays: the next run removes it", "repository", m.Repository, "err", err)
+		m.Log.Info("cannot remove an old journal; the next run will remove it", "repository", m.Repository, "err", err)
 	}
 	var all sync.WaitGroup
 	for _, t := range m.Targets {
@@ -199,7 +199,8 @@ func (m *master) end(ctx context.Context) error {
 				err = removeOlder(ctx, t.Place, m.head.Next())
 			}
 			if err != nil {
-				m.Log.Warn("the last increment was not sent: the next run does it", "target", t.String(), "err", err)
+				m.Log.Warn("the final increment was not sent; the next run will send it", "target", t.String(),
+					"err", err)
 			}
 		})
 	}
@@ -243,7 +244,7 @@ func (m *master) run(ctx context.Context) error {
 			if errors.Is(err, fault.Busy) { // a prune, say
 				level = slog.LevelInfo
 			}
-			m.Log.Log(ctx, level, "the backup failed; it is tried again", "data", m.Data, "err", err, "next",
+			m.Log.Log(ctx, level, "the backup failed; retrying", "data", m.Data, "err", err, "next",
 				fault.Next(err))
 		default:
 			pause = 0
@@ -256,13 +257,13 @@ func (m *master) run(ctx context.Context) error {
 			due, cancel := context.WithDeadline(ctx, begun.Add(wait))
 			why := m.follow(due)
 			if err != nil && due.Err() == nil && !errors.Is(why, errHasItsSize) {
-				m.Log.Warn("no repository gets the newest commits before a backup succeeds", "data", m.Data,
+				m.Log.Warn("new commits are not copied to any repository until a backup succeeds", "data", m.Data,
 					"reason", why)
 			}
 			cancel()
 			m.Log.Debug("an increment is due", "data", m.Data, "reason", why)
 		} else if ctx.Err() == nil && err == nil {
-			m.Log.Error("no journal can be written", "repository", m.Repository, "err", jerr)
+			m.Log.Error("cannot write the journal", "repository", m.Repository, "err", jerr)
 		}
 		// Without the journal, which a failure may have ended at once, the pause is kept all the same.
 		_ = clock.Sleep(ctx, time.Until(begun.Add(max(pause, between))))
@@ -304,7 +305,7 @@ func (m *master) begin(ctx context.Context) error {
 		}
 		if !ok {
 			return fault.New(fault.Gap, "%s has no increment", m.Repository).
-				Remedy("look at it: %s", fault.Run("list"))
+				Remedy("check the repository: %s", fault.Run("list"))
 		}
 		h := journal.Header{Lineage: r.Lineage, Entry: head, Boundary: r.Data.Boundary}
 		enc, begin, err := journal.Begin(h)
@@ -396,7 +397,7 @@ func (m *master) record(ctx context.Context) {
 		entry, tids := d.entry, maps.Clone(d.tids)
 		d.mu.Unlock()
 		if err := hints.RecordDelivered(ctx, m.Repository, entry, tids); err != nil && ctx.Err() == nil {
-			m.Log.Debug("status does not know what was delivered", "repository", m.Repository, "err", err)
+			m.Log.Debug("cannot record the delivered commits for status", "repository", m.Repository, "err", err)
 		}
 	}
 }

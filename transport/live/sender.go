@@ -187,7 +187,7 @@ func (s *sender) run(ctx context.Context) {
 			return
 		case err != nil:
 			if reported.IsNewReason(outage, "failing") {
-				s.log.Warn("commits do not arrive there at once", "target", s.String(), "err", err)
+				s.log.Warn("commits are not reaching the target immediately", "target", s.String(), "err", err)
 			}
 			if s.Ship == nil {
 				s.stream.change(func() { s.stream.fails = true })
@@ -200,7 +200,7 @@ func (s *sender) run(ctx context.Context) {
 			// Blobs that are on their way again may fail again.
 			moves := len(s.ahead) == 0 || s.has.entry != stuck.entry || s.has.sent > stuck.sent
 			if reported.Has(outage) && moves {
-				s.log.Warn("commits arrive there at once again", "target", s.String())
+				s.log.Warn("commits are reaching the target immediately again", "target", s.String())
 				reported.IsNewReason(outage, "")
 			}
 			if !reported.Has(outage) {

@@ -27,10 +27,10 @@ import (
 type failures struct{ began, over atomic.Int64 }
 
 func (f *failures) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "commits do not arrive there at once") {
+	if strings.Contains(string(line), "commits are not reaching the target immediately") {
 		f.began.Add(1)
 	}
-	if strings.Contains(string(line), "commits arrive there at once again") {
+	if strings.Contains(string(line), "commits are reaching the target immediately again") {
 		f.over.Add(1)
 	}
 	return len(line), nil

@@ -35,7 +35,7 @@ func (h *heard) Write(line []byte) (int, error) {
 func TestATargetGetsCommitsWithoutBlobsWhenTheRepositoryCannotBeWritten(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.o.Blobs.Directory = filepath.Join(t.TempDir(), "blobs")
-		stuck := heard{text: "no repository gets the newest commits"}
+		stuck := heard{text: "new commits are not copied to any repository"}
 		s.o.Log = slog.New(slog.NewTextHandler(&stuck, nil))
 		backup, full := s.o.Backup, atomic.Bool{}
 		s.o.Backup = func(ctx context.Context, had history.Boundary) error {

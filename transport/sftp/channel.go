@@ -79,7 +79,7 @@ func (s *session) openChannel() (*channel, error) {
 	}
 	kind, _, _, err := readAnswer(in)
 	if err == nil && kind != typeVersion {
-		err = fmt.Errorf("the server begins with a packet of type %d", kind)
+		err = fmt.Errorf("the first packet from the server has the unexpected type %d", kind)
 	}
 	if err != nil {
 		return nil, err
@@ -280,13 +280,13 @@ func (c *channel) receive(in *bufio.Reader) error {
 		delete(c.waiting, id)
 		c.mu.Unlock()
 		if a == nil || len(body) < 4 {
-			return errors.New("the server sends an answer to no request")
+			return errors.New("the server sent a response that matches no request")
 		}
 		switch first := binary.BigEndian.Uint32(body); {
 		case kind == typeHandle && int64(first) == int64(len(body)-4):
 			a.handle = string(body[4:])
 		case kind != typeStatus:
-			return fmt.Errorf("the server sends an answer of type %d", kind)
+			return fmt.Errorf("the server sent an unexpected response of type %d", kind)
 		case a.err == nil:
 			a.err = statusError(first)
 		}
@@ -317,7 +317,7 @@ func readAnswer(in *bufio.Reader) (kind byte, id uint32, body []byte, err error)
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size < 5 || size > maxAnswer {
-		return 0, 0, nil, fmt.Errorf("the server sends an answer of %d bytes", size)
+		return 0, 0, nil, fmt.Errorf("the server sent a response with an invalid size of %d bytes", size)
 	}
 	body = make([]byte, size-5)
 	_, err = io.ReadFull(in, body)

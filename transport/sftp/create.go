@@ -55,7 +55,7 @@ type newFile struct {
 }
 
 // errAgain begins an attempt again on the same connection.
-var errAgain = errors.New("the temporary file or the directory was removed again and again")
+var errAgain = errors.New("the temporary file or the directory was removed repeatedly")
 
 func (n *newFile) attempt(ctx context.Context, s *session) error {
 	if n.temp != "" { // an earlier attempt lost its line

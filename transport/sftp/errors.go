@@ -15,13 +15,13 @@ import (
 // unreachable is a server that could not be reached for as long as the patience lasted.
 func (t *Target) unreachable(cause error) error {
 	return fault.New(fault.Unreachable, "%s cannot be reached", t).Because(cause).Keeping(putResumes).
-		Remedy("check that the host is up and can be reached; then run this again")
+		Remedy("check that the host is up and can be reached")
 }
 
 // full is a server whose disk has no room.
 func (t *Target) full(cause error) error {
 	return fault.New(nil, "target %s is full", t).Because(cause).Keeping(putResumes).
-		Remedy("make room there, then ship again")
+		Remedy("free some space on the disk of the target")
 }
 
 const putResumes = "the increments there are unchanged; the partly sent file will be resumed"
@@ -29,7 +29,7 @@ const putResumes = "the increments there are unchanged; the partly sent file wil
 // unreadable is a directory or file that the account may not read.
 func unreadable(name string, cause error) error {
 	return fault.New(nil, "%s cannot be read", name).Because(cause).Keeping("nothing was changed").
-		Remedy("give that account the right to read it")
+		Remedy("give the SSH account permission to read it")
 }
 
 func notExist(op, path string) error { return &fs.PathError{Op: op, Path: path, Err: fs.ErrNotExist} }
@@ -41,8 +41,8 @@ func (t *Target) explainDir(err error) error {
 		return err
 	case errors.Is(err, fs.ErrNotExist):
 		return fault.New(nil, "%s does not exist", t).Keeping("nothing was created").
-			Remedy("check the path (an account in a chroot sees its own /), or make it there: mkdir -p %s",
-				t.remote.Path)
+			Remedy("if the directory should exist: check the path (an account in a chroot sees its own /)\n"+
+				"if it is new: create it on that host: mkdir -p %s", t.remote.Path)
 	case errors.Is(err, fs.ErrPermission):
 		return unreadable(t.String(), err)
 	}
@@ -75,8 +75,8 @@ func (t *Target) explain(ctx context.Context, err error) error {
 		return t.unreachable(line.Err)
 	case errors.Is(err, fs.ErrPermission):
 		return fault.New(nil, "%s cannot be written", t).Because(err).
-			Remedy("give that account the right to write there; an account that is read-only can only be read from " +
-				"(watch --from)")
+			Remedy("give the SSH account permission to write there; a read-only account is enough only for " +
+				"reading (watch --from)")
 	case errors.As(err, &status):
 		return t.explainFailure(ctx, err)
 	}
@@ -97,7 +97,7 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 	switch {
 	case v.Flag&readOnly != 0:
 		return fault.New(nil, "target %s cannot be written: its file system is mounted read-only", t).Because(cause).
-			Remedy("mount it read-write there")
+			Remedy("mount that file system read-write on the server")
 	case v.Bavail*v.Frsize < 16*packet || v.Files > 0 && v.Favail == 0:
 		return t.full(cause)
 	}

@@ -36,13 +36,13 @@ func TestAServerThatIsBusyInVainEndsInAnError(t *testing.T) {
 		call func(context.Context, *sftp.Target) error
 		says []string
 	}{
-		{"names without end", sshtest.When(sshtest.Endless, "readdir"), list, []string{"does not end", "48 MiB"}},
+		{"names without end", sshtest.When(sshtest.Endless, "readdir"), list, []string{"is too long", "48 MiB"}},
 		{"a name that trickles", sshtest.When(sshtest.Trickle, "readdir"), list,
-			[]string{"no whole answer within 1s"}},
+			[]string{"timed out after 1s: data arrives"}},
 		{"reads that bring nothing", sshtest.When(sshtest.Empty, "read"), read,
-			[]string{"reading file", "no whole answer within 1s"}},
+			[]string{"reading file", "timed out after 1s: data arrives"}},
 		{"a byte from time to time", sshtest.When(sshtest.Trickle, "read"), read,
-			[]string{"reading file", "no whole answer within 1s"}},
+			[]string{"reading file", "timed out after 1s: data arrives"}},
 		{"a size of 2^62", sshtest.When(sshtest.Size(1<<62), "lstat", "fstat"), read,
 			[]string{"/file", "4611686018427387904 bytes", "ends at 7"}},
 	} {

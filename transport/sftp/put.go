@@ -100,7 +100,7 @@ func (p *put) attempt(ctx context.Context, s *session) error {
 		return err
 	}
 	if fi.Size() != p.size {
-		return fmt.Errorf("%s: %d bytes arrived, should be %d", p.t.temp(p.name), fi.Size(), p.size)
+		return fmt.Errorf("%s: %d bytes arrived, expected %d", p.t.temp(p.name), fi.Size(), p.size)
 	}
 	closing := f
 	f = nil

@@ -193,7 +193,7 @@ func (s *session) readAt(ctx context.Context, f *sftp.File, off, n int64) ([]byt
 		if fi.Size() <= off+int64(m) {
 			return b[:m], io.ErrUnexpectedEOF
 		}
-		return b[:m], fault.New(fault.Corrupt, "%s: the server says that it has %d bytes, and it ends at %d", f.Name(),
+		return b[:m], fault.New(fault.Corrupt, "%s: the server reports %d bytes, but the file ends at %d", f.Name(),
 			fi.Size(), off+int64(m)).Keeping("nothing was changed").Remedy("check the disk and the SSH server there")
 	}
 	return b[:m], err

@@ -47,22 +47,22 @@ func ParseURL(u *url.URL) (Remote, error) {
 	rest, home := strings.CutPrefix(u.Path, "/~")
 	switch {
 	case password:
-		return r, fault.New(nil, "a URL must not hold a password: process lists and logs would show it").
+		return r, fault.New(nil, "a URL must not contain a password: process lists and logs would show it").
 			Remedy("remove the password, and set up a key: ssh-keygen, then ssh-copy-id")
 	case u.User != nil && !ssh.ValidName(r.User):
-		return r, fmt.Errorf("%q is no user name", r.User)
+		return r, fmt.Errorf("%q is not a valid user name", r.User)
 	case r.Host == "":
-		return r, fmt.Errorf("no host is named")
+		return r, fmt.Errorf("the host is missing")
 	case !ssh.ValidName(r.Host):
-		return r, fmt.Errorf("%q is no host name", r.Host)
+		return r, fmt.Errorf("%q is not a valid host name", r.Host)
 	case u.Path == "":
-		return r, fault.New(nil, "no directory is named").
+		return r, fault.New(nil, "the directory is missing").
 			Remedy("add its path: sftp://host/srv/increments, or sftp://host/~/increments below the home directory")
 	}
 	if r.Port != "" {
 		n, err := strconv.ParseUint(r.Port, 10, 16)
 		if err != nil || n == 0 {
-			return r, fmt.Errorf("%q is no port", r.Port)
+			return r, fmt.Errorf("%q is not a valid port", r.Port)
 		}
 		r.Port = strconv.FormatUint(n, 10)
 	}

@@ -97,10 +97,10 @@ func (e *endedAtStart) Unwrap() error { return e.error }
 // notStarted is a host that lets the user in and then ends the session, or sends something else than SFTP. A new
 // attempt would only log in once more.
 func notStarted(h ssh.Host, cause error) error {
-	return fault.New(nil, "%s lets us in, but SFTP does not start there", h).Because(plain(cause)).
+	return fault.New(nil, "%s accepts the login, but SFTP does not start there", h).Because(plain(cause)).
 		Keeping("nothing was sent").
-		Remedy("look there for a .bashrc that prints text, a ForceCommand other than internal-sftp, or a " +
-			"ChrootDirectory that others than root own or may write, and correct it; the log of sshd there says more")
+		Remedy("read the log of sshd on that host; common causes are a .bashrc that prints text, a ForceCommand " +
+			"other than internal-sftp, and a ChrootDirectory that a user other than root owns or may write to")
 }
 
 func newSession(conn ssh.Conn, o ssh.Options) *session {
@@ -122,9 +122,9 @@ func (s *session) list(ctx context.Context, dir string) (infos []os.FileInfo, er
 	go func() {
 		for before := s.talk.Load(); clock.Sleep(ctx, 5*time.Millisecond) == nil; {
 			if s.talk.Load()-before > maxListing {
-				cancel(fault.New(fault.Corrupt, "%s: the list of its names does not end: more than %d MiB", dir,
+				cancel(fault.New(fault.Corrupt, "%s: the directory listing is too long: more than %d MiB", dir,
 					maxListing>>20).Keeping("nothing was changed").
-					Remedy("look into that directory on the server: more than 300,000 names are too many"))
+					Remedy("check that directory on the server: the limit is about 300,000 names"))
 			}
 		}
 	}()
@@ -214,9 +214,9 @@ func (s *session) watchdog() {
 		switch {
 		case s.waiting.Load() == 0:
 		case time.Since(time.Unix(0, s.moved.Load())) > limit:
-			s.kill(fmt.Errorf("no answer within %s", limit))
+			s.kill(fmt.Errorf("timed out after %s without a response", limit))
 		case time.Since(time.Unix(0, s.achieved.Load())) > s.timing.Flush:
-			s.kill(fmt.Errorf("bytes arrive, and no whole answer within %s", s.timing.Flush))
+			s.kill(fmt.Errorf("timed out after %s: data arrives, but no complete response", s.timing.Flush))
 		}
 	}
 }

@@ -81,7 +81,7 @@ func TestALoginWithoutSFTPIsExplainedAndNotRepeated(t *testing.T) {
 			target := sftp.New(remote(t, addr, "/srv"), ssh.Options{Timing: hurried})
 			defer target.Close()
 			_, err := target.List(t.Context(), "")
-			require.ErrorContains(t, err, "lets us in, but SFTP does not start")
+			require.ErrorContains(t, err, "accepts the login, but SFTP does not start")
 			require.False(t, errors.Is(err, fault.Unreachable))
 			for _, cause := range []string{".bashrc", "ForceCommand", "ChrootDirectory"} {
 				require.Contains(t, fault.Next(err), cause)
@@ -96,7 +96,7 @@ func TestALoginWithoutSFTPIsExplainedAndNotRepeated(t *testing.T) {
 			ssh.Options{Timing: hurried, Command: "sh -c 'echo Last login >&2; echo Welcome to bms2; exec cat' sh"})
 		defer target.Close()
 		_, err := target.List(t.Context(), "")
-		require.ErrorContains(t, err, "lets us in, but SFTP does not start")
+		require.ErrorContains(t, err, "accepts the login, but SFTP does not start")
 	})
 }
 

@@ -95,7 +95,7 @@ func ServeSyncfs(dir string, in io.Reader, out io.Writer) error {
 	}
 	defer f.Close()
 	if !kernel.SyncsAll(f) {
-		return fault.New(nil, "%s: a syncfs does not report all errors there", dir)
+		return fault.New(nil, "%s: syncfs does not report all errors on this file system", dir)
 	}
 	fmt.Fprintln(out, answerOpened)
 	for lines := bufio.NewScanner(in); lines.Scan(); fmt.Fprintln(out, answerSynced) {

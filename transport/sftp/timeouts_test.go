@@ -32,18 +32,19 @@ func TestEachTimeoutEndsACallOnTime(t *testing.T) {
 		takes time.Duration
 		says  string // "": the call succeeds
 	}{
-		{"an unresponsive server", sshtest.When(sshtest.Hang, "readdir"), list, timing.Stall, "no answer within 1s"},
+		{"an unresponsive server", sshtest.When(sshtest.Hang, "readdir"), list, timing.Stall,
+			"after 1s without a response"},
 		{"a write without an answer", sshtest.When(sshtest.Drop, "write"), create, timing.Stall,
-			"no answer within 1s"},
+			"after 1s without a response"},
 		{"an fsync without an answer", sshtest.When(sshtest.Drop, "fsync"), create, timing.Flush, "answer within 4s"},
 		{"a slow fsync is waited for", sshtest.Once(1, sshtest.When(sshtest.Late(3*timing.Stall), "fsync")), create,
 			3 * timing.Stall, ""},
 		{"a name that trickles", sshtest.When(sshtest.Trickle, "readdir"), list, timing.Flush,
-			"no whole answer within 4s"},
+			"timed out after 4s: data arrives"},
 		{"reads that return nothing", sshtest.When(sshtest.Empty, "read"), read, timing.Flush,
-			"reading file: bytes arrive, and no whole answer within 4s"},
+			"reading file: timed out after 4s: data arrives"},
 		{"a read that trickles", sshtest.When(sshtest.Trickle, "read"), read, timing.Flush,
-			"reading file: bytes arrive, and no whole answer within 4s"},
+			"reading file: timed out after 4s: data arrives"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			server := sshtest.Start(t, sshtest.Options{Dir: t.TempDir(), Rule: c.rule})

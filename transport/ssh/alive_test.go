@@ -74,7 +74,7 @@ func TestAnIdleConnectionEndsWhenTheHostFallsSilent(t *testing.T) {
 		require.Empty(t, dead, "the host answers")
 		h.silent.Store(true)
 		begun := time.Now()
-		require.ErrorContains(t, <-dead, "no answer to a keep-alive")
+		require.ErrorContains(t, <-dead, "a keep-alive timed out")
 		require.LessOrEqual(t, time.Since(begun), 3*l.alive)
 	})
 }

@@ -93,7 +93,7 @@ func (id *identity) fromAgent() []ssh.Signer {
 			return signers
 		}
 	}
-	id.note("the agent does not answer (%v)", err)
+	id.note("cannot get the keys from the agent (%v)", err)
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (id *identity) fromFile(file string, inAgent []ssh.Signer) ssh.Signer {
 	case strings.HasSuffix(file, ".pub"):
 		id.note("the agent does not have the key of %s", file)
 	default:
-		id.note("%s holds no usable key (%v)", file, err)
+		id.note("%s contains no usable key (%v)", file, err)
 	}
 	return nil
 }
@@ -164,11 +164,11 @@ func (id *identity) certificates(files []string) (certs []*ssh.Certificate) {
 		}
 		cert, ok := key.(*ssh.Certificate)
 		if err != nil || !ok {
-			id.note("%s holds no certificate", file)
+			id.note("%s contains no certificate", file)
 			continue
 		}
 		if end := cert.ValidBefore; end != ssh.CertTimeInfinity && time.Now().Unix() >= int64(end) {
-			id.note("the certificate %s ended at %s", file,
+			id.note("the certificate %s expired at %s", file,
 				fault.Time(time.Unix(int64(end), 0)))
 		}
 		certs = append(certs, cert)

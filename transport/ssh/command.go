@@ -2,6 +2,7 @@ package ssh
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,7 @@ func (c *commandConn) OpenSubsystem(name string) (io.Reader, io.WriteCloser, err
 	case c.closed:
 		return nil, nil, ErrClosed
 	case c.started:
-		return nil, nil, errors.New("a command carries one subsystem only")
+		return nil, nil, errors.New("a command can carry only one subsystem")
 	}
 	// The shell splits the operator's words, with their quotes, and appends ours.
 	args := append([]string{"-c", "exec " + c.Command + ` "$@"`, "sh"}, c.arguments(name)...)
@@ -132,9 +133,10 @@ func (c *commandConn) waitEnded() {
 // leaves of its reason.
 var sshMessages = []struct{ text, remedy string }{
 	{"host identification has changed",
-		"another host may have answered; the message of ssh above names the line of known_hosts"},
-	{"host key verification failed", "compare the host's key, then run this once with --accept-new-host-key"},
-	{"permission denied", "put the public key into authorized_keys there, or load it into the agent: ssh-add"},
+		"another host may have answered; check the line of known_hosts that the message of ssh above gives"},
+	{"host key verification failed", "verify the host key, then run the command once with --accept-new-host-key"},
+	{"permission denied", "if the host does not have the public key: add it to authorized_keys there\n" +
+		"if the private key is encrypted: load it into the agent with ssh-add"},
 	{"could not resolve hostname", "check the name of the host"},
 	{"subsystem request failed", "sshd_config there needs: Subsystem sftp internal-sftp"},
 	{"bad configuration", "correct the configuration of ssh"},
@@ -151,7 +153,7 @@ func (c *commandConn) Explain(ctx context.Context, cause error) error {
 	}
 	said := c.stderr.String()
 	if code := c.exitCode(); code == 126 || code == 127 { // the shell's, which may say "Permission denied", too
-		return badCommand(errors.New(said))
+		return badCommand(errors.New(cmp.Or(said, fmt.Sprintf("the shell exited with code %d", code))))
 	}
 	lower := strings.ToLower(said)
 	for _, m := range sshMessages {

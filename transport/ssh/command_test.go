@@ -45,15 +45,20 @@ func TestAClosedConnectionStartsNoCommand(t *testing.T) {
 }
 
 func TestACommandThatCannotBeRunIsNamed(t *testing.T) {
-	conn, err := Dial(t.Context(), Host{Name: "bms2"}, Options{Command: "/nowhere/ssh",
-		Timing: Timing{Grace: time.Minute}}) // Explain waits that long for the exit code
-	require.NoError(t, err)
-	defer conn.Close()
-	r, _, err := conn.OpenSubsystem("sftp")
-	require.NoError(t, err, "the shell starts")
-	_, err = io.ReadAll(r)
-	require.NoError(t, err)
-	err = conn.Explain(t.Context(), &LineError{Err: ErrClosed})
-	require.ErrorContains(t, err, "--ssh-command cannot be run")
-	require.ErrorContains(t, err, "/nowhere/ssh")
+	for command, says := range map[string]string{
+		"/nowhere/ssh":     "/nowhere/ssh",
+		"sh -c 'exit 127'": "exited with code 127", // it prints nothing
+	} {
+		conn, err := Dial(t.Context(), Host{Name: "bms2"}, Options{Command: command,
+			Timing: Timing{Grace: time.Minute}}) // Explain waits that long for the exit code
+		require.NoError(t, err)
+		defer conn.Close()
+		r, _, err := conn.OpenSubsystem("sftp")
+		require.NoError(t, err, "the shell starts")
+		_, err = io.ReadAll(r)
+		require.NoError(t, err)
+		err = conn.Explain(t.Context(), &LineError{Err: ErrClosed})
+		require.ErrorContains(t, err, "--ssh-command cannot be run")
+		require.ErrorContains(t, err, says)
+	}
 }

@@ -51,10 +51,10 @@ func loadConfig(home, system string, log *slog.Logger) (*config, error) {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil && name == own:
-			return nil, unconnected("%s cannot be understood", name).Because(err).
+			return nil, unconnected("%s cannot be parsed", name).Because(err).
 				Remedy("Match supports host and all only: use Host, or connect with --ssh-command ssh")
 		case err != nil:
-			log.Warn("a file of ssh's configuration is ignored: it cannot be understood; use --ssh-command ssh",
+			log.Warn("a file of ssh's configuration is ignored: it cannot be parsed; use --ssh-command ssh",
 				"file", name, "err", err)
 		default:
 			c.files = append(c.files, f)
@@ -87,8 +87,8 @@ func (c *config) host(h Host) (*hostConfig, error) {
 		r.user = cmp.Or(get("User"), userName())
 	}
 	if r.user == "" {
-		return nil, fault.New(fault.Usage, "no user is named for %s, and this process has none", h.Name).
-			Keeping("nothing was connected").Remedy("name it: sftp://user@%s/...", h.Name)
+		return nil, fault.New(fault.Usage, "no user is given for %s, and this process has no user name", h.Name).
+			Keeping("no connection was made").Remedy("give the user in the URL: sftp://user@%s/...", h.Name)
 	}
 	r.name = strings.ToLower(r.name)
 	r.keyName = net.JoinHostPort(r.name, r.port)
@@ -115,7 +115,7 @@ func (c *config) paths(h Host, r *hostConfig) error {
 			p, err := c.expand(n, h, r, key != "GlobalKnownHostsFile")
 			if err != nil {
 				errs = append(errs, unconnected("%s of %s in ssh's configuration", key, h.Name).Because(err).
-					Remedy("write the path out, or use --ssh-command ssh"))
+					Remedy("write the path without variables, or use --ssh-command ssh"))
 				continue
 			}
 			if !slices.Contains(paths, p) {
@@ -159,7 +159,7 @@ func (c *config) jumps(h Host, r *hostConfig) error {
 		j, err := parseHost(strings.TrimSpace(s))
 		if err != nil {
 			return unconnected("ProxyJump %q of %s in ssh's configuration", v, h.Name).Because(err).
-				Remedy("write it as user@host:port, with commas between several")
+				Remedy("write it as user@host:port, with commas between several hosts")
 		}
 		r.jumps = append(r.jumps, j)
 	}

@@ -45,7 +45,7 @@ const includedKey = "IncludedByZodbrepl"
 
 func (r *configReader) read(name string, depth int) (*configFile, error) {
 	if depth > maxIncludes {
-		return nil, fmt.Errorf("%s: Include reaches a depth of more than %d files", name, maxIncludes)
+		return nil, fmt.Errorf("%s: Include is nested more than %d files deep", name, maxIncludes)
 	}
 	b, err := os.ReadFile(name)
 	if err != nil {

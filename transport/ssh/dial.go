@@ -140,7 +140,7 @@ func (l *link) KeepAlive(ctx context.Context, dead func(error)) {
 			}()
 		}
 		if time.Since(time.Unix(0, l.conn.received.Load())) > 2*l.alive {
-			dead(fmt.Errorf("no answer to a keep-alive within %s", l.alive))
+			dead(fmt.Errorf("a keep-alive timed out after %s", l.alive))
 			return
 		}
 	}
@@ -170,7 +170,7 @@ func (d *dialer) through(ctx context.Context, below *link, h Host, depth int) (l
 		}
 	}()
 	if depth > maxJumps {
-		return nil, unconnected("the way to %s has more than %d jumps, or is a circle", h, maxJumps).
+		return nil, unconnected("the route to %s has more than %d jump hosts, or a loop", h, maxJumps).
 			Remedy("check ProxyJump in ~/.ssh/config")
 	}
 	host, err := d.config.host(h)
@@ -225,7 +225,7 @@ func (d *dialer) handshake(ctx context.Context, below *link, host *hostConfig) (
 	case keys.refused != nil:
 		return nil, keys.refused
 	case !timely:
-		err = fmt.Errorf("%s: no answer to the SSH handshake within %s", addr, d.Timing.Handshake)
+		err = fmt.Errorf("%s: the SSH handshake timed out after %s", addr, d.Timing.Handshake)
 		return nil, &LineError{Err: err}
 	}
 	return nil, explainHandshake(err, host, addr, id)
@@ -253,11 +253,11 @@ func (d *dialer) tcp(ctx context.Context, below *link, addr string) (net.Conn, e
 		return nil, unsent("host %s is not known", dns.Name).Because(dns).
 			Remedy("check the name, or give it a HostName in ~/.ssh/config")
 	case errors.As(err, &refused) && refused.Reason != ssh.ConnectionFailed:
-		return nil, unsent("the jump host does not let us through to %s", addr).Because(err).
-			Remedy("allow it there: AllowTcpForwarding and PermitOpen in sshd_config, no restrict without " +
-				"port-forwarding in authorized_keys")
+		return nil, unsent("the jump host refuses to forward the connection to %s", addr).Because(err).
+			Remedy("allow forwarding on the jump host: see AllowTcpForwarding and PermitOpen in sshd_config; " +
+				"in authorized_keys, restrict needs port-forwarding")
 	case errors.Is(err, context.DeadlineExceeded):
-		err = fmt.Errorf("no answer within %s", d.Timing.Dial)
+		err = fmt.Errorf("timed out after %s", d.Timing.Dial)
 	}
 	return nil, &LineError{Err: fmt.Errorf("%s: %w", addr, Plain(err))}
 }
@@ -268,9 +268,10 @@ func explainHandshake(err error, host *hostConfig, addr string, id *identity) er
 	switch text := err.Error(); {
 	case strings.Contains(text, "unable to authenticate") ||
 		strings.Contains(text, "Too many authentication failures"):
-		return unsent("%s does not let %s in: no usable key", addr, host.user).Because(id.report()).
-			Remedy("put the public key into ~%s/.ssh/authorized_keys there, or name the right one with IdentityFile "+
-				"in ~/.ssh/config; passwords are not used. The log of sshd there says more", host.user)
+		return unsent("%s refuses the login of %s: no usable key", addr, host.user).Because(id.report()).
+			Remedy("if the host does not have the public key: add it to ~%s/.ssh/authorized_keys there\n"+
+				"if the right key was not offered: set IdentityFile in ~/.ssh/config (passwords are not used)\n"+
+				"otherwise: read the log of sshd on that host", host.user)
 	case errors.As(err, &kinds):
 		return unsent("%s has no SSH algorithm in common with zodbrepl", addr).Because(err).
 			Remedy("update the SSH server there, or use --ssh-command ssh")

@@ -38,7 +38,7 @@ var ErrClosed = errors.New("the connection was closed")
 
 // unconnected is a refusal before anything was sent to the host, such as one of the configuration.
 func unconnected(format string, args ...any) *fault.Error {
-	return fault.New(nil, format, args...).Keeping("nothing was connected")
+	return fault.New(nil, format, args...).Keeping("no connection was made")
 }
 
 // unsent is a refusal by either side while the connection was made.
@@ -48,11 +48,11 @@ func unsent(format string, args ...any) *fault.Error {
 
 // badCommand is Options.Command when it cannot be started. It may hold a password, so it is not shown.
 func badCommand(cause error) error {
-	return unsent("--ssh-command cannot be run").Because(cause).Remedy("check it in a shell")
+	return unsent("--ssh-command cannot be run").Because(cause).Remedy("try that command in a shell")
 }
 
 // noSubsystem is a host that lets the user in and refuses the subsystem.
 func noSubsystem(host, name string) error {
-	return unsent("%s lets us in but has no subsystem %s", host, name).
+	return unsent("%s accepts the login but has no subsystem %s", host, name).
 		Remedy("sshd_config there needs a line for it, such as: Subsystem sftp internal-sftp")
 }

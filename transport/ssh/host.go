@@ -36,7 +36,7 @@ func parseHost(s string) (Host, error) {
 	}
 	h.Name = strings.Trim(h.Name, "[]")
 	if !ValidName(h.Name) {
-		return h, fmt.Errorf("%q is no host", s)
+		return h, fmt.Errorf("%q is not a valid host", s)
 	}
 	return h, nil
 }

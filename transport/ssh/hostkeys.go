@@ -47,7 +47,7 @@ func newHostKeys(host *hostConfig, accept bool, log *slog.Logger) (*hostKeys, er
 
 func (k *hostKeys) unreadable(err error) error {
 	return unconnected("the known host keys cannot be read").Because(err).
-		Remedy("repair that file or the right to read it; ssh-keygen -lf FILE lists its keys")
+		Remedy("repair that file or its permissions; ssh-keygen -lf FILE lists its keys")
 }
 
 // algorithms returns the kinds of keys to ask the host for. The kinds of its known keys come first, so that a host
@@ -105,7 +105,8 @@ func (k *hostKeys) verdict(key ssh.PublicKey) error {
 				"known_hosts")
 	case !errors.As(err, &unknown):
 		return unsent("host certificate of %s is not valid: %s", k.host.keyName, fingerprint(key)).Because(err).
-			Remedy("check its end and its names, on that host: ssh-keygen -Lf /etc/ssh/ssh_host_*-cert.pub")
+			Remedy("check the expiry date and the host names of the certificate, on that host: " +
+				"ssh-keygen -Lf /etc/ssh/ssh_host_*-cert.pub")
 	}
 	if known := k.known(); len(known) > 0 {
 		return k.changed(key, known)
@@ -114,13 +115,13 @@ func (k *hostKeys) verdict(key ssh.PublicKey) error {
 		return nil
 	}
 	if !k.accept {
-		return unsent("host key of %s is not known: it shows %s", k.host.keyName, fingerprint(key)).
-			Remedy("compare, on that host: ssh-keygen -lf /etc/ssh/ssh_host_%s_key.pub. If it is the same, run this "+
-				"once with --accept-new-host-key", shortType(key))
+		return unsent("host key of %s is not known: the host presents %s", k.host.keyName, fingerprint(key)).
+			Remedy("compare the fingerprint, on that host: ssh-keygen -lf /etc/ssh/ssh_host_%s_key.pub\n"+
+				"if it is the same: run the command once with --accept-new-host-key", shortType(key))
 	}
 	if err := k.add(key); err != nil {
 		return unsent("host key of %s cannot be written into %s", k.host.keyName, k.file()).Because(err).
-			Remedy("give this user the right to write there, or name a file with UserKnownHostsFile")
+			Remedy("give this user permission to write that file, or set another one with UserKnownHostsFile")
 	}
 	k.log.Warn("a host key that was not known is accepted from now on", "host", k.host.keyName,
 		"key", fingerprint(key), "file", k.file())
@@ -151,10 +152,11 @@ func (k *hostKeys) changed(key ssh.PublicKey, known []knownhosts.PublicKey) erro
 		want = append(want, fingerprint(w.PublicKey))
 	}
 	name := knownhosts.Normalize(k.host.keyName)
-	return unsent("HOST KEY OF %s HAS CHANGED: it shows %s, known is %s", k.host.keyName, fingerprint(key),
+	return unsent("HOST KEY OF %s HAS CHANGED: the host presents %s, expected %s", k.host.keyName, fingerprint(key),
 		strings.Join(want, " or ")).
-		Remedy("another host may have answered. Compare, on that host: ssh-keygen -lf /etc/ssh/ssh_host_%s_key.pub. "+
-			"Only if the host was installed anew: ssh-keygen -R '%s' -f %s, then run this once with "+
+		Remedy("another host may have answered; compare the fingerprint, on that host: "+
+			"ssh-keygen -lf /etc/ssh/ssh_host_%s_key.pub\n"+
+			"only if the host was reinstalled: ssh-keygen -R '%s' -f %s, then run the command once with "+
 			"--accept-new-host-key", shortType(key), name, k.file())
 }
 

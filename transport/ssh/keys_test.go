@@ -279,7 +279,7 @@ func TestKeysOfTheUser(t *testing.T) {
 			[]string{"no usable key", "id_ed25519 is encrypted and not in the agent", "ssh-add"}},
 		{"a file that holds no key",
 			func(h *sshtest.Home) { h.Write("id_ed25519", "nonsense") }, nil,
-			[]string{"id_ed25519 holds no usable key"}},
+			[]string{"id_ed25519 contains no usable key"}},
 		{"a public key that the agent does not have", func(h *sshtest.Home) {
 			h.Write("id_ed25519.pub", good.Public())
 			h.Write("config", "IdentityFile ~/.ssh/id_ed25519.pub\n")
@@ -319,7 +319,7 @@ func TestAnAgentThatIsGoneIsIgnored(t *testing.T) {
 	require.NoError(t, reach(t, h, ssh.Options{}))
 	require.NoError(t, os.Remove(home.Path("id_ed25519")))
 	require.NoError(t, os.Remove(home.Path("id_ed25519.pub")))
-	refused(t, reach(t, h, ssh.Options{}), "the agent does not answer")
+	refused(t, reach(t, h, ssh.Options{}), "cannot get the keys from the agent")
 }
 
 func TestJumpHosts(t *testing.T) {
@@ -342,7 +342,7 @@ func TestJumpHosts(t *testing.T) {
 		}, nil},
 		{"a jump host that does not forward", func(h *server, home *sshtest.Home, jump *server) string {
 			return "ProxyJump " + sshtest.User + "@" + h.Addr
-		}, []string{"jump host does not let us through", "AllowTcpForwarding"}},
+		}, []string{"jump host refuses to forward", "AllowTcpForwarding"}},
 		{"a jump host that is not known", func(h *server, home *sshtest.Home, jump *server) string {
 			home.Write("known_hosts", sshtest.KnownLine(h.Addr, h.HostKeys[0].PublicKey()))
 			return "ProxyJump " + sshtest.User + "@" + jump.Addr
@@ -384,5 +384,5 @@ func TestASubsystemThatTheServerLacksIsNamed(t *testing.T) {
 	require.NoError(t, err)
 	defer conn.Close()
 	_, _, err = conn.OpenSubsystem("nothing")
-	refused(t, err, "127.0.0.1 lets us in but has no subsystem nothing", "sshd_config there needs")
+	refused(t, err, "127.0.0.1 accepts the login but has no subsystem nothing", "sshd_config there needs")
 }
