@@ -284,7 +284,7 @@ func refusal(name Name, b []byte) error {
 	}
 	if json.Unmarshal(b, &version) == nil && version.Format > Format {
 		return fault.New(fault.Corrupt, "%s: an entry of format %d, this program knows %d", name.Path(),
-			version.Format, Format).Remedy("use the zodbrepl that wrote it, or a newer one")
+			version.Format, Format).Remedy("use the version of zodbrepl that wrote the entry, or a newer one")
 	}
 	var e Entry
 	err := strictjson.Decode(b, &e)
@@ -297,13 +297,13 @@ func refusal(name Name, b []byte) error {
 	case e.Name != name:
 		return corrupt(name, fmt.Errorf("it says that it is %s", e.Name))
 	}
-	return corrupt(name, errors.New("not in the one encoding of an entry"))
+	return corrupt(name, errors.New("not in the canonical encoding"))
 }
 
 // corrupt is an entry that cannot be what was written.
 func corrupt(name Name, err error) error {
 	return fault.New(fault.Corrupt, "%s", name.Path()).Because(fmt.Errorf("not an entry: %w", err)).
-		Remedy("bring the entry again from another copy of the repository; never change one by hand")
+		Remedy("restore the entry from another copy of the repository; never edit an entry by hand")
 }
 
 // Printable returns s with an escape in place of each byte that an entry's strings must not have, cut to the length

@@ -38,7 +38,7 @@ func (e *Entry) Validate() error {
 func (e *Entry) validatePrevious() error {
 	if e.Kind == Begin {
 		if e.Previous != nil || e.Name != (Name{1, 0}) {
-			return fmt.Errorf("a begin is number 0 of epoch 1 and follows nothing")
+			return fmt.Errorf("a begin entry must be number 0 of epoch 1 and have no previous entry")
 		}
 		return nil
 	}
@@ -50,7 +50,7 @@ func (e *Entry) validatePrevious() error {
 	}
 	p := e.Previous.Name
 	if (e.Kind == Promoted) != (e.Number == 0) {
-		return fmt.Errorf("number %d: a promoted entry, and only one, has number 0", e.Number)
+		return fmt.Errorf("number %d: a promoted entry must have number 0, and no other entry may", e.Number)
 	}
 	if e.Kind == Promoted && (p.Epoch >= e.Epoch || e.Epoch-p.Epoch > MaxLeap) {
 		return fmt.Errorf("epoch %d after epoch %d", e.Epoch, p.Epoch)
@@ -66,13 +66,13 @@ func (e *Entry) validateParts() error {
 	case !e.Kind.known():
 		return fmt.Errorf("kind %.40q is not known", string(e.Kind))
 	case (e.Data != nil) != wants.Increment():
-		return errors.New("data: a full or a delta has it, and no other entry")
+		return errors.New("data: required in a full backup or a delta, not allowed in other entries")
 	case (e.Offer != nil) != (wants == Offered):
-		return errors.New("offer: an offer has it, and no other entry")
+		return errors.New("offer: required in an offer, not allowed in other entries")
 	case (e.Promotion != nil) != (wants.Closes() || wants == Promoted):
-		return errors.New("promotion: a taken, closed or promoted entry has it, and no other")
+		return errors.New("promotion: required in a taken, closed or promoted entry, not allowed in other entries")
 	case e.Adopted && !wants.Increment():
-		return errors.New("adopted: only a full or a delta is")
+		return errors.New("adopted: only allowed in a full backup or a delta")
 	}
 	switch {
 	case e.Data != nil:
@@ -110,17 +110,18 @@ func (d *Data) validate(e *Entry) error {
 	empty := none && e.Kind == Delta && d.Empty()
 	switch {
 	case e.Kind == Full && (d.Start != 0 || d.Chain != e.Name):
-		return fmt.Errorf("a full starts at 0 and begins its chain; this one starts at %d, in chain %s", d.Start,
+		return fmt.Errorf("a full backup starts at 0 and begins its chain; this one starts at %d, in chain %s",
+			d.Start,
 			d.Chain)
 	case e.Kind == Delta && d.Reason != "":
-		return errors.New("reason: only a full has one")
+		return errors.New("reason: only allowed in a full backup")
 	case e.Kind == Delta && (d.Start < filestorage.MagicSize || d.Chain.Compare(e.Name) >= 0 || none && !empty):
 		return fmt.Errorf("a delta continues a chain with transactions; this one has %d, starts at %d, in chain %s",
 			d.Transactions, d.Start, d.Chain)
 	case empty && d.Blobs == nil && !e.Adopted:
-		return errors.New("a delta without transactions lists blobs or is adopted; this one tells nothing")
+		return errors.New("a delta without transactions must list blobs or be adopted")
 	case d.Position <= d.Start && !empty:
-		return fmt.Errorf("position %d does not lie after start %d", d.Position, d.Start)
+		return fmt.Errorf("position %d is not after start %d", d.Position, d.Start)
 	case d.Transactions < 0 || d.Transactions > d.Position || none != (d.FirstTID == 0) ||
 		!empty && none != (d.LastTID == 0):
 		return fmt.Errorf("%d transactions from %s to %s", d.Transactions, d.FirstTID, d.LastTID)
@@ -192,7 +193,7 @@ func (p *Promotion) validate(e *Entry) error {
 	}
 	if e.Kind != Promoted {
 		if p.Boundary != nil || p.Drained || p.NewestStamp != "" || len(p.Led) > 0 {
-			return fmt.Errorf("a %s entry only names the promotion", e.Kind)
+			return fmt.Errorf("a %s entry may contain only the id of the promotion", e.Kind)
 		}
 		return nil
 	}
@@ -217,7 +218,7 @@ func (p *Promotion) validate(e *Entry) error {
 func (b Boundary) Validate() error {
 	switch {
 	case b.Position < filestorage.MagicSize || b.Position > maxBytes:
-		return fmt.Errorf("position %d is no commit boundary of a Data.fs", b.Position)
+		return fmt.Errorf("position %d is not a commit boundary of a Data.fs", b.Position)
 	case b.EndHash == (Hash{}):
 		return errors.New("no end hash")
 	}

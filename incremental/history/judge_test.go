@@ -206,6 +206,7 @@ func TestTheJudgeAnswersEveryView(t *testing.T) {
 		for q := Backup; q <= Rejoin; q++ {
 			d := Judge(q, v)
 			require.Contains(t, sentences, d.Rule)
+			requireNoEmptyField(t, d)
 			if v.Log.Known {
 				continue
 			}

@@ -103,7 +103,8 @@ func (l *Log) accept(r Record, err error) (Record, error) {
 		l.lineage = r.Lineage
 	}
 	if r.Lineage != l.lineage {
-		return Record{}, fault.New(fault.Diverged, "%s/%s: of lineage %s, while the log is of %s", l.place,
+		return Record{}, fault.New(fault.Diverged, "%s/%s: the entry has lineage %s, but the log has lineage %s",
+			l.place,
 			r.Name.Path(), r.Lineage, l.lineage).
 			Remedy("two databases write into one repository: give one of them another directory")
 	}
@@ -126,7 +127,7 @@ func (l *Log) keep(r Record) error {
 	if l.kept > maxKept {
 		return fault.New(fault.Corrupt, "%s/%s: the entries before it have more than %d MiB of promotions and texts",
 			l.place, r.Name.Path(), maxKept>>20).
-			Remedy("no site writes such a log: take another copy of the repository")
+			Remedy("use another copy of the repository: zodbrepl does not write such a log in normal operation")
 	}
 	if r.Number == 0 {
 		l.kept += len(r.Bytes)
@@ -179,7 +180,8 @@ func (l *Log) Append(ctx context.Context, e *Entry) (there Record, won bool, err
 		return there, err == nil && bytes.Equal(there.Bytes, b), err
 	}
 	return Record{}, false, fault.New(nil, "%s/%s: it is not known whether the entry exists", l.place, e.Name.Path()).
-		Because(err).Remedy("run the same command again: it finds out")
+		Because(err).Remedy("try again (a service retries by itself): the next attempt checks whether the " +
+		"entry was created")
 }
 
 // newestChain returns the full that the newest increment of a head's timeline continues, zero when it is not in this

@@ -37,7 +37,7 @@ type Name struct {
 func ParseName(s string) (Name, error) {
 	epoch, number, ok := strings.Cut(s, "-")
 	if !ok || len(epoch) != epochDigits || len(number) != numberDigits || !digits(epoch) || !digits(number) {
-		return Name{}, fmt.Errorf("%.80q is no name of an entry (00001-0000000042)", s)
+		return Name{}, fmt.Errorf("%.80q is not an entry name such as 00001-0000000042", s)
 	}
 	e, _ := strconv.Atoi(epoch) // digits, and too few to overflow
 	n, _ := strconv.ParseInt(number, 10, 64)

@@ -189,9 +189,9 @@ func (l *Log) follows(before, r Record) error {
 	if r.Previous.SHA256 == before.SHA256 {
 		return nil
 	}
-	return fault.New(fault.Corrupt, "%s/%s: it does not follow the %s that is there", l.place, r.Name.Path(),
+	return fault.New(fault.Corrupt, "%s/%s: it does not follow the entry %s of this log", l.place, r.Name.Path(),
 		before.Name).
-		Remedy("zodbrepl verify names the entries that do not belong together")
+		Remedy("zodbrepl verify lists the entries that do not belong together")
 }
 
 // moveTo makes another entry the head of the epoch.

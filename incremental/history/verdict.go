@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -99,7 +100,14 @@ type Verdict struct {
 type writers struct{ host, path, ownHost, ownPath string }
 
 func (w writers) Error() string {
-	return fmt.Sprintf("its last entry is of %s on %s, and this is %s on %s", w.path, w.host, w.ownPath, w.ownHost)
+	if w.path == "" || w.host == "" {
+		return "the last entry is from another node"
+	}
+	text := fmt.Sprintf("the last entry is from %s on %s", w.path, w.host)
+	if w.ownPath == "" || w.ownHost == "" { // a node that has neither a state nor an entry in the log
+		return text
+	}
+	return fmt.Sprintf("%s, and this node is %s on %s", text, w.ownPath, w.ownHost)
 }
 
 // sentence is the one text of a rule. {place}, {entry}, {host} and {epoch} are replaced.
@@ -110,7 +118,7 @@ type sentence struct {
 	next       advice
 }
 
-// advice is the next step of a rule: a format with a %s for each command.
+// advice is the next step of a rule: a format with a %s for each command, and a line for each alternative.
 type advice struct {
 	format   string
 	commands []fault.Command
@@ -119,119 +127,137 @@ type advice struct {
 func advise(format string, commands ...fault.Command) advice { return advice{format, commands} }
 
 var sentences = map[Rule]sentence{
-	MayBegin:     {what: "a new history begins in {place}"},
-	MayPublish:   {what: "{entry} is the next entry in {place}"},
-	RecordOwn:    {what: "{entry} in {place} is this host's own, published by a run that died"},
-	MustClose:    {what: "{entry} closes epoch {epoch} in {place}"},
-	MustPromote:  {what: "{entry} begins epoch {epoch} in {place}"},
-	MustSend:     {what: "{entry} is the next entry that {place} lacks"},
-	NothingNew:   {what: "{place} has everything"},
-	TargetAhead:  {what: "{place} has all entries of this repository, and later ones"},
-	Outcome:      {what: "{entry} in {place} decides the offer"},
-	Current:      {what: "Data.fs has everything that {place} has"},
-	Waiting:      {what: "there is no entry yet"},
-	Behind:       {what: "{entry} is the next entry to apply from {place}"},
-	BehindByFull: {what: "the full {entry} is the next entry to apply from {place}: it lacks those before"},
-	MayTake:      {what: "the master offers its role with the entry before {entry} in {place}"},
-	Assumed:      {what: "this host began epoch {epoch} in {place}"},
+	MayBegin:    {what: "a new history begins in {place}"},
+	MayPublish:  {what: "{entry} is the next entry in {place}"},
+	RecordOwn:   {what: "{entry} in {place} was published by an interrupted run on this host"},
+	MustClose:   {what: "{entry} closes epoch {epoch} in {place}"},
+	MustPromote: {what: "{entry} begins epoch {epoch} in {place}"},
+	MustSend:    {what: "{entry} is the next entry to ship to {place}"},
+	NothingNew:  {what: "{place} has everything"},
+	TargetAhead: {what: "{place} has all entries of this repository, and later ones"},
+	Outcome:     {what: "{entry} in {place} decides the offer"},
+	Current:     {what: "Data.fs has everything that {place} has"},
+	Waiting:     {what: "there is no entry yet"},
+	Behind:      {what: "{entry} is the next entry to apply from {place}"},
+	BehindByFull: {
+		what: "the full backup {entry} is the next entry to apply from {place}: earlier entries are missing"},
+	MayTake: {what: "the master offers its role with the entry before {entry} in {place}"},
+	Assumed: {what: "this host began epoch {epoch} in {place}"},
 	Blind: {what: "this host becomes the master without its repository {place}: the old master cannot be notified yet",
-		next: advise("stop the old master's server; the next backup or ship that reaches a repository delivers the " +
-			"promotion")},
+		next: advise("stop the old master's ZEO server; the next backup or ship that reaches a repository delivers " +
+			"the promotion")},
 	MayOffer: {what: "{host} accepts the role and has everything"},
-	HandedOver: {what: "{host} has taken the role with {entry} in {place}",
-		next: advise("start zodbrepl watch on this host; if {host} is lost before it begins the next epoch: %s",
+	HandedOver: {what: "{host} has taken over as master with {entry} in {place}",
+		next: advise("start zodbrepl watch on this host\n"+
+			"if {host} is lost before it begins the next epoch: %s",
 			fault.Run("promote"))},
-	MustRejoin:  {what: "Data.fs is cut back to what it has in common with {place}"},
-	NothingToDo: {what: "Data.fs has nothing that {place} lacks", next: advise("start zodbrepl watch on this host")},
+	MustRejoin: {what: "Data.fs is truncated to the part that it has in common with {place}"},
+	NothingToDo: {what: "Data.fs has nothing that is missing from {place}",
+		next: advise("start zodbrepl watch on this host")},
 	Unreadable: {fails: true, what: "the log of {place} cannot be read: it is not known who the master is",
-		kept: "nothing was written there", next: advise("make the place readable, then run the same command again")},
+		kept: "nothing was written there",
+		next: advise("check the mount, the connection and the permissions of {place}")},
 	StateUnknown: {fails: true, what: "the state of this node cannot be read: its role is not known",
-		kept: "nothing was written", next: advise("restore the state file, or let the node rejoin: %s",
+		kept: "nothing was written", next: advise("if you have a copy of the state file, restore it\n"+
+			"otherwise let the node rejoin: %s",
 			fault.Run("rejoin"))},
 	Foreign: {kind: fault.Diverged, what: "{place} holds the history of another database",
-		kept: "nothing was written there", next: advise("name the right repository, or an empty directory; " +
-			"a standby that is to follow it begins anew, without its Data.fs and state file")},
+		kept: "nothing was written there",
+		next: advise("if this is the wrong repository, specify the right one or an empty directory\n" +
+			"if a standby is to follow the other database, move the standby's Data.fs and state file away first")},
 	TwoHistories: {kind: fault.Diverged,
-		what: "{place} holds another history: its {entry} is not the one that this host has; {host} wrote it",
+		what: "{place} holds another history: its {entry}, written by {host}, is not the entry that this host has",
 		kept: "nothing was written there, and nothing was applied",
-		next: advise("decide which of the two hosts stays the master (zodbrepl diff compares them); on the other: "+
-			"zodbrepl rejoin --yield-promotion; a repository of the other is begun anew: %s",
+		next: advise("decide which of the two hosts stays the master (zodbrepl diff compares them)\n"+
+			"then, on the other host, which gives up its promotion: zodbrepl rejoin --yield-promotion\n"+
+			"if a target holds the other host's history, quarantine that history and ship again: %s",
 			fault.Run("ship", "--anew"))},
 	WentBack: {kind: fault.Diverged,
-		what: "{place} holds another history of this master, with {entry}: this host went back to an older moment, " +
-			"or only its repository did, or it is a copy of the master",
+		what: "{place} holds another history of this master, with {entry}: this host, or only its repository, went " +
+			"back to an older state, or this host is a copy of the master",
 		kept: "nothing was written there",
-		next: advise("if it is a copy, stop its jobs; if only the repository went back, fill it again: %s; "+
-			"else, to keep what is there: zodbrepl promote on a standby that has it, then zodbrepl rejoin here; "+
-			"to keep what this host has: %s",
+		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
+			"if only the repository went back, refill it from the target: %s\n"+
+			"if this host went back, to keep the target's history: zodbrepl promote on a standby that has that "+
+			"history, then zodbrepl rejoin here\n"+
+			"to keep this host's history instead, and quarantine the target's: %s",
 			fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"), fault.Run("ship", "--anew"))},
 	Outdated: {kind: fault.Diverged,
 		what: "{place} holds a stale history: its {entry} is not the one that led to the last promotion",
 		kept: "nothing was written there, and nothing was applied",
-		next: advise("begin it anew from a repository that has this promotion: %s; "+
-			"or name an empty directory in its place",
+		next: advise("to leave {place} as it is, specify an empty directory instead\n"+
+			"to quarantine the stale history and refill {place} from a repository that has the promotion: %s",
 			fault.Run("ship", "-r", "REPOSITORY", "--all", "--anew", "--to", "{place}"))},
 	StaleOrigin: {kind: fault.Diverged,
 		what: "the repository holds a stale history: its {entry} is not the one that led to the last promotion, " +
 			"which {place} has",
 		kept: "nothing was written there",
-		next: advise("if another host is the master, stop the server on this one, then: %s; "+
-			"begin the repository anew from there: %s",
+		next: advise("if another host is the master, stop the ZEO server on this host, then: %s\n"+
+			"in any case, quarantine the stale history and refill the repository from {place}: %s",
 			fault.Run("rejoin"), fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"))},
 	Parted: {kind: fault.Diverged,
 		what: "{place} holds another history: its {entry} is not the one that this node has applied; the master " +
-			"went back to an older moment, or the history there was begun anew",
+			"went back to an older state, or the history there was started anew",
 		kept: "nothing was applied",
-		next: advise("zodbrepl rejoin saves and lists what only this node has (zodbrepl diff compares them before)")},
+		next: advise("run zodbrepl rejoin, which saves and lists the transactions that only this node has (to " +
+			"compare the histories first: zodbrepl diff)")},
 	OtherWriter: {kind: fault.Refused,
-		what: "{host} writes epoch {epoch} in {place}, and this is another host or path", kept: "nothing was written",
-		next: advise("if this host was moved or renamed, say so once: %s; if it is a copy of the "+
-			"master, stop its jobs", fault.Run("backup", "--adopt"))},
+		what: "{host} writes epoch {epoch} in {place}, and this node has another host name or Data.fs path",
+		kept: "nothing was written",
+		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
+			"if this host was renamed or Data.fs was moved, run once: %s", fault.Run("backup", "--adopt"))},
 	Superseded: {kind: fault.Refused,
-		what: "{host} was promoted: epoch {epoch} has begun in {place}, and this host is the master no more",
+		what: "{host} was promoted: epoch {epoch} has begun in {place}, and this host is no longer the master",
 		kept: "nothing was written for the old epoch there",
-		next: advise("stop the server on this host; then: %s, which saves and lists what only this host has",
+		next: advise("stop the ZEO server on this host, then rejoin, which saves and lists the transactions that "+
+			"only this host has: %s",
 			fault.Run("rejoin"))},
 	NoMaster: {kind: fault.Refused,
 		what: "nobody is the master: epoch {epoch} was closed in {place} by {host} and the next one has not begun",
 		kept: "nothing was written",
-		next: advise("run zodbrepl promote on the host that is to be the master; " +
-			"the one that closed it continues there")},
-	OfferOpen: {kind: fault.Refused, what: "the role is offered with {entry} in {place}, and this is not decided",
-		kept: "nothing was written", next: advise("zodbrepl handover waits for the outcome or withdraws the offer; "+
-			"if {place} is lost for good: %s", fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
+		next: advise("run zodbrepl promote on the host that is to be the master; on {host}, this continues the " +
+			"unfinished promotion")},
+	OfferOpen: {kind: fault.Refused, what: "a handover is pending: the role is offered with {entry} in {place}",
+		kept: "nothing was written",
+		next: advise("run zodbrepl handover, which waits for the outcome or withdraws the offer\n"+
+			"if {place} is permanently lost: %s", fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
 	IsStandby: {kind: fault.Refused, what: "this host is a standby: only a master is backed up or hands over",
 		kept: "nothing was written",
-		next: advise("do it on the master; if that is lost: zodbrepl promote on this host")},
+		next: advise("run this command on the master\n" +
+			"if the master is lost: zodbrepl promote on this host")},
 	IsMaster: {kind: fault.Refused, what: "this host is the master of epoch {epoch} already",
 		kept: "nothing was changed",
-		next: advise("zodbrepl status shows the site; if another host was promoted, name a " +
-			"repository that has the promotion: --from REPOSITORY")},
-	StaleSource: {kind: fault.Gap, what: "{place} ends at {entry}, before what this node has",
+		next: advise("zodbrepl status shows the roles of the hosts\n" +
+			"if another host was promoted, specify a repository that has the promotion: --from REPOSITORY")},
+	StaleSource: {kind: fault.Gap, what: "{place} ends at {entry}, but this node has later entries",
 		kept: "Data.fs is unchanged",
-		next: advise("ship to that repository from one that has more, or name another source; "+
-			"if its history was begun anew: %s", fault.Run("rejoin"))},
-	Emptied: {kind: fault.Gap, what: "{place} has no entry, though this node has followed one",
+		next: advise("if another repository has the later entries, ship from it to {place}, or use it as the source\n"+
+			"if the history in {place} was started anew: %s", fault.Run("rejoin"))},
+	Emptied: {kind: fault.Gap, what: "{place} has no entry, but this node already has a history",
 		kept: "Data.fs is unchanged",
-		next: advise("check that it is mounted; if it is lost, run zodbrepl backup on the master")},
+		next: advise("check that {place} is mounted\n" +
+			"if the repository is lost, run zodbrepl backup on the master")},
 	NotBegun: {kind: fault.Gap, what: "{place} has no entry: it is not known who the master is",
 		kept: "Data.fs is unchanged",
-		next: advise("check that it is mounted; if there was no backup yet, make the first one on the master: " +
-			"zodbrepl backup")},
+		next: advise("check that {place} is mounted\n" +
+			"if there was no backup yet, make the first one on the master: zodbrepl backup")},
 	RolledBack: {kind: fault.Gap,
 		what: "{place} ends at {entry}, though this host has published later entries there: files were lost",
-		kept: "nothing was written", next: advise("bring the missing entries back from a target: %s",
+		kept: "nothing was written", next: advise("copy the missing entries back from a target: %s",
 			fault.Run("ship", "-r", "TARGET", "--all", "--to", "{place}"))},
 	Gap: {kind: fault.Gap,
-		what: "{place} lacks the entry behind the one that this node has, and no full leads past it",
-		kept: "Data.fs is unchanged", next: advise("ship the missing entries again, or make a full: %s",
+		what: "{place} is missing the next entry that this node needs, and has no later full backup",
+		kept: "Data.fs is unchanged", next: advise("if another repository has the missing entries, ship them again\n"+
+			"otherwise make a full backup on the master: %s",
 			fault.Run("backup", "--full"))},
 	Diverged: {kind: fault.Diverged,
 		what: "this node has entries beyond {entry}, where epoch {epoch} ended in {place}: they are stale",
-		kept: "Data.fs is unchanged", next: advise("zodbrepl rejoin saves and lists what only this node has")},
+		kept: "Data.fs is unchanged",
+		next: advise("run zodbrepl rejoin, which saves and lists the transactions that only this node has")},
 	LostRace: {kind: fault.Refused, what: "{host} was promoted first: epoch {epoch} has begun in {place}",
-		kept: "this node is a standby", next: advise("zodbrepl watch follows the new master")},
-	OfferGone: {what: "the offer was withdrawn, or decided otherwise", next: advise("zodbrepl watch follows {place}")},
+		kept: "this node is a standby", next: advise("start zodbrepl watch, which follows the new master")},
+	OfferGone: {what: "the offer was withdrawn, or decided otherwise",
+		next: advise("start zodbrepl watch, which follows {place}")},
 	NoSuccessor: {kind: fault.Refused, what: "no standby of {place} accepts the role and has everything",
 		kept: "this host is the master", next: advise("start zodbrepl watch --accept-handover on the successor")},
 	NotShipped: {kind: fault.Refused, what: "{place} ends at {entry}, which is not the last entry of this host",
@@ -239,9 +265,10 @@ var sentences = map[Rule]sentence{
 	NothingApplied: {kind: fault.Refused, what: "this node has applied nothing", kept: "nothing was changed",
 		next: advise("let watch catch up first, or recover a Data.fs")},
 	Incomparable: {kind: fault.Gap,
-		what: "{place} ends at {entry}, which this repository does not show: it may be another history",
+		what: "{place} ends at {entry}, which this repository cannot continue: the target may hold another history",
 		kept: "nothing was sent there",
-		next: advise("ship from a repository that has this entry, or begin anew: --anew")},
+		next: advise("if another repository has this entry, ship from that repository\n" +
+			"otherwise ship with --anew, which quarantines the contents of {place}")},
 }
 
 // OK reports whether the verdict is no failure.
@@ -273,14 +300,14 @@ func (v Verdict) NextStep() fault.Step {
 
 func (v Verdict) fill(s string) string { return strings.NewReplacer(v.values()...).Replace(s) }
 
-// values returns each placeholder of a sentence, followed by its value.
+// values returns each placeholder of a sentence, followed by its value. No value is empty.
 func (v Verdict) values() []string {
-	host := Printable(v.Host)
-	if host == "" {
-		host = "another host"
+	entry, epoch := v.Entry.String(), fmt.Sprint(v.Entry.Epoch)
+	if v.Entry.Epoch == 0 { // the log does not have the first entry of the epoch
+		entry, epoch = "(unknown entry)", "(unknown)"
 	}
-	return []string{"{place}", Printable(v.Place), "{entry}", v.Entry.String(), "{host}", host,
-		"{epoch}", fmt.Sprint(v.Entry.Epoch)}
+	return []string{"{place}", cmp.Or(Printable(v.Place), "the repository"), "{entry}", entry,
+		"{host}", cmp.Or(Printable(v.Host), "another host"), "{epoch}", epoch}
 }
 
 // Error returns the failure that the verdict is, nil when it is none.
@@ -293,4 +320,4 @@ func (v Verdict) Error() error {
 }
 
 // errNotSeen is the reason of an Unreadable log that nobody has looked at.
-var errNotSeen = errors.New("it was not looked at")
+var errNotSeen = errors.New("no attempt was made to read it")

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -12,11 +13,12 @@ import (
 func TestTheErrorOfAVerdictCarriesItsCommands(t *testing.T) {
 	complete := func(c fault.Command) fault.Command { return c.With("--storage", "main") }
 	for rule, want := range map[Rule]string{
-		Superseded: "stop the server on this host; then: zodbrepl rejoin --storage main, which saves and lists what " +
-			"only this host has",
-		Emptied: "check that it is mounted; if it is lost, run zodbrepl backup on the master",
-		RolledBack: "bring the missing entries back from a target: " +
-			"zodbrepl ship -r TARGET --all --to '/mnt/100% full' --storage main",
+		Superseded: "stop the ZEO server on this host, then rejoin, which saves and lists the transactions that " +
+			"only this host has: zodbrepl rejoin --storage main",
+		Emptied: "check that /mnt/100% full is mounted\n" +
+			"if the repository is lost, run zodbrepl backup on the master",
+		RolledBack: "copy the missing entries back from a target: zodbrepl ship -r TARGET --all --to '/mnt/100% " +
+			"full' --storage main",
 	} {
 		err := Verdict{Rule: rule, Place: "/mnt/100% full"}.Error()
 		require.Equal(t, want, fault.NextStep(err).Map(complete).String())
@@ -29,5 +31,39 @@ func TestEveryNextStepIsFilledIn(t *testing.T) {
 		require.NotContains(t, next, "%!", rule)
 		require.NotContains(t, next, "{", rule)
 		require.Equal(t, strings.Count(s.next.format, "%s"), len(s.next.commands), rule)
+	}
+}
+
+// emptyField matches what an empty value leaves in a line, and the name of the zero entry.
+var emptyField = regexp.MustCompile(`(?m)^ | $|  | [,:;)]|''|\b00000-0000000000\b|\bepoch 0\b`)
+
+func requireNoEmptyField(t require.TestingT, d Verdict) {
+	texts := []string{d.Text(), d.Next()}
+	if err := d.Error(); err != nil {
+		texts = append(texts, err.Error(), fault.Kept(err))
+	}
+	for _, text := range texts {
+		require.NotRegexp(t, emptyField, text, "%s", d.Rule)
+	}
+}
+
+func TestNoVerdictPrintsAnEmptyField(t *testing.T) {
+	for rule := range sentences {
+		requireNoEmptyField(t, Verdict{Rule: rule})
+	}
+}
+
+func TestAnotherWriterIsComparedWithWhatIsKnownOfThisNode(t *testing.T) {
+	head := Ref{Name{1, 5}, Hash{1}}
+	log := Sight{Place: "/repo", Known: true, Epochs: []Epoch{{Head: head, Kind: Delta, Host: "a", Path: "/d"}}}
+	for _, c := range []struct{ host, path, want string }{
+		{"b", "/e", "the last entry is from /d on a, and this node is /e on b"},
+		{"b", "", "the last entry is from /d on a"},
+		{"", "", "the last entry is from /d on a"},
+	} {
+		d := Judge(Backup, View{Node: Node{Role: Master, Host: c.host, Path: c.path}, Log: log})
+		require.Equal(t, OtherWriter, d.Rule)
+		require.EqualError(t, d.Err, c.want)
+		requireNoEmptyField(t, d)
 	}
 }

@@ -15,8 +15,8 @@ type Master struct {
 	Owns bool           // no other host or path writes the newest epoch
 }
 
-// OfMaster returns the master that backs up the Data.fs at the path data into the repository of that log: the zero
-// Master when this host and path have written no entry.
+// OfMaster returns the master that backs up the Data.fs at the path data into the repository of that log. It has
+// only Host and Data when this host and path have written no entry.
 func OfMaster(ctx context.Context, data string, log *history.Log) (m Master, err error) {
 	sight := log.Sight(ctx, history.Line{}, history.Hint{})
 	if sight.Err != nil {
@@ -28,7 +28,7 @@ func OfMaster(ctx context.Context, data string, log *history.Log) (m Master, err
 	}
 	last, err := log.LastOf(ctx, sight, history.Printable(host), history.Printable(path))
 	if err != nil || last.Entry == nil {
-		return m, err
+		return Master{State: State{Host: host, Data: path}}, err
 	}
 	m = Master{Last: last, Owns: last.Epoch == sight.Epochs[len(sight.Epochs)-1].Head.Epoch,
 		State: State{Node: last.Node, Host: host, Data: path, Lineage: sight.Lineage, Role: Promoted}}
