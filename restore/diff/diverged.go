@@ -2,6 +2,7 @@ package diff
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -85,7 +86,7 @@ func openData(osf *os.File, path string) (*filestorage.File, *Diverged, error) {
 	if err != nil {
 		return nil, nil, fault.New(fault.Corrupt, "%s", path).
 			Because(err).
-			Remedy("copy the file again from the place where it was saved")
+			Remedy("copy the file again from the host on which rejoin saved it")
 	}
 	r := cutReader{r: io.NewSectionReader(osf, start, d.Before+d.Bytes), from: d.Position - d.Before}
 	return filestorage.NewPart(r, path, d.Position), d, nil
@@ -106,7 +107,7 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	doc, _, whole := bytes.Cut(doc, []byte("\n"))
 	d = &Diverged{}
 	if err := strictjson.Decode(doc, d); err != nil || !whole {
-		return nil, 0, fmt.Errorf("its head cannot be read (%v)", err)
+		return nil, 0, fmt.Errorf("its header cannot be read (%v)", cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	fi, err := osf.Stat()
 	if err != nil {
@@ -115,11 +116,12 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	start = int64(len(divergedLine) + len(doc) + 1)
 	switch {
 	case d.Validate() != nil:
-		return nil, 0, fmt.Errorf("its head is damaged: %w", d.Validate())
+		return nil, 0, fmt.Errorf("its header is damaged: %w", d.Validate())
 	case d.Before < 0 || d.Before > d.Position || d.Bytes < 0:
-		return nil, 0, fmt.Errorf("its head is damaged: position %d, %d bytes before it", d.Position, d.Before)
+		return nil, 0, fmt.Errorf("its header is damaged: position %d, %d bytes before it", d.Position, d.Before)
 	case fi.Size() != start+d.Before+d.Bytes:
-		return nil, 0, fmt.Errorf("it should have %d bytes, and has %d: it was cut", start+d.Before+d.Bytes, fi.Size())
+		return nil, 0, fmt.Errorf("it should have %d bytes, and has %d: it is truncated or damaged",
+			start+d.Before+d.Bytes, fi.Size())
 	}
 	return d, start, nil
 }
@@ -173,7 +175,8 @@ func KeepDiverged(ctx context.Context, f *filestorage.File, d Diverged, size int
 	if err != nil {
 		return "", fault.New(nil, "saving the bytes after position %d to %s", d.Position, path).Because(err).
 			Keeping("Data.fs is unchanged").
-			Remedy("check the disk (space, rights, errors), then run it again; %d bytes are needed", d.Bytes)
+			Remedy("check the disk (free space, permissions, errors), then run rejoin again; %d bytes are needed",
+				d.Bytes)
 	}
 	return path, d.isIn(ctx, path)
 }
@@ -237,7 +240,7 @@ func (d Diverged) isIn(ctx context.Context, path string) error {
 	sum, err := streams.HexSum(sha256.New(), &streams.Meter{Ctx: ctx, R: raw})
 	if err == nil && (sum != d.SHA256 || got.Position != d.Position || got.Bytes != d.Bytes) {
 		err = fault.New(nil, "%s does not have the bytes that were written to it", path).
-			Keeping("Data.fs is unchanged").Remedy("check the disk, then run it again")
+			Keeping("Data.fs is unchanged").Remedy("check the disk, then run rejoin again")
 	}
 	return err
 }

@@ -86,9 +86,9 @@ func (s *stream) advance() (err error) {
 	}
 	if s.txn.header.TID <= last {
 		return fault.New(fault.Corrupt, "%s: the tid of the transaction at %d, %s, is not greater than the one "+
-			"before it, %s: it cannot be compared by tids",
+			"before it, %s: the file cannot be compared by tids",
 			s.side.name, s.txn.pos, s.txn.header.TID, last).
-			Remedy("zodbrepl check-fs prints every fault of a file")
+			Remedy("zodbrepl check-fs lists every problem in a file")
 	}
 	if s.txn.header.Status == filestorage.StatusPacked {
 		s.res.PackedTo, s.packedTo = s.txn.header.TID, s.txn.header.TID

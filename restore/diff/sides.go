@@ -90,11 +90,11 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 	}
 	for _, p := range s.chain.Problems {
 		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
-			return nil, fault.New(fault.Gap, "%s: the chain %s is broken behind position %d", src, s.chain.Stamp,
+			return nil, fault.New(fault.Gap, "%s: the chain %s is broken after position %d", src, s.chain.Stamp,
 				s.chain.End()).
 				Because(p).
-				Remedy("zodbrepl verify -r %s prints every fault; copy the increment from another copy of the "+
-					"repository", src)
+				Remedy("restore the increment from another copy of the repository (to list every problem: zodbrepl "+
+					"verify -r %s)", src)
 		}
 	}
 	last := s.chain.Last()

@@ -28,9 +28,9 @@ func (h *handover) demote(ctx context.Context) error {
 	if grown { // the log keeps this master from backing up
 		return fault.New(fault.Diverged, "%s has transactions up to %s, after the position %d at which it was handed "+
 			"over to %s: a ZEO server was started on it", h.Data, ext.Last, h.master.Applied.Position, successor).
-			Keeping("they are unchanged; nothing was cut").
-			Remedy("stop the ZEO server here; zodbrepl rejoin saves these transactions to a file and makes this " +
-				"host a standby")
+			Keeping("these transactions are unchanged; nothing was truncated").
+			Remedy("stop the ZEO server here, then run zodbrepl rejoin, which saves these transactions to a file " +
+				"and makes this host a standby")
 	}
 	if err := cutTail(h.Data, ext.End); err != nil {
 		return err

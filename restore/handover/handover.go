@@ -168,8 +168,8 @@ func Cancel(ctx context.Context, o Options) (Result, error) {
 	successor := h.offer.Offer.SuccessorHost
 	return Result{}, fault.New(fault.Refused, "%s has taken over already: the offer cannot be withdrawn", successor).
 		Keeping("nothing was changed").
-		Remedy("finish it: zodbrepl handover with the same options; to come back afterwards, hand over from %s",
-			successor)
+		Remedy("finish the handover: zodbrepl handover with the same options\n"+
+			"to get the role back afterwards, hand over from %s", successor)
 }
 
 func newHandover(o Options) (*handover, error) {
@@ -216,13 +216,15 @@ func (h *handover) already(ctx context.Context) (res Result, done bool, err erro
 		err = fault.New(fault.Refused, "%s is a standby (%s): only a master hands over", h.Data,
 			node.StatePath(h.Data)).
 			Keeping("nothing was changed").
-			Remedy("run it on the master; if that is lost: %s", fault.Run("promote", "--data", h.Data))
+			Remedy("run handover on the master\n"+
+				"if the master is lost: %s", fault.Run("promote", "--data", h.Data))
 	case h.master.Lineage == "":
 		err = fault.New(fault.Gap, "%s has no backup of %s", h.Repository, h.Data).Keeping("nothing was changed").
-			Remedy("name the repository of this master, or begin with: %s", fault.Run("backup"))
+			Remedy("if this is the wrong repository, specify the repository of this master\n"+
+				"if there is no backup yet, make the first one: %s", fault.Run("backup"))
 	case h.offer.Entry != nil && h.offer.Offer.Target != h.target():
 		err = fault.New(fault.Usage, "the role was offered in %s, not in %s", h.offer.Offer.Target, h.target()).
-			Keeping("nothing was changed").Remedy("give the same options as before")
+			Keeping("nothing was changed").Remedy("use the same options as before")
 	}
 	return res, false, err
 }

@@ -89,7 +89,7 @@ func (h *handover) backUp(ctx context.Context) error {
 		return err
 	}
 	if res.Unasked {
-		h.Log.Warn("a new full was made", "increment", res.File, "reason", res.Reason)
+		h.Log.Warn("a new full backup was made", "increment", res.File, "reason", res.Reason)
 	}
 	m, err := node.OfMaster(ctx, h.Data, repository.ReadLog(h.Repository))
 	h.master = m.State
@@ -128,7 +128,7 @@ func (h *handover) await(ctx context.Context) error {
 		case !time.Now().Before(deadline):
 			return h.withdraw(ctx, h.notTaken(fmt.Sprintf("the standby has not taken over within %v", h.Wait)))
 		case err != nil && logged.IsNew("outcome", problem.Of(err)):
-			h.Log.Warn("the offer is not settled: trying on", "target", h.Place, "err", err)
+			h.Log.Warn("cannot determine the outcome of the offer; retrying", "target", h.Place, "err", err)
 		}
 		_ = clock.Sleep(ctx, min(h.Poll, time.Until(deadline)))
 	}
@@ -173,7 +173,7 @@ func (h *handover) outcome(ctx context.Context) (none history.Record, err error)
 
 func (h *handover) elsewhere(name history.Name) error {
 	return fault.New(nil, "%s does not have the entry %s of this master", h.Place, name).
-		Keeping("nothing was written there").Remedy("see whether it is mounted, and the right one")
+		Keeping("nothing was written there").Remedy("check that the target is mounted and is the right one")
 }
 
 // withdraw creates the entry behind the offer, unless another host was faster. It returns why when the offer is
@@ -215,16 +215,19 @@ func (h *handover) settle(ctx context.Context, outcome history.Record, withdrawn
 
 // pending is the error about an offer whose outcome is unknown.
 func (h *handover) pending(err error) error {
-	return fault.New(nil, "the handover to %s is under way: it may be taken at any time", h.offer.Offer.SuccessorHost).
+	return fault.New(nil, "the handover to %s is under way: the standby may take over at any time",
+		h.offer.Offer.SuccessorHost).
 		Because(err).
-		Keeping("Data.fs is unchanged; nothing is backed up until this is settled").
-		Remedy("do NOT start ZEO here; when %s can be reached, run zodbrepl handover again to go on, or with "+
-			"--cancel to withdraw the offer; if it is lost for good: %s", h.Place,
+		Keeping("Data.fs is unchanged; nothing is backed up until the handover is finished or withdrawn").
+		Remedy("do NOT start ZEO here\n"+
+			"when %s is reachable, run zodbrepl handover again to continue, or with --cancel to withdraw the offer\n"+
+			"if that target is permanently lost: %s", h.Place,
 			fault.Run("promote", "--data", h.Data, "-r", h.Repository))
 }
 
 func (h *handover) notTaken(what string) error {
 	return fault.New(nil, "%s: %s", h.offer.Offer.SuccessorHost, what).
 		Keeping("this host is the master as before; start ZEO again").
-		Remedy("see on the standby: zodbrepl status, and whether watch runs with --accept-handover; then run it again")
+		Remedy("on the standby, check zodbrepl status and that watch runs with --accept-handover; then run " +
+			"handover again")
 }

@@ -29,7 +29,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 		why := ""
 		switch {
 		case a.Lineage != h.master.Lineage:
-			why = "of another database"
+			why = "follows another database"
 		case a.Role != string(node.Standby):
 			why = "role " + a.Role
 		case a.Condition != node.ConditionCurrent:
@@ -37,7 +37,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 		case a.Acceptance == "":
 			why = "its watch was not started with --accept-handover"
 		case h.Standby != "" && a.Host != h.Standby:
-			why = "not asked for"
+			why = "not the host given with --standby"
 		default:
 			willing = append(willing, a)
 			continue
@@ -47,7 +47,8 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	if len(willing) == 1 {
 		return willing[0], nil
 	}
-	e := fault.New(fault.Gap, "%d standbys at %s would take over, one must", len(willing), h.Place).
+	e := fault.New(fault.Gap, "%d standbys at %s are ready to take over; exactly one is required",
+		len(willing), h.Place).
 		Keeping("nothing was handed over")
 	if len(willing) > 1 {
 		return repository.StandbyStatus{}, e.Remedy("choose one with --standby HOST")
@@ -56,7 +57,8 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}
 	return repository.StandbyStatus{}, e.Remedy(
-		"start on the standby: zodbrepl watch --accept-handover; and check that it is current: %s",
+		"if the standby does not accept a handover, start there: zodbrepl watch --accept-handover\n"+
+			"otherwise check that the standby is current: %s",
 		fault.Run("status"))
 }
 

@@ -76,10 +76,10 @@ func (r *rejoin) increment(ctx context.Context, i int) (repository.Increment, er
 		e, err := r.log.Read(ctx, r.chain[i])
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return repository.Increment{}, fault.New(fault.Gap, "%s/%s is not here: no older increment can be "+
-				"compared", r.Source, r.chain[i].Path()).Keeping("nothing was changed").
-				Remedy("copy it from another copy of the repository, or make a new full on the new master: " +
-					"zodbrepl backup --full")
+			return repository.Increment{}, fault.New(fault.Gap, "%s/%s is missing: no older increment can be compared",
+				r.Source, r.chain[i].Path()).Keeping("nothing was changed").
+				Remedy("if there is another copy of the repository, restore the entry from that copy\n" +
+					"otherwise make a full backup on the new master: zodbrepl backup --full")
 		case err != nil:
 			return repository.Increment{}, r.blame(ctx, r.chain[i].Path(), err)
 		case e.Data != nil:
@@ -104,7 +104,7 @@ func (r *rejoin) blame(ctx context.Context, file string, err error) error {
 	}
 	e := fault.New(nil, "comparing %s with %s", r.Data, file).Because(err).Keeping("nothing was changed")
 	if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
-		return e.Remedy("copy the increment again from the new master's repository, then run it again")
+		return e.Remedy("copy the increment again from the new master's repository, then run rejoin again")
 	}
 	return node.Unreadable(e)
 }

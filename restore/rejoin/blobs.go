@@ -39,7 +39,7 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 	}
 	if r.Blobs == "" {
 		if r.res.Only.Blobs > 0 {
-			r.Log.Warn("the saved transactions name blobs, which stay in the blob directory of this host", "data",
+			r.Log.Warn("the saved transactions refer to blobs, which stay in the blob directory of this host", "data",
 				r.Data, "blobs", r.res.Only.Blobs)
 		}
 		return nil
@@ -58,13 +58,14 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 	case lacking > 0 && lacking == r.res.Only.Blobs && r.blobsOf().ID == "": // else watch knows the directory
 		return fault.New(nil, "%s has none of the %d blobs that only this node has", r.Blobs, lacking).
 			Keeping("Data.fs is unchanged").
-			Remedy("mount it; if they are lost, run this without --blobs")
+			Remedy("mount the blob directory\n" +
+				"if the blobs are lost, run rejoin without --blobs")
 	default:
 		crashpoint.At(ctx, "blobs saved")
 		err = standby.Retire(r.Data, r.Now(), named)
 	}
 	if err != nil {
-		return fault.Unwritable(r.res.Saved+diff.BlobsExt, err, "run it again").
+		return fault.Unwritable(r.res.Saved+diff.BlobsExt, err, "run rejoin again").
 			Keeping("Data.fs and %s are unchanged", r.Blobs)
 	}
 	if lacking > 0 {

@@ -232,7 +232,7 @@ func TestAnUnmountedDirectoryCostsNoBlobThatOnlyThisNodeHas(t *testing.T) {
 	blobs := func(o *rejoin.Options) { o.Blobs = dir }
 	_, err := f.Rejoin(blobs)
 	require.ErrorContains(t, err, "has none of the 2 blobs that only this node has")
-	require.Contains(t, fault.Next(err), "mount it")
+	require.Contains(t, fault.Next(err), "mount the blob directory")
 	require.Empty(t, restoretest.FileNames(t, dir))
 	require.NoError(t, os.Remove(dir))
 	require.NoError(t, os.Rename(away, dir))

@@ -94,7 +94,7 @@ func (r *rejoin) watch() string {
 
 // unwritable returns the failure err to write the state or Data.fs.
 func (r *rejoin) unwritable(err error) error {
-	return fault.Unwritable(r.Data, err, "run it again").Keeping("no transaction of this node is lost")
+	return fault.Unwritable(r.Data, err, "run rejoin again").Keeping("no transaction of this node is lost")
 }
 
 // cutBack cuts Data.fs durably to the end of the applied increment.

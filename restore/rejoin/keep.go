@@ -41,7 +41,7 @@ func (r *rejoin) list(ctx context.Context) error {
 		return errors.Join(r.listing(ctx, buf), buf.Flush())
 	})
 	if err != nil {
-		return fault.Unwritable(res.Listing, err, "run it again").Keeping("Data.fs is unchanged")
+		return fault.Unwritable(res.Listing, err, "run rejoin again").Keeping("Data.fs is unchanged")
 	}
 	crashpoint.At(ctx, "listed")
 	return nil
@@ -107,7 +107,7 @@ func (r *rejoin) count(ctx context.Context) error {
 func (r *rejoin) space() error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(filepath.Dir(r.Data), &s); err != nil {
-		return fmt.Errorf("space beside %s: %w", r.Data, err)
+		return fmt.Errorf("checking the free space for %s: %w", r.Data, err)
 	}
 	r.res.Free = int64(s.Bavail) * int64(s.Bsize)
 	return nil

@@ -60,8 +60,9 @@ func (r *rejoin) nothing(err error) error {
 		kind = fault.Gap
 	}
 	return fault.New(kind, "there is nothing to compare").Because(err).Keeping("nothing was changed").
-		Remedy("check the path given with --data; if Data.fs is lost, move %s away, if it is there, and watch builds "+
-			"it: %s", node.StatePath(r.Data), r.watch())
+		Remedy("check the path given with --data\n"+
+			"if Data.fs is lost, move %s away (if it exists), and let watch build a new Data.fs: %s",
+			node.StatePath(r.Data), r.watch())
 }
 
 // open opens Data.fs and finds its last commit. A standby may have no Data.fs, or another file in its place, which is

@@ -50,7 +50,7 @@ func (r *rejoin) plan(ctx context.Context) error {
 		return err
 	}
 	if r.journal, err = repository.JournalAfter(ctx, r.log, r.Source, head, inc); err != nil {
-		r.Log.Info("a journal is no part of the new history", "repository", r.Source, "err", err)
+		r.Log.Info("a journal is not part of the new history", "repository", r.Source, "err", err)
 	}
 	if err := r.compare(ctx); err != nil {
 		return err
@@ -129,9 +129,10 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 		err = fault.New(fault.Refused, "%s: this node is the master", v.Text()).Keeping("nothing was changed").
 			Remedy("complete the promotion: %s", fault.Run("promote", "--data", r.Data, "--from", r.Source))
 	case v.Rule == history.StaleSource && n.Role == history.Master:
-		err = fault.New(fault.Gap, "%s lacks the promotion of this node, so it cannot show whether another one was "+
-			"promoted too", r.Source).Keeping("nothing was changed").
-			Remedy("if none was, deliver the promotion: %s, into that repository or shipped to it",
+		err = fault.New(fault.Gap, "the promotion of this host is not yet recorded in %s, so it is not known "+
+			"whether another host was promoted too", r.Source).Keeping("nothing was changed").
+			Remedy("if no other host was promoted, deliver the promotion by a backup into that repository, or by a "+
+				"backup that you ship there: %s",
 				fault.Run("backup"))
 	case v.Rule == history.NoMaster, v.Rule == history.OfferOpen:
 		err = fault.New(fault.Gap, "%s", v.Text()).Keeping("nothing was changed").Remedy("%s", v.NextStep())
@@ -171,8 +172,8 @@ func (r *rejoin) master(ctx context.Context) (history.Node, error) {
 
 // lacks returns the gap of a source that does not have what a standby needs to follow it.
 func (r *rejoin) lacks(what string) error {
-	return fault.New(fault.Gap, "%s lacks %s", r.Source, what).Keeping("nothing was changed").
-		Remedy("let the new master back up into it, or ship to it, then run this again")
+	return fault.New(fault.Gap, "%s is missing %s", r.Source, what).Keeping("nothing was changed").
+		Remedy("on the new master, back up into that repository or ship to it; then run rejoin again")
 }
 
 // compare finds what Data.fs has in common with the newest chain, and what that asks for.
@@ -241,8 +242,8 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 		return 0, err
 	}
 	if res.Way == Full && res.Common.LastTID == 0 && r.stateless && r.ext.End > filestorage.MagicSize {
-		return 0, fault.New(fault.Diverged, "%s shares no transaction with %s, which holds %s of host %s: another "+
-			"database", r.Data, r.Source, r.newest.Entry.Path, r.newest.Host).
+		return 0, fault.New(fault.Diverged, "%s shares no transaction with %s, which holds %s of host %s: these are "+
+			"different databases", r.Data, r.Source, r.newest.Entry.Path, r.newest.Host).
 			Keeping("nothing was changed").
 			Remedy("point --from at the repository of this database")
 	}

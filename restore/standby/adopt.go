@@ -29,9 +29,9 @@ func (s *follower) adopt(ctx context.Context) error {
 		return node.Unreadable(err)
 	}
 	if len(chains) == 0 {
-		return fault.New(fault.Gap, "%s holds no chain to compare %s with, which has no state file",
+		return fault.New(fault.Gap, "%s has no backup chain to compare with %s, which has no state file",
 			repo.Source(), s.data).
-			Keeping("it is unchanged").Remedy("run on the master: zodbrepl backup, then zodbrepl ship")
+			Keeping("Data.fs is unchanged").Remedy("run on the master: zodbrepl backup, then zodbrepl ship")
 	}
 	chain := chains[len(chains)-1]
 	master, err := node.OfMaster(ctx, s.data, repository.ReadLog(s.src))
@@ -41,7 +41,9 @@ func (s *follower) adopt(ctx context.Context) error {
 	case master.Owns && !s.promoting: // a watch that is started on the master by mistake
 		return fault.New(fault.Refused, "%s is backed up into %s: this host is the master", s.data, s.src).
 			Keeping("nothing was changed").
-			Remedy("run watch on the standby; to exchange the two: %s; if another host was promoted since: %s",
+			Remedy("run watch on the standby instead\n"+
+				"to exchange the roles of master and standby: %s\n"+
+				"if another host has been promoted: %s",
 				fault.Run("handover"), fault.Run("rejoin"))
 	}
 	ext, err := s.file.Committed(ctx, filestorage.MagicSize)
@@ -58,8 +60,9 @@ func (s *follower) adopt(ctx context.Context) error {
 	for _, inc := range slices.Concat(held, next) {
 		if inc.Entry == nil {
 			return s.refuse(fmt.Sprintf("%s of the chain has no entry in the log", inc.File),
-				fault.Stepf("run on the master: zodbrepl backup, which gives it one, then zodbrepl ship; "+
-					"or move %s away", s.data))
+				fault.Stepf("to keep this Data.fs, run on the master: zodbrepl backup, which adds the entry, then "+
+					"zodbrepl ship\n"+
+					"otherwise move %s away", s.data))
 		}
 	}
 	// An end hash is not enough for a file without a state: its bytes in the middle may be damaged.
@@ -99,18 +102,19 @@ func (s *follower) adopt(ctx context.Context) error {
 		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
 			return fault.New(fault.Gap, "%s ends at position %d, the chain %s can be compared up to %d only",
 				s.data, ext.End, chain.Stamp, chain.End()).
-				Because(p).Keeping("it is unchanged").Remedy(bringAgain)
+				Because(p).Keeping("Data.fs is unchanged").Remedy(bringAgain)
 		}
 	}
 	return s.refuse(fmt.Sprintf("it has transactions up to %s, but the chain %s ends at %s: "+
 		"it is ahead of the repository", ext.Last, chain.Stamp, st.Applied.LastTID),
-		fault.Stepf("if it is a copy of the master's, back up and ship there, then start watch again; "+
+		fault.Stepf("if this is a copy of the master's Data.fs, back up and ship on the master, then start watch "+
+			"again\n"+
 			"if this host was the master: %s", s.rejoin("DIR")))
 }
 
 // refuse returns the divergence of a Data.fs without a state. how completes the sentence that begins with this.
 func (s *follower) refuse(how string, next fault.Step) error {
-	return fault.New(fault.Diverged, "%s has no state file, and %s", s.data, how).Keeping("it is unchanged").
+	return fault.New(fault.Diverged, "%s has no state file, and %s", s.data, how).Keeping("Data.fs is unchanged").
 		Remedy("%s", next)
 }
 
@@ -118,8 +122,8 @@ func (s *follower) refuse(how string, next fault.Step) error {
 func (s *follower) differs(chain repository.Chain, inc repository.Increment) error {
 	return s.refuse(
 		fmt.Sprintf("it differs from the chain %s between positions %d and %d", chain.Stamp, inc.Start, inc.End),
-		fault.Stepf("if this host was the master: %s; "+
-			"if it is an old copy, move it away, and watch builds it again", s.rejoin("DIR")))
+		fault.Stepf("if this host was the master: %s\n"+
+			"if this Data.fs is an old copy, move it away: watch then builds a new one", s.rejoin("DIR")))
 }
 
 // adopted cuts off what Data.fs has of an increment that it does not have whole, and writes its state. A crash before

@@ -196,7 +196,7 @@ func (s *follower) take(ctx context.Context, st *step, e history.Reading, delta 
 	if at := st.end(s.state.Applied).Entry; *r.Previous != at {
 		return false, unusable(fault.New(fault.Corrupt, "%s: %s does not follow %s, which was applied last", s.src,
 			e.Name, at.Name).
-			Remedy("zodbrepl verify names the entries that do not belong together"))
+			Remedy("zodbrepl verify lists the entries that do not belong together"))
 	}
 	if r.Kind == history.Delta {
 		if delta.err != nil {
@@ -218,10 +218,11 @@ func (s *follower) applyPast(ctx context.Context, sight history.Sight) bool {
 		return false
 	}
 	if err := s.applyFull(ctx, newest.Data.Chain); err != nil {
-		s.logger.Info("no full leads past the increment", "data", s.data, "increment", newest.Data.Chain, "err", err)
+		s.logger.Info("cannot skip the increment with a later full backup",
+			"data", s.data, "increment", newest.Data.Chain, "err", err)
 		return false
 	}
-	s.logger.Warn("an increment cannot be applied: a later full was", "data", s.data, "increment",
+	s.logger.Warn("an increment cannot be applied; applied a later full backup instead", "data", s.data, "increment",
 		newest.Data.Chain)
 	return true
 }
@@ -232,8 +233,8 @@ func (s *follower) applyFull(ctx context.Context, name history.Name) error {
 		return err
 	}
 	if full.Kind != history.Full { // it closed the epoch here, before the full had arrived
-		return unusable(fault.New(fault.Gap, "%s: %s is no full", s.src, name).
-			Remedy("make one on the master: zodbrepl backup --full, and ship it"))
+		return unusable(fault.New(fault.Gap, "%s: %s is not a full backup", s.src, name).
+			Remedy("make a full backup on the master and ship it: zodbrepl backup --full"))
 	}
 	return s.apply(ctx, full)
 }
@@ -275,8 +276,8 @@ func (s *follower) hasNoMoreThan(promoted *history.Entry) error {
 	if s.ownTail || s.state.Applied.Position <= at {
 		return nil
 	}
-	return s.diverged(fmt.Sprintf("a journal has brought it transactions behind position %d, which %s did not have "+
-		"when it was promoted", at, promoted.Host))
+	return s.diverged(fmt.Sprintf("it has transactions from a journal after position %d, which %s did not have when "+
+		"it was promoted", at, promoted.Host))
 }
 
 // leadsOn reports an error if one of the promotions that are not applied yet left behind what this node has.
@@ -321,7 +322,8 @@ func (s *follower) zeros(ctx context.Context, r history.Record) (history.Zeros, 
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, unusable(fault.New(fault.Gap, "%s: the entry that began epoch %d", s.src, r.Epoch).Because(err).
+		return nil, unusable(fault.New(fault.Gap, "%s: cannot read the entry that began epoch %d",
+			s.src, r.Epoch).Because(err).
 			Remedy("ship again from the master"))
 	}
 	own := s.state.Led()

@@ -59,8 +59,8 @@ func (s *follower) useBlobs(ctx context.Context) error {
 	}
 	if repo, err := filepath.Abs(s.blobs.Store); s.blobs.Store != "" && err == nil &&
 		strings.HasPrefix(dir+"/", repo+"/") {
-		return fault.New(fault.Usage, "the blob directory %s lies in the repository", dir).
-			Keeping("nothing was applied").Remedy("give the blob directory of the standby")
+		return fault.New(fault.Usage, "the blob directory %s is inside the repository", dir).
+			Keeping("nothing was applied").Remedy("specify the blob directory of the standby")
 	}
 	if before != nil && before.Directory == dir {
 		return nil
@@ -88,8 +88,8 @@ func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...repository.
 	}
 	if s.state.Blobs == nil {
 		if size > 0 && !s.blobs.None && s.problems.IsNewReason("blobs", "left-out") {
-			s.logger.Warn("the repository has blobs, and this standby gets none; give its blob directory with "+
-				"--blobs, or --no-blobs if other means bring them", "data", s.data)
+			s.logger.Warn("the repository has blobs, and this standby gets none; specify its blob directory with "+
+				"--blobs, or use --no-blobs if another tool copies the blobs", "data", s.data)
 		}
 		return nil
 	}
@@ -154,7 +154,7 @@ func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t
 		return err
 	}
 	dir := s.state.Blobs.Directory
-	s.logger.Debug("bringing blobs", "data", s.data, "directory", dir)
+	s.logger.Debug("copying blobs", "data", s.data, "directory", dir)
 	moved := make(chan struct{}, 1)
 	move := func(int64) {
 		s.o.Moved()
@@ -166,7 +166,7 @@ func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t
 	return s.askBlobs(ctx, blobFlush, moved, func() error {
 		tree, err := blob.OpenDirectory(dir)
 		if err != nil {
-			return fault.Unwritable(dir, err, "start watch again unless it runs")
+			return fault.Unwritable(dir, err, "start watch again unless it is running")
 		}
 		defer tree.Close()
 		from, closer, err := s.blobSource()
@@ -217,7 +217,7 @@ func (s *follower) tryBlobs(ctx context.Context, incs []repository.Increment, t 
 		if _, unusable := errors.AsType[*unusableError](err); !unusable {
 			s.blobsFail = err // every further attempt would take as long
 		}
-		s.logger.Warn("the promotion goes on without blobs", "data", s.data, "directory",
+		s.logger.Warn("the promotion continues without blobs", "data", s.data, "directory",
 			s.state.Blobs.Directory, "err", err)
 	}
 	t.partial = true
@@ -234,15 +234,15 @@ func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
 	var reading *readError
 	switch {
 	case b.State == blob.Missing:
-		return unusable(fault.New(fault.Gap, "%s lacks the %s, which it lists", s.src, b.ID).
-			Remedy("bring %s again from another copy of the repository, or from the master's blob directory",
+		return unusable(fault.New(fault.Gap, "%s is missing the %s, which is in its blob list", s.src, b.ID).
+			Remedy("restore %s from another copy of the repository, or from the master's blob directory",
 				blob.Store.Path(b.OID, b.TID)))
 	case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Gap):
 		return unusable(fault.New(nil, "blobs").Because(err))
 	case errors.As(err, &reading):
 		return &unusableError{node.Unreadable(reading.error)}
 	}
-	return fault.Unwritable(dir, err, "start watch again unless it runs").Keeping("Data.fs is unchanged")
+	return fault.Unwritable(dir, err, "start watch again unless it is running").Keeping("Data.fs is unchanged")
 }
 
 // blobSource returns the store of the repository. A local one gives files, which can be linked.
@@ -306,10 +306,11 @@ func (s *follower) completeBlobs(ctx context.Context) error {
 		return unreadable(ctx, err)
 	}
 	if missing != "" {
-		return unusable(fault.New(fault.Gap, "the blobs of what is applied are not known: %s", missing).
-			Remedy("make a new full on the master: zodbrepl backup --full, and ship it"))
+		return unusable(fault.New(fault.Gap, "cannot determine the blobs of the transactions already applied: %s",
+			missing).
+			Remedy("make a full backup on the master and ship it: zodbrepl backup --full"))
 	}
-	s.logger.Info("bringing the blobs of all that is applied", "data", s.data, "directory",
+	s.logger.Info("copying blobs for transactions already applied", "data", s.data, "directory",
 		s.state.Blobs.Directory)
 	if err := s.bringBlobs(ctx, true, chain...); err != nil {
 		return err

@@ -52,7 +52,7 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	defer l.mu.Unlock()
 	c := l.BlobCheck
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("the time for it, %s, was over", limit)
+		err = fmt.Errorf("timed out after %s", limit)
 	}
 	from := "DIR"
 	if src != nil {
@@ -69,10 +69,11 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	}
 	switch {
 	case c.Lacking > 0:
-		log.Warn("blobs are missing that Data.fs names", "data", data, "directory", dir, "blobs", c.Lacking, "file",
+		log.Warn("blobs that Data.fs refers to are missing",
+			"data", data, "directory", dir, "blobs", c.Lacking, "file",
 			c.First, "next", c.Next)
 	case err != nil:
-		log.Warn("it is not known whether all blobs are there that Data.fs names", "data", data, "directory", dir,
+		log.Warn("cannot check whether all blobs that Data.fs refers to exist", "data", data, "directory", dir,
 			"err", err, "next", c.Next)
 	}
 	return &c
@@ -147,7 +148,7 @@ func listedBlobs(ctx context.Context, src backend.Source, at history.Ref, data *
 		for log := repository.ReadLog(src); ; {
 			r, ok, err := log.NewestIncrement(ctx, at)
 			if err == nil && !ok {
-				err = fmt.Errorf("%s lacks an increment that led to %s", src, at.Name)
+				err = fmt.Errorf("%s is missing an increment that led to %s", src, at.Name)
 			}
 			var inc repository.Increment
 			if err == nil {

@@ -141,7 +141,7 @@ func TestAPromotionNamesTheBlobsThatItsDirectoryLacks(t *testing.T) {
 			require.Equal(t, int64(len(p.NamedBlobs())), res.BlobCheck.Lacking+res.BlobCheck.Found)
 			require.Contains(t, res.BlobCheck.First, p.Blobs()+"/0x")
 			require.Contains(t, res.BlobCheck.Next, "zodbrepl recover")
-			require.Equal(t, 1, log.Count("blobs are missing that Data.fs names"))
+			require.Equal(t, 1, log.Count("blobs that Data.fs refers to are missing"))
 		})
 	}
 	t.Run("no repository can be read", func(t *testing.T) {

@@ -143,7 +143,7 @@ func (s *follower) removeListed(ctx context.Context, path string) error {
 		}
 		removed++
 	}
-	s.logger.Info("removed the blobs that a pack has removed", "data", s.data, "blobs", removed)
+	s.logger.Info("removed the blobs that the master's pack has removed", "data", s.data, "blobs", removed)
 	return durable.Remove(path)
 }
 
@@ -186,7 +186,8 @@ func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		s.logger.Warn("a saved Data.fs cannot be read: every blob is kept that it may name", "data", s.data, "saved",
+		s.logger.Warn("a saved Data.fs cannot be read: keeping every blob that it may refer to",
+			"data", s.data, "saved",
 			file, "err", err)
 		return list, nil
 	}

@@ -84,7 +84,7 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 	if err != nil {
 		// By a reason, because the error may name a temporary file, which is another one at each attempt.
 		if !w.Once && ctx.Err() == nil && w.problems.IsNewReason("status", "unwritable") {
-			w.Log.Warn("the master cannot learn of this standby: its status cannot be written", "repository", s.src,
+			w.Log.Warn("the master cannot see this standby: its status cannot be written", "repository", s.src,
 				"err", err)
 		}
 		return

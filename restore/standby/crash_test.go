@@ -204,7 +204,7 @@ func TestTransactionsOfAServerInATornFileAreNotCutOff(t *testing.T) {
 				}
 				_, err = p.Watch()
 				require.ErrorIs(t, err, fault.Diverged)
-				require.ErrorContains(t, err, "nobody applied")
+				require.ErrorContains(t, err, "zodbrepl did not apply")
 				p.RequireUntouched(before)
 			}
 		})

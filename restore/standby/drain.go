@@ -49,7 +49,7 @@ func (p *promotion) run(ctx context.Context) error {
 	for {
 		if p.limited.Err() != nil && ctx.Err() == nil && !p.late {
 			p.late = true
-			p.without(fmt.Errorf("%s was not read to its end within %s", p.s.src, p.DrainLimit))
+			p.without(fmt.Errorf("%s could not be read completely within %s", p.s.src, p.DrainLimit))
 			p.limit(ctx, min(p.DrainLimit, answerLimit))
 		}
 		view := p.look()
@@ -61,9 +61,9 @@ func (p *promotion) run(ctx context.Context) error {
 		}
 		v := p.judge(view)
 		if p.MostAdvanced && !p.compared && v.Rule == history.Blind {
-			return fault.New(fault.Refused, "it is not known what other standbys have").
+			return fault.New(fault.Refused, "cannot read the positions of the other standbys").
 				Because(cmp.Or(v.Err, errors.New("no repository can be read"))).Keeping("nothing was promoted").
-				Remedy("promote without --most-advanced, if no other standby has more")
+				Remedy("if no other standby has later transactions, promote without --most-advanced")
 		}
 		switch v.Step {
 		case history.Stop, history.CopyPromoted:
@@ -179,16 +179,17 @@ func (p *promotion) compareOthers() error {
 	statuses, _, err := repository.ReadStandbyStatuses(p.limited, s.src)
 	if err != nil {
 		if p.MostAdvanced {
-			return fault.New(fault.Refused, "it is not known what other standbys have").Because(err).
-				Keeping("nothing was promoted").Remedy("promote without --most-advanced, if no other standby has more")
+			return fault.New(fault.Refused, "cannot read the positions of the other standbys").Because(err).
+				Keeping("nothing was promoted").Remedy("if no other standby has later transactions, promote without " +
+				"--most-advanced")
 		}
-		s.logger.Info("it is not known what other standbys have", "repository", s.src, "err", err)
+		s.logger.Info("cannot read the positions of the other standbys", "repository", s.src, "err", err)
 	}
 	own := s.state.Applied.LastTID
 	if zeros := s.state.Led(); len(zeros) > 0 {
 		if z := zeros[len(zeros)-1]; z.Kind == history.Promoted && z.Promotion.Boundary.LastTID > own {
-			why := fmt.Sprintf("%s was promoted with transactions up to %s, and neither an increment nor a journal "+
-				"brings them here", z.Host, node.TimeText(z.Promotion.Boundary.LastTID))
+			why := fmt.Sprintf("%s was promoted with transactions up to %s, and no increment or journal here "+
+				"contains them", z.Host, node.TimeText(z.Promotion.Boundary.LastTID))
 			p.missing = append(p.missing, node.Missing{Why: why})
 			statuses = append(statuses, repository.StandbyStatus{Node: z.Node, Host: z.Host, Data: z.Path,
 				Lineage: z.Lineage, Boundary: repository.Boundary{Boundary: *z.Promotion.Boundary}})
@@ -201,11 +202,13 @@ func (p *promotion) compareOthers() error {
 		more := fault.New(fault.Refused, "%s on %s has transactions up to %s, and this node up to %s", o.Data, o.Host,
 			node.TimeText(o.LastTID), node.TimeText(own)).
 			Keeping("nothing was promoted").
-			Remedy("promote that one; or, if it is lost, this one without --most-advanced")
+			Remedy("promote the other node\n" +
+				"if the other node is lost, promote this node without --most-advanced, which gives up the later " +
+				"transactions")
 		if p.MostAdvanced {
 			return more
 		}
-		s.logger.Warn("another node has more", "data", s.data, "standby", o.Host, "err", more)
+		s.logger.Warn("another node has later transactions", "data", s.data, "standby", o.Host, "err", more)
 	}
 	return nil
 }
@@ -231,7 +234,7 @@ func (p *promotion) bear(v history.Verdict, err error) error {
 
 // without lets the promotion go on without what is not applied.
 func (p *promotion) without(err error) {
-	p.s.logger.Warn("the promotion goes on without what could not be applied", "data", p.s.data, "err", err)
+	p.s.logger.Warn("the promotion continues without the data that could not be applied", "data", p.s.data, "err", err)
 	p.missing = append(p.missing, node.Missing{Why: err.Error()})
 	p.s.noDrain = true
 }
@@ -245,7 +248,8 @@ func (p *promotion) report(ctx context.Context, v history.Verdict) node.Promotio
 		case v.Err != nil:
 			why = v.Err
 		case p.s.src != nil:
-			why = fault.New(nil, "%s has no entry, though this node has followed one: is it mounted?", p.s.src)
+			why = fault.New(nil, "%s has no entry, but this node already has a history: is the repository mounted?",
+				p.s.src)
 		}
 		r.Undelivered = why.Error()
 		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.Next())

@@ -46,11 +46,13 @@ func startZEO(ctx context.Context, data, command string) error {
 	}
 	if pid, held, _ := filestorage.LockHolder(data); held && !endsWithUs(pid) {
 		return fault.New(nil, "%s is promoted, and process %d serves it", data, pid).Because(err).
-			Keeping("the promotion stands").Remedy("see why the command failed, and whether clients reach the server")
+			Keeping("the promotion stands").Remedy("check why the command failed, and whether clients " +
+			"reach the server")
 	}
 	return fault.New(nil, "%s is promoted, but no ZEO server runs", data).Because(err).
-		Keeping("the promotion stands").Remedy("if it serves other databases as well, promote these, too: it " +
-		"starts with the last one; else start it by hand, and see its log")
+		Keeping("the promotion stands").Remedy("if the ZEO server has other databases as well, promote them too: it " +
+		"starts after the last promotion\n" +
+		"otherwise start the ZEO server by hand, and read its log")
 }
 
 // lockedAt returns when the lock of the Data.fs was taken last: who takes it writes its pid into the file.
@@ -78,9 +80,9 @@ func serves(ctx context.Context, data string, before time.Time, opens, settles t
 	case err != nil:
 		return err
 	case !held && lockedAt(data).Equal(before):
-		return fmt.Errorf("no process has opened it within %s", opens)
+		return fmt.Errorf("no process has opened Data.fs within %s", opens)
 	case !held:
-		return errors.New("a process has opened it, and has ended")
+		return errors.New("a process opened Data.fs and then exited")
 	case endsWithUs(pid):
 		return fmt.Errorf("process %d belongs to the systemd service of this command, and ends with it: start the "+
 			"server as a service of its own (systemctl start)", pid)

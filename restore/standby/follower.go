@@ -114,7 +114,7 @@ func (s *follower) open(ctx context.Context) (err error) {
 	}
 	if s.state.Condition.Name == "" { // the first full may take hours
 		s.state.Condition = node.Condition{Name: node.ConditionBehind, Since: s.now().UTC(),
-			Message: "the first run of watch has not come to its end"}
+			Message: "the first run of watch has not finished"}
 	}
 	if err := s.useBlobs(ctx); err != nil {
 		return err
@@ -165,8 +165,8 @@ func (s *follower) readState(ctx context.Context) (err error) {
 	return fault.New(fault.Refused, "%s was promoted (epoch %d, %s): this node is a master", s.data, s.state.Epoch(),
 		s.state.Promotion.When()).
 		Keeping("nothing was applied").
-		Remedy("feed the other host from here: zodbrepl backup and ship; to make this one a standby of another host "+
-			"that was promoted since: %s", s.rejoin("DIR"))
+		Remedy("if this host is still the master, run zodbrepl backup and ship here instead\n"+
+			"if another host has been promoted since, make this host its standby: %s", s.rejoin("DIR"))
 }
 
 // rejoin returns the command that makes this node a standby of a repository.

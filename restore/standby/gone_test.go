@@ -82,7 +82,7 @@ func TestAPlaceThatHangsKeepsNeitherTheLockNorAPromotion(t *testing.T) {
 			require.NoError(t, w.End(t), "the watch steps aside")
 			require.NotEmpty(t, res.Undelivered)
 			require.NotEmpty(t, res.Missing)
-			require.Contains(t, res.Missing[0].Why, "was not read to its end within 200ms")
+			require.Contains(t, res.Missing[0].Why, "could not be read completely within 200ms")
 			require.Equal(t, at.Boundary, res.Boundary.Boundary)
 			require.Equal(t, node.Promoted, p.State().Role)
 

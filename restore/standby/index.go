@@ -23,7 +23,7 @@ func (s *follower) needIndex(ctx context.Context) error {
 			s.indexSaved = from
 		} else {
 			if !errors.Is(err, fs.ErrNotExist) {
-				s.logger.Info("the index is built anew", "data", s.data, "err", err)
+				s.logger.Info("rebuilding the index", "data", s.data, "err", err)
 			}
 			index, from = &filestorage.Index{}, filestorage.MagicSize
 		}

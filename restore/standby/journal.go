@@ -116,7 +116,7 @@ func (s *follower) applyFrames(ctx context.Context, t *tail, limit int64) error 
 		b = b[n:]
 		if f == nil {
 			if h := t.dec.Header; h.Lineage != s.state.Lineage || h.Entry != t.of || h.Boundary.Position > from {
-				why = errors.New("it continues something else")
+				why = errors.New("the journal does not continue this node's history")
 				break
 			}
 			continue
@@ -132,7 +132,7 @@ func (s *follower) applyFrames(ctx context.Context, t *tail, limit int64) error 
 				return err
 			}
 			if !bytes.Equal(own, f.Raw[:have]) {
-				return s.diverged(fmt.Sprintf("it has transactions behind position %d, and %s has others", f.Start,
+				return s.diverged(fmt.Sprintf("its transactions after position %d differ from those in %s", f.Start,
 					journal.Name(t.of.Name)))
 			}
 		}
@@ -197,10 +197,10 @@ func (s *follower) lostInJournal(ctx context.Context) error {
 	if why == nil {
 		return nil
 	}
-	return fault.New(nil, "commits that the master has made last may be missing").Because(why).
+	return fault.New(nil, "the master's latest commits may be missing").Because(why).
 		Keeping("Data.fs is complete up to %s", node.TimeText(s.state.Applied.LastTID)).
-		Remedy("the next increment of the master brings them; if the master is lost, bring the file again from " +
-			"another copy of the repository")
+		Remedy("if the master is running, wait for its next increment, which contains these commits\n" +
+			"if the master is lost, restore the file from another copy of the repository")
 }
 
 // applyRaw appends transactions of a journal to Data.fs.
@@ -220,7 +220,7 @@ func (s *follower) applyRaw(ctx context.Context, t *tail, inc repository.Increme
 		err = check.Close()
 	}
 	if ext := check.Extent(); err == nil && (ext.End != from+int64(len(raw)) || ext.First <= seg.LastTID) {
-		err = errors.New("it does not continue this Data.fs")
+		err = errors.New("the journal does not continue this Data.fs")
 	}
 	if err != nil {
 		s.leaveJournal(t, err)

@@ -247,7 +247,7 @@ func TestAPromotionNamesAStandbyThatHasMore(t *testing.T) {
 	var log bytes.Buffer
 	_, err = p.Promote(func(o *standby.PromoteOptions) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 	require.NoError(t, err)
-	require.Contains(t, log.String(), "another node has more")
+	require.Contains(t, log.String(), "another node has later transactions")
 }
 
 func TestAStandbyThatWasAwayGetsTheJournalOfThePromotedOne(t *testing.T) {

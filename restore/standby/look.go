@@ -27,7 +27,7 @@ func Refusal(v history.Verdict, st node.State) error {
 		if v.Rule == history.Gap { // there are deltas of a full that never arrived
 			backup += " --full"
 		}
-		return fault.New(fault.Gap, "%s holds no full to begin with", v.Place).
+		return fault.New(fault.Gap, "%s has no full backup to start from", v.Place).
 			Keeping("nothing was changed").Remedy("run on the master: %s, then zodbrepl ship", backup)
 	case v.Rule == history.NoMaster:
 		return node.NoMaster(v.Error())

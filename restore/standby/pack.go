@@ -33,12 +33,14 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 	if lost == 0 {
 		return s.warnOfLoss(ctx, seg, index)
 	}
-	return unusable(fault.New(fault.Diverged, "the full %s does not have transaction %s (%s), which this standby "+
-		"has, and no pack explains it: the master has lost it, or has another Data.fs", seg.inc.File, lost,
-		node.TimeText(lost)).
-		Remedy("if the master has lost its Data.fs, make this host the master: %s; "+
-			"if it gets its Data.fs back, back that up; if it was put back on purpose: %s, "+
-			"which saves and lists here what it lacks", fault.Run("promote", "--data", s.data), s.rejoin(s.src)))
+	return unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s (%s), which this "+
+		"standby has, and no pack explains that: the master has lost the transaction, or has another Data.fs",
+		seg.inc.File, lost, node.TimeText(lost)).
+		Remedy("if you can put the master's correct Data.fs back, do so and back it up\n"+
+			"if the master's Data.fs is lost, make this host the master: %s\n"+
+			"if the master was reset to an older state on purpose, rejoin, which moves the transactions that only "+
+			"this standby has to a separate file and lists them: %s",
+			fault.Run("promote", "--data", s.data), s.rejoin(s.src)))
 }
 
 // warnOfLoss warns of a pack that has removed more than half of the objects. That may be right. A mistake can still be
@@ -47,7 +49,7 @@ func (s *follower) warnOfLoss(ctx context.Context, seg segment, after *filestora
 	if err := s.needIndex(ctx); err != nil || s.index == nil || after.Len() >= s.index.Len()/2 {
 		return err
 	}
-	s.logger.Warn("the master's pack has removed more than half of the objects: check that the site is whole",
+	s.logger.Warn("the master's pack has removed more than half of the objects: check that the site is intact",
 		"data", s.data, "increment", seg.inc.File, "before", s.index.Len(), "after", after.Len())
 	return nil
 }

@@ -151,7 +151,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	if err := p.run(ctx); err != nil {
 		if known := before.Condition; known.Name == node.ConditionSuperseded && !p.seen.Known {
 			return res, fault.New(fault.Refused, "%s", known.Message).
-				Because(errors.New("a former run has seen it; now the repository cannot be read")).
+				Because(errors.New("recorded by an earlier run; the repository cannot be read now")).
 				Keeping("no server was started").Remedy("%s", known.NextStep())
 		}
 		if there && p.stopped == history.Superseded {
@@ -185,9 +185,9 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 		repo = p.s.src
 	}
 	if repo == nil && !there {
-		return false, fault.New(nil, "%s is no standby: there is no %s", p.Data, node.StatePath(p.Data)).
+		return false, fault.New(nil, "%s is not a standby: there is no %s", p.Data, node.StatePath(p.Data)).
 			Keeping("nothing was changed").
-			Remedy("name the repository that it was made from, so that it can be compared: %s",
+			Remedy("specify the repository that this Data.fs was made from, so that the two can be compared: %s",
 				fault.Run("promote", "--data", p.Data, "--from", "DIR"))
 	}
 	if repo == nil {

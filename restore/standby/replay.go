@@ -38,7 +38,7 @@ func segmentOf(ctx context.Context, src backend.Source, r history.Record) (segme
 	inc, err := repository.IncrementOf(r)
 	if err != nil {
 		return segment{}, unusable(fault.New(fault.Corrupt, "%s", r.Name.Path()).Because(err).
-			Remedy("use the zodbrepl that wrote it, or a newer one"))
+			Remedy("use the version of zodbrepl that wrote the entry, or a newer one"))
 	}
 	applied := node.Applied{Boundary: inc.Boundary(), Stamp: inc.Stamp, Whole: inc.Kind == history.Full}
 	return segment{inc: inc, Applied: applied, Raw: inc.Fetch(ctx, src, 0)}, nil
@@ -59,7 +59,7 @@ func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *
 		err = fmt.Errorf("ends at %d, not at %d", check.Extent().End, seg.Position)
 	}
 	if err == nil && hash.EndHash() != seg.EndHash {
-		err = errors.New("the end hash does not hold: it does not continue the bytes that are here")
+		err = errors.New("the end hash does not match: the increment does not continue this Data.fs")
 	}
 	if err != nil {
 		return unusable(fault.New(fault.Corrupt, "increment %s", seg.inc.File).Because(err).Remedy(bringAgain))
@@ -67,8 +67,8 @@ func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *
 	return nil
 }
 
-const bringAgain = "bring the file again from another copy of the repository; if there is none, make a full on the " +
-	"master, and ship it: zodbrepl backup --full"
+const bringAgain = "if there is another copy of the repository, restore the file from that copy\n" +
+	"otherwise make a full backup on the master and ship it: zodbrepl backup --full"
 
 // blame returns err as the fault of a bad increment, or of a source that cannot be read.
 func (seg segment) blame(ctx context.Context, err error) error {
@@ -126,7 +126,7 @@ func (s *follower) join(ctx context.Context, st *step, seg segment) error {
 	if seg.inc.Start > at {
 		return unusable(fault.New(fault.Gap, "increment %s starts at %d, Data.fs ends at %d", seg.inc.File,
 			seg.inc.Start, at).
-			Remedy("make a new full on the master: zodbrepl backup --full, and ship it"))
+			Remedy("make a full backup on the master and ship it: zodbrepl backup --full"))
 	}
 	if st.deltas == 0 {
 		if err := s.beforeReplay(ctx); err != nil {
@@ -166,8 +166,8 @@ func (s *follower) verify(ctx context.Context, st *step, seg segment) error {
 		case here.err != nil:
 			return here.err
 		case here.differs:
-			return s.diverged(fmt.Sprintf("a journal has brought it transactions behind position %d, and %s has "+
-				"others", seg.inc.Start, seg.inc.File))
+			return s.diverged(fmt.Sprintf("its transactions from a journal after position %d differ from those in %s",
+				seg.inc.Start, seg.inc.File))
 		case seg.Position < own.Position: // what else the journal has brought stays
 			seg.Boundary.Boundary = own.Boundary.Boundary
 		}
@@ -252,7 +252,7 @@ func (s *follower) write(ctx context.Context, st step) (err error) {
 	}
 	holds, err := st.last.Holds(s.file)
 	if err == nil && !holds {
-		err = errors.New("what was written cannot be read back")
+		err = errors.New("the written bytes cannot be read back")
 	}
 	if err != nil {
 		return s.unwritable(err)
@@ -273,7 +273,7 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 			return err
 		}
 	}
-	s.logger.Info("building from a full", "data", s.data, "increment", seg.inc.File, "bytes", seg.Position)
+	s.logger.Info("building from a full backup", "data", s.data, "increment", seg.inc.File, "bytes", seg.Position)
 	full, err := stage.Create(s.data, node.StageExt)
 	if err != nil {
 		return s.unwritable(err)
@@ -380,10 +380,11 @@ func (s *follower) reached(ctx context.Context, seg segment, increments int) err
 
 // unwritable returns the failure to write Data.fs or its state.
 func (s *follower) unwritable(err error) error {
-	again := "start watch again unless it runs"
+	again := "start watch again unless it is running"
 	if s.promoting {
 		again = "run promote again"
 	}
 	return fault.Unwritable(s.data, err, again).
-		Keeping("it is at position %d as before, or will be cut back to it", s.state.Applied.Position)
+		Keeping("Data.fs ends at position %d as before, or will be truncated to that position",
+			s.state.Applied.Position)
 }

@@ -34,8 +34,8 @@ func (s *follower) reconcile(ctx context.Context) error {
 		s.state.Next = nil
 		return nil
 	}
-	s.logger.Warn("a former run died while it applied an increment: what is not whole is cut off", "data", s.data,
-		"position", applied.Position)
+	s.logger.Warn("an earlier run was interrupted while applying an increment: truncating the incomplete part",
+		"data", s.data, "position", applied.Position)
 	return s.cut()
 }
 
@@ -51,9 +51,9 @@ func (s *follower) keepForeign(diverged error) error {
 	}
 	if s.state.Applied.Position == 0 || s.file == nil || s.diverges(size) != nil {
 		return fault.New(fault.Diverged, "%s cannot be promoted as it is", s.data).Because(diverged).
-			Keeping("it is unchanged").
-			Remedy("if no other copy is left, begin a new history with it: move %s away, then: zodbrepl backup -f %s "+
-				"-r an empty directory", node.StatePath(s.data), s.data)
+			Keeping("Data.fs is unchanged").
+			Remedy("if no other copy is left, start a new history with this Data.fs: move %s away, then back up "+
+				"into an empty directory: zodbrepl backup -f %s -r DIR", node.StatePath(s.data), s.data)
 	}
 	s.logger.Warn("Data.fs has transactions that were committed here: the promotion keeps them", "data", s.data,
 		"position", s.state.Applied.Position, "bytes", size-s.state.Applied.Position)
@@ -97,8 +97,8 @@ func (s *follower) sound(ctx context.Context) (at node.Applied, err error) {
 		return at, err
 	}
 	if next == nil || full {
-		return at, s.diverged(fmt.Sprintf("it has %d bytes after position %d, which nobody applied", size-at.Position,
-			at.Position))
+		return at, s.diverged(fmt.Sprintf("it has %d bytes after position %d, which zodbrepl did not apply",
+			size-at.Position, at.Position))
 	}
 	return at, s.foreignTail(ctx, size)
 }
@@ -112,7 +112,7 @@ func (s *follower) foreignTail(ctx context.Context, size int64) error {
 		return err
 	}
 	if size > next.Position {
-		return s.diverged(fmt.Sprintf("it has %d bytes, an increment that was being applied ends at %d", size,
+		return s.diverged(fmt.Sprintf("it has %d bytes, but the increment that was being applied ends at %d", size,
 			next.Position))
 	}
 	if ext.Last > next.LastTID {
@@ -142,7 +142,7 @@ func (s *follower) foreignTail(ctx context.Context, size int64) error {
 }
 
 func (s *follower) committed(tid filestorage.TID) error {
-	return s.diverged(fmt.Sprintf("it has transaction %s (%s) after position %d, which nobody applied", tid,
+	return s.diverged(fmt.Sprintf("it has transaction %s (%s) after position %d, which zodbrepl did not apply", tid,
 		node.TimeText(tid), s.state.Applied.Position))
 }
 
@@ -205,7 +205,7 @@ func (s *follower) unchanged() error {
 	onDisk, err := os.Stat(s.data)
 	if s.osf == nil {
 		if err == nil && onDisk.Size() > 0 {
-			return s.diverged("it was missing or empty, and another process has made it since")
+			return s.diverged("it was missing or empty, and another process has created it since")
 		}
 		return nil
 	}

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -64,7 +65,7 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 	case p.Entry == nil:
 		if !s.noDrain { // nothing follows in the log, and the journal may have more
 			if _, err := s.applyJournalTo(ctx, math.MaxInt64); err != nil {
-				s.logger.Warn("the promotion goes on without the end of the journal", "data", s.data, "err", err)
+				s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err", err)
 			}
 		}
 		view := s.view(sight)
@@ -72,10 +73,11 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 		drained := view.Node.Role == history.Standby && history.Judge(history.Promote, view).Step == v.Step
 		return s.keepEntry(ctx, v.Entry.Name, drained)
 	case p.Entry.Name != v.Entry.Name:
-		return fault.New(fault.Refused, "this node is being promoted to epoch %d, and %s comes to epoch %d",
+		return fault.New(fault.Refused, "this node is being promoted to epoch %d, but the next epoch in %s is %d",
 			p.Entry.Epoch, s.src, v.Entry.Epoch).
 			Keeping("nothing was written").
-			Remedy("run promote with the repository with which it began: %s", s.state.Source)
+			Remedy("run promote with the repository in which the promotion began: %s",
+				cmp.Or(s.state.Source, "--from DIR"))
 	}
 	if err := s.publish(ctx, s.state.Promoting.Entry); err != nil {
 		return err
@@ -166,7 +168,7 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 
 // recordStandby ends a promotion that another host has won, or an offer that was withdrawn.
 func (s *follower) recordStandby(v history.Verdict) error {
-	s.logger.Warn("a promotion of this node is over, and had no effect", "data", s.data, "reason", v.Text())
+	s.logger.Warn("a promotion of this node has ended without effect", "data", s.data, "reason", v.Text())
 	st := s.state
 	st.Promoting = nil
 	return s.setState(st)

@@ -24,7 +24,7 @@ func (w *watcher) serve(ctx context.Context, st node.State) (WatchResult, error)
 
 // succeed starts ZEO on the new master.
 func (w *watcher) succeed(ctx context.Context, st node.State) error {
-	why := "a promotion that had died is finished"
+	why := "an interrupted promotion was completed"
 	if st.Promotion.Handover {
 		why = "the master has handed over"
 	}
@@ -52,8 +52,9 @@ func (w *watcher) yielded(ctx context.Context) error {
 			w.follower.state = st
 			return nil
 		case !under:
-			return fault.New(fault.Busy, "a promotion of %s has ended, and this node is the master not", w.Data).
-				Because(err).Keeping("nothing more was applied").Remedy("start watch again, or promote again")
+			return fault.New(fault.Busy, "a promotion of %s has ended, and this node is not the master", w.Data).
+				Because(err).Keeping("nothing more was applied").
+				Remedy("to stay a standby, start watch again\nto become the master, run promote again")
 		}
 		if clock.Sleep(ctx, promotionPoll) != nil {
 			return nil

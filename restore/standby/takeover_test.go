@@ -95,7 +95,7 @@ func TestAWatchThatDiesBeforeItStartsTheServerStartsItWithTheNextRun(t *testing.
 		})
 		if superseded {
 			require.ErrorIs(t, err, fault.Refused)
-			require.ErrorContains(t, err, "the master no more")
+			require.ErrorContains(t, err, "no longer the master")
 			require.NoFileExists(t, out)
 			continue
 		}

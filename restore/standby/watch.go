@@ -255,7 +255,7 @@ func (w *watcher) poll(ctx context.Context) error {
 	}
 	if err == nil {
 		if rerr := s.removeRetired(ctx); rerr != nil && ctx.Err() == nil {
-			w.Log.Warn("blobs that a pack has removed stay here", "data", w.Data, "err", rerr)
+			w.Log.Warn("cannot remove the blobs that the master's pack has removed", "data", w.Data, "err", rerr)
 		}
 	}
 	w.quiet, w.tookOver = quiet{}, s.state.Role == node.Promoted
