@@ -65,7 +65,7 @@ func (r *recovery) refuseBlobDirectory() error {
 		return nil
 	}
 	if r.inRepository(dir) || r.inRepository(filepath.Dir(dir)) {
-		return fault.New(fault.Usage, "the blob directory %s lies in the repository itself", dir).
+		return fault.New(fault.Usage, "the blob directory %s is in the repository itself", dir).
 			Keeping("nothing was written").Remedy("give the blob directory of the output")
 	}
 	if _, err := filestorage.FindBlobLayout(dir); err != nil {
@@ -94,7 +94,7 @@ func (r *recovery) lists(ctx context.Context, incs []repository.Increment) iter.
 	return func(yield func(blob.Blob, error) bool) {
 		for b, err := range repository.AllBlobs(ctx, r.Source, incs) {
 			if err != nil && r.Blobs.SkipMissing && ctx.Err() == nil {
-				r.Log.Warn("a list of blobs cannot be read: blobs are recovered without a comparison", "err", err)
+				r.Log.Warn("a blob list cannot be read: blobs are recovered without verification", "err", err)
 				return
 			}
 			if !yield(b, err) {
@@ -126,8 +126,8 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 		return nil
 	case dir == "":
 		if !r.Blobs.None {
-			r.Log.Warn("the Data.fs names blobs, and they are not recovered; give its blob directory with --blobs, "+
-				"or --no-blobs if other means bring them", "data", r.Output)
+			r.Log.Warn("the Data.fs refers to blobs, which are not recovered; give its blob directory with --blobs, "+
+				"or --no-blobs if you restore the blobs in another way", "data", r.Output)
 		}
 		return nil
 	}
@@ -173,8 +173,8 @@ func (r *recovery) warnOfAnother() {
 	some := slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "0x") })
 	if _, err := os.Lstat(r.Output); some && errors.Is(err, fs.ErrNotExist) {
 		r.Log.Warn("the blob directory has blobs already; if the server of another Data.fs uses it, give the output "+
-			"a directory of its own: the next recovery moves away what only the output names", "directory",
-			r.Blobs.Directory)
+			"a directory of its own: the next recovery moves away the blobs that only this output refers to",
+			"directory", r.Blobs.Directory)
 	}
 }
 
@@ -217,7 +217,7 @@ func (r *recovery) put(ctx context.Context, tree *blob.Tree, want iter.Seq2[blob
 			return r.unbrought(err)
 		}
 	}
-	return r.refuseLacking(ctx, r.Blobs.Directory+" has got the others, which do no harm there")
+	return r.refuseLacking(ctx, "the other blobs were copied to "+r.Blobs.Directory+", where they do no harm")
 }
 
 // blobSource returns the store of the repository. If that is on the file system of the blob directory, it gives files,
@@ -241,7 +241,7 @@ func (r *recovery) blobSource() (blob.Source, func() error, error) {
 }
 
 func (r *recovery) unbrought(err error) error {
-	return fault.New(nil, "bringing blobs to %s", r.Blobs.Directory).Because(err).
+	return fault.New(nil, "copying blobs to %s", r.Blobs.Directory).Because(err).
 		Keeping("the output is unchanged, and no blob was removed")
 }
 
@@ -266,7 +266,7 @@ func (r *recovery) listReplaced(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		r.Log.Warn("the old output is damaged, so the blobs that only it names stay in the blob directory", "data",
+		r.Log.Warn("the old output is damaged, so its obsolete blobs stay in the blob directory", "data",
 			r.Output, "err", err)
 		names = blob.Each(nil)
 	}
@@ -317,7 +317,7 @@ func (r *recovery) replaced() iter.Seq2[blob.Blob, error] {
 		for b, err := range blob.Read(f) {
 			if err != nil {
 				err = fault.New(nil, "%s", f.Name()).Because(err).
-					Remedy("remove the file: the blobs that it lists stay in the blob directory")
+					Remedy("remove this file; the blobs that it lists then stay in the blob directory")
 			}
 			if !yield(b, err) {
 				return
@@ -335,8 +335,9 @@ func (r *recovery) moveReplaced(ctx context.Context) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = fault.New(nil, "%s is recovered, but blobs that it does not name could not be moved from %s",
-				r.Output, dir).Because(err).Keeping("they are whole, and do no harm there").Remedy("recover again")
+			err = fault.New(nil, "%s is recovered, but the blobs that it no longer uses could not be moved from %s",
+				r.Output, dir).Because(err).Keeping("these blobs are intact, and do no harm there").
+				Remedy("recover again")
 		}
 	}()
 	some := false

@@ -62,7 +62,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	if r.res.LackingBlobs == 0 || r.Blobs.SkipMissing || r.Blobs.SkipPacked && r.lost == 0 {
 		return nil
 	}
-	remedy := "bring the files again from another copy of the repository or from a blob directory; or "
+	remedy := "if another copy of the repository or a blob directory has the missing blobs, copy them from there\n"
 	if r.lost == 0 {
 		remedy = ""
 	}
@@ -70,20 +70,20 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	if r.Output != "" {
 		near, err := r.wholeMoments(ctx)
 		if err != nil {
-			r.Log.Info("it is not known which moments lack no blob", "repository", r.Source, "err", err)
+			r.Log.Info("cannot determine which moments have all their blobs", "repository", r.Source, "err", err)
 		} else if near != (fault.Step{}) {
-			nearest = fault.Stepf("recover the nearest moment that lacks none: %s; or ", near)
+			nearest = fault.Stepf("if another moment is acceptable, recover the nearest one with all blobs: %s\n", near)
 		}
 	}
 	which := ""
 	if r.lacksOldOnly() {
 		which = ", all of them old revisions"
 	}
-	return fault.New(fault.Corrupt, "%s lacks %s that the moment names%s; the first", r.Source,
+	return fault.New(fault.Corrupt, "%s is missing %s that the moment needs%s; the first", r.Source,
 		fault.Count(r.res.LackingBlobs, "blob"), which).Because(r.lackErr).
 		Keeping("the output is unchanged, and %s", kept).
-		Remedy("%s%srecover all transactions without these blobs: %s", remedy, nearest,
-			fault.Run("recover", "--skip-missing-blobs"))
+		Remedy("%s%sif you can do without the missing blobs, recover all transactions without them: %s", remedy,
+			nearest, fault.Run("recover", "--skip-missing-blobs"))
 }
 
 // lacksOldOnly reports whether the last revision of each blob is there.

@@ -18,7 +18,7 @@ import (
 // A repository that was copied file by file while a backup ran has newer transactions than blobs.
 func TestMissingBlobsNameTheNewestMomentThatLacksNone(t *testing.T) {
 	s := newBlobSite(t)
-	named := regexp.MustCompile(`--at (\S+) .*--skip-missing-blobs`)
+	named := regexp.MustCompile(`--at (\S+) .*\n.*--skip-missing-blobs`)
 	tids := []filestorage.TID{s.commit(5009), s.commit(5008), s.commit(5002), s.commit(5001)}
 	s.backup()
 	lose := func(oid filestorage.OID, tid filestorage.TID) {
@@ -67,18 +67,18 @@ func packedSite(t *testing.T) (*blobSite, []filestorage.TID) {
 func TestAMomentWhoseBlobsWerePackedAwayNamesThoseBesideIt(t *testing.T) {
 	s, tids := packedSite(t)
 	_, err := s.recover(at(tids[3]))
-	require.Contains(t, fault.Next(err), ", or --at latest; or recover all")
+	require.Contains(t, fault.Next(err), ", or --at latest\nif you can do without the missing blobs, recover all")
 	_, err = s.recover()
 	require.NoError(t, err)
 	tids = append(tids, s.commit(5002))
 	s.backup()
 	_, err = s.recover(at(tids[2]))
-	require.ErrorContains(t, err, "lacks 2 blobs that the moment names; the first", "one is the current revision")
+	require.ErrorContains(t, err, "is missing 2 blobs that the moment needs; the first", "one is the current revision")
 	_, err = s.recover(at(tids[3]))
 	require.ErrorIs(t, err, fault.Corrupt)
-	require.ErrorContains(t, err, "lacks 2 blobs that the moment names, all of them old revisions; the first")
+	require.ErrorContains(t, err, "is missing 2 blobs that the moment needs, all of them old revisions; the first")
 	require.ErrorContains(t, err, "no copy has it")
-	require.NotContains(t, fault.Next(err), "bring")
+	require.NotContains(t, fault.Next(err), "copy them from there")
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 	near := regexp.MustCompile(`--at (\S+)`).FindAllStringSubmatch(fault.Next(err), -1)
 	require.Len(t, near, 2, fault.Next(err))

@@ -44,7 +44,7 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 	if newest := &chains[len(chains)-1]; newest.Last().Entry != nil {
 		inc, err := past.Journal(ctx, r.Source)
 		if err != nil {
-			r.Log.Warn("left out: a journal is no part of the history", "repository", r.Source, "err", err, "next",
+			r.Log.Warn("left out: a journal is not part of the history", "repository", r.Source, "err", err, "next",
 				fault.Next(err))
 		}
 		if !inc.Empty() && inc.Start == newest.End() {
@@ -92,7 +92,7 @@ func (r *recovery) choose(ctx context.Context) error {
 		r.res.Size = inc.End
 	}
 	if len(r.increments) == 0 {
-		return fault.New(fault.Gap, "%s holds nothing of %s", r.Source, r.At).Keeping("nothing was written")
+		return fault.New(fault.Gap, "%s has no increment for %s", r.Source, r.At).Keeping("nothing was written")
 	}
 	missing := chain.Problems
 	if r.Until == "" && chain.Stamp == chains[len(chains)-1].Stamp {
@@ -115,8 +115,8 @@ func (r *recovery) unlisted(ctx context.Context, chains []repository.Chain, othe
 	[]repository.Chain, []repository.Problem, error) {
 	chains, left, more, err := r.repo.AddUnlisted(ctx, chains)
 	for _, file := range left {
-		r.Log.Warn("left out: neither an entry nor a .dat names it; its run died, or is still writing", "increment",
-			file)
+		r.Log.Warn("left out: no log entry or .dat file lists this increment; its backup was interrupted or is "+
+			"still running", "increment", file)
 	}
 	return chains, append(others, more...), err
 }
@@ -131,7 +131,8 @@ func (r *recovery) withoutStale(incs []repository.Increment, epoch int) []reposi
 	if n == 0 || n == len(incs) || incs[n-1].Entry.Epoch == epoch {
 		return incs
 	}
-	r.Log.Warn("left out: no entry names it, and another host was promoted since", "increment", incs[n].File)
+	r.Log.Warn("left out: no log entry lists this increment, and another host was promoted since", "increment",
+		incs[n].File)
 	return incs[:n]
 }
 
@@ -152,16 +153,17 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 		e := fault.New(fault.Gap, "the chain %s is broken after position %d", c.Stamp, c.End()).
 			Because(p).
 			Keeping("nothing was written")
+		const restore = "if another copy of the repository has the file, copy it from there\n"
 		if last := c.Last(); last.Entry != nil || last.Stamp == "" {
 			whole, err := r.spanOf(ctx, last)
 			if err != nil {
 				return err
 			}
-			return e.Remedy("bring the file back from another copy of the repository; or recover the newest whole "+
-				"moment: --at %s (%s)", whole.last, node.TimeText(whole.last))
+			return e.Remedy(restore+"otherwise recover the last moment before the gap, without the later "+
+				"transactions: --at %s (%s)", whole.last, node.TimeText(whole.last))
 		}
-		return e.Remedy("bring the missing file back; or recover the newest whole backup: zodbrepl repozo -R -D %s",
-			c.Last().Stamp)
+		return e.Remedy(restore+"otherwise recover the last backup before the gap, without the later transactions: "+
+			"zodbrepl repozo -R -D %s", c.Last().Stamp)
 	}
 	return nil
 }
@@ -264,7 +266,7 @@ func (r *recovery) notThere(spans []span) error {
 	had := fmt.Sprintf("%s (%s)", after, node.TimeText(after))
 	packed := slices.ContainsFunc(spans, func(s span) bool { return s.packed != 0 })
 	if before == 0 && !packed {
-		return fault.New(fault.Gap, "%s lies before the first transaction that is backed up, %s", r.At, had).
+		return fault.New(fault.Gap, "%s is before the first transaction that is backed up, %s", r.At, had).
 			Keeping("nothing was written").
 			Remedy("list the backups: %s", fault.Run("list", "-r", r.Source))
 	}
@@ -274,7 +276,7 @@ func (r *recovery) notThere(spans []span) error {
 	return fault.New(fault.Gap, "%s is in no chain: it was removed by a pack before it was backed up, or by "+
 		"prune", r.At).
 		Keeping("nothing was written").
-		Remedy("the nearest that can be had, to give with --at: %s", had)
+		Remedy("recover one of the nearest available moments with --at: %s", had)
 }
 
 // span is the part of the history that a chain holds. The zero span is empty.

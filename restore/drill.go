@@ -73,7 +73,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	}
 	res.Seconds = time.Since(started).Seconds()
 	if werr := repository.WriteDrill(ctx, o.Place, res); werr != nil {
-		err = errors.Join(err, fault.New(nil, "the evidence of the drill could not be written").Because(werr))
+		err = errors.Join(err, fault.New(nil, "the result of the drill could not be recorded").Because(werr))
 	}
 	return res, err
 }
@@ -106,7 +106,7 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 	for at := (Moment{}); ; {
 		m, err := d.recover(ctx, at)
 		if err != nil {
-			return fault.New(nil, "recovering %s on trial", at).Because(err).Keeping("the repository is unchanged")
+			return fault.New(nil, "trial recovery of %s", at).Because(err).Keeping("the repository is unchanged")
 		}
 		res.Moments = append(res.Moments, m)
 		if at = d.earlier(m.LastTID); at.TID == 0 || len(res.Moments) == 2 {
@@ -159,7 +159,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 	defer closer.Close()
 	report, err := f.CheckFile(ctx, nil)
 	if err != nil {
-		return m, fault.New(nil, "the Data.fs that was backed up has a fault").Because(err).
+		return m, fault.New(nil, "the Data.fs that was backed up is damaged").Because(err).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text("run zodbrepl check-fs on the master")))
 	}
 	m.Objects = int64(report.Objects)
@@ -192,8 +192,8 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	if free >= need {
 		return nil
 	}
-	return fault.New(nil, "%s has %d MiB free, and the drill needs %d", d.Scratch, free>>20, need>>20+1).
-		Because(unix.ENOSPC).Remedy("give a directory with more room: --scratch DIR")
+	return fault.New(nil, "%s has %d MiB free, but the drill needs %d MiB", d.Scratch, free>>20, need>>20+1).
+		Because(unix.ENOSPC).Remedy("give a directory with more free space: --scratch DIR")
 }
 
 // checkIndex checks that the recovered index is that of the Data.fs. FileStorage trusts it.
@@ -203,12 +203,12 @@ func checkIndex(f *filestorage.File, path string, report filestorage.FileReport)
 	}
 	index, end, err := f.LoadIndex(path)
 	if err == nil && (end != report.End || index.Len() != report.Objects) {
-		err = fmt.Errorf("it has %d objects up to position %d, and the Data.fs %d up to %d", index.Len(), end,
-			report.Objects, report.End)
+		err = fmt.Errorf("it has %d objects up to position %d, but the Data.fs has %d up to position %d", index.Len(),
+			end, report.Objects, report.End)
 	}
 	if err != nil {
 		return fault.New(fault.Corrupt, "the recovered index").Because(err).
-			Remedy("report this as a fault of zodbrepl; a server that finds no index makes one")
+			Remedy("report this as a bug in zodbrepl; a server rebuilds the index if the file is removed")
 	}
 	return nil
 }
@@ -218,8 +218,8 @@ func checkIndex(f *filestorage.File, path string, report filestorage.FileReport)
 func (d *drill) compare(f *filestorage.File, incs []repository.Increment, m *repository.DrilledMoment) error {
 	if last := incs[len(incs)-1]; last.Entry != nil && last.End == m.Position {
 		if last.Entry.Data.Boundary != m.Boundary.Boundary {
-			return fault.New(fault.Corrupt, "the recovered Data.fs does not end as %s says", last.Entry.Name.Path()).
-				Remedy("%s", fault.Run("verify", "-r", d.Place))
+			return fault.New(fault.Corrupt, "the end of the recovered Data.fs does not match the log entry %s",
+				last.Entry.Name.Path()).Remedy("%s", fault.Run("verify", "-r", d.Place))
 		}
 		m.Entry = last.Entry.Ref()
 	}
@@ -233,8 +233,9 @@ func (d *drill) compare(f *filestorage.File, incs []repository.Increment, m *rep
 			return err
 		}
 		if !holds {
-			return fault.New(fault.Diverged, "the standby %s:%s has applied something else up to position %d", s.Host,
-				s.Data, s.Position).Remedy("compare the two on that host: zodbrepl diff %s %s", s.Data, d.Place)
+			return fault.New(fault.Diverged, "the standby %s:%s differs from the recovered Data.fs before position %d",
+				s.Host, s.Data, s.Position).
+				Remedy("on that host, compare the standby with the repository: zodbrepl diff %s %s", s.Data, d.Place)
 		}
 		m.Standbys++
 	}

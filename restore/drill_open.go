@@ -42,13 +42,16 @@ func (d *drill) open(ctx context.Context, data string, m *repository.DrilledMome
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	because := errors.New(strings.TrimSpace(said.String()))
+	var because error
+	if text := strings.TrimSpace(said.String()); text != "" {
+		because = errors.New(text)
+	}
 	exit, _ := errors.AsType[*exec.ExitError](err)
 	switch {
 	case err == nil:
 	case exit != nil && exit.ExitCode() == unreadable:
 		return fault.New(fault.Corrupt, "ZODB cannot read the recovered Data.fs").Because(because).
-			Remedy("recover it with %s, and look at it with that Python", fault.Run("recover"))
+			Remedy("recover the Data.fs to examine it with the same Python: %s", fault.Run("recover"))
 	case exit != nil && exit.ExitCode() == lacksZODB:
 		return fault.New(nil, "%s has no ZODB", d.Python).Because(because).
 			Remedy("give the Python of the site with --python, for instance bin/zopepy of a buildout")
@@ -58,11 +61,11 @@ func (d *drill) open(ctx context.Context, data string, m *repository.DrilledMome
 	}
 	var objects int64
 	if _, err := fmt.Sscan(out.String(), &objects); err != nil {
-		return fmt.Errorf("%s has printed %.200q: %w", d.Python, out.String(), err)
+		return fmt.Errorf("unexpected output of %s: %.200q: %w", d.Python, out.String(), err)
 	}
 	if objects != m.Objects {
-		return fault.New(fault.Corrupt, "ZODB finds %d objects in the recovered Data.fs, and zodbrepl %d", objects,
-			m.Objects).Remedy("report this as a fault of zodbrepl")
+		return fault.New(fault.Corrupt, "ZODB finds %d objects in the recovered Data.fs, but zodbrepl finds %d",
+			objects, m.Objects).Remedy("report this as a bug in zodbrepl")
 	}
 	_, m.OpenedBy, _ = strings.Cut(strings.TrimSpace(out.String()), " ")
 	return nil

@@ -172,7 +172,7 @@ func TestADrillThatThePythonOfTheSiteRefuses(t *testing.T) {
 		"echo 'bad pickle' >&2; exit 4":     {fault.Corrupt, "cannot read the recovered Data.fs: bad pickle"},
 		"echo 'no module' >&2; exit 3":      {nil, "has no ZODB: no module"},
 		"test -s $1 -a -s $2 && kill $$":    {nil, "terminated"},
-		"test \"${1##*/}\" = open.py; exit": {nil, "has printed"},
+		"test \"${1##*/}\" = open.py; exit": {nil, "unexpected output of"},
 	} {
 		require.NoError(t, os.RemoveAll(v.Repo.Path("drills")))
 		require.NoError(t, os.WriteFile(python, []byte("#!/bin/sh\n"+script+"\n"), 0o755))

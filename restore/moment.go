@@ -61,7 +61,7 @@ func ParseSpan(s string) (first, last filestorage.TID, err error) {
 		return 0, 0, badMoment(s, err)
 	}
 	if last = filestorage.LastTIDBefore(start.Add(length)); last == 0 { // 0 would mean the newest
-		return 0, 0, badMoment(s, errors.New("no transaction is as old: tids begin in 1900"))
+		return 0, 0, badMoment(s, errors.New("no transaction is that old: tids begin in 1900"))
 	}
 	return filestorage.LastTIDBefore(start) + 1, last, nil
 }

@@ -75,14 +75,14 @@ func (r *recovery) copyTo(
 type replacedError struct{ had, has filestorage.TID }
 
 func (e *replacedError) Error() string {
-	return fmt.Sprintf("Data.fs was replaced: it had %s, and ends with %s", e.had, e.has)
+	return fmt.Sprintf("Data.fs was replaced: it had transaction %s, and now ends with transaction %s", e.had, e.has)
 }
 
 // warnOfLeftOut logs the transactions that the moment has by their tids, and not by their places in Data.fs. Those
 // behind the position end are known only if their increments have entries, by which they were chosen.
 func (r *recovery) warnOfLeftOut(check *filestorage.Checker, end int64) {
-	const why = "left out, although before the moment: a clock went back, and later transactions come first in " +
-		"Data.fs; include them with --at and a later tid"
+	const why = "transactions from before the moment are left out: a clock went back, so they follow later " +
+		"transactions in Data.fs; to include them, give a later tid with --at"
 	if n, reach := check.LeftOut(); n > 0 {
 		r.Log.Warn(why, "transactions", n, "tid", reach)
 	}
@@ -98,7 +98,7 @@ func (r *recovery) describes(inc repository.Increment, check *filestorage.Checke
 	err := inc.Describes(check)
 	if err != nil {
 		err = fault.New(fault.Corrupt, "%s", inc.File).Because(err).
-			Remedy("bring the increment and its entry again from another copy of the repository")
+			Remedy("restore the increment and its log entry from another copy of the repository")
 	}
 	return err
 }
@@ -159,9 +159,9 @@ func (r *recovery) stream(ctx context.Context) error {
 	ext, err := r.copyTo(ctx, &streams.Sink{W: r.Stdout}, &filestorage.Index{})
 	r.took(ext)
 	if err != nil {
-		return fault.New(nil, "what was written to the standard output is not whole").
+		return fault.New(nil, "the data written to standard output is incomplete").
 			Because(err).
-			Remedy("throw it away")
+			Remedy("discard that output")
 	}
 	return r.bringBlobs(ctx)
 }
@@ -190,8 +190,8 @@ func (r *recovery) file(ctx context.Context) (err error) {
 			return fault.New(fault.Busy, "%s is locked by %s: a server is running on it", r.Output,
 				locked.Holder()).
 				Because(err).
-				Keeping("it is unchanged").
-				Remedy("stop that server, or recover to another name")
+				Keeping("the output is unchanged").
+				Remedy("to keep this Data.fs, recover to another path\nto replace it, stop that server first")
 		}
 		return fault.New(nil, "output %s", r.Output).Because(err).Keeping("nothing was written").
 			Remedy("give the path of a Data.fs in a directory that exists and that this user may write to")
@@ -220,16 +220,17 @@ func (r *recovery) refuseOutput() error {
 		target, err := os.Readlink(r.Output)
 		return fault.New(nil, "output %s is a symbolic link to %s", r.Output, target).Because(err).
 			Keeping("nothing was written").
-			Remedy("give the path of the file itself; or remove the link, if the Data.fs is to be in its place")
+			Remedy("to write to the file that the link points to, give the path of that file\n" +
+				"to put the Data.fs where the link is, remove the link")
 	case err == nil && !fi.Mode().IsRegular():
 		return fault.New(nil, "output %s is not a regular file", r.Output).
 			Keeping("nothing was written").
-			Remedy("give the path of a Data.fs to make")
+			Remedy("give the path of the Data.fs to create")
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
 	if r.inRepository(filepath.Dir(r.Output)) {
-		return fault.New(fault.Usage, "output %s lies in the repository itself", r.Output).
+		return fault.New(fault.Usage, "output %s is in the repository itself", r.Output).
 			Keeping("nothing was written").
 			Remedy("recover to another directory")
 	}
@@ -238,8 +239,9 @@ func (r *recovery) refuseOutput() error {
 		return err
 	}
 	return fault.New(fault.Refused, "%s is a standby (%s)", r.Output, node.StatePath(r.Output)).
-		Keeping("it is unchanged").
-		Remedy("recover to another name; or move the state file away, if it is no standby any more")
+		Keeping("the output is unchanged").
+		Remedy("to keep the standby, recover to another path\n" +
+			"if this Data.fs is no longer a standby, move the state file away")
 }
 
 // inRepository reports whether a directory is that of the repository.
@@ -294,14 +296,14 @@ func (r *recovery) build(ctx context.Context) (err error) {
 // halfReplaced returns the error of a failed rename: it is unknown whether the new file got its name.
 func (r *recovery) halfReplaced(err error) error {
 	return fault.New(nil, "replacing %s", r.Output).Because(err).
-		Keeping("the file of that name is the whole old one or the whole new one, perhaps without its index").
-		Remedy("check the disk (rights, errors), then recover again")
+		Keeping("the output is either the complete old file or the complete new file, perhaps without its index").
+		Remedy("check the disk (permissions, errors), then recover again")
 }
 
 // unindexed returns the error of a failed index write. The recovery itself is complete.
 func (r *recovery) unindexed(err error) error {
 	return fault.New(nil, "%s is recovered, but its index could not be written", r.Output).Because(err).
-		Keeping("the file is whole: without a newer index FileStorage scans it").
+		Keeping("the Data.fs is complete; without a current index, FileStorage scans the file when it starts").
 		Remedy("%s", fault.Run("index", "-f", r.Output))
 }
 

@@ -81,7 +81,7 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 		return r.res, err
 	}
 	r.Log.Warn("Data.fs was replaced or packed after that moment: it is recovered as it was before", "tid", before.had,
-		"next", fmt.Sprintf("--at %s gives it without the transactions that it lacks since", before.has))
+		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s", before.has))
 	o.At = MomentAt(before.had)
 	res, err := Recover(ctx, o)
 	res.At = r.At
@@ -126,7 +126,8 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	}
 	r.res.Newest = r.res.LastTID != 0 && r.res.Size == r.end
 	if last := r.res.LastTID; err == nil && r.At.Named && last != 0 && last != r.At.TID {
-		r.Log.Warn("no transaction that is backed up has this tid: the last one before it was taken", "tid", r.At.TID)
+		r.Log.Warn("no transaction that is backed up has this tid: recovering up to the last earlier transaction",
+			"tid", r.At.TID)
 	}
 	return err
 }

@@ -420,7 +420,7 @@ func TestStandardOutputIsTheFile(t *testing.T) {
 	require.EqualValues(t, 3, res.Transactions)
 	_, err = restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Stdout: failingWriter{}})
 	require.ErrorIs(t, err, os.ErrClosed)
-	require.ErrorContains(t, err, "not whole")
+	require.ErrorContains(t, err, "is incomplete")
 	_, err = restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo})
 	require.ErrorIs(t, err, fault.Usage)
 }

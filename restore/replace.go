@@ -28,8 +28,8 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 	}
 	old, closer, err := filestorage.Open(r.Output)
 	if err != nil {
-		return fault.New(nil, "output %s", r.Output).Because(err).Keeping("it is unchanged").
-			Remedy("recover to another name; or replace it unread: --discard")
+		return fault.New(nil, "output %s", r.Output).Because(err).Keeping("the output is unchanged").
+			Remedy("to keep this file, recover to another path\nto overwrite it and lose its content, add --discard")
 	}
 	defer closer.Close()
 	result, closer, err := filestorage.Open(built)
@@ -46,21 +46,25 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 	}
 	first, last := own[0], own[len(own)-1]
 	if r.isAnother(ctx, old) {
-		return repository.AnotherDatabase(r.Output, r.Source.String()).Keeping("it is unchanged").
-			Remedy("name the repository of this database; or recover the other one to another name")
+		return repository.AnotherDatabase(r.Output, r.Source.String()).Keeping("the output is unchanged").
+			Remedy("to recover the database of this Data.fs, give its own repository\n" +
+				"to recover the other database, give another output path")
 	}
 	e := fault.New(fault.Diverged,
 		"%s has committed transactions that no increment of %s has: %d, from %s (%s) to %s (%s)",
 		r.Output, r.Source, len(own), first, node.TimeText(first), last, node.TimeText(last)).
-		Keeping("it is unchanged")
+		Keeping("the output is unchanged")
 	if !r.continues(ctx, old) { // backup refuses such a file
-		return e.Remedy("it lacks transactions that are backed up; if those are of a copy of this host, stop the "+
-			"jobs of the copy, and back up what is here: %s; else keep it under another "+
-			"name: mv %s %s; then run this again; or drop its transactions: %s", fault.Run("backup", "--replaced"),
-			r.Output, r.Output+".replaced", fault.Run("recover", "--discard"))
+		return e.Remedy("to keep this Data.fs, rename it before you recover again: mv %s %s\n"+
+			"if the backed-up transactions that this Data.fs does not have came from a clone of this host, stop the "+
+			"clone's jobs and back up this Data.fs: %s\n"+
+			"to lose the transactions that only this Data.fs has: %s", r.Output, r.Output+".replaced",
+			fault.Run("backup", "--replaced"), fault.Run("recover", "--discard"))
 	}
-	return e.Remedy("back them up first: %s; or, if a live backup runs, stop it, which does the same; "+
-		"or recover to another name; or drop them: %s", fault.Run("backup"), fault.Run("recover", "--discard"))
+	return e.Remedy("to keep these transactions, back them up first: %s\n"+
+		"if a live backup is running, stop it instead: it backs them up before it exits\n"+
+		"to keep this Data.fs as it is, recover to another path\n"+
+		"to lose these transactions: %s", fault.Run("backup"), fault.Run("recover", "--discard"))
 }
 
 // isAnother reports whether the output is of another database than the repository: nothing there was read from this

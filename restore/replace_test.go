@@ -60,7 +60,7 @@ func TestAnOutputWithTransactionsOfItsOwnIsNotReplaced(t *testing.T) {
 				require.ErrorIs(t, err, fault.Diverged)
 				require.ErrorContains(t, err, "has: 2, from "+own[0].tid.String())
 				require.ErrorContains(t, err, "to "+own[1].tid.String())
-				require.Equal(t, "it is unchanged", fault.Kept(err))
+				require.Equal(t, "the output is unchanged", fault.Kept(err))
 				require.Contains(t, fault.Next(err), "--discard")
 				requireUnchanged(t, before, filepath.Dir(out))
 
@@ -87,7 +87,7 @@ func TestAnOutputThatCannotBeReadIsReplacedOnlyWhenItIsSaidSo(t *testing.T) {
 	clear(old[:100])
 	out, before, err := recoverOver(v, old, func(*restore.RecoverOptions) {})
 	require.ErrorContains(t, err, out+": begins with")
-	require.Equal(t, "it is unchanged", fault.Kept(err))
+	require.Equal(t, "the output is unchanged", fault.Kept(err))
 	require.Contains(t, fault.Next(err), "--discard")
 	requireUnchanged(t, before, filepath.Dir(out))
 

@@ -17,11 +17,11 @@ import (
 // removes it. A process that dies leaves it, without the lock that it holds, and the next call removes it.
 func MakeScratch(parent, command string) (dir string, remove func() error, err error) {
 	dir = filepath.Join(parent, fmt.Sprintf("zodbrepl-%s-%d", command, os.Geteuid()))
-	busy := fault.New(fault.Busy, "another zodbrepl %s is at work in %s", command, dir).
-		Remedy("wait for its end, or give another directory: --scratch DIR")
+	busy := fault.New(fault.Busy, "another zodbrepl %s is running in %s", command, dir).
+		Remedy("wait until it has finished, or give another directory: --scratch DIR")
 	unusable := func(err error) error {
 		return fault.New(nil, "the scratch directory %s", dir).Because(err).
-			Remedy("give a directory with room in which this user may write: --scratch DIR")
+			Remedy("give a directory that has free space and that this user may write to: --scratch DIR")
 	}
 	if old, err := lockDir(dir); err == nil {
 		err = os.RemoveAll(dir)

@@ -43,9 +43,9 @@ func CheckAddresses(option string, addresses []string) error {
 	for _, a := range addresses {
 		isName := strings.ContainsAny(a, letters) && strings.Trim(a, nameChar) == ""
 		if _, err := netip.ParseAddr(a); err != nil && !isName {
-			return fault.New(fault.Usage, "--%s %q is no IP address and no name of a host", option, a).
+			return fault.New(fault.Usage, "--%s %q is neither an IP address nor a host name", option, a).
 				Keeping("nothing was done").
-				Remedy("give an address such as 10.0.0.5 or 2001:db8::5, without a port or a mask, or a name")
+				Remedy("give an address such as 10.0.0.5 or 2001:db8::5, without a port or a mask, or a host name")
 		}
 	}
 	return nil
@@ -87,7 +87,7 @@ func lookUp(ctx context.Context, given []string) ([]address, error) {
 				"the name %s cannot be resolved, so it is not known whether this host has its address", g).
 				Because(cmp.Or(err, errors.New("it has no address"))).
 				Keeping("nothing was done, to be safe").
-				Remedy("check the name server or /etc/hosts, or give the address itself")}
+				Remedy("check the name server or /etc/hosts, or give the IP address instead")}
 		}
 		if i := slices.IndexFunc(a.ips, func(ip netip.Addr) bool { return mine[plain(ip)] }); i >= 0 {
 			a.own = a.ips[i]
@@ -102,7 +102,8 @@ func plain(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
 
 // addressStep is the next step of conditionAddress.
 func addressStep() fault.Step {
-	return fault.Stepf("if this host is to be the master: %s; otherwise move the address to the other host",
+	return fault.Stepf("if this host should stay a standby, move the address to the master\n"+
+		"if this host should be the master: %s",
 		fault.Run("promote"))
 }
 
@@ -131,7 +132,8 @@ func RequireAddresses(ctx context.Context, given []string) error {
 		if !a.own.IsValid() {
 			return fault.New(fault.Refused, "this host does not have the address %s, which the master has",
 				a.with(a.ips...)).Keeping("nothing was backed up").
-				Remedy("back up where the address is; or, if this host is to be the master, give it the address")
+				Remedy("if another host is the master, run the backup there\n" +
+					"if this host should be the master, give it the address")
 		}
 	}
 	return err

@@ -40,10 +40,10 @@ func TestABackupIsRefusedWithoutTheMastersAddress(t *testing.T) {
 		{"a name that cannot be resolved", []string{"zeo.example"},
 			func(context.Context, string) ([]netip.Addr, error) { return nil, errName }, 1, "cannot be resolved"},
 		{"a name without an address", []string{"zeo.example"}, restoretest.ResolveTo(), 1, "it has no address"},
-		{"a mask", []string{"10.0.0.5/8"}, nil, 2, "no IP address"},
-		{"a mistyped address", []string{"10.0.0.555"}, nil, 2, "no IP address"},
-		{"a port", []string{"zeo.example:8100"}, nil, 2, "no IP address"},
-		{"nothing", []string{""}, nil, 2, "no IP address"},
+		{"a mask", []string{"10.0.0.5/8"}, nil, 2, "neither an IP address nor"},
+		{"a mistyped address", []string{"10.0.0.555"}, nil, 2, "neither an IP address nor"},
+		{"a port", []string{"zeo.example:8100"}, nil, 2, "neither an IP address nor"},
+		{"nothing", []string{""}, nil, 2, "neither an IP address nor"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := node.RequireAddresses(restoretest.WithResolver(t.Context(), c.find), c.given)

@@ -14,7 +14,7 @@ import (
 func Unreadable(err error) error {
 	if fault.Next(err) == "" {
 		err = fault.New(nil, "the source cannot be read").Because(err).Keeping("Data.fs is unchanged").
-			Remedy("check its mount, line and rights; watch resumes by itself when it can be read again")
+			Remedy("check the mount, connection and permissions of the repository; a running watch retries by itself")
 	}
 	return &conditionError{ConditionNoSource, err}
 }
@@ -23,9 +23,10 @@ func Unreadable(err error) error {
 // that cannot be read. Its condition is conditionBlobs. A watch waits.
 func NoBlobDirectory(dir string, err error) error {
 	return &conditionError{conditionBlobs, fault.New(nil, "%s is not the blob directory that watch has filled", dir).
-		Because(err).Keeping("no blob was brought, and no transaction was applied that names a new one").
-		Remedy("mount it: watch continues by itself. If another directory has its place now, let watch bring the "+
-			"blobs that it lacks: run watch --once with --no-blobs, then watch with --blobs %s", dir)}
+		Because(err).Keeping("no blob was copied, and no transaction with a new blob was applied").
+		Remedy("if the blob directory is not mounted, mount it; watch then continues by itself\n"+
+			"if another directory has replaced it, let watch copy the missing blobs: "+
+			"run watch --once with --no-blobs, then watch with --blobs %s", dir)}
 }
 
 // NoMaster returns the refusal while a promotion has closed the epoch and has not begun the next one. A watch waits.
@@ -46,16 +47,17 @@ func LockRefusal(data string, err error) error {
 	return fault.New(fault.Refused, "%s is in use by %s: a ZEO server, a watch or another run", data,
 		locked.Holder()).
 		Because(err).Keeping("nothing was changed").
-		Remedy("stop the ZEO server first, unless it is the master's (see what it is: %s)", locked.Find())
+		Remedy("stop the ZEO server first, unless it is the master's (to identify the process: %s)", locked.Find())
 }
 
 // Diverged returns the divergence of the Data.fs at the path data from its state. how completes the sentence
-// "Data.fs is not what its state says:".
+// "Data.fs does not match its state file:".
 func Diverged(data string, st State, how string) error {
-	return fault.New(fault.Diverged, "%s is not what its state says: %s", data, how).
-		Keeping("it is unchanged").
-		Remedy("see what was written: zodbrepl inspect %s; then make it a standby again, which keeps what only this "+
-			"host has: %s; if the master and its repositories are lost, promote it with what was written: %s", data,
+	return fault.New(fault.Diverged, "%s does not match its state file: %s", data, how).
+		Keeping("Data.fs is unchanged").
+		Remedy("to see the transactions that were written: zodbrepl inspect %s\n"+
+			"to save the transactions that only this host has, and make it a standby again: %s\n"+
+			"if the master and its repositories are lost, promote this host with these transactions: %s", data,
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "DIR")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }

@@ -25,7 +25,8 @@ func (r *Rejoined) Unfinished(data string) error {
 	if !r.IsPending() {
 		return nil
 	}
-	return fault.New(fault.Refused, "%s: a rejoin of %s did not come to its end", data,
+	return fault.New(fault.Refused, "%s: the rejoin started at %s did not finish", data,
 		fault.Time(r.Time.Truncate(time.Second))).
-		Keeping("nothing was changed").Remedy("run it again: %s", fault.Run("rejoin", "--data", data, "--from", "DIR"))
+		Keeping("nothing was changed").
+		Remedy("finish the rejoin: %s", fault.Run("rejoin", "--data", data, "--from", "DIR"))
 }

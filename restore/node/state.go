@@ -137,8 +137,8 @@ func ReadState(data string) (s State, ok bool, err error) {
 	if err != nil {
 		return State{}, false, fault.New(nil, "state file %s", StatePath(data)).Because(err).
 			Keeping("Data.fs is unchanged").
-			Remedy("if this host is to be a standby, move the state file away and start watch: " +
-				"it adopts a Data.fs that is a verified prefix of the chain")
+			Remedy("if this host should be a standby, move the state file away and start watch, " +
+				"which keeps Data.fs if it matches the beginning of the chain")
 	}
 	return s, true, nil
 }
@@ -146,7 +146,7 @@ func ReadState(data string) (s State, ok bool, err error) {
 func (s State) validate() error {
 	switch {
 	case s.Format != stateFormat:
-		return fmt.Errorf("format %d, this program knows %d", s.Format, stateFormat)
+		return fmt.Errorf("format %d is not supported; this program reads format %d", s.Format, stateFormat)
 	case s.Role != Standby && s.Role != Promoted:
 		return fmt.Errorf("unknown role %q", s.Role)
 	case s.Lineage == "" && s.Role == Standby && s.Applied == (Applied{}) && s.Next == nil:
@@ -157,7 +157,7 @@ func (s State) validate() error {
 		return fmt.Errorf("promoted at position %d, in the middle of an increment or before the first",
 			s.Applied.Position)
 	case s.Applied.Position == 0 && s.Next != nil && !s.Next.Whole:
-		return fmt.Errorf("an increment continues nothing")
+		return fmt.Errorf("a delta is being applied, but no full backup was applied before")
 	}
 	if _, err := uuid.Parse(s.Node); err != nil {
 		return fmt.Errorf("node: %w", err)

@@ -26,8 +26,8 @@ func StandbyStatusOf(st State, acceptance string) repository.StandbyStatus {
 
 // ErrSameName is the error of Report when another host with the id of this node is at work, too: a clone with the same
 // host name and path. The status of one would hide the lag of the other.
-var ErrSameName = errors.New("another host has the same name and path of Data.fs, and follows, too: give the copy " +
-	"another host name, then start watch again on both")
+var ErrSameName = errors.New("another standby has the same host name and Data.fs path: give the clone " +
+	"another host name, then restart watch on both hosts")
 
 // Report writes the status of this node to the place within 10 s, and replaces the one before. It refuses when that
 // one is of a higher epoch: the state of this node was put back to an older copy. last is when the process has written
@@ -39,9 +39,10 @@ func Report(ctx context.Context, place backend.Place, a repository.StandbyStatus
 	there, err := repository.ReadStandbyStatus(ctx, place, a.Node)
 	switch {
 	case err == nil && there.Epoch > a.Epoch:
-		return fault.New(fault.Refused, "%s has a status of this node of epoch %d, and this one is of epoch %d", place,
-			there.Epoch, a.Epoch).
-			Keeping("it is unchanged").Remedy("if this host was put back to an older copy: %s", fault.Run("rejoin"))
+		return fault.New(fault.Refused, "%s records epoch %d for this node, but the node's state file has epoch %d",
+			place, there.Epoch, a.Epoch).
+			Keeping("the status in the repository is unchanged").
+			Remedy("if this host was restored from an older copy: %s", fault.Run("rejoin"))
 	case err == nil && !last.IsZero() && there.Updated.After(last):
 		return ErrSameName
 	case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fault.Corrupt):
