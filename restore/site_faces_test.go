@@ -144,7 +144,10 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 		shown = append(shown, fmt.Sprintf("epoch %d<", of.Status.Epoch))
 	}
 	for _, f := range of.Findings {
-		shown = append(shown, f.Text, f.Next)
+		shown = append(shown, f.Text)
+		for _, step := range strings.Split(f.Next, "\n") {
+			shown = append(shown, `<p class="next">`+step+"</p>")
+		}
 	}
 	isMaster := of.Status.Role != string(node.Standby) && len(of.Status.Copies) > 0
 	hasAll := isMaster && of.Status.Copies[0].LastTID != 0 && of.Status.Copies[0].Missing == 0

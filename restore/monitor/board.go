@@ -69,7 +69,7 @@ func (b *Board) Sites(now time.Time) Sites {
 		}
 		if old := b.old(*s, now); old != "" {
 			f := Finding{Level: Unknown, Text: old,
-				Next: "if this lasts, check the disks and mounts of this host: one may not answer"}
+				Next: "if this continues, check whether a disk or mount of this host is unresponsive"}
 			s.Findings = append([]Finding{f}, s.Findings...)
 			if s.Level = Worst(s.Level, Unknown); s.Level == Unknown {
 				s.Summary = old
@@ -84,9 +84,9 @@ func (b *Board) Sites(now time.Time) Sites {
 func (b *Board) old(s Site, now time.Time) string {
 	switch age := now.Sub(s.Read); {
 	case s.Read.IsZero():
-		return "its status is being read for the first time"
+		return "the status is being read for the first time"
 	case age > b.MaxAge:
-		return fmt.Sprintf("its status could not be read again for %s", age.Round(time.Second))
+		return fmt.Sprintf("the status could not be refreshed for %s", age.Round(time.Second))
 	}
 	return ""
 }

@@ -24,9 +24,9 @@ func TestAnOldStatusIsUnknown(t *testing.T) {
 	b.Set(monitor.Site{Storage: "unread"})
 	all := b.Sites(now)
 	require.Equal(t, monitor.Critical, all.Level)
-	require.Equal(t, "fresh OK - as read\nold UNKNOWN - its status could not be read again for 1m1s\n"+
-		"bad CRITICAL - as read\nunread UNKNOWN - its status is being read for the first time", all.String())
-	require.Equal(t, "its status could not be read again for 1h0m0s", all.Databases[2].Findings[0].Text)
+	require.Equal(t, "fresh OK - as read\nold UNKNOWN - the status could not be refreshed for 1m1s\n"+
+		"bad CRITICAL - as read\nunread UNKNOWN - the status is being read for the first time", all.String())
+	require.Equal(t, "the status could not be refreshed for 1h0m0s", all.Databases[2].Findings[0].Text)
 	require.NotNil(t, all.Databases[2].Status, "the last known one is shown")
 	set("old", monitor.OK, 0)
 	require.Equal(t, monitor.OK, b.Sites(now).Databases[1].Level)

@@ -197,8 +197,8 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	}
 	for _, c := range s.Copies {
 		if d := c.damage; d != (hints.Damage{}) {
-			next := fault.Stepf("%s; then %s, which ends this when it finds none",
-				fault.Text(cmp.Or(d.Next, "repair it")), fault.Run("verify", "-r", c.Where))
+			next := fault.Stepf("%s\nafter the repair, verify again to clear this finding: %s",
+				fault.Text(cmp.Or(d.Next, "repair the repository")), fault.Run("verify", "-r", c.Where))
 			v.about(c.Where, func() {
 				v.advise(Critical, next, "%s: the last verification has found damage: %s", c.Where, d.Problem)
 			})
@@ -229,13 +229,16 @@ func (s Status) checkStandby(v *Verdict, l Limits, now time.Time) {
 	}
 	if s.LockedBy == 0 {
 		v.advise(Critical, fault.Stepf("start %s", fault.Run("watch")),
-			"this standby follows nothing: watch does not run")
+			"this standby is not updated: watch is not running")
 	}
-	v.late("behind", s.BehindSince, now, l.Lag, fault.Text("see what watch logs"), s.Unapplied())
+	v.late("behind", s.BehindSince, now, l.Lag, fault.Text("check the log messages of watch"), s.Unapplied())
 	v.Summary = fmt.Sprintf("standby in epoch %d, has everything up to transaction %s (%s)", s.Epoch, s.LastTID,
 		fault.Time(s.LastTime.Truncate(time.Second)))
+	if s.LastTID == 0 {
+		v.Summary = "standby, has no transaction yet"
+	}
 	if b := s.Blobs; b != nil && b.Lacking > 0 {
-		v.Summary += fmt.Sprintf(", but for %s that no backup had", fault.Count(b.Lacking, "blob"))
+		v.Summary += fmt.Sprintf(", except for %s that no backup had", fault.Count(b.Lacking, "blob"))
 	}
 }
 
@@ -245,9 +248,11 @@ const (
 	verifyLabel = "verify"
 )
 
-func runDrill() fault.Step { return fault.Stepf("run %s, and see what it prints", fault.Run("drill")) }
+func runDrill() fault.Step { return fault.Stepf("run %s, and check its output", fault.Run("drill")) }
 
-func makeRoom() fault.Step { return fault.Stepf("make room, for instance with %s", fault.Run("prune")) }
+func makeRoom() fault.Step {
+	return fault.Stepf("free disk space, for example with %s", fault.Run("prune"))
+}
 
 // proven is late for something that is to be proven from time to time, unless limit is 0.
 func (v *Verdict) proven(label string, since, now time.Time, limit time.Duration, next fault.Step, what string) {
@@ -268,10 +273,10 @@ func (v *Verdict) room(c Copy, l Limits, now time.Time) {
 	case *c.Free < l.Free:
 		v.advise(Critical, next, "%s: %d MiB are free", c.Where, *c.Free>>20)
 	case *c.Free < c.Full:
-		v.advise(Warning, next, "%s: %d MiB are free, and a full takes %d", c.Where, *c.Free>>20, c.Full>>20)
+		v.advise(Warning, next, "%s: %d MiB are free, but a full backup needs %d MiB", c.Where, *c.Free>>20, c.Full>>20)
 	case !c.FullAt.IsZero() && c.FullAt.Sub(now) < l.Full:
-		v.advise(Warning, next, "%s: %d MiB are free, and %d more are used each day", c.Where, *c.Free>>20,
-			*c.Daily>>20)
+		v.advise(Warning, next, "%s: %d MiB are free, and the repository grows by %d MiB a day", c.Where,
+			*c.Free>>20, *c.Daily>>20)
 	}
 }
 
@@ -296,13 +301,14 @@ func (s Status) hasAllOfItsRepository(standby Copy) bool {
 func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	s.checkRole(v)
 	if len(s.Copies) == 0 {
-		v.find(Unknown, "name its repository with --repository, or in the configuration", "no copy of %s is known",
-			s.Data)
+		v.find(Unknown, "give the repository with --repository, or in the configuration", "no copy of %s is known",
+			cmp.Or(s.Data, "the database"))
 	}
 	if len(s.Copies) > 0 && s.Copies[0].look.Lacking > 0 {
 		c := s.Copies[0]
-		v.advise(Critical, repository.BringBlobs(c.Where, c.look.Directory), "the blob directory %s lacks %s "+
-			"that Data.fs names, or has them with another size", c.look.Directory, fault.Count(c.look.Lacking, "blob"))
+		v.advise(Critical, repository.BringBlobs(c.Where, c.look.Directory), "the blob directory %s is missing %s "+
+			"that Data.fs refers to, or has the wrong size for them", c.look.Directory,
+			fault.Count(c.look.Lacking, "blob"))
 	}
 	standbys := 0
 	for _, c := range s.Copies {
@@ -311,7 +317,7 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 		}
 		v.about(c.Where, func() { s.checkCopy(v, c, l, now) })
 	}
-	v.proven(drillLabel, s.Drilled, now, l.Drill, runDrill(), "no repository was recovered on trial")
+	v.proven(drillLabel, s.Drilled, now, l.Drill, runDrill(), "no drill has succeeded")
 	if len(s.Copies) > 0 && s.Copies[0].Free != nil { // it is on this host, which remembers that
 		own := s.Copies[0]
 		v.about(own.Where, func() {
@@ -323,16 +329,19 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	if s.Data == "" {
 		role = "seen from here"
 	}
-	v.Summary = fmt.Sprintf("%s, last transaction %s, repositories %d, standbys %d", role,
-		fault.Time(s.LastTime.Truncate(time.Second)), len(s.Copies)-standbys, standbys)
+	last := "no transaction yet"
+	if !s.LastTime.IsZero() {
+		last = "last transaction " + fault.Time(s.LastTime.Truncate(time.Second))
+	}
+	v.Summary = fmt.Sprintf("%s, %s, repositories %d, standbys %d", role, last, len(s.Copies)-standbys, standbys)
 }
 
 // checkCopy judges a copy of the Data.fs of a master.
 func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
-	limit, next := l.Age, "see whether zodbrepl backup runs, and what it logs"
+	limit, next := l.Age, "check that zodbrepl backup runs, and read its log messages"
 	if c.Standby {
 		if limit = l.Lag; !s.hasAllOfItsRepository(c) {
-			next = "see whether zodbrepl watch runs there, and what it logs" + c.over
+			next = "check that zodbrepl watch runs on the standby, and read its log messages" + c.over
 		}
 	}
 	switch {
@@ -342,11 +351,12 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 		v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
 	}
 	if c.isCounted() {
-		v.late(c.Where, c.Since, now, limit, fault.Text(next), fmt.Sprintf("%s lacks %s", c.Where,
+		v.late(c.Where, c.Since, now, limit, fault.Text(next), fmt.Sprintf("%s has been missing %s", c.Where,
 			fault.Count(c.Missing, "transaction")))
 	}
 	if c.BlobsOut {
-		v.find(Warning, "give backup the blob directory with --blobs, or --no-blobs if other means keep them",
+		v.find(Warning, "to back up the blobs, give backup the blob directory with --blobs\n"+
+			"if the blobs are backed up in another way, give backup --no-blobs",
 			"%s: the last backup has left out the blobs", c.Where)
 	}
 	v.room(c, l, now)

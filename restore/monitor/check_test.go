@@ -65,7 +65,7 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	_, v = checkMaster(t, p, 90*time.Minute)
 	level, texts = found(t, v)
 	require.Equal(t, monitor.Critical, level)
-	require.Regexp(t, "^"+p.Repo.String()+" lacks 3 transactions for 1h30m", texts[0])
+	require.Regexp(t, "^"+p.Repo.String()+" has been missing 3 transactions for 1h30m", texts[0])
 
 	p.Backup()
 	_, v = checkMaster(t, p, 90*time.Minute)
@@ -81,8 +81,8 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	level, texts = found(t, v)
 	require.Equal(t, monitor.Critical, level)
 	require.Len(t, texts, 1)
-	require.Contains(t, texts[0], p.Data+" lacks 3 transactions")
-	require.Contains(t, v.Findings[0].Next, "zodbrepl watch runs there")
+	require.Contains(t, texts[0], p.Data+" has been missing 3 transactions")
+	require.Contains(t, v.Findings[0].Next, "zodbrepl watch runs on the standby")
 }
 
 func TestACheckOfAMasterAfterAPackGoesByTransactions(t *testing.T) {
@@ -172,8 +172,8 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 	_, v = checkMaster(t, p, 0)
 	level, texts = found(t, v)
 	require.Equal(t, monitor.Critical, level)
-	require.Contains(t, texts[0], "it has no backup yet")
-	require.Contains(t, v.Findings[0].Next, "check that it is mounted")
+	require.Contains(t, texts[0], "the repository has no backup yet")
+	require.Contains(t, v.Findings[0].Next, "check its path and its mount")
 
 	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path()})
 	require.NoError(t, err)
@@ -323,7 +323,7 @@ func TestADiskThatWillBeFullSoon(t *testing.T) {
 			Daily: &daily, FullAt: now.AddDate(0, 0, 4)}}}
 		level, texts := found(t, s.Check(monitor.Limits{Full: 7 * 24 * time.Hour}, now))
 		require.Equal(t, monitor.Warning, level)
-		require.Equal(t, []string{"repo: 20480 MiB are free, and 5120 more are used each day"}, texts)
+		require.Equal(t, []string{"repo: 20480 MiB are free, and the repository grows by 5120 MiB a day"}, texts)
 		require.Equal(t, monitor.OK, s.Check(monitor.Limits{Full: 3 * 24 * time.Hour}, now).Level)
 	}
 }
@@ -469,5 +469,5 @@ func TestACheckOfAStandbyCountsTheBlobsThatItLacks(t *testing.T) {
 	s := monitor.Status{Role: "standby", LockedBy: 1, Blobs: &node.Blobs{Directory: "blobs", Whole: true}}
 	require.NotContains(t, s.Check(monitor.Limits{}, time.Now()).Summary, "blob")
 	s.Blobs.Lacking = 6
-	require.Contains(t, s.Check(monitor.Limits{}, time.Now()).Summary, "but for 6 blobs that no backup had")
+	require.Contains(t, s.Check(monitor.Limits{}, time.Now()).Summary, "except for 6 blobs that no backup had")
 }

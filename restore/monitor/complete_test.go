@@ -61,12 +61,12 @@ func TestTheFindingsOfAMasterCarryTheirCommands(t *testing.T) {
 	require.NoError(t, os.RemoveAll(string(p.Shipped)))
 	require.NoError(t, os.Mkdir(string(p.Shipped), 0o755))
 	_, v := checkMaster(t, p, 0)
-	require.Contains(t, completed(v), "then fill it: zodbrepl backup --storage main")
+	require.Contains(t, completed(v), "if the target is new, fill it: zodbrepl backup --storage main")
 }
 
 func TestARecordedConditionGetsItsCommandsFromItsName(t *testing.T) {
 	for want, s := range map[string]monitor.Status{
-		"zodbrepl promote --storage main;": {Role: "standby",
+		"be the master: zodbrepl promote --storage main": {Role: "standby",
 			Condition: node.ConditionOf(node.RefuseAddresses(t.Context(), []string{"127.0.0.1"}))},
 		"zodbrepl rejoin --storage main,": {Role: "promoted",
 			Condition: node.Condition{Name: node.ConditionSuperseded, Next: "as another release has worded it"}},

@@ -91,9 +91,9 @@ func (c *Copy) setUnreadable(err error, next fault.Step) {
 
 // setUnlogged makes it the problem of a repository that it has no log.
 func (c *Copy) setUnlogged(holds unlogged, next fault.Step) {
-	problem := "it has no backup yet"
+	problem := "the repository has no backup yet"
 	if holds == onlyRepozo {
-		problem = "it has backups of repozo only, and zodbrepl has not continued them yet"
+		problem = "the repository has only repozo backups, and zodbrepl has not continued them yet"
 	}
 	c.setProblem(problem, next)
 	c.unlogged = holds
@@ -224,9 +224,9 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 		}
 		c := Copy{Where: a.Host + ":" + a.Data, Standby: true, LastTID: a.LastTID, updated: a.Updated,
 			follows: place.String(), newest: a.Boundary,
-			over: fmt.Sprintf("; if this standby is no more, remove standby/%s from %s", a.Node, place)}
+			over: fmt.Sprintf("\nif this standby no longer exists, remove standby/%s from %s", a.Node, place)}
 		if a.Condition != "" && a.Condition != node.ConditionCurrent {
-			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status there"+c.over))
+			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status on the standby"+c.over))
 		}
 		// A standby that has followed another place before has left its status there.
 		i := slices.IndexFunc(s.Copies, func(o Copy) bool { return o.Standby && o.Where == c.Where })
@@ -258,8 +258,8 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 		err = hints.CheckLost(ctx, own, s.Data, s.blobs)
 		c.findRepozo(ctx, own)
 	} else {
-		c.setUnlogged(noBackupYet,
-			fault.Stepf("check that it is mounted, and the right one; then fill it: %s", fault.Run("backup")))
+		c.setUnlogged(noBackupYet, fault.Stepf("if the target should have backups, check its path and its mount\n"+
+			"if the target is new, fill it: %s", fault.Run("backup")))
 		var entries []fs.DirEntry
 		if entries, err = places[i].Source.List(ctx, ""); err == nil {
 			err = repository.CheckUnlogged(ctx, own, c.Where, entries)
@@ -274,7 +274,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 // and also if its mount or that of its blobs is missing: then nothing is written there.
 func (s *Status) measure(ctx context.Context, c *Copy, p Place, sight history.Sight) error {
 	if err := c.measure(ctx, p, sight); err != nil {
-		c.setUnreadable(err, fault.Text("zodbrepl verify tells more"))
+		c.setUnreadable(err, fault.Text("run zodbrepl verify for details"))
 	}
 	if p.Local != "" {
 		if err := durable.MustBeMounted(filepath.Join(p.Local, "blobs")); err != nil {
@@ -308,7 +308,7 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		return err
 	}
 	if !ok {
-		c.setProblem("its log has no increment", runBackup())
+		c.setProblem("the log of the repository has no increment", runBackup())
 		return nil
 	}
 	c.LastTID = newest.Data.LastTID
@@ -394,8 +394,8 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			}
 		}
 		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
-			c.setProblem(fmt.Sprintf("it has transaction %s, and %s lacks it, which no pack explains", c.LastTID,
-				s.Data), fault.Text("run zodbrepl status there"))
+			c.setProblem(fmt.Sprintf("the standby has transaction %s, which is missing from %s and was not removed "+
+				"by a pack", c.LastTID, s.Data), fault.Text("run zodbrepl status on the standby"))
 		}
 	}
 	return s.findForeign(ctx, f)

@@ -145,7 +145,7 @@ func (h *Health) judge(r *Report, now time.Time) {
 	case h.phase == phaseStarting:
 		r.Reason, r.Message = ReasonStarting, "the watch has not begun to follow"
 	case h.phase == phaseStopping:
-		r.Reason, r.Message = ReasonStopping, "the watch is ending"
+		r.Reason, r.Message = ReasonStopping, "the watch is stopping"
 	case tooOld && bad:
 		r.Reason, r.Message, r.Next = h.cond.Name, h.cond.Message, h.cond.Next
 	case tooOld && r.Newest.Entry != r.Entry:
@@ -153,8 +153,8 @@ func (h *Health) judge(r *Report, now time.Time) {
 	case tooOld:
 		r.Reason, r.Message = ReasonBehind, "the source has not been read to its end yet"
 	case h.MaxAge > 0 && (h.arrived.IsZero() || now.Sub(h.arrived) > h.MaxAge):
-		r.Reason, r.Message = ReasonQuiet, fmt.Sprintf("nothing new has come for longer than %s", h.MaxAge)
-		r.Next = "see whether backup and ship run on the master"
+		r.Reason, r.Message = ReasonQuiet, fmt.Sprintf("no increment has arrived for more than %s", h.MaxAge)
+		r.Next = "check that backup and ship run on the master"
 	default:
 		r.Healthy, r.Reason = true, ReasonCurrent
 	}

@@ -47,7 +47,7 @@ func (h *Health) site() Site {
 		case r.Reason == ReasonBehind && r.Lag == nil: // it has begun, and has much to apply
 			s.Level = Warning
 		}
-		s.find(s.Level, cmp.Or(r.Next, "see what watch logs"), "%s", s.Summary)
+		s.find(s.Level, cmp.Or(r.Next, "check the log messages of watch"), "%s", s.Summary)
 	}
 	return s
 }

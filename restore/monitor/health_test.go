@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -278,7 +279,10 @@ func TestHealthOverHTTP(t *testing.T) {
 	require.Contains(t, body, "\nnext: ")
 	_, page, _ := get(t, h, "GET", "/", "")
 	require.Contains(t, page, "<h1>One thing to do now</h1>")
-	require.Contains(t, html.UnescapeString(page), h.Report().Next)
+	for _, step := range strings.Split(h.Report().Next, "\n") {
+		require.Contains(t, body, "\nnext: "+step+"\n")
+		require.Contains(t, html.UnescapeString(page), `<p class="next">`+step+"</p>")
+	}
 	require.Contains(t, page, "Behind the repository, last 24 hours")
 	restoretest.Change(t, p.Shipped.Path(res.File), func([]byte) []byte { return good })
 	require.Eventually(t, func() bool { return h.Report().Healthy }, restoretest.WaitLimit, restoretest.WaitTick)

@@ -109,7 +109,7 @@ func send(w http.ResponseWriter, code int, kind string, body []byte) {
 	_, _ = w.Write(body) // the client may have disconnected
 }
 
-// String returns the report as up to three lines of text, the verdict first.
+// String returns the report as text: the verdict, the message, and a line for each alternative of the next step.
 func (r Report) String() string {
 	var b strings.Builder
 	if r.Healthy {
@@ -125,8 +125,8 @@ func (r Report) String() string {
 	if r.Message != "" {
 		fmt.Fprintf(&b, "\n%s", plain.Line(r.Message))
 	}
-	if r.Next != "" {
-		fmt.Fprintf(&b, "\nnext: %s", plain.Line(r.Next))
+	for _, step := range alternatives(r.Next) {
+		fmt.Fprintf(&b, "\nnext: %s", plain.Line(step))
 	}
 	return b.String()
 }

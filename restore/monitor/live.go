@@ -101,7 +101,8 @@ func (l *Live) Paused(yes bool) {
 		var err error
 		if yes {
 			err = fault.New(nil, "nothing is backed up while the role of this master is handed over").
-				Remedy("run zodbrepl handover again to finish it, or with --cancel to withdraw the offer")
+				Remedy("to finish the handover, run zodbrepl handover again\n" +
+					"to withdraw the offer, run zodbrepl handover --cancel")
 		}
 		l.paused.set(err)
 	})
@@ -157,18 +158,18 @@ func (l *Live) Findings() []Finding {
 		find(l.backup.since, fault.NextStep(e), "the backup fails: %s", e)
 	}
 	if !l.moved.IsZero() && now.Sub(l.moved) > max(limit, stillAtMost) {
-		v.find(Critical, "check the disks and mounts of this host: one may not answer",
+		v.find(Critical, "check whether a disk or mount of this host is unresponsive",
 			"the live backup has made no progress for %s", now.Sub(l.moved).Round(time.Second))
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.places)) {
 		switch p := l.places[name]; {
 		case p.trouble.err != nil:
-			find(p.trouble.since, cmp.Or(fault.NextStep(p.trouble.err), fault.Text("see what the live backup logs")),
-				"commits do not arrive at %s at once: %s", name, p.trouble.err)
+			next := cmp.Or(fault.NextStep(p.trouble.err), fault.Text("check the log messages of the live backup"))
+			find(p.trouble.since, next, "commits are not copied to %s immediately: %s", name, p.trouble.err)
 		case !p.lacks.IsZero() && now.Sub(p.lacks) > limit:
 			v.about(name, func() {
-				v.find(Critical, "see whether it is slow, or a large increment is on its way",
-					"%s lacks commits for %s", name, now.Sub(p.lacks).Round(time.Second))
+				v.find(Critical, "check whether the disk or connection is slow, or a large increment is being copied",
+					"%s has been missing commits for %s", name, now.Sub(p.lacks).Round(time.Second))
 			})
 		}
 	}
@@ -200,9 +201,12 @@ func (l *Live) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.places) < l.Places {
-		return "the first increments are on their way"
+		return "the first increments are being copied"
 	}
-	return fmt.Sprintf("ok: commits arrive at once at %s", fault.Count(len(l.places), "place"))
+	if len(l.places) == 1 {
+		return "ok: commits are copied immediately to 1 repository"
+	}
+	return fmt.Sprintf("ok: commits are copied immediately to %d repositories", len(l.places))
 }
 
 // SetLive sets what a live backup measures.

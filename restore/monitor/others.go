@@ -71,12 +71,12 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 		relation = conditionSplit
 	case history.HandedOver:
 		s.set(newCondition(node.ConditionHanded, v.Text(),
-			fault.Text("run zodbrepl handover again: it makes this host a standby")))
+			fault.Text("run zodbrepl handover again to make this host a standby")))
 		return
 	case history.MustClose, history.MustPromote:
-		c := newCondition(conditionUndelivered, fmt.Sprintf("%s lacks the promotion of this node, "+
-			"so it does not show whether another one was promoted too", log),
-			fault.Text("the next backup or ship delivers it"))
+		c := newCondition(conditionUndelivered, fmt.Sprintf("the promotion of this host is not yet recorded in %s, "+
+			"so a split brain cannot be ruled out", log),
+			fault.Text("wait for the next backup or ship, which records the promotion there"))
 		c.about = log.String()
 		s.set(c)
 		return
@@ -85,7 +85,7 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 			c := conditionOf(err)
 			if v.Rule == history.Unreadable {
 				c = newCondition(c.Name, c.Message, fault.Stepf(
-					"%s; if it is lost, name the one that this host backs up into: %s", c.step,
+					"%s\nif that repository is lost, give the repository that this host backs up to: %s", c.step,
 					fault.Run("status", "--from", "DIR")))
 			}
 			s.set(c)
@@ -108,7 +108,7 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 	}
 	text := v.Text()
 	if o.CommonTID != 0 {
-		text += fmt.Sprintf("; both have the same history up to transaction %s", o.CommonTID)
+		text += fmt.Sprintf("; both hosts have the same history up to transaction %s", o.CommonTID)
 	}
 	s.set(newCondition(relation, text, v.NextStep()))
 }
@@ -146,5 +146,5 @@ func (s Status) onlyHere() string {
 	case s.Others[i].OnlyHere == nil:
 		return "; zodbrepl rejoin --dry-run counts the transactions that only this host has"
 	}
-	return fmt.Sprintf("; only this host has %s since", fault.Count(*s.Others[i].OnlyHere, "transaction"))
+	return fmt.Sprintf("; only this host has %s after that", fault.Count(*s.Others[i].OnlyHere, "transaction"))
 }

@@ -59,7 +59,7 @@ type page struct {
 type problem struct {
 	Level    Level
 	Findings []found
-	Next     string
+	Next     []string // the alternatives
 }
 
 type found struct{ Storage, Text string } // Storage is "" if there is only one
@@ -87,10 +87,14 @@ func problemsOf(all Sites) (problems []problem) {
 			name = clip(s.Storage)
 		}
 		for _, f := range s.Findings {
-			i := slices.IndexFunc(problems, func(p problem) bool { return f.Next != "" && p.Next == clip(f.Next) })
+			var next []string
+			for _, step := range alternatives(f.Next) {
+				next = append(next, clip(step))
+			}
+			i := slices.IndexFunc(problems, func(p problem) bool { return next != nil && slices.Equal(p.Next, next) })
 			if i < 0 {
 				i = len(problems)
-				problems = append(problems, problem{Next: clip(f.Next)})
+				problems = append(problems, problem{Next: next})
 			}
 			p := &problems[i]
 			if p.Level = Worst(p.Level, f.Level); len(p.Findings) < maxShown {

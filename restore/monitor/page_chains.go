@@ -25,6 +25,9 @@ type chainView struct {
 // maxChains is the number of rows. The last one has all older chains.
 const maxChains = 6
 
+// lastTick is the part of the axis that may have labels. The rest keeps them apart from "now" in a narrow window.
+const lastTick = 0.8
+
 func chainsOf(p Past, now time.Time) *chainsView {
 	if len(p.Chains) == 0 {
 		return nil
@@ -39,7 +42,7 @@ func chainsOf(p Past, now time.Time) *chainsView {
 		}
 		greatest = max(greatest, stored)
 	}
-	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "state"), moment{oldest, now})}
+	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "increment"), moment{oldest, now})}
 	total := max(now.Sub(oldest), time.Minute)
 	at := func(t time.Time) float64 { // 0 for the oldest, 1 for now, and for what a wrong clock has put behind it
 		return 1 - math.Log1p(min(max(now.Sub(t), 0), total).Hours())/math.Log1p(total.Hours())
@@ -48,7 +51,7 @@ func chainsOf(p Past, now time.Time) *chainsView {
 		name string
 		age  time.Duration
 	}{{"1 hour", time.Hour}, {"1 day", day}, {"1 week", 7 * day}, {"1 month", 30 * day}, {"1 year", 365 * day}} {
-		if x := at(now.Add(-t.age)); x > 0.05 && x < 0.9 {
+		if x := at(now.Add(-t.age)); x > 0.05 && x < lastTick {
 			v.Ticks = append(v.Ticks, tick{fmt.Sprintf("%.0f%%", 100*x), "middle", t.name})
 		}
 	}

@@ -73,7 +73,7 @@ func backupLag(p Past, s Site, now time.Time) lagView {
 	}
 	v := lagOf("Waiting for a backup", delays, limit, now)
 	if newest := p.newest(); s.Status.Role == string(node.Standby) && now.Sub(newest) > day/columns {
-		v.Notes = append(v.Notes, "Nothing new has come since "+moment{newest, now}.String()+".")
+		v.Notes = append(v.Notes, "No increment has arrived since "+moment{newest, now}.String()+".")
 	}
 	return v
 }
@@ -109,7 +109,7 @@ func lagOf(title string, delays []Delay, limit time.Duration, now time.Time) lag
 		v.Text += ", and the limit is " + span(limit)
 	}
 	if slices.Max(perhaps) > usualLimit {
-		v.Notes = append(v.Notes, "Grey: at most that long. A full has brought these transactions.")
+		v.Notes = append(v.Notes, "Grey: an upper bound, because a full backup copied these transactions.")
 	}
 	return v
 }

@@ -80,8 +80,8 @@ func viewOf(s Site, now time.Time) siteView {
 		}
 		shown := copyOf(c, s.Verdict, at)
 		if st.Role == string(node.Standby) && c.Problem == "" {
-			if shown.Has = "is followed"; !st.Follows() {
-				shown.Has, shown.Level = "is not followed now: "+st.Condition.Name, s.Level
+			if shown.Has = "this standby follows it"; !st.Follows() {
+				shown.Has, shown.Level = "this standby cannot follow it: "+st.Condition.Name, s.Level
 			}
 		}
 		v.Copies = append(v.Copies, shown)
@@ -151,7 +151,12 @@ func standbyFacts(s Status, at func(time.Time) moment) []fact {
 	waiting := fact{Name: "Still to be applied", Value: "nothing", Detail: "last applied " + at(s.Applied).Ago()}
 	if s.Pending > 0 {
 		waiting.Value = units.Bytes(max(s.PendingBytes, 0))
-		waiting.Detail = fmt.Sprintf("%d entries, since %s", s.Pending, at(s.BehindSince))
+		if waiting.Detail = fmt.Sprintf("%d entries", s.Pending); s.Pending == 1 {
+			waiting.Detail = "1 entry"
+		}
+		if !s.BehindSince.IsZero() {
+			waiting.Detail += ", since " + at(s.BehindSince).String()
+		}
 	} else if !s.BehindSince.IsZero() {
 		waiting.Value, waiting.Detail = units.Bytes(s.PendingBytes), "since "+at(s.BehindSince).String()
 	} else if !s.Follows() {
@@ -165,7 +170,7 @@ func masterFacts(s Status, at func(time.Time) moment) []fact {
 	room := fact{Name: "Free space", Value: "not known", Detail: "the repository is on another host"}
 	verified := fact{Name: "Verified", Value: "never", Detail: "zodbrepl verify"}
 	if len(s.Copies) == 0 {
-		safe.Value, safe.Detail = "not known", "no repository is named"
+		safe.Value, safe.Detail = "not known", "no repository is configured"
 		return []fact{safe}
 	}
 	own := s.Copies[0]
@@ -192,18 +197,18 @@ func masterFacts(s Status, at func(time.Time) moment) []fact {
 	}
 	room.Value, room.Detail = units.Bytes(*own.Free), ""
 	if !own.FullAt.IsZero() {
-		room.Detail = "full " + at(own.FullAt).Ago()
+		room.Detail = "disk full " + at(own.FullAt).Ago()
 	} else if own.Full > 0 {
-		room.Detail = "the next full takes " + units.Bytes(own.Full)
+		room.Detail = "the next full backup needs " + units.Bytes(own.Full)
 	}
 	if !own.Verified.IsZero() {
-		verified.Value, verified.Detail = at(own.Verified).Ago(), "all that was there then"
+		verified.Value, verified.Detail = at(own.Verified).Ago(), "all backups up to that time"
 	}
 	return []fact{safe, room, verified}
 }
 
 func drillFact(s Status, at func(time.Time) moment) fact {
-	f := fact{Name: "Recovered on trial", Value: "never", Detail: "zodbrepl drill"}
+	f := fact{Name: "Recovery drill", Value: "never", Detail: "zodbrepl drill"}
 	switch d := s.Drill; {
 	case d == nil:
 	case !d.OK:
@@ -225,8 +230,8 @@ func copyOf(c Copy, v Verdict, at func(time.Time) moment) copyView {
 	case c.Problem != "":
 		shown.Has = clip(c.Problem)
 	case c.Missing > 0:
-		shown.Has = fmt.Sprintf("lacks %s, %s, since %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes),
-			at(c.Since))
+		shown.Has = fmt.Sprintf("is missing %s, %s, since %s", fault.Count(c.Missing, "transaction"),
+			units.Bytes(c.Bytes), at(c.Since))
 	}
 	var room []string
 	if c.Size != nil {

@@ -1,8 +1,11 @@
 package monitor_test
 
 import (
+	"bytes"
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -35,6 +38,63 @@ func TestForeignTextInThePageIsText(t *testing.T) {
 	require.Regexp(t, `script-src 'sha256-[^']+'$`, monitor.PagePolicy())
 }
 
+// A line break in a next step begins an alternative, and nothing else: each line is escaped and has its label.
+func TestEachAlternativeOfANextStepHasItsLine(t *testing.T) {
+	for name, c := range map[string]struct {
+		next          string
+		healthz, page []string
+	}{
+		"no step":          {},
+		"one step":         {"mount it", []string{"mount it"}, []string{"mount it"}},
+		"two alternatives": {"if a: x\nif b: y\n", []string{"if a: x", "if b: y"}, []string{"if a: x", "if b: y"}},
+		"foreign text": {"rm /a\nok: </p><b>\r\x1b[2J", []string{"rm /a", `ok: </p><b>\x0d\x1b[2J`},
+			[]string{"rm /a", `ok: &lt;/p&gt;&lt;b&gt;\x0d\x1b[2J`}},
+		"too many lines": {strings.Repeat("x\n", 10) + "y", append(slices.Repeat([]string{"x"}, 9), `x\x0ay`),
+			append(slices.Repeat([]string{"x"}, 9), `x\x0ay`)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			want := []string{`a\x0anext: b`}
+			for _, step := range c.healthz {
+				want = append(want, "next: "+step)
+			}
+			report := monitor.Report{Message: "a\nnext: b", Next: c.next}
+			require.Equal(t, want, strings.Split(report.String(), "\n")[1:])
+
+			f := monitor.Finding{Level: monitor.Critical, Text: "a problem", Next: c.next}
+			site := monitor.Site{Verdict: monitor.Verdict{Findings: []monitor.Finding{f, f}}}
+			b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{site}}, time.Now())
+			require.NoError(t, err)
+			var shown []string
+			for _, m := range regexp.MustCompile(`<p class="next">(.*?)</p>`).FindAllStringSubmatch(string(b), -1) {
+				shown = append(shown, m[1])
+			}
+			require.Equal(t, c.page, shown, "once for both findings")
+		})
+	}
+}
+
+func TestNoLabelOfTheAxisIsCloseToNow(t *testing.T) {
+	now := time.Now()
+	for days, want := range map[int][]string{1: {"1 hour"}, 6: {"1 day"}, 30: {"1 day", "1 week"}} {
+		past := monitor.Past{Chains: []monitor.ChainSpan{{Increments: []monitor.Made{
+			{At: now.Add(-time.Duration(days) * 24 * time.Hour)}}}}}
+		b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{
+			{Status: &monitor.Status{}, Past: &past}}}, now)
+		require.NoError(t, err)
+		require.Equal(t, want, regexp.MustCompile(`1 (hour|day|week|month)\b`).FindAllString(
+			string(b[bytes.Index(b, []byte(`<div class="chains">`)):]), -1), "%d days", days)
+	}
+}
+
+func TestASummaryWithoutATransactionHasNoTime(t *testing.T) {
+	for want, s := range map[string]monitor.Status{
+		"standby, has no transaction yet":                        {Role: "standby", LockedBy: 1},
+		"master, no transaction yet, repositories 1, standbys 0": {Data: "Data.fs", Copies: []monitor.Copy{{}}},
+	} {
+		require.Equal(t, want, s.Check(monitor.Limits{}, time.Now()).Summary)
+	}
+}
+
 // A long history and many standbys neither make the page long nor slow.
 func TestThePageOfALongHistoryIsSmall(t *testing.T) {
 	now := time.Now()
@@ -57,7 +117,7 @@ func TestThePageOfALongHistoryIsSmall(t *testing.T) {
 	b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{site}}, now)
 	require.NoError(t, err)
 	require.Less(t, len(b), 100_000)
-	require.Contains(t, string(b), "20000 states since")
+	require.Contains(t, string(b), "20000 increments since")
 	require.Contains(t, string(b), "15 older chains")
 	require.Contains(t, string(b), "and 950 more: zodbrepl status")
 }

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -23,6 +24,15 @@ func clip(s string) string {
 		s = s[:n] + "…"
 	}
 	return plain.Line(s)
+}
+
+// maxAlternatives bounds the lines of a next step, which a repository or a state file may supply.
+const maxAlternatives = 10
+
+// alternatives returns the lines of a next step, none for an empty one. They are not escaped.
+func alternatives(next string) []string {
+	lines := strings.SplitN(next, "\n", maxAlternatives)
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
 // line is clip for a text of several lines.

@@ -137,7 +137,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		problems = append(problems, c.Problems...)
 	}
 	if len(problems) > 0 {
-		return fault.New(nil, "%s", fault.Count(len(problems), "fault")).Because(problems[0])
+		return fault.New(nil, "%s", fault.Count(len(problems), "problem")).Because(problems[0])
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		sight := repository.ReadLog(p.Source).Sight(ctx, history.Line{}, history.Hint{})
 		c := Copy{Where: p.Source.String()}
 		if !sight.Known {
-			c.setUnreadable(sight.Err, fault.Text("check the path"))
+			c.setUnreadable(sight.Err, fault.Text("check the path of the repository"))
 		} else if err := s.measure(ctx, &c, p, sight); err != nil {
 			return err
 		}

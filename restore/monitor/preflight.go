@@ -132,7 +132,7 @@ func (v *Verdict) within(limit time.Duration, what string, check func(*Verdict))
 		return found.Findings, nil
 	}, nil)
 	if err != nil {
-		v.find(Unknown, "check the mount and the host behind it, then run this again", "%s does not answer", what)
+		v.find(Unknown, "check the mount and its server, then run the check again", "%s is unresponsive", what)
 	}
 	v.Findings = append(v.Findings, findings...)
 	return err == nil

@@ -35,7 +35,7 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 		return
 	}
 	if !p.known && p.From != "" && s.Condition.Name == node.ConditionRefused {
-		v.find(OK, "", "%s: this one is taken for a standby with a copy of Data.fs", s.Condition.Message)
+		v.find(OK, "", "%s: this host is checked as a standby with a copy of Data.fs", s.Condition.Message)
 		p.follows = true
 		p.checkServer(v)
 		p.checkFollowed(ctx, v)
@@ -59,16 +59,16 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 		case another[c.Where]:
 			p.checkShared(ctx, v, c.Where)
 		case c.unlogged == onlyRepozo:
-			v.find(OK, "", "%s has backups of repozo, and the next one continues them", c.Where)
+			v.find(OK, "", "%s has repozo backups, which the next backup continues", c.Where)
 		case c.unlogged == noBackupYet:
-			v.find(OK, "", "%s is empty, and gets a full", c.Where)
+			v.find(OK, "", "%s is empty, and will get a full backup", c.Where)
 		case c.Problem != "" && c.Problem == s.Condition.Message: // checkRole has found it
 		case c.Problem != "" && c.Unknown:
 			v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
 		case c.Problem != "":
 			v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
 		case c.Standby:
-			v.find(OK, "", "%s follows", c.Where)
+			v.find(OK, "", "%s follows as a standby", c.Where)
 		case i == 0 || s.Copies[0].unlogged == noBackupYet: // nothing has compared it
 			p.checkShared(ctx, v, c.Where)
 		default:
@@ -86,7 +86,7 @@ func (p *preflight) checkShared(ctx context.Context, v *Verdict, where string) {
 	case shares:
 		v.find(OK, "", "%s has the history of %s", where, p.Data)
 	default:
-		v.find(Critical, "name the repository of this database, or an empty directory",
+		v.find(Critical, "give the repository of this database, or an empty directory",
 			"%s has the history of another database than %s", where, p.Data)
 	}
 }
@@ -95,8 +95,8 @@ func (p *preflight) checkShared(ctx context.Context, v *Verdict, where string) {
 func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
 	i := slices.IndexFunc(p.sites, func(s *site) bool { return s.where == p.From })
 	if i < 0 {
-		v.find(Critical, "name it with --from, or in the configuration",
-			"it is not known which repository this standby is to follow")
+		v.find(Critical, "give the repository with --from, or in the configuration",
+			"no repository is configured for this standby to follow")
 		return
 	}
 	if !p.sites[i].works {
@@ -154,7 +154,7 @@ func (p *preflight) checkRoom(ctx context.Context, v *Verdict, log *history.Log,
 	if err != nil {
 		v.fail(err)
 	} else if facts.Free < newest.Data.Position {
-		v.find(Critical, "make room there", "the disk of %s has %d MiB free, and a full takes %d", p.Data,
-			facts.Free>>20, newest.Data.Position>>20)
+		v.find(Critical, "free some space on that disk",
+			"the disk of %s has %d MiB free, but a full backup needs %d MiB", p.Data, facts.Free>>20, newest.Data.Position>>20)
 	}
 }

@@ -34,15 +34,15 @@ func (p *preflight) checkNode(v *Verdict) {
 	}
 	if err != nil && p.exists {
 		v.fail(fault.New(nil, "Data.fs cannot be read").Because(err).
-			Remedy("run this as the user that runs ZEO, and give that user the right to read it"))
+			Remedy("run the check as the user that runs ZEO, who needs permission to read Data.fs"))
 	}
 	p.follows = p.state.Role == node.Standby || !p.known && !p.exists || p.Repository == "" && p.From != ""
 	if p.follows {
 		if p.From == "" {
 			p.From = p.state.Source
 		} else if p.state.Source != "" && p.state.Source != p.From {
-			v.find(Warning, "correct the one that is wrong", "watch has followed %s, and is to follow %s",
-				p.state.Source, p.From)
+			v.find(Warning, "check which repository is correct, and give it to both watch and check with --from",
+				"watch last followed %s, but the configured repository is %s", p.state.Source, p.From)
 		}
 		p.checkServer(v)
 	}
@@ -59,8 +59,8 @@ func (p *preflight) checkServer(v *Verdict) {
 	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if held && strings.TrimSpace(string(name)) != "zodbrepl" { // such as a watch
 		e := &filestorage.LockedError{Path: p.Data + ".lock", PID: pid}
-		v.find(Critical, "stop that process, and keep it from being started here: no ZEO server may run on a "+
-			"standby. "+e.Find()+" shows it", "%s", e)
+		v.find(Critical, "stop that process and disable its automatic start: no ZEO server may run on a "+
+			"standby (to identify the process: "+e.Find()+")", "%s", e)
 	}
 }
 
@@ -80,7 +80,8 @@ func (p *preflight) checkAccount(v *Verdict) {
 		if u, err := user.LookupId(name); err == nil {
 			name = u.Username
 		}
-		v.find(Warning, "run this as "+name, "%s belongs to %s, and the rights of another user were tried", path, name)
+		v.find(Warning, "run the check as "+name, "%s belongs to %s, but the permissions of another user were checked",
+			path, name)
 	}
 	if p.follows {
 		for _, path := range []string{filepath.Dir(p.Data), p.Data, p.Data + ".lock", node.StatePath(p.Data)} {
@@ -93,7 +94,7 @@ func (p *preflight) checkAccount(v *Verdict) {
 func checkWritable(v *Verdict, path string) {
 	err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK, unix.AT_EACCESS)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		v.find(Critical, "give it to the user that runs ZEO", "this account cannot write to %s: %s", path, err)
+		v.find(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path, err)
 	}
 }
 
@@ -106,7 +107,7 @@ func (p *preflight) checkBlobs(v *Verdict) {
 	switch {
 	case p.follows && errors.Is(err, fs.ErrNotExist): // watch makes it
 	case err != nil:
-		v.find(Critical, "check that it is mounted, and that the user who runs ZEO may read it",
+		v.find(Critical, "check that the blob directory is mounted, and that the user who runs ZEO may read it",
 			"the blob directory cannot be read: %s", err)
 	case p.follows:
 		checkWritable(v, p.Blobs)

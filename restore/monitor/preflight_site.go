@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/user"
@@ -25,9 +26,9 @@ const maxSkew = 5 * time.Second
 
 // without tells what it means when an SFTP server lacks an extension.
 var without = map[string]string{
-	"fsync@openssh.com":        "a power failure there may take what has arrived",
+	"fsync@openssh.com":        "a power failure on that server may lose files that were already uploaded",
 	"hardlink@openssh.com":     "two hosts that write at the same moment may both believe that they were first",
-	"posix-rename@openssh.com": "the status of a standby is missing there while it is replaced",
+	"posix-rename@openssh.com": "the status file of a standby is briefly missing during each update",
 }
 
 // checkSite writes, reads and removes a probe in a repository, and judges what the place tells about it.
@@ -42,7 +43,7 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 	if s.where == p.From && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true
-			v.find(OK, "", "%s can only be read by this account: the master learns nothing about this standby", place)
+			v.find(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)
 			return
 		}
 	}
@@ -56,17 +57,17 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 		if ahead < 0 {
 			side = "behind"
 		}
-		v.find(Warning, "let both hosts take their time from the network, for instance with chrony",
+		v.find(Warning, "synchronize the clocks of both hosts with NTP, for example with chrony",
 			"%s: its clock is %s %s that of this host", place, ahead.Abs().Round(time.Second), side)
 	}
 	if facts.Apart {
-		v.find(Warning, "give new files there the group of the directory: chmod g+s",
-			"%s: what this account writes there has another group than the directory, whose members cannot read it",
+		v.find(Warning, "make new files inherit the group of the directory: chmod g+s",
+			"%s: new files of this account do not get the group of the directory, so its members cannot read them",
 			place)
 	}
 	for _, extension := range facts.Lacks {
-		v.find(Warning, "use the sshd of OpenSSH there", "%s: its server lacks %s: %s", place, extension,
-			without[extension])
+		v.find(Warning, "use the sshd of OpenSSH on that server", "%s: the server does not support %s: %s", place,
+			extension, without[extension])
 	}
 	p.checkFree(v, place, facts, p.nextFull+p.newBlobs(ctx, place, local))
 	if local != "" {
@@ -88,7 +89,8 @@ func (p *preflight) checkFree(v *Verdict, place backend.Place, facts backend.Fac
 	case facts.Free < p.Free:
 		v.advise(Critical, room, "%s: %d MiB are free", place, facts.Free>>20)
 	case facts.Free < need:
-		v.advise(Critical, room, "%s: %d MiB are free, and the next full may take %d", place, facts.Free>>20, need>>20)
+		v.advise(Critical, room, "%s: %d MiB are free, but the next full backup may need %d MiB", place,
+			facts.Free>>20, need>>20)
 	}
 }
 
@@ -142,8 +144,9 @@ func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
 			"%s: %s and this account both write there, which its mode %s does not allow", dir, other.Username,
 			fi.Mode())
 	case err == nil && !slices.Contains(groups, strconv.Itoa(int(owner.Gid))):
-		v.find(Warning, "make it a member: usermod --append --groups",
-			"%s belongs to %s, which is not in its group and cannot read what this account writes there", dir,
+		v.find(Warning, fmt.Sprintf("add the owner to the group: usermod --append --groups %d %s", owner.Gid,
+			fault.Quote(other.Username)),
+			"%s belongs to %s, who is not in the directory's group and cannot read the files of this account", dir,
 			other.Username)
 	}
 }

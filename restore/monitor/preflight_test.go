@@ -54,10 +54,10 @@ func TestAPlaceThatHangsIsUnknownAndTheOthersAreTried(t *testing.T) {
 			}})
 		close(released)
 		require.Equal(t, monitor.Unknown, v.Level)
-		require.Equal(t, "hangs does not answer", v.Summary)
+		require.Equal(t, "hangs is unresponsive", v.Summary)
 		require.NotEmpty(t, v.Findings[0].Next)
 		target := filepath.Join(dir, "target")
-		require.Contains(t, v.Findings, monitor.Finding{Text: target + " is empty, and gets a full"})
+		require.Contains(t, v.Findings, monitor.Finding{Text: target + " is empty, and will get a full backup"})
 	})
 }
 

@@ -211,7 +211,7 @@ func (s *Status) compare(ctx context.Context, f *filestorage.File, unreadable er
 		if err != nil || has.Last <= st.Next.LastTID {
 			return ctx.Err()
 		}
-		why = fmt.Sprintf("it has transaction %s, which is of no increment", has.Last)
+		why = fmt.Sprintf("it has transaction %s, which is in no increment", has.Last)
 	case unreadable != nil:
 		why = unreadable.Error()
 	case s.Size != st.Applied.Position:
@@ -263,15 +263,15 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 	case err != nil:
 		s.set(conditionOf(err))
 	case st.Promoting != nil:
-		s.set(newCondition(conditionPromoting, "a promotion is under way, or has died: "+v.Text(),
-			fault.Text("if none runs, start zodbrepl promote or watch: it continues")))
+		s.set(newCondition(conditionPromoting, "a promotion is running or was interrupted: "+v.Text(),
+			fault.Text("if no promotion is running, start zodbrepl promote or watch to finish it")))
 	case (s.Pending > 0 || !s.BehindSince.IsZero()) && slices.Contains([]string{"", node.ConditionCurrent},
 		s.Condition.Name):
 		// A full disk does not take the state of a watch that fails. The source does.
 		told, err := repository.ReadStandbyStatus(ctx, src, st.Node)
 		if err == nil && told.Condition == node.ConditionFailed && told.Boundary == st.Applied.Boundary {
 			s.Condition = node.Condition{Name: told.Condition, Message: told.Message, Since: told.Updated,
-				Next: "check the disk (space, rights, errors), then start watch again unless it runs"}
+				Next: "check the disk (free space, permissions, errors), then start watch if it is not running"}
 			break
 		}
 		s.Condition = node.Condition{Name: node.ConditionBehind, Message: v.Text(), Since: s.BehindSince}

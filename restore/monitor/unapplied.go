@@ -36,8 +36,11 @@ func (s *Status) countJournal(ctx context.Context, src backend.Source, head hist
 
 // Unapplied describes what a standby has not applied.
 func (s Status) Unapplied() string {
-	if s.Pending == 0 {
+	switch s.Pending {
+	case 0:
 		return "the newest commits of a live backup are not applied"
+	case 1:
+		return "1 entry is not applied"
 	}
 	return fmt.Sprintf("%d entries are not applied", s.Pending)
 }
