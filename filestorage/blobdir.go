@@ -73,11 +73,11 @@ func FindBlobLayout(dir string) (BlobLayout, error) {
 	case layout == Bushy || layout == Lawn:
 		return layout, nil
 	case layout == blobCache:
-		return "", fault.New(fault.Usage, "%s is the blob cache of a ZEO client, which lacks most blobs", dir).
+		return "", fault.New(fault.Usage, "%s is the blob cache of a ZEO client, which does not have most blobs", dir).
 			Remedy("give the blob directory of the server")
 	default:
-		return "", fault.New(fault.Corrupt, "%s: %.40q is no layout of a blob directory", marker, string(layout)).
-			Remedy("write bushy or lawn there, whichever its directories have")
+		return "", fault.New(fault.Corrupt, "%s: %.40q is not a known blob directory layout", marker, string(layout)).
+			Remedy("write the layout of the blob directory, bushy or lawn, into that file")
 	}
 }
 
@@ -110,8 +110,8 @@ func unmarkedLayout(dir string) (BlobLayout, error) {
 	}
 	if lost {
 		marker := filepath.Join(dir, BlobLayoutFile)
-		return "", fault.New(fault.Usage, "%s is missing, and all blobs have the places of the layout bushy: without "+
-			"that file, ZODB takes the directory for lawn and finds none of them", marker).
+		return "", fault.New(fault.Usage, "%s is missing, but the blobs are in the bushy layout: without that file, "+
+			"ZODB assumes the lawn layout and finds no blobs", marker).
 			Remedy("echo bushy > %s", fault.Quote(marker))
 	}
 	return layout, nil

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrNotFileStorage is matched by errors about a file that does not begin with a known magic.
-var ErrNotFileStorage = errors.New("not a Data.fs of FileStorage")
+var ErrNotFileStorage = errors.New("not a FileStorage file")
 
 // ErrBeforePart is matched by errors about a position before the first transaction of a part. See NewPart.
 var ErrBeforePart = errors.New("before the first transaction of this part of the Data.fs")

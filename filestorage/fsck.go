@@ -130,14 +130,14 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 	next := ""
 	switch e.Tail {
 	case TailTorn:
-		next = "keep a copy of the file: a server that opens it for writing cuts these bytes off; all transactions " +
-			"before them are whole"
+		next = "keep a copy of the file: a server that opens it for writing truncates these bytes; all transactions " +
+			"before them are complete"
 	case TailDamaged:
 		next = c.file.TailRemedy(e)
 	default:
 		return nil
 	}
-	c.fault(next, e.End, 0, "%d bytes after the last commit are no transaction that is being written: %s",
+	c.fault(next, e.End, 0, "%d bytes after the last commit are not a transaction in progress: %s",
 		e.InFlight, e.Reason)
 	return nil
 }
@@ -149,12 +149,13 @@ func (f *File) TailRemedy(e Extent) string {
 		for shift := 56; shift >= 0; shift -= 8 {
 			fmt.Fprintf(&b, `\%03o`, byte(e.Length>>shift))
 		}
-		return fmt.Sprintf("do not restart the server: it would cut this transaction off. Only its length is "+
-			"damaged. Keep a copy of the file, then repair it: printf '%s' | dd of=%s bs=1 seek=%d conv=notrunc", &b,
-			f.name, e.End+8)
+		return fmt.Sprintf("do not restart the server: it would discard this transaction. Only the transaction's "+
+			"length field is damaged. Keep a copy of the file, then repair it: printf '%s' | dd of=%s bs=1 seek=%d "+
+			"conv=notrunc", &b, f.name, e.End+8)
 	}
 	return fmt.Sprintf("FileStorage does not open such a file, or reads damaged data: stop the server, keep a copy "+
-		"of the file, then cut it back to its last whole transaction: truncate -s %d %s", e.End, f.name)
+		"of the file, then truncate it after the last complete transaction, which discards the damaged one: "+
+		"truncate -s %d %s", e.End, f.name)
 }
 
 // stream checks the bytes from End up to the position to.
@@ -180,9 +181,9 @@ func (c *fsck) transaction(end int64) error {
 		c.FirstTID = h.TID
 	} else if h.TID <= c.LastTID {
 		c.Reversed++
-		c.fault("nothing is lost, but this file cannot be packed: a clock went back. "+
-			"Copy it to a new file with ZODB's copyTransactionsFrom",
-			c.pos, h.TID, "the tid is not greater than that of the transaction before, %s", c.LastTID)
+		c.fault("nothing is lost, but this file cannot be packed: a clock was set back. Copy the file to a new file "+
+			"with ZODB's copyTransactionsFrom",
+			c.pos, h.TID, "the tid is not greater than that of the previous transaction, %s", c.LastTID)
 	}
 	if h.Status == StatusPacked {
 		c.Packed++
@@ -235,7 +236,7 @@ func (c *fsck) pointer(rec Record, tid TID) error {
 	target, err := c.file.recordAt(&c.back, int64(rec.Back))
 	switch {
 	case isCorrupt(err):
-		c.fault("", rec.Pos, tid, "oid %s: the back pointer leads to %d, where no data record is",
+		c.fault("", rec.Pos, tid, "oid %s: the back pointer leads to %d, which is not a data record",
 			rec.OID, rec.Back)
 	case err != nil:
 		return err
@@ -286,9 +287,9 @@ func Reindex(ctx context.Context, data string, progress func(pos, size int64)) (
 	}
 	if err := SaveIndex(data+".index", &c.index, c.End); err != nil {
 		return r, fault.New(nil, "%s.index", data).Because(err).
-			Keeping("the index that was there, and Data.fs").
-			Remedy("check the directory (space, rights), then run it again; " +
-				"a server that finds no index scans Data.fs itself")
+			Keeping("the existing index and Data.fs are unchanged").
+			Remedy("check the free space and permissions of the directory, then run the command again; a server " +
+				"that finds no index scans Data.fs itself")
 	}
 	return c.report(c.first), nil
 }

@@ -149,7 +149,7 @@ func (h DataHeader) validate(pos, txnPos int64, t TxnHeader) error {
 	case h.Version != 0:
 		return fmt.Errorf("data record of oid %s has a version, which no ZODB has written since 3.9", h.OID)
 	case h.TxnPos != uint64(txnPos):
-		return fmt.Errorf("data record of oid %s names the transaction at %d, but is in the one at %d",
+		return fmt.Errorf("data record of oid %s refers to the transaction at %d, but is in the transaction at %d",
 			h.OID, h.TxnPos, txnPos)
 	case h.DataLen > maxLength || pos+h.RecordLen() > txnPos+int64(t.Length):
 		return fmt.Errorf("data record of oid %s, %d bytes of data, exceeds its transaction", h.OID, h.DataLen)

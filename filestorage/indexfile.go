@@ -39,7 +39,7 @@ const (
 
 // ErrBadIndex is matched by errors about an index file that is damaged or in another form. Nothing is lost:
 // File.ExtendIndex makes the index again from Data.fs.
-var ErrBadIndex = errors.New("not an index of FileStorage")
+var ErrBadIndex = errors.New("not a FileStorage index")
 
 // WriteIndex writes the bytes that ZODB 6 writes for the index x at the position pos (ZODB: fsIndex.save). It fails
 // when a position is not in 0 to 2^48-1 or when w fails; part may be written then.
@@ -117,7 +117,7 @@ func ReadIndex(r io.Reader, name string) (*Index, int64, error) {
 	}
 	err := p.Err()
 	if errors.Is(err, pickle.ErrTruncated) {
-		err = fmt.Errorf("the file ends in the middle: %w", ErrBadIndex)
+		err = fmt.Errorf("the file is truncated: %w", ErrBadIndex)
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s: at offset %d: %w", name, p.Offset(), err)

@@ -11,7 +11,7 @@ import (
 
 // ErrStaleIndex is matched by errors about an index of another Data.fs: the file was replaced, packed or cut since the
 // index was saved. File.ExtendIndex makes the index again from Data.fs.
-var ErrStaleIndex = errors.New("the index is not one of this Data.fs")
+var ErrStaleIndex = errors.New("the index does not match this Data.fs")
 
 const (
 	saneRecords = 1000 // the least number of records that LoadIndex checks before the index's position
@@ -76,7 +76,8 @@ func (f *File) fits(x *Index, pos int64) error {
 			}
 			at, ok := x.Get(rec.OID)
 			if !ok || at < rec.Pos {
-				return fmt.Errorf("%w: the record of oid %s at %d is not in it", ErrStaleIndex, rec.OID, rec.Pos)
+				return fmt.Errorf("%w: the record of oid %s at %d is not in the index", ErrStaleIndex, rec.OID,
+					rec.Pos)
 			}
 			if at > rec.Pos { // a later record, or a second record in one transaction
 				if err := f.sample(rec.OID, at); err != nil {
@@ -87,7 +88,7 @@ func (f *File) fits(x *Index, pos int64) error {
 		}
 	}
 	if checked == 0 {
-		return fmt.Errorf("%w: there is no record to check it by", ErrStaleIndex)
+		return fmt.Errorf("%w: there is no record to check the index against", ErrStaleIndex)
 	}
 	step, i := max(1, x.Len()/saneSamples), 0
 	for oid, at := range x.All() {
@@ -105,7 +106,7 @@ func (f *File) fits(x *Index, pos int64) error {
 func (f *File) sample(oid OID, at int64) error {
 	rec, err := f.RecordAt(at)
 	if err == nil && rec.OID != oid {
-		err = fmt.Errorf("%w: oid %s is at %d in it, where the file has oid %s", ErrStaleIndex, oid, at, rec.OID)
+		err = fmt.Errorf("%w: the index has oid %s at %d, where the file has oid %s", ErrStaleIndex, oid, at, rec.OID)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ type LockedError struct {
 
 func (e *LockedError) Error() string {
 	if filepath.Ext(e.Path) != lockExt {
-		return fmt.Sprintf("%s is open for writing in %s, which knows it by another name", e.Path, e.Holder())
+		return fmt.Sprintf("%s is open for writing in %s, which opened it under another name", e.Path, e.Holder())
 	}
 	return fmt.Sprintf("%s is locked by %s", e.Path, e.Holder())
 }

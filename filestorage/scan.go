@@ -102,12 +102,12 @@ func (f *File) RecordAt(pos int64) (Record, error) {
 func (f *File) recordAt(w *window, pos int64) (Record, error) {
 	rec, err := f.record(w, pos)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return rec, f.corrupt(pos, 0, "no data record of FileStorage: the file ends within it")
+		return rec, f.corrupt(pos, 0, "not a FileStorage data record: the file ends within the record")
 	}
 	possible := rec.Version == 0 && rec.DataLen <= maxLength && rec.Prev < uint64(pos) && rec.Back < uint64(pos) &&
 		rec.TxnPos >= MagicSize && rec.TxnPos+TxnHeaderSize <= uint64(pos)
 	if err == nil && !possible {
-		err = f.corrupt(pos, rec.TID, "no data record of FileStorage")
+		err = f.corrupt(pos, rec.TID, "not a FileStorage data record")
 	}
 	return rec, err
 }

@@ -131,12 +131,12 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 	case filestorage.TailDamaged:
 		b.damage = fault.New(fault.Corrupt, "%s: the last transaction, at offset %d, is damaged: %s", b.Data, ext.End,
 			ext.Reason).
-			Keeping("everything before it is backed up").Remedy("%s", b.data.TailRemedy(ext))
+			Keeping("all earlier transactions are backed up").Remedy("%s", b.data.TailRemedy(ext))
 	case filestorage.TailTorn:
 		torn = fmt.Sprintf("%s at %d", ext.Reason, ext.End)
 	}
-	b.hint.Warn(b.Log, "tail", torn, "bytes after the last commit are no transaction; FileStorage will cut them off "+
-		"when it opens the file for writing",
+	b.hint.Warn(b.Log, "tail", torn, "bytes after the last commit are not a transaction; FileStorage will truncate "+
+		"them when it opens the file for writing",
 		"data", b.Data, "position", ext.End, "bytes", ext.InFlight, "reason", ext.Reason)
 	if b.Blobs.Directory != "" || b.Blobs.None {
 		b.hint.SetReason(layout.AboutBlobs, "")
@@ -171,8 +171,8 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 	d := inc.Entry.Data
 	if b.KillOld && inc.Kind == history.Full {
 		if err := retention.RemoveBefore(ctx, b.Repository, inc, b.Log); err != nil {
-			return BackupResult{}, fmt.Errorf("the full %s was made, but the chains before it could not be removed: "+
-				"%w", inc.File, err)
+			return BackupResult{}, fmt.Errorf("the full backup %s was made, but the earlier chains could not be "+
+				"removed: %w", inc.File, err)
 		}
 	}
 	res.Action, res.Reason, res.File, res.OldFile, res.Unasked = string(inc.Kind), d.Reason, d.File, b.old, b.unasked
@@ -193,7 +193,7 @@ func (b *backup) remember(ctx context.Context) {
 	}
 	b.announce()
 	if err := hints.Write(ctx, b.Repository, layout.OwnHint, b.hint); err != nil {
-		b.Log.Info("the hint could not be recorded: the next run takes longer", "repository", b.Repository, "err", err)
+		b.Log.Info("cannot write the hint file: the next run takes longer", "repository", b.Repository, "err", err)
 	}
 }
 

@@ -44,7 +44,8 @@ func (b *backup) adopt(ctx context.Context) error {
 		}
 		if err != nil || len(strange) > 0 {
 			if err == nil {
-				err = b.quarantine(ctx, "no entry names it, and it does not continue what this host has", strange...)
+				err = b.quarantine(ctx, "no log entry refers to the increment, and it does not continue the history "+
+					"of this host", strange...)
 			}
 			if err == nil {
 				err = b.adopt(ctx)
@@ -120,7 +121,7 @@ func (b *backup) adoptFrom(ctx context.Context, c repository.Chain, first int) (
 		if d.Chain = e.Name; first+i > 0 {
 			d.Chain = b.last.Entry.Data.Chain
 		} else {
-			d.Reason = "found without an entry: repozo made it, or a run that died"
+			d.Reason = "found without a log entry: made by repozo or by an interrupted run"
 		}
 		e.Data = d
 		if d.Blobs != nil {

@@ -18,10 +18,10 @@ func (b *backup) bringEarlier(ctx context.Context) {
 	}
 	n, err := b.copyEarlier(ctx)
 	if n > 0 {
-		b.Log.Info("blobs of earlier chains were brought", "repository", b.Repository, "blobs", n)
+		b.Log.Info("copied blobs of earlier chains", "repository", b.Repository, "blobs", n)
 	}
 	if err != nil && ctx.Err() == nil {
-		b.Log.Warn("blobs of earlier chains could not be brought; zodbrepl backup --deep tries it again", "repository",
+		b.Log.Warn("cannot copy blobs of earlier chains; zodbrepl backup --deep tries again", "repository",
 			b.Repository, "err", err)
 	}
 }

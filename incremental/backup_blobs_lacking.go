@@ -124,8 +124,9 @@ const aboutMissing = "missing blobs"
 
 // bringBack returns the next step for blobs that are missing on the master.
 func bringBack() fault.Step {
-	return fault.Stepf("bring the files back from a backup, or check that the directory is mounted; to back up "+
-		"without them: %s", fault.Run("backup", "--skip-missing-blobs"))
+	return fault.Stepf("if the blob directory is not mounted, mount it\n"+
+		"if a backup has the blob files, restore them\n"+
+		"if the blobs are lost, back up without them: %s", fault.Run("backup", "--skip-missing-blobs"))
 }
 
 // explainLacking returns the blobs that the directory lacks with the reason. A pack changes Data.fs before it removes
@@ -161,7 +162,10 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 		}
 		id := *lacking.ids.At(i)
 		path := filepath.Join(b.Blobs.Directory, paths.Path(id.OID, id.TID))
-		what := fmt.Sprintf("the %s, written at %s by %q", id, fault.Time(t.TID.Time()), user)
+		what := fmt.Sprintf("the %s, written at %s", id, fault.Time(t.TID.Time()))
+		if len(user) > 0 {
+			what += fmt.Sprintf(" by %q", user)
+		}
 		if first == "" {
 			first = what
 		}
@@ -176,17 +180,18 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 		return nil, err
 	}
 	if count > 0 && !b.Blobs.SkipMissing {
-		lacks := "lacks"
+		lacks := "is missing"
 		if len(lacking.damaged) > 0 {
-			lacks = "lacks, or has damaged,"
+			lacks = "is missing, or has damaged copies of,"
 		}
-		err := fault.New(fault.Corrupt, "the blob directory %s %s %s that Data.fs names; the first is %s",
+		err := fault.New(fault.Corrupt, "the blob directory %s %s %s that Data.fs refers to; the first is %s",
 			b.Blobs.Directory, lacks, fault.Count(count, "blob"), first).
 			Keeping("nothing was published; the other blobs are in the repository already").
 			Remedy("%s", bringBack())
 		b.recalled.SetReason(aboutMissing, err.What)
 		if err := hints.Write(ctx, b.Repository, layout.OwnHint, b.recalled); err != nil {
-			b.Log.Info("check will not know that blobs are missing", "repository", b.Repository, "err", err)
+			b.Log.Info("cannot write the hint file: zodbrepl check will not report the missing blobs", "repository",
+				b.Repository, "err", err)
 		}
 		return nil, err
 	}

@@ -62,7 +62,7 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 		return
 	}
 	if err := b.compareBlobs(ctx, has, &look); err != nil {
-		b.Log.Info("the blob directory could not be compared with the repository: the next run tries it again",
+		b.Log.Info("the blob directory could not be compared with the repository: the next run tries again",
 			"directory", b.Blobs.Directory, "err", err)
 		return
 	}
@@ -71,9 +71,9 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 		why, first = fmt.Sprint(look.Lacking), from.Path(look.First)
 	}
 	b.hint.Look = look
-	b.hint.Warn(b.Log, aboutLook, why, "the blob directory lacks blobs that Data.fs names and the repository has, or "+
-		"has them with another size", "data", b.Data, "blobs", look.Lacking, "file", first, "next",
-		repository.BringBlobs(b.Repository.String(), look.Directory).String())
+	b.hint.Warn(b.Log, aboutLook, why, "blobs that Data.fs refers to are missing from the blob directory or have a "+
+		"different size; the repository has them", "data", b.Data, "blobs", look.Lacking, "file", first,
+		"next", repository.BringBlobs(b.Repository.String(), look.Directory).String())
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have
@@ -91,10 +91,10 @@ func (b *backup) nameEmptied(ctx context.Context, from blobDirectory) {
 			continue
 		}
 		named++
-		b.Log.Warn("a blob is empty that was committed after the last backup, before this host was booted: a power "+
+		b.Log.Warn("a blob that was committed between the last backup and the boot of this host is empty: a power "+
 			"failure may have emptied it", "data", b.Data, "oid", bl.OID, "tid", bl.TID, "file", from.Path(bl.ID),
-			"next", fmt.Sprintf("upload it again, unless it was empty; to list all: find %s -name '*.blob' -size 0 "+
-				"-mtime -1", fault.Quote(b.Blobs.Directory)))
+			"next", fmt.Sprintf("upload the file again, unless it was meant to be empty; to list all empty blobs: "+
+				"find %s -name '*.blob' -size 0 -mtime -1", fault.Quote(b.Blobs.Directory)))
 	}
 }
 
@@ -107,7 +107,7 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 	}
 	limited, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
-	lacks := errors.New("it is not there")
+	lacks := errors.New("the blob is missing")
 	recent := b.last.Entry.Data.LastTID - lookFirst
 	for _, newest := range []bool{true, false} {
 		some := func(yield func(blob.Blob, error) bool) {
@@ -129,8 +129,8 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 			case ctx.Err() != nil:
 				return ctx.Err()
 			case limited.Err() != nil:
-				b.Log.Info("not all blobs of the master were looked for: zodbrepl verify --blobs does so", "directory",
-					b.Blobs.Directory)
+				b.Log.Info("the check of the master's blobs timed out: zodbrepl verify --blobs checks all of them",
+					"directory", b.Blobs.Directory)
 				return b.mustBeUnpacked(look)
 			case err == lacks:
 				if look.Lacking++; look.Lacking == 1 {
@@ -155,7 +155,7 @@ func (b *backup) mustBeUnpacked(look *hints.BlobLook) error {
 		return err
 	}
 	if now.Ino != b.src.Inode {
-		return errors.New("a pack has exchanged Data.fs meanwhile")
+		return errors.New("a pack replaced Data.fs during the check")
 	}
 	return nil
 }

@@ -38,9 +38,10 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *id
 	file := string(stamp) + layout.BlobsExt
 	if b.Blobs.Directory == "" {
 		if b.Blobs.Required && !b.Blobs.None {
-			return nil, fault.New(fault.Usage, "Data.fs names new blobs, and no blob directory is given").
+			return nil, fault.New(fault.Usage, "Data.fs refers to new blobs, and no blob directory is given").
 				Keeping("nothing was published").
-				Remedy("give the blob directory with --blobs, or --no-blobs if other means bring the blobs")
+				Remedy("to back up the blobs, give the blob directory with --blobs\n" +
+					"if another tool copies the blobs, give --no-blobs")
 		}
 		return b.writeList(ctx, file, "", ids.Described(b.listedBefore(ctx)))
 	}
@@ -66,9 +67,9 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *id
 			lost.Add(1)
 		}
 		if has && differs(from, bl) && different.Add(1) <= namedLacking {
-			b.Log.Warn("a blob has another size than its backup, so one of the two is damaged; if the backup is "+
-				"right, copy it to the blob directory; else move the repository away and repeat this backup: its "+
-				"full has the blobs as they are now", "file", from.Path(bl.ID), "repository", store.Path(bl.ID))
+			b.Log.Warn("a blob and its backup differ in size, so one of them is damaged; if the backup is correct, "+
+				"copy it to the blob directory; otherwise move the repository away and repeat this backup: the new "+
+				"full backup has the blobs as they are now", "file", from.Path(bl.ID), "repository", store.Path(bl.ID))
 		}
 		return has, err
 	}}
@@ -91,8 +92,8 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *id
 	}
 	list, err := b.writeList(ctx, file, "", copied)
 	if n := lost.Load(); n > 0 && err == nil {
-		b.Log.Warn("the repository had lost blobs, or had them damaged: what the blob directory has was brought again",
-			"repository", b.Repository, "blobs", n)
+		b.Log.Warn("blobs in the repository were missing or damaged: those that the blob directory has were copied "+
+			"again", "repository", b.Repository, "blobs", n)
 	}
 	if err != nil || lacking.ids.Len() == 0 {
 		return list, err
@@ -221,7 +222,7 @@ func (b *backup) asFarAsGood(list iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Bl
 	return func(yield func(blob.Blob, error) bool) {
 		for bl, err := range list {
 			if err != nil {
-				b.Log.Info("a list of blobs cannot be read to its end: the blobs are read again", "repository",
+				b.Log.Info("a blob list cannot be read to its end: the blobs are read again", "repository",
 					b.Repository, "err", err)
 				return
 			}
@@ -328,8 +329,8 @@ func (b *backup) tellBlobsOut(inc repository.Increment) {
 	}
 	b.hint.SetReason(layout.AboutBlobs, "left out")
 	b.Blobs.Told.Do(func() {
-		b.Log.Warn("Data.fs names blobs, and they are not backed up; give the blob directory with --blobs, or "+
-			"--no-blobs if other means keep them", "data", b.Data)
+		b.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with --blobs, or "+
+			"--no-blobs if another tool backs them up", "data", b.Data)
 	})
 }
 
@@ -337,7 +338,7 @@ func (b *backup) tellBlobsOut(inc repository.Increment) {
 // records whether the repository has all blobs of the chain, and one of the new ones.
 func (b *backup) listsPublished(inc repository.Increment) {
 	if err := durable.Remove(b.oldLists...); err != nil {
-		b.Log.Info("old lists of blobs could not be removed: the next run reads them again", "repository",
+		b.Log.Info("old blob lists could not be removed: the next run reads them again", "repository",
 			b.Repository, "err", err)
 	}
 	if b.brought != (blob.ID{}) {

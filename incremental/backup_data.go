@@ -49,7 +49,7 @@ func openLive(ctx context.Context, path string, moved func()) (f *os.File, data 
 	if err != nil {
 		return nil, nil, fault.New(nil, "Data.fs cannot be read").Because(err).
 			Keeping("nothing was written to the repository").
-			Remedy("check the path given with --data and the rights of this user")
+			Remedy("check the path given with --data and the permissions of this user")
 	}
 	r := observedReader{crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(f)), moved}
 	if data, err = filestorage.NewFile(r, path); err != nil {
@@ -96,10 +96,11 @@ func (b *backup) unreadable(err error) error {
 	e := fault.New(nil, "backup of %s", b.Data).Because(err).Keeping("the repository is unchanged")
 	switch {
 	case errors.As(err, &corrupt):
-		return e.Remedy("look at it with: %s; every backup so far can still be recovered",
+		return e.Remedy("inspect Data.fs: %s; every backup so far can still be recovered",
 			fault.Run("check-fs", "-f", b.Data))
 	case errors.As(err, &shrunk):
-		return e.Remedy("something cut the file while it was read; run the backup again")
+		return e.Remedy("find out which program truncated Data.fs during the backup; the next backup reads the file " +
+			"again")
 	}
 	return e
 }

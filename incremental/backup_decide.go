@@ -26,8 +26,8 @@ func (b *backup) choose(ctx context.Context) error {
 		same, why, err := b.unchanged(ctx, *b.last)
 		if same && err == nil {
 			same, err = b.continuesJournal()
-			why = fmt.Sprintf("Data.fs differs behind position %d from what a live backup has brought: it was "+
-				"packed or replaced", b.last.End)
+			why = fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: it was packed "+
+				"or replaced", b.last.End)
 		}
 		if err != nil {
 			return err
@@ -108,14 +108,14 @@ func (b *backup) samePrefix(ctx context.Context, last repository.Increment) (sam
 	if err != nil || missing != "" {
 		return false, missing, err
 	}
-	b.Log.Info("comparing Data.fs with all that is backed up", "data", b.Data, "bytes", last.End)
+	b.Log.Info("comparing Data.fs with all backed-up data", "data", b.Data, "bytes", last.End)
 	i, err := repository.FirstDifferent(ctx, b.data, chain, b.Progress)
 	if err != nil {
 		return false, "", err
 	}
 	if i >= 0 {
-		return false, fmt.Sprintf("Data.fs differs from what was backed up between positions %d and %d: it was "+
-			"packed or replaced", chain[i].Start, chain[i].End), nil
+		return false, fmt.Sprintf("Data.fs differs from the backup between positions %d and %d: it was packed or "+
+			"replaced", chain[i].Start, chain[i].End), nil
 	}
 	return true, "", nil
 }

@@ -40,8 +40,8 @@ func ParseTimeOfDay(text string) (TimeOfDay, error) {
 	from, ferr := time.Parse("15:04", begin)
 	to, terr := time.Parse("15:04", end)
 	if ferr != nil || terr != nil || from.Equal(to) {
-		return TimeOfDay{}, fault.New(fault.Usage, "%q is no time of day", text).
-			Remedy("give its begin and its end, in local time: 02:00-05:00")
+		return TimeOfDay{}, fault.New(fault.Usage, "%q is not a time range", text).
+			Remedy("give the start and the end in local time: 02:00-05:00")
 	}
 	return TimeOfDay{sinceMidnight(from), sinceMidnight(to)}, nil
 }
@@ -88,8 +88,8 @@ func (b *backup) findDue(ctx context.Context) DueFull {
 		return DueFull{}
 	}
 	if err := b.weigh(ctx); err != nil {
-		b.hint.Warn(b.Log, "weight", err.Error(), "it is not known whether a full is due: make one with --full",
-			"repository", b.Repository, "err", err)
+		b.hint.Warn(b.Log, "weight", err.Error(), "cannot determine whether a full backup is due; to make one, give "+
+			"--full", "repository", b.Repository, "err", err)
 		return DueFull{}
 	}
 	b.hint.Warn(b.Log, "weight", "", "")
@@ -118,11 +118,11 @@ func (p FullPolicy) reason(chain *hints.ChainWeight, now time.Time) string {
 	}
 	switch percent := float64(p.Above); {
 	case p.Every != (retention.Age{}) && repository.IsAhead(begun, now):
-		return "the last full was made while the clock was ahead"
+		return "the last full backup was made while the clock was ahead"
 	case p.Every != (retention.Age{}) && !begun.After(p.Every.Before(now)):
-		return fmt.Sprintf("%s have passed since the full of %s", p.Every, begun.Format(time.DateOnly))
+		return fmt.Sprintf("%s have passed since the full backup of %s", p.Every, begun.Format(time.DateOnly))
 	case percent > 0 && float64(chain.Deltas)*100 > percent*float64(chain.Bytes):
-		return fmt.Sprintf("the deltas since the last full take more than %d %% of its size", p.Above)
+		return fmt.Sprintf("the deltas since the last full backup take more than %d %% of its size", p.Above)
 	}
 	return ""
 }
@@ -154,6 +154,6 @@ func (b *backup) mustHaveRoom() error {
 	if free > needed {
 		return nil
 	}
-	return fault.New(nil, "%s has %d bytes free, and the full needs about %d", b.Repository, free, needed).
-		Remedy("make room, for instance with %s", fault.Run("prune"))
+	return fault.New(nil, "%s has %d bytes free, and the full backup needs about %d", b.Repository, free, needed).
+		Remedy("free some space, for example with %s", fault.Run("prune"))
 }

@@ -53,7 +53,7 @@ func (b *backup) tidy(ctx context.Context) error {
 	damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
 	switch {
 	case damaged && b.Full:
-		b.Log.Warn("the newest chain is damaged; it stays as it is", "repository", b.Repository, "err", err)
+		b.Log.Warn("the newest chain is damaged and is left unchanged", "repository", b.Repository, "err", err)
 		b.broken = err.Error()
 		return nil
 	case damaged:
@@ -118,8 +118,8 @@ func (b *backup) disorder(ctx context.Context) (string, error) {
 			return fmt.Sprintf("the chain %s is broken: %s is missing", full, l.File), nil
 		}
 		if l.Start != end {
-			return fmt.Sprintf("the chain %s is broken: %s starts at %d, the one before it ends at %d", full, l.File,
-				l.Start, end), nil
+			return fmt.Sprintf("the chain %s is broken: %s starts at %d, but the previous increment ends at %d", full,
+				l.File, l.Start, end), nil
 		}
 		if end = l.End; l.End > l.Start {
 			last = l.File
@@ -127,7 +127,7 @@ func (b *backup) disorder(ctx context.Context) (string, error) {
 	}
 	for _, f := range files {
 		if !listed[f] {
-			return fmt.Sprintf("%s is no part of the chain %s", f, full), nil
+			return fmt.Sprintf("%s is not part of the chain %s", f, full), nil
 		}
 	}
 	if b.last == nil || b.last.File != last && !b.last.Empty() || b.last.End != end {
@@ -212,7 +212,7 @@ func (b *backup) quarantineStale(ctx context.Context) error {
 			stale = append(stale, inc.File)
 		}
 	}
-	return b.quarantine(ctx, "it is stale: the promotion did not have it", stale...)
+	return b.quarantine(ctx, "the increment is stale: the promoted host did not have it", stale...)
 }
 
 // quarantine renames increments that are no part of the history.
@@ -268,7 +268,7 @@ func (b *backup) mendDat(ctx context.Context) error {
 	if err == nil && size >= 0 && slices.Equal(want, lines) {
 		return nil
 	}
-	b.Log.Warn("the .dat is not what the log says: it is written anew", "repository", b.Repository, "chain", full)
+	b.Log.Warn("the .dat file does not match the log: rewriting it", "repository", b.Repository, "chain", full)
 	return b.writeDat(ctx, full, want)
 }
 
@@ -306,7 +306,7 @@ func (b *backup) completeOrphans(ctx context.Context) error {
 		case unfit:
 			err = b.quarantine(ctx, err.Error(), files[i])
 		case err == nil:
-			b.Log.Warn("an increment was stored but not published, a former run died: completing it", "increment",
+			b.Log.Warn("an interrupted run stored an increment but did not publish it: completing it", "increment",
 				files[i])
 			err = b.writeDat(ctx, full, more)
 		}
@@ -326,17 +326,18 @@ func (b *backup) settleCodec(found map[codec.Family]string) error {
 		return fault.New(nil, "repository %s holds %s, which this program wrote with zstd, and %s, which repozo wrote",
 			b.Repository, found[codec.ZstdFamily], found[codec.RepozoFamily]).
 			Keeping("nothing was written").
-			Remedy("stop the job that runs repozo; move the files that it wrote, with their .dat, to a directory of " +
-				"their own; then run this again")
+			Remedy("stop the job that runs repozo, then move repozo's files, with their .dat, to a separate directory")
 	}
 	for there, example := range found {
 		if there != codec.FamilyOf(b.codec) {
 			return fault.New(fault.Usage,
-				"codec %s: repository %s holds %s, and zstd is not mixed with repozo's codecs", b.codec.Name(),
+				"codec %s: repository %s holds %s, and zstd cannot be mixed with repozo's codecs", b.codec.Name(),
 				b.Repository, example).
 				Keeping("nothing was written").
-				Remedy("leave the codec out to continue with this repository; another codec needs a directory of " +
-					"its own, and so do the files of one of the two, with their .dat, if both are here")
+				Remedy("to continue with this repository, omit the codec\n" +
+					"to use this codec, back up to a separate directory\n" +
+					"if the repository has files of both kinds, move one kind, with their .dat, to a separate " +
+					"directory")
 		}
 	}
 	return codec.CheckLevel(b.codec, b.Level)

@@ -39,7 +39,9 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 		err := b.mustShareHistory(ctx)
 		if errors.Is(err, fault.Diverged) {
 			err = fault.New(nil, "").Because(err).
-				Remedy("%s; if this is the same one: %s", fault.NextStep(err), fault.Run("backup", "--replaced"))
+				Remedy("if this is another database, %s\n"+
+					"if this is the same database, start a new chain from this Data.fs: %s", fault.NextStep(err),
+					fault.Run("backup", "--replaced"))
 		}
 		if err != nil || newest != b.hint.Lost() {
 			return err
@@ -51,7 +53,7 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 			return err
 		}
 	}
-	kept := "no full was made"
+	kept := "no full backup was made"
 	if b.prev != nil {
 		kept = "nothing was backed up"
 	}

@@ -123,7 +123,7 @@ func (b *backup) mustBeAlone() error {
 func (b *backup) notAlone(what string) error {
 	return fault.New(nil, "%s while an increment was made: another program writes to the repository", what).
 		Keeping("every earlier increment is unchanged; nothing new was published").
-		Remedy("find that program, then run the backup again")
+		Remedy("find and stop that program")
 }
 
 // change runs a change of the repository's own directory or its log. Their state stays known, unless somebody else has

@@ -78,7 +78,7 @@ func (b *backup) writeOld(ctx context.Context) (file string) {
 }
 
 func (b *backup) warnOld(err error) {
-	b.Log.Warn("transactions between this one and the pack are not backed up", "data", b.Data, "tid",
+	b.Log.Warn("the transactions between this tid and the pack are not backed up", "data", b.Data, "tid",
 		b.last.Entry.Data.LastTID, "err", err)
 }
 

@@ -58,9 +58,11 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 	}
 	stamp := max(b.files.Last, led).Next(b.now)
 	if _, err := repository.ParseStamp(string(stamp)); err != nil {
-		return repository.Increment{}, fault.New(nil, "repository %s: there is no stamp after %s", b.Repository,
-			b.files.Last).
-			Keeping("nothing was backed up").Remedy("remove the file with that stamp, or use an empty directory")
+		return repository.Increment{}, fault.New(nil, "repository %s: there is no valid timestamp after %s",
+			b.Repository, b.files.Last).
+			Keeping("nothing was backed up").
+			Remedy("to keep the file with that timestamp, back up to an empty directory\n" +
+				"if that file is not needed, remove it")
 	}
 	b.files.Last, b.named = stamp, nil
 	e := b.entry(history.Full, b.head)
@@ -147,7 +149,7 @@ func (b *backup) lost(ctx context.Context) error {
 		return err
 	}
 	return fault.New(fault.Busy, "repository %s: another run has published an increment", b.Repository).
-		Keeping("nothing was published").Remedy("run the backup again")
+		Keeping("nothing was published").Remedy("no repair is needed: the next backup continues after that increment")
 }
 
 // unwritable is a failure to change the repository. The remedy of its cause counts, if there is one.
@@ -158,7 +160,7 @@ func (b *backup) unwritable(err error) error {
 	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.WriteError(err)).
 		Keeping("every earlier increment is unchanged; nothing new was published")
 	if fault.Next(e) == "" {
-		e.Remedy("run the backup again when the cause is gone")
+		e.Remedy("fix the cause; the next backup tries again")
 	}
 	return e
 }

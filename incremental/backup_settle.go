@@ -113,7 +113,8 @@ func (b *backup) step(ctx context.Context, s history.Sight, v history.Verdict) (
 	err := Refusal(v)
 	if v.Rule == history.RolledBack {
 		err = fault.New(nil, "").Because(err).
-			Remedy("%s; if no copy has them: %s", v.NextStep(), fault.Run("backup", "--full"))
+			Remedy("%s\nif no copy has the missing entries, continue without them: %s", v.NextStep(),
+				fault.Run("backup", "--full"))
 	}
 	return nil, err
 }
@@ -161,7 +162,7 @@ func (b *backup) findLast(ctx context.Context) error {
 	}
 	b.held = inc.Entry.Data.LastTID
 	if b.journaled, err = repository.JournalAfter(ctx, b.log, b.Repository, b.head, inc); err != nil {
-		b.Log.Info("a journal is no part of the history", "repository", b.Repository, "err", err)
+		b.Log.Info("a journal is not part of the history", "repository", b.Repository, "err", err)
 	}
 	return ctx.Err()
 }

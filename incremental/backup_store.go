@@ -105,7 +105,7 @@ func (b *backup) describe(d *history.Data, check *filestorage.Checker) error {
 		return fmt.Errorf("%s: no transaction between %d and %d", b.Data, d.Start, d.Position)
 	}
 	if n := check.Reversed(); n > 0 {
-		b.hint.Warn(b.Log, "tids", "reversed", "tids that do not grow: FileStorage will not be able to pack this file",
+		b.hint.Warn(b.Log, "tids", "reversed", "tids do not increase: FileStorage will not be able to pack this file",
 			"data", b.Data, "transactions", n)
 	}
 	return nil

@@ -37,7 +37,7 @@ func StoreBlobs(ctx context.Context, repo backend.Dir, o BlobOptions, data *file
 		return nil, nil
 	}
 	if o.Directory == "" {
-		return nil, fault.New(fault.Usage, "a transaction names blobs, and no blob directory is given")
+		return nil, fault.New(fault.Usage, "a transaction refers to blobs, and no blob directory is given")
 	}
 	path, err := filepath.Abs(data.Name())
 	if err != nil {

@@ -62,5 +62,5 @@ func Require(p Place, need Abilities, purpose string) error {
 		kind = errors.Join(kind, ErrNotExclusive)
 	}
 	return fault.New(kind, "%s cannot %s, which %s needs", p, missing, purpose).Keeping("its files are unchanged").
-		Remedy("use a place that can, such as a directory")
+		Remedy("use a repository or target that supports this, such as a local directory")
 }

@@ -20,12 +20,12 @@ import (
 // The errors of Place.Create that callers tell apart, with errors.Is.
 var (
 	// ErrExists means that the name exists with other bytes, and nothing was changed. It matches fs.ErrExist.
-	ErrExists = fmt.Errorf("the name exists with other bytes: %w", fs.ErrExist)
+	ErrExists = fmt.Errorf("the name exists with different content: %w", fs.ErrExist)
 	// ErrUnknown means that the name may exist with these bytes or not, or may not be durable. The caller has to ask
 	// again: a second Create of the same bytes answers it.
 	ErrUnknown = errors.New("it is unknown whether the name was created")
 	// ErrNotExclusive means that the place cannot create a name exclusively. Nothing was created.
-	ErrNotExclusive = errors.New("the place cannot create a name exclusively")
+	ErrNotExclusive = errors.New("the repository or target cannot create a name exclusively")
 )
 
 // MaxCreate is the most that Create writes, in bytes.
@@ -81,14 +81,14 @@ func IsCreateTemp(name string) bool {
 
 // Taken returns the error for a name that something else has.
 func Taken(place fmt.Stringer, name string) error {
-	return fault.New(ErrExists, "%s/%s exists", place, name).Keeping("it is unchanged").
-		Remedy("read it: another process or host has made it, or an answer was lost")
+	return fault.New(ErrExists, "%s/%s exists", place, name).Keeping("the file is unchanged").
+		Remedy("inspect the file: another process or host created it, or the reply to an earlier attempt was lost")
 }
 
 // Short returns the error of Place.Extend for a file that has only size bytes.
 func Short(place fmt.Stringer, name string, size, at int64) error {
 	return fault.New(ErrShort, "%s/%s has %d bytes, and should have %d", place, name, size, at).
-		Keeping("it is unchanged").Remedy("write it anew")
+		Keeping("the file is unchanged").Remedy("write the file again from its beginning")
 }
 
 // Unknown returns the error for a creation whose outcome cannot be found out. It matches neither fs.ErrExist nor
@@ -98,7 +98,9 @@ func (c Creation) Unknown(cause error) error {
 		cause = errors.New(cause.Error())
 	}
 	return fault.New(ErrUnknown, "it is unknown whether %s was created", c.path()).Because(cause).
-		Keeping("no other file was changed").Remedy("make the place reachable, then run this again")
+		Keeping("no other file was changed").
+		Remedy("check the connection to the repository or target; the next attempt finds out whether the file was " +
+			"created")
 }
 
 // NotFile returns the error for something else in the place of a file or directory of the repository.
@@ -107,8 +109,8 @@ func NotFile(place fmt.Stringer, name string, found fs.FileMode, want string) er
 	if found&fs.ModeSymlink != 0 {
 		is = "a symbolic link, " + is
 	}
-	return fault.New(fault.Corrupt, "%s/%s is %s", place, name, is).Keeping("it is unchanged").
-		Remedy("find out who made it, then remove it, or put a %s in its place", want)
+	return fault.New(fault.Corrupt, "%s/%s is %s", place, name, is).Keeping("the file is unchanged").
+		Remedy("find out who created it, then remove it or replace it with a %s", want)
 }
 
 // NotExclusive returns the error for a place that cannot create a name exclusively.

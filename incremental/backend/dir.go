@@ -69,13 +69,14 @@ func (d Dir) explain(err error) error {
 		return err
 	case errors.Is(err, fs.ErrNotExist):
 		return fault.New(nil, "repository %s does not exist", d).Keeping("nothing was created").
-			Remedy("check the path, or mount it; a new repository begins with: mkdir -p %s", d)
+			Remedy("if the repository should exist, check the path and whether its file system is mounted\n"+
+				"if this is a new repository: mkdir -p %s", d)
 	case errors.Is(err, unix.ENOTDIR):
 		return fault.New(nil, "repository %s is a file, not a directory", d).Keeping("nothing was written").
 			Remedy("give the directory that holds the backups")
 	case errors.Is(err, fs.ErrPermission):
 		return fault.New(nil, "repository %s cannot be read", d).Because(err).Keeping("nothing was changed").
-			Remedy("give this user the right to read and write there")
+			Remedy("give this user read and write permission for the repository")
 	case err != nil:
 		return fmt.Errorf("repository %s: %w", d, err)
 	}

@@ -189,7 +189,7 @@ func (f *folder) giveName(ctx context.Context, from string, into *folder, to str
 		return rerr
 	}
 	return Creation{Place: f.d}.NotExclusive("its file system has neither hard links nor renameat2(RENAME_NOREPLACE)",
-		"put the repository on another file system, or behind an OpenSSH server that has one").
+		"put the repository on another file system, or on an OpenSSH server whose file system has hard links").
 		Because(fmt.Errorf("link: %w; renameat2: %w", lerr, rerr))
 }
 

@@ -125,12 +125,13 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 
 // LostBlob returns the error for a blob that a repository lists as stored and does not have.
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
-	return fault.New(fault.Gap, "%s lacks the %s, which it lists", where, id).Because(err).Remedy(bringBlob)
+	return fault.New(fault.Gap, "%s does not have the %s, which is in its blob list", where, id).Because(err).
+		Remedy(bringBlob)
 }
 
 // bringBlob is the remedy for a blob that is lost, or has another size: both a full and its shipment look for those.
-const bringBlob = "bring it again: zodbrepl backup --full --blobs DIR, then ship; or copy the file from another " +
-	"repository"
+const bringBlob = "if the master still has the blob: zodbrepl backup --full --blobs DIR, then ship\n" +
+	"if another repository has the blob, copy the file from there"
 
 // Extend implements Place. A process that dies leaves the first at bytes at the point "cut"; a power failure may leave
 // a part of content behind them.
@@ -222,12 +223,12 @@ func (d Dir) explainWrite(err error) error {
 		return err
 	case errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT):
 		return fault.New(nil, "repository %s is full", d).Because(err).
-			Keeping("what was published there is unchanged").
-			Remedy("make room there, then run it again")
+			Keeping("the published increments are unchanged").
+			Remedy("free some space on the file system of the repository")
 	case errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS):
 		return fault.New(nil, "repository %s cannot be written", d).Because(err).
-			Keeping("what was published there is unchanged").
-			Remedy("give this user the right to write there, or mount it read-write")
+			Keeping("the published increments are unchanged").
+			Remedy("give this user write permission for the repository, or mount its file system read-write")
 	}
 	return fmt.Errorf("repository %s: %w", d, err)
 }

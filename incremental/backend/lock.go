@@ -107,7 +107,7 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 			pid, _, _ := strings.Cut(string(buf[:n]), "\n")
 			holder = "process " + pid
 		}
-		return nil, fault.New(fault.Busy, "%s: %s is at it (it holds %s)", what, holder, path).
+		return nil, fault.New(fault.Busy, "%s: in use by %s, which holds the lock %s", what, holder, path).
 			Keeping("nothing was changed").Remedy("wait for that run to end")
 	}
 	if err := rights(f); err != nil {

@@ -102,7 +102,8 @@ const MaxNames = 400_000
 func TooManyNames(place fmt.Stringer, dir string) error {
 	return fault.New(fault.Corrupt, "%s: the directory has more than %d names",
 		strings.TrimSuffix(place.String()+"/"+dir, "/"), MaxNames).
-		Remedy("find out what writes there; older chains can be moved to a directory of their own")
+		Remedy("if another program writes to the directory, stop that program\n" +
+			"if the files are backups, move older chains to a separate directory")
 }
 
 // WriteFile replaces a small file of a place, atomically.

@@ -146,14 +146,14 @@ func Read(r io.Reader) iter.Seq2[Blob, error] {
 				err = fmt.Errorf("a member is empty or has more than %d bytes", maxMember)
 			}
 			if err != nil {
-				yield(Blob{}, fmt.Errorf("list of blobs: behind line %d: %w", n, err))
+				yield(Blob{}, fmt.Errorf("list of blobs: after line %d: %w", n, err))
 				return
 			}
 			for text.Len() > 0 {
 				line := text.Next(1 + bytes.IndexByte(text.Bytes(), '\n'))
 				b, err := parse(line)
 				if err == nil && n > 0 && last.Compare(b.ID) >= 0 {
-					err = errors.New("it is not in its place")
+					err = errors.New("the blob list is not sorted")
 				}
 				if n++; err != nil {
 					yield(Blob{}, fmt.Errorf("list of blobs: line %d: %w", n, err))

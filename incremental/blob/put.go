@@ -259,7 +259,7 @@ func (p *put) hasRoom() error {
 	if p.Free == 0 || unix.Fstatfs(int(p.temp.Fd()), &st) != nil || int64(st.Bavail)*int64(st.Bsize) >= p.Free {
 		return nil
 	}
-	return fmt.Errorf("less than %d MiB are free, which are kept for other files: %w", p.Free>>20,
+	return fmt.Errorf("free space is below the %d MiB that are reserved for other files: %w", p.Free>>20,
 		&fs.PathError{Op: "write", Path: p.temp.Name(), Err: unix.ENOSPC})
 }
 
@@ -285,14 +285,14 @@ func (a *arrival) matches(listed Blob) error {
 	if a.Size == listed.Size && a.SHA256 == listed.SHA256 {
 		return nil
 	}
-	return fault.New(fault.Corrupt, "the %s has %d bytes with the SHA-256 %x; its list has %d bytes with %x", a.ID,
-		a.Size, a.SHA256, listed.Size, listed.SHA256).
+	return fault.New(fault.Corrupt, "the %s has %d bytes with the SHA-256 %x; its blob list records %d bytes with %x",
+		a.ID, a.Size, a.SHA256, listed.Size, listed.SHA256).
 		Remedy(bringAgain)
 }
 
 // bringAgain is the remedy for a blob with another content.
-const bringAgain = "copy the file from another repository; in the one that backup writes to, zodbrepl backup --deep " +
-	"--blobs DIR does it"
+const bringAgain = "if the master backs up to this repository: zodbrepl backup --deep --blobs DIR\n" +
+	"otherwise, copy the file from another repository"
 
 // buffers are as large as most blobs.
 var buffers = streams.Pool[[]byte]{Make: func() []byte { return make([]byte, 256<<10) }}
@@ -376,7 +376,7 @@ func (a *arrival) hash(ctx context.Context, in io.Reader, out io.Writer, progres
 	_, err := io.CopyBuffer(struct{ io.Writer }{out}, m, buf)
 	switch {
 	case errors.Is(m.Err, unix.EIO): // the disk has lost it
-		return fault.New(fault.Corrupt, "the %s", a.ID).Because(err).
+		return fault.New(fault.Corrupt, "the %s cannot be read", a.ID).Because(err).
 			Remedy(bringAgain)
 	case m.Err != nil && ctx.Err() == nil:
 		return &ReadError{err}

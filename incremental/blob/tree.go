@@ -118,8 +118,9 @@ func (t *Tree) open(id ID) (*os.File, error) {
 		f, err = durable.Open(t.Path(id), os.O_RDONLY, 0)
 	}
 	if errors.Is(err, durable.ErrNotRegular) || errors.Is(err, unix.ENXIO) || errors.Is(err, unix.ENOTDIR) {
-		err = fault.New(fault.Corrupt, "the %s is no file", id).Because(err).
-			Remedy("move away what is there, and copy the blob there from another repository")
+		err = fault.New(fault.Corrupt, "the %s is not a regular file", id).Because(err).
+			Remedy("move the link, directory or special file away, then copy the blob from another repository to " +
+				"that path")
 	}
 	return f, err
 }

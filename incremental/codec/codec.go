@@ -77,7 +77,7 @@ func ByName(name string) (Codec, error) {
 		}
 		names = append(names, c.Name())
 	}
-	return nil, fmt.Errorf("unknown codec %q; there are %v", name, names)
+	return nil, fmt.Errorf("unknown codec %q; the codecs are %v", name, names)
 }
 
 // CheckLevel returns a usage error if c does not have that level. Level 0 is the default of every codec.
@@ -88,11 +88,11 @@ func CheckLevel(c Codec, level int) error {
 		return nil
 	case last == 0:
 		return fault.New(fault.Usage, "level %d: the codec %s has no levels", level, c.Name()).
-			Keeping("nothing was done").Remedy("leave the level out")
+			Keeping("nothing was done").Remedy("omit the level")
 	}
-	return fault.New(fault.Usage, "level %d: the codec %s has %d (fastest) to %d (smallest), by default %d", level,
-		c.Name(), first, last, usual).
-		Keeping("nothing was done").Remedy("give one of these, or none")
+	return fault.New(fault.Usage, "level %d: the codec %s has the levels %d (fastest) to %d (smallest), by default %d",
+		level, c.Name(), first, last, usual).
+		Keeping("nothing was done").Remedy("give a level in this range, or omit the level")
 }
 
 // Family is a set of codecs that may be mixed in one repository. repozo reads the codecs of its own family and ignores

@@ -95,7 +95,7 @@ func readFrame(br *bufio.Reader, stored *bytes.Buffer) error {
 	size := int64(binary.LittleEndian.Uint32(head[len(framePrefix):]))
 	switch {
 	case string(head[:len(framePrefix)]) != framePrefix:
-		return errors.New("no zstd as zodbrepl writes it: nothing tells the size of the next frame")
+		return errors.New("not a zstd file written by zodbrepl: the size of the next frame is missing")
 	case size > maxStoredFrame:
 		return fmt.Errorf("a zstd frame of %d bytes, at most %d are written", size, maxStoredFrame)
 	case size > 0:
@@ -104,7 +104,7 @@ func readFrame(br *bufio.Reader, stored *bytes.Buffer) error {
 	}
 	_, err := br.Peek(1)
 	if err == nil {
-		err = errors.New("something follows the last zstd frame")
+		err = errors.New("unexpected data after the last zstd frame")
 	}
 	return err
 }

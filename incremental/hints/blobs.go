@@ -75,8 +75,9 @@ func (s *BlobSample) Check(repo backend.Dir, newest history.Record) error {
 	for _, id := range s.Blobs {
 		path := repo.Path(blob.Store.Path(id.OID, id.TID))
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-			return fault.New(fault.Gap, "%s has lost blobs that it had, %s for example", repo, path).
-				Remedy("mount %s, if it is a disk of its own; if they are lost, bring them again: %s",
+			return fault.New(fault.Gap, "%s has lost blobs, for example %s", repo, path).
+				Remedy("if %s is a separate file system, mount it\n"+
+					"if the blobs are lost, back them up again: %s",
 					repo.Path("blobs"), fault.Run("backup", "--full", "--blobs", "DIR"))
 		}
 	}

@@ -183,9 +183,10 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 	}
 	return fault.New(fault.Gap, "the log of %s is lost: there was an entry %s, and there is none now", where, seen).
 		Keeping("nothing was written").
-		Remedy("let a target that has this history bring it back: %s; or bring %s back from a copy; "+
-			"only if there is none, begin a new history: rm -r %s, then back up again",
-			again.With("--ship", "TARGET"), where+"/"+history.Dir, where+"/"+layout.HintsDir)
+		Remedy("if a target has this history, restore the log from the target: %s\n"+
+			"if you have a copy of %s, restore it\n"+
+			"only if there is no copy, begin a new history, which no existing standby follows: rm -r %s, then back "+
+			"up again", again.With("--ship", "TARGET"), where+"/"+history.Dir, where+"/"+layout.HintsDir)
 }
 
 // ChainWeight is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup

@@ -164,14 +164,14 @@ func (d *Decoder) Torn(b []byte) bool {
 
 func (d *Decoder) header(b []byte) (n int, err error) {
 	if got := b[:min(len(b), len(magic))]; string(got) != magic[:len(got)] {
-		return 0, fmt.Errorf("it begins with %q", got)
+		return 0, fmt.Errorf("the journal begins with %q", got)
 	}
 	if len(b) < headerSize+hashSize {
 		return 0, nil
 	}
 	sum := sha256.Sum256(b[:headerSize])
 	if sum != [hashSize]byte(b[headerSize:]) {
-		return 0, errors.New("the hash of the header does not hold")
+		return 0, errors.New("the hash of the header does not match")
 	}
 	var h Header
 	if err := strictjson.Decode(b[len(magic):headerSize], &h); err != nil {
@@ -192,7 +192,7 @@ func (d *Decoder) frame(b []byte) (f *Frame, n int, err error) {
 		return nil, 0, nil
 	}
 	if check := chain(d.sum, b[:checkAt]); !bytes.HasPrefix(check[:], b[checkAt:headSize]) {
-		return nil, 0, fmt.Errorf("the head of the frame from position %d does not hold", d.end)
+		return nil, 0, fmt.Errorf("the checksum of the frame header at position %d does not match", d.end)
 	}
 	f = &Frame{Start: int64(binary.BigEndian.Uint64(b)), End: int64(binary.BigEndian.Uint64(b[8:])),
 		Last: filestorage.TID(binary.BigEndian.Uint64(b[16:]))}
@@ -203,7 +203,7 @@ func (d *Decoder) frame(b []byte) (f *Frame, n int, err error) {
 		fits = size == nextSize && blobs == 0 && packed == 0
 	}
 	if f.Start != d.end || length < 0 || length > MaxFrame || !fits || packed > 1 {
-		return nil, 0, fmt.Errorf("a frame from %d to %d behind position %d, with %d bytes and %d blobs", f.Start,
+		return nil, 0, fmt.Errorf("a frame from %d to %d after position %d, with %d bytes and %d blobs", f.Start,
 			f.End, d.end, size, blobs)
 	}
 	payload := headSize + int(blobs)*blobSize
@@ -213,7 +213,7 @@ func (d *Decoder) frame(b []byte) (f *Frame, n int, err error) {
 	}
 	sum, there := chain(d.sum, b[:n]), b[n:min(len(b), n+hashSize)]
 	if !bytes.HasPrefix(sum[:], there) {
-		return nil, 0, fmt.Errorf("the hash of the frame from position %d does not hold", f.Start)
+		return nil, 0, fmt.Errorf("the hash of the frame from position %d does not match", f.Start)
 	}
 	if len(there) < hashSize {
 		return nil, 0, nil

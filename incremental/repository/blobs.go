@@ -29,13 +29,13 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 	list := inc.Entry.Data.Blobs
 	bad := func(err error) error {
 		return fault.New(fault.Corrupt, "%s/%s", src, list.File).Because(err).
-			Remedy("bring the file again from another copy of the repository")
+			Remedy("restore the file from another copy of the repository")
 	}
 	return func(yield func(blob.Blob, error) bool) {
 		stored, err := src.Open(ctx, list.File)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fault.New(fault.Gap, "%s/%s is missing, although %s names it", src, list.File,
-				inc.Entry.Name.Path()).Remedy("bring the file again from another copy of the repository")
+			err = fault.New(fault.Gap, "%s/%s is missing, although %s refers to it", src, list.File,
+				inc.Entry.Name.Path()).Remedy("restore the file from another copy of the repository")
 		} else if err != nil {
 			err = fmt.Errorf("%s/%s: %w", src, list.File, err)
 		}
@@ -161,7 +161,7 @@ func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.
 
 // BringBlobs returns the next step when a blob directory lacks blobs that a repository has.
 func BringBlobs(repo, dir string) fault.Step {
-	return fault.Stepf("mount %s, if it is not; if it is the blob directory of this database, and of no other, bring "+
-		"what the repository has: %s", fault.Text(fault.Quote(dir)),
-		fault.Run("recover", "-r", repo, "--blobs", dir, "--skip-missing-blobs"))
+	return fault.Stepf("if %s is not mounted, mount it\n"+
+		"if that blob directory belongs to this database and no other, restore the blobs from the repository: %s",
+		fault.Text(fault.Quote(dir)), fault.Run("recover", "-r", repo, "--blobs", dir, "--skip-missing-blobs"))
 }

@@ -110,7 +110,8 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 {
 			c.Problems = append(c.Problems, Problem{hole.First.Path(),
 				fault.New(fault.Gap, "missing: no standby can follow the log from there to %s", hole.Last.Next()).
-					Remedy("bring the entries back from a copy of the repository, or make a new full")})
+					Remedy("if a copy of the repository has the missing entries, restore them\n" +
+						"otherwise, make a new full backup")})
 		}
 	}
 	c.build(r, append(incs[:len(incs):len(incs)], r.listed(listed)...))
@@ -157,8 +158,8 @@ func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
 		if inc.Entry != nil {
 			by = inc.Entry.Name.Path()
 		}
-		return fault.New(fault.Gap, "missing, although %s names it (positions %d to %d)", by, inc.Start, inc.End).
-			Remedy("%s; if it was removed on purpose, back up, then remove what is left of its chain: %s",
+		return fault.New(fault.Gap, "missing, although %s refers to it (positions %d to %d)", by, inc.Start, inc.End).
+			Remedy("%s\nif the file was removed on purpose, back up, then remove the rest of its chain: %s",
 				inc.NextStep(r.src.String()), fault.Run("prune", "-r", r.src, "--orphans"))
 	}
 	if err := r.CheckRegular(inc.File); err != nil {
@@ -173,7 +174,8 @@ func (r *Repository) CheckRegular(file string) error {
 	if !r.odd[file] {
 		return nil
 	}
-	return fault.New(fault.Corrupt, "%s is not a regular file", file).Remedy("put the increment itself in its place")
+	return fault.New(fault.Corrupt, "%s is not a regular file", file).
+		Remedy("replace it with the increment file itself")
 }
 
 // follows returns nil when inc continues the chain, and else the reason why it does not.
@@ -182,18 +184,18 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 		if inc.Kind == history.Full {
 			return nil
 		}
-		return fault.New(fault.Gap, "its full cannot be used, or is not here")
+		return fault.New(fault.Gap, "its full backup is unusable or missing")
 	}
 	last := c.Last()
 	switch {
 	case inc.Start > last.End && broken:
-		return fault.New(fault.Gap, "starts at %d, behind the broken increment; the chain is whole up to %d",
+		return fault.New(fault.Gap, "starts at %d, after the broken increment; the chain is complete up to %d",
 			inc.Start, last.End)
 	case inc.Start > last.End:
-		return fault.New(fault.Gap, "starts at %d, but the chain ends at %d: %d bytes are missing between",
+		return fault.New(fault.Gap, "starts at %d, but the chain ends at %d: %d bytes are missing in between",
 			inc.Start, last.End, inc.Start-last.End)
 	case inc.Start < last.End:
-		return fault.New(fault.Gap, "starts at %d, but the chain has come to %d already: they overlap",
+		return fault.New(fault.Gap, "starts at %d, but the chain already ends at %d: the increments overlap",
 			inc.Start, last.End)
 	}
 	return nil

@@ -87,7 +87,7 @@ func parseDat(r io.Reader, limit int) (lines Dat, bad bool, err error) {
 		case err != nil && cut:
 			return lines, true, nil
 		case err != nil:
-			return lines, bad, fault.New(fault.Corrupt, "not a .dat of repozo: line %d", n).Because(err)
+			return lines, bad, fault.New(fault.Corrupt, "not a repozo .dat file: line %d", n).Because(err)
 		}
 		// parseDatLine accepts only a whole md5, so a line that is cut lacks no more than its newline.
 		bad = bad || cut || len(strings.Fields(line)) != 4

@@ -29,7 +29,7 @@ type Increment struct {
 // IncrementOf returns the increment that an entry names. It returns an error when the entry carries no data.
 func IncrementOf(r history.Record) (Increment, error) {
 	if r.Data == nil {
-		return Increment{}, fmt.Errorf("entry %s is no increment", r.Name)
+		return Increment{}, fmt.Errorf("entry %s is not an increment", r.Name)
 	}
 	inc, _ := ParseFileName(r.Data.File) // the name of an entry is right
 	inc.Start, inc.End, inc.MD5, inc.Entry = r.Data.Start, r.Data.Position, r.Data.MD5, &r
@@ -86,16 +86,18 @@ func (i Increment) Remedy(where string) string { return i.NextStep(where).String
 
 // NextStep returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
 func (i Increment) NextStep(where string) fault.Step {
-	copies := fault.Stepf("bring the file again from another copy of the repository; if there is none, make a new "+
-		"full: %s; if Data.fs is lost,", fault.Run("backup", "--full"))
+	copies := fault.Stepf("if another copy of the repository has the file, copy it from there\n"+
+		"if no copy has the file, make a new full backup: %s\n"+
+		"if Data.fs is lost too,", fault.Run("backup", "--full"))
 	switch {
 	case i.Kind == history.Full:
 		return fault.Stepf("%s recover from another chain: %s", copies, fault.Run("list", "-r", where))
 	case i.Entry == nil: // as text: repozo takes none of the options that complete a command
-		return fault.Stepf("%s recover the newest moment before the file: zodbrepl repozo -R -r %s -D %s -o FILE",
+		return fault.Stepf("%s recover the last state before the file, without the later transactions: zodbrepl "+
+			"repozo -R -r %s -D %s -o FILE",
 			copies, fault.Text(fault.Quote(where)), StampAt(i.Stamp.Time().Add(-time.Second)))
 	}
 	first := i.Entry.Data.FirstTID
-	return fault.Stepf("%s every transaction before %s can be recovered: %s", copies,
+	return fault.Stepf("%s recover the transactions before %s, without the later ones: %s", copies,
 		first.Time().UTC().Format(time.RFC3339), fault.Run("recover", "-r", where, "--at", first-1, "-o", "FILE"))
 }

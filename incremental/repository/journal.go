@@ -73,9 +73,9 @@ func (i Increment) upTo(promoted history.Record) (Increment, error) {
 	}
 	i, _, ok := i.cut(*had)
 	if !ok {
-		return i, fault.New(fault.Diverged, "%s has other transactions than %s had, which was promoted at "+
+		return i, fault.New(fault.Diverged, "the transactions in %s differ from those of %s, which was promoted at "+
 			"position %d, with transaction %s", i.File, promoted.Host, had.Position, had.LastTID).
-			Remedy("back up on %s: its next increment has what it has", promoted.Host)
+			Remedy("run a backup on %s: the next increment has the transactions of that host", promoted.Host)
 	}
 	return i, nil
 }

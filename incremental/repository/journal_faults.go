@@ -61,8 +61,8 @@ func journalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 			}
 		}
 		if j.damage != nil {
-			found = append(found, Problem{file, fault.New(fault.Corrupt, "%s is damaged: what it has behind position "+
-				"%d of Data.fs cannot be used", file, j.end).Because(j.damage)})
+			found = append(found, Problem{file, fault.New(fault.Corrupt, "%s is damaged: its transactions after "+
+				"position %d of Data.fs cannot be used", file, j.end).Because(j.damage)})
 		}
 		if n := len(j.frames); n > 0 {
 			led = j.frames[n-1].Next.Name

@@ -93,9 +93,9 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 		if err != nil {
 			return err
 		}
-		l.Log.Warn("a journal has transactions that are not in Data.fs: it is renamed", "repository", p, "file",
-			aside, "tid", last, "next", "to recover them, copy the repository, remove *.dat there and the entries "+
-				"behind "+of.String()+" with their data, and give the journal its name again")
+		l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was renamed", "repository", p,
+			"file", aside, "tid", last, "next", "to recover them, copy the repository; in the copy, remove *.dat and "+
+				"the entries after "+of.String()+" with their data, and give the journal its original name")
 	}
 	return nil
 }
@@ -117,12 +117,13 @@ func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, tid file
 
 func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
 	if l.Data != "" {
-		return WentBack(l.Data, p.String(), l.Blobs, lost).Keeping("what is there is unchanged")
+		return WentBack(l.Data, p.String(), l.Blobs, lost).Keeping("the journal and the increments are unchanged")
 	}
-	return fault.New(ErrWentBack, "%s lacks transaction %s (%s), which a live backup has brought %s", l.Repository,
-		lost, fault.Time(lost.Time()), p).Keeping("what is there is unchanged").
-		Remedy("let the master back up and ship; if the transactions are to stay away, rename all that is there to "+
-			"quarantine, and fill it again: %s", fault.Run("ship", "-r", l.Repository, "--anew", "--to", p))
+	return fault.New(ErrWentBack, "%s is missing transaction %s (%s), which a live backup has copied to %s",
+		l.Repository, lost, fault.Time(lost.Time()), p).Keeping("the journal and the increments are unchanged").
+		Remedy("to keep the transactions, back up and ship from the master\n"+
+			"to continue without the transactions, quarantine the target's contents and ship everything again: %s",
+			fault.Run("ship", "-r", l.Repository, "--anew", "--to", p))
 }
 
 // putAside renames a file of a place to quarantine, and returns its name there.

@@ -35,9 +35,10 @@ func CheckUnlogged(ctx context.Context, repo backend.Source, target string, entr
 			}
 		}
 		if !own[e.Name()] {
-			return fault.New(fault.Diverged, "holds %s, and no log: that was lost, or repozo or another database "+
-				"was backed up there", e.Name()).Keeping("nothing was sent there").
-				Remedy("rename all that is there to quarantine, and fill it again: %s; or name an empty directory",
+			return fault.New(fault.Diverged, "holds %s, but no log: the log was lost, or the files are backups of "+
+				"repozo or of another database", e.Name()).Keeping("nothing was sent there").
+				Remedy("to keep these files where they are, ship to an empty directory\n"+
+					"to replace them, quarantine the contents of the target and ship everything again: %s",
 					fault.Run("ship", "-r", repo, "--anew", "--to", target))
 		}
 	}

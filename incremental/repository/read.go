@@ -157,7 +157,7 @@ func (i Increment) decode(
 	case err != nil:
 		return i.readError(where, in, err)
 	case n > size:
-		return i.Corrupt(where, fmt.Errorf("holds more than the %d raw bytes that it should", size))
+		return i.Corrupt(where, fmt.Errorf("holds more than the expected %d raw bytes", size))
 	case n < size:
 		return i.Corrupt(where, fmt.Errorf("holds %d raw bytes, should be %d", n, size))
 	}

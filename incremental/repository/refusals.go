@@ -8,16 +8,19 @@ import (
 )
 
 // ErrWentBack is the kind of the error of WentBack. It is a fault.Diverged.
-var ErrWentBack = fmt.Errorf("a Data.fs went back: %w", fault.Diverged)
+var ErrWentBack = fmt.Errorf("a Data.fs was rolled back: %w", fault.Diverged)
 
 // WentBack returns the refusal of a Data.fs that lacks a transaction which a repository has: see Keeps. blobs is its
 // blob directory, "" if none is known.
 func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
-	return fault.New(ErrWentBack, "%s was replaced or went back: it lacks transaction %s (%s), which %s has, and no "+
-		"pack explains it", data, lost, fault.Time(lost.Time()), repo).
-		Remedy("check that its volume is mounted; if the transactions are lost, stop the server and get them back: "+
-			"%s; if they are to stay away, or are those of a copy of this host, whose jobs you have stopped: %s",
-			Recovery(repo, data, blobs), fault.Run("backup", "--replaced"))
+	replaced := fault.Run("backup", "--replaced")
+	return fault.New(ErrWentBack, "%s was replaced or rolled back: it is missing transaction %s (%s), which %s has, "+
+		"and no pack explains the loss", data, lost, fault.Time(lost.Time()), repo).
+		Remedy("if the volume of Data.fs is not mounted, mount it\n"+
+			"if the transactions were lost by accident, stop the server and recover them: %s\n"+
+			"if a clone of this host backed up the transactions, stop the clone's jobs, then: %s\n"+
+			"to continue without the transactions: %s",
+			Recovery(repo, data, blobs), replaced, replaced)
 }
 
 // Recovery returns the command that recovers the newest moment of a repository, with the blobs if their directory is
@@ -34,5 +37,5 @@ func Recovery(repo, data, blobs string) fault.Command {
 // Repository.Shares.
 func AnotherDatabase(data, repo string) *fault.Error {
 	return fault.New(fault.Diverged, "%s shares no transaction with the repository %s, which holds another database",
-		data, repo).Remedy("give every database a repository and targets of its own")
+		data, repo).Remedy("give each database its own repository and targets")
 }

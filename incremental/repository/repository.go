@@ -171,7 +171,7 @@ const maxProblems = 1000
 // add adds a problem of an entry. The last one stands for all that follow it.
 func (p *Past) add(problem Problem) {
 	if len(p.Problems) == maxProblems {
-		problem.Err = fault.New(fault.Corrupt, "further entries, up to this one, are damaged")
+		problem.Err = fault.New(fault.Corrupt, "more entries are damaged, up to and including this entry")
 		p.Problems = p.Problems[:maxProblems-1]
 	}
 	p.Problems = append(p.Problems, problem)
@@ -229,8 +229,8 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		case err != nil && !removed:
 			p.add(Problem{name.Path(), err})
 		case err == nil && before.Name.Next() == name && e.Previous.SHA256 != before.SHA256:
-			p.add(Problem{name.Path(), fault.New(fault.Corrupt, "it does not follow the %s that is there",
-				before.Name).Remedy("bring the two entries again from another copy of the repository")})
+			p.add(Problem{name.Path(), fault.New(fault.Corrupt, "the entry does not match the hash of the previous "+
+				"entry, %s", before.Name).Remedy("restore both entries from another copy of the repository")})
 		}
 		if err != nil {
 			continue

@@ -18,7 +18,7 @@ func ParseStamp(s string) (Stamp, error) {
 			return Stamp(s), nil
 		}
 	}
-	return "", fmt.Errorf("%q is not a stamp (YYYY-MM-DD-hh-mm-ss)", s)
+	return "", fmt.Errorf("%q is not a timestamp (YYYY-MM-DD-hh-mm-ss)", s)
 }
 
 // StampAt returns the stamp of t.

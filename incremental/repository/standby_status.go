@@ -58,7 +58,7 @@ func (a StandbyStatus) validate() error {
 	case a.Role != roleStandby && a.Role != rolePromoted:
 		return fmt.Errorf("unknown role %.40q", a.Role)
 	case a.Epoch < 0 || a.Epoch > history.MaxEpoch:
-		return fmt.Errorf("epoch %d", a.Epoch)
+		return fmt.Errorf("invalid epoch %d", a.Epoch)
 	}
 	if a.Boundary == (Boundary{}) {
 		return nil
@@ -91,7 +91,7 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []St
 	for i, e := range entries {
 		if i == maxStandbyStatuses {
 			return nil, nil, fault.New(fault.Corrupt, "%s/%s: more than %d files", src, layout.StandbyDir, i).
-				Remedy("remove those of standbys that no longer exist")
+				Remedy("remove the status files of standbys that no longer exist")
 		}
 		if _, err := uuid.Parse(e.Name()); err != nil {
 			continue // a temporary file
@@ -120,11 +120,11 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 		err = a.validate()
 	}
 	if err == nil && a.Node != id {
-		err = fmt.Errorf("it is of node %.40q", a.Node)
+		err = fmt.Errorf("the file belongs to node %.40q", a.Node)
 	}
 	if err != nil {
 		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).
-			Remedy("remove it: a running watch writes it again")
+			Remedy("remove the file: a running watch writes it again")
 	}
 	return a, nil
 }

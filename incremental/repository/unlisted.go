@@ -79,7 +79,7 @@ func (r *Repository) measured(ctx context.Context, full Stamp, names []string) (
 
 // errNothingOwn means that a chain is whole without an increment: repozo continued from its list, so the increment
 // after this one has its transactions too.
-var errNothingOwn = errors.New("it has no transactions, or another increment has them")
+var errNothingOwn = errors.New("the increment has no transactions, or another increment has them")
 
 // InsertLine returns the lines of a .dat with one more, of a file that they lack. It reads the file whole, which must
 // fit between its neighbours in the order of the stamps. gap reports whether the lines have a gap there.
@@ -104,7 +104,7 @@ func (r *Repository) InsertLine(ctx context.Context, lines Dat, file string) (mo
 		return nil, gap, inc.Corrupt(r.src.String(), errNothingOwn)
 	case gap && inc.End != next:
 		return nil, gap, inc.Corrupt(r.src.String(),
-			fmt.Errorf("it ends at %d, the one after it starts at %d", inc.End, next))
+			fmt.Errorf("ends at %d, but the next increment starts at %d", inc.End, next))
 	}
 	return slices.Insert(slices.Clone(lines), at, inc.DatLine()), gap, nil
 }
@@ -113,7 +113,7 @@ func (r *Repository) InsertLine(ctx context.Context, lines Dat, file string) (mo
 // those of another place or another database are refused.
 func (i *Increment) measure(ctx context.Context, src backend.Source, jobs int) error {
 	if i.Kind == history.Delta && i.Start == 0 {
-		return fault.New(fault.Gap, "its full cannot be used, or is not here")
+		return fault.New(fault.Gap, "its full backup is unusable or missing")
 	}
 	stored, err := i.open(ctx, src)
 	if err != nil {

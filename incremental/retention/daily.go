@@ -53,7 +53,7 @@ func Daily(ctx context.Context, repo backend.Dir, place string, log *slog.Logger
 	}
 	hint.Pruned[place] = now.UTC()
 	if err := hints.Write(ctx, repo, dailyHint, hint); err != nil {
-		log.Info("the hint could not be recorded: the next run prunes again", "repository", repo, "err", err)
+		log.Info("cannot write the hint file: the next run prunes again", "repository", repo, "err", err)
 	}
 	return err
 }

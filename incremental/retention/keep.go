@@ -38,10 +38,10 @@ func (k *Keep) Set(option, value string) (err error) {
 	word := map[string]*int{"keep-last": &k.Last, "keep-hourly": &k.Hourly, "keep-daily": &k.Daily,
 		"keep-weekly": &k.Weekly, "keep-monthly": &k.Monthly, "keep-yearly": &k.Yearly}[option]
 	if word == nil {
-		return fault.New(fault.Usage, "there is no %s", option)
+		return fault.New(fault.Usage, "unknown option %s", option)
 	}
 	if *word, err = strconv.Atoi(value); err != nil {
-		return fault.New(fault.Usage, "%q is no whole number", value)
+		return fault.New(fault.Usage, "%q is not a whole number", value)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func ParseAge(text string) (a Age, err error) {
 	for rest := text; rest != "" || text == ""; {
 		part := agePart().FindStringSubmatch(rest)
 		if part == nil {
-			return Age{}, fault.New(fault.Usage, "%q is no age", text).
+			return Age{}, fault.New(fault.Usage, "%q is not a valid age", text).
 				Remedy("give years, months, days and hours: 1y5m7d2h, or some of them: 14d")
 		}
 		n, _ := strconv.Atoi(part[1])
@@ -286,8 +286,10 @@ func (p *prune) standbys(ctx context.Context) (all []repository.StandbyStatus, e
 		err = problems[0]
 	}
 	if err != nil {
-		return nil, fault.New(nil, "it is not known what the standbys need").Because(err).
-			Keeping("nothing was removed").Remedy("mend or remove that status; or give --ignore-standbys")
+		return nil, fault.New(nil, "cannot read the positions of the standbys").Because(err).
+			Keeping("nothing was removed").
+			Remedy("repair or remove that status file\n" +
+				"to prune even the increments that a standby still needs, give --ignore-standbys")
 	}
 	for _, s := range statuses {
 		if s.IsStandby() && s.Entry != (history.Ref{}) {

@@ -168,11 +168,11 @@ func (p *prune) plan(ctx context.Context) error {
 func (o Options) check() error {
 	switch {
 	case o.Keep == (Keep{}) && !o.Orphans && o.Quarantine == (Age{}):
-		return fault.New(fault.Usage, "nothing says what to keep").Keeping("nothing was removed").
+		return fault.New(fault.Usage, "no retention policy is given").Keeping("nothing was removed").
 			Remedy("give at least one of the options --keep-...")
 	case o.Orphans && o.Local == "":
 		return fault.New(fault.Usage, "orphans can only be removed on the host of the repository").
-			Keeping("nothing was removed").Remedy("run prune there, or omit --orphans")
+			Keeping("nothing was removed").Remedy("run prune on that host, or omit --orphans")
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func (p *prune) understand(others []repository.Problem) error {
 	}
 	newest := past.Increments[len(past.Increments)-1].Entry.Data.Chain
 	if p.inLog = p.newestOfLog(); p.inLog < 0 || firstEntry(p.chains[p.inLog].Increments).Data.Chain != newest {
-		err := error(fault.New(fault.Gap, "it is missing"))
+		err := error(fault.New(fault.Gap, "the chain is missing"))
 		for _, problem := range others { // the file that is missing, and not those behind it
 			if fault.Next(problem) != "" {
 				err = problem
@@ -315,7 +315,8 @@ func (p *prune) proveNewest(ctx context.Context) error {
 	}
 	found, err := verify.Chains(ctx, p.repo, newest, verify.Options{Quick: true, Jobs: p.Jobs, Progress: p.Progress})
 	if found != nil {
-		return fault.New(nil, "the newest chain has a fault, and the older ones may be the last that are good").
+		return fault.New(nil, "the newest chain failed verification, and the older chains may be the last good "+
+			"backups").
 			Because(found)
 	}
 	return err

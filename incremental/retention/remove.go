@@ -127,8 +127,8 @@ func (r *removal) findUnreadable(ctx context.Context, goes func(history.Name) bo
 		if !goes(name) && !r.past.Listing.Removed(name) {
 			again.keepBlobs = true
 		}
-		r.log.Warn("a list of blobs cannot be read: blobs that it may name stay", "err", err, "next",
-			"when its chain is gone: zodbrepl prune --orphans")
+		r.log.Warn("a blob list cannot be read: keeping all blobs that it may refer to", "err", err, "next",
+			"after the chain of that list is removed: zodbrepl prune --orphans")
 	}
 	return again
 }

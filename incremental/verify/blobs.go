@@ -123,17 +123,18 @@ func (c *blobCheck) compare(ctx context.Context) error {
 		}
 	})
 	if elsewhere > 0 {
-		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the repository lacks %s, because a backup ran "+
-			"without --blobs; the next backup with --blobs brings what still exists", fault.Count(elsewhere, "blob")))
+		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the repository is missing %s, because a backup ran "+
+			"without --blobs; the next backup with --blobs copies those that still exist",
+			fault.Count(elsewhere, "blob")))
 	}
 	if lacked > 0 {
-		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blob directory lacked %s when Data.fs was "+
+		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blob directory was missing %s when Data.fs was "+
 			"backed up: %s", fault.Count(lacked, "blob"), nameSome(missing, lacked)))
 	}
 	if unlisted > 0 {
-		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("no list names %s in blobs/, in quarantine, or left by "+
-			"a backup that was not published or by an increment that was removed; zodbrepl prune --orphans removes "+
-			"them: %s", fault.Count(unlisted, "file"), nameSome(strange, unlisted)))
+		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("no blob list refers to %s in blobs/ (quarantined, or "+
+			"left by an unpublished backup or a removed increment); zodbrepl prune --orphans removes them: %s",
+			fault.Count(unlisted, "file"), nameSome(strange, unlisted)))
 	}
 	return err
 }
@@ -186,9 +187,9 @@ func (c *blobCheck) read(ctx context.Context) error {
 		c.report(id, err)
 	}
 	if c.damaged > 0 {
-		err := fault.New(fault.Corrupt, "%s has %s with another content than the repository lists, or unreadable",
-			c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
-			Remedy("bring them from the repository, also while a server runs: %s",
+		err := fault.New(fault.Corrupt, "%s has %s that cannot be read or whose content differs from the "+
+			"repository's blob list", c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
+			Remedy("restore the blobs from the repository (the server may keep running): %s",
 				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
 		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
 	}
@@ -238,9 +239,9 @@ func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chai
 		}
 	}
 	if count > 0 {
-		err := fault.New(fault.Gap, "%s lacks %s that the newest chain names, or has them with another size or "+
-			"unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
-			Remedy("after a pack, make a backup first; else %s",
+		err := fault.New(fault.Gap, "%s is missing %s that the newest chain refers to, or the files have a "+
+			"different size or are unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
+			Remedy("if Data.fs was packed since the last backup, make a backup first\n%s",
 				repository.BringBlobs(c.repo.Source().String(), c.Blobs))
 		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
 	}

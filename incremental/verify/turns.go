@@ -165,8 +165,9 @@ func (v *verifier) endTurn(ctx context.Context, took time.Duration) error {
 	h := hints.Read(ctx, v.Local, layout.VerifiedHint)
 	h.Verified = t
 	if err := hints.Write(ctx, v.Local, layout.VerifiedHint, h); err != nil && v.MaxTime > 0 {
-		return fault.New(nil, "the next run would begin with the same increments").Because(err).
-			Remedy("give this user the right to write to %s, or omit --max-time", v.Local.Path(layout.HintsDir))
+		return fault.New(nil, "cannot record the progress, so the next run would begin with the same increments").
+			Because(err).
+			Remedy("give this user write permission for %s, or omit --max-time", v.Local.Path(layout.HintsDir))
 	}
 	if now, err := clock.Now(); err == nil && v.first == nil {
 		hints.Verifications.Succeeded(ctx, v.Local, now.Add(-took), took, true)

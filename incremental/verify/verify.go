@@ -125,8 +125,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	if found := repo.Families(); len(found) > 1 {
 		res.Warnings = append(res.Warnings,
-			fmt.Sprintf("it holds increments both of zstd (%s) and of repozo's codecs (%s): repozo ignores the "+
-				"former, and backup adds to neither",
+			fmt.Sprintf("the repository holds both zstd increments (%s) and increments with repozo's codecs (%s): "+
+				"repozo ignores the zstd increments, and backup refuses to add increments",
 				found[codec.ZstdFamily], found[codec.RepozoFamily]))
 	}
 	v.recordDamage(ctx)
@@ -138,7 +138,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	if len(chains) == 0 {
 		return res, fault.New(fault.Gap, "repository %s holds no increment", src).
-			Remedy("make one: %s", fault.Run("backup"))
+			Remedy("make a backup: %s", fault.Run("backup"))
 	}
 	res.OK = true
 	return res, unremembered
@@ -176,8 +176,8 @@ func (v *verifier) logged(p *repository.Past) {
 	for _, name := range v.repo.Names() {
 		if strings.HasSuffix(name, durable.QuarantineSuffix) {
 			v.res.Warnings = append(v.res.Warnings,
-				name+": in quarantine, as it is no part of the history; remove it when you are sure that nobody "+
-					"needs it, or let zodbrepl prune --quarantine-age do so")
+				name+": in quarantine, because it is not part of the history; remove it when you are sure that "+
+					"nobody needs it, or let zodbrepl prune --quarantine-age do so")
 		}
 	}
 }
@@ -348,7 +348,7 @@ func (j *judge) continues(r *visit) error {
 	}
 	if n := r.check.Reversed(); n > 0 || ext.First != 0 && ext.First <= before {
 		j.res.Warnings = append(j.res.Warnings,
-			fmt.Sprintf("%s: tids that do not grow (%d); FileStorage cannot pack such a file", r.File, max(n, 1)))
+			fmt.Sprintf("%s: tids do not increase (%d); FileStorage cannot pack such a file", r.File, max(n, 1)))
 	}
 	j.tail.Write(r.tail.Tail())
 	tails.Put(r.tail)
@@ -362,7 +362,7 @@ func (j *judge) continues(r *visit) error {
 	if j.proven = r.End; j.tail.EndHash() != r.Entry.Data.EndHash {
 		j.tail, j.from, j.last = &repository.EndHasher{}, r.End, ext.Last
 		return r.Corrupt(j.repo.Source().String(),
-			errors.New("the end hash in its entry is not that of the bytes before its end"))
+			errors.New("the end hash in its entry does not match the bytes before its end position"))
 	}
 	return nil
 }

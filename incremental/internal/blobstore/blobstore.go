@@ -141,23 +141,24 @@ func TIDOf(e fs.DirEntry) (filestorage.TID, error) {
 }
 
 // ErrPackedAway is the cause of the error for a blob that is listed as packed away.
-var ErrPackedAway = errors.New("a pack had removed it before a backup could bring it, so no copy has it")
+var ErrPackedAway = errors.New("a pack removed the blob before a backup could copy it, so no repository has it")
 
 // lost returns the error for a blob that the repository does not have.
 func (k Expected) lost(src backend.Source, err error) error {
 	why := ""
 	switch k.size {
 	case unsized[blob.Elsewhere]:
-		why = "no backup with --blobs has brought it there"
+		why = "no backup with --blobs has copied it there"
 	case unsized[blob.Packed]:
 		return fault.New(fault.Gap, "%s does not have the %s", src, k.ID).Because(ErrPackedAway)
 	case unsized[blob.Missing]:
-		why = "the blob directory lacked it when Data.fs was backed up"
+		why = "it was missing from the blob directory when Data.fs was backed up"
 	default:
 		return backend.LostBlob(src, k.ID, err)
 	}
 	return fault.New(fault.Gap, "%s does not have the %s: %s", src, k.ID, why).
-		Remedy("if the blob directory or its .old still has it: %s; else bring it from another repository",
+		Remedy("if the blob directory or its .old directory still has the blob: %s\n"+
+			"otherwise, copy the blob from another repository",
 			fault.Run("backup", "--deep", "--blobs", "DIR"))
 }
 
@@ -171,8 +172,8 @@ func (k Expected) compare(src backend.Source, e fs.DirEntry) error {
 		odd := backend.NotFile(src, blob.Store.Path(k.OID, k.TID), fi.Mode(), "regular file")
 		return fault.New(nil, "").Because(odd).Remedy("%s", k.restore(src))
 	case err == nil && k.size >= 0 && fi.Size() != k.size:
-		return fault.New(fault.Corrupt, "%s/%s has %d bytes, and its list has %d", src, blob.Store.Path(k.OID, k.TID),
-			fi.Size(), k.size).
+		return fault.New(fault.Corrupt, "%s/%s has %d bytes, but its blob list records %d", src,
+			blob.Store.Path(k.OID, k.TID), fi.Size(), k.size).
 			Remedy("%s", k.restore(src))
 	}
 	return err
