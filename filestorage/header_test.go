@@ -54,7 +54,7 @@ func TestDataHeaderValidate(t *testing.T) {
 		{"a deleted object is accepted", func(h *DataHeader) { h.DataLen = 0 }, ""},
 		{"a previous record just before is accepted", func(h *DataHeader) { h.Prev = pos - 1 }, ""},
 		{"a version is refused", func(h *DataHeader) { h.Version = 1 }, "version"},
-		{"another transaction's record is refused", func(h *DataHeader) { h.TxnPos = 999 }, "names the transaction"},
+		{"another transaction's record is refused", func(h *DataHeader) { h.TxnPos = 999 }, "refers to the transaction"},
 		{"data beyond the transaction is refused", func(h *DataHeader) { h.DataLen = 101 }, "exceeds its transaction"},
 		{"a negative data length is refused", func(h *DataHeader) { h.DataLen = math.MaxUint64 }, "exceeds its"},
 		{"a huge data length is refused", func(h *DataHeader) { h.DataLen = math.MaxInt64 - 10 }, "exceeds its"},

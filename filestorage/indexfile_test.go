@@ -42,9 +42,9 @@ func TestReadIndexRefusesOtherBytes(t *testing.T) {
 	)
 	bucket := func(old, new string) string { return goodPos + strings.Replace(goodBucket, old, new, 1) + goodEnd }
 	for name, c := range map[string]struct{ in, want string }{
-		"an empty file":                        {"", "ends in the middle"},
-		"only a position":                      {goodPos, "ends in the middle"},
-		"no end":                               {goodPos + goodBucket, "ends in the middle"},
+		"an empty file":                        {"", "the file is truncated"},
+		"only a position":                      {goodPos, "the file is truncated"},
+		"no end":                               {goodPos + goodBucket, "the file is truncated"},
 		"bytes after the end":                  {goodPos + goodEnd + "x", "after the end"},
 		"another protocol":                     {"\x80\x04K\xc8.", "protocol 4"},
 		"text":                                 {"text", "where a pickle begins"},

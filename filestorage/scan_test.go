@@ -218,7 +218,7 @@ func TestResolve(t *testing.T) {
 	require.False(t, ok, "nor has one that points back to its deletion")
 
 	_, err = b.of(t, patched(b.b, twice+DataHeaderSize, u64(uint64(twice))...)).RecordAt(twice)
-	require.ErrorContains(t, err, "no data record", "a record that points back to itself")
+	require.ErrorContains(t, err, "not a FileStorage data record", "a record that points back to itself")
 	_, err = f.RecordAt(holder + 1)
 	require.Error(t, err, "what is no record is refused")
 	_, err = f.RecordAt(int64(len(b.b)))

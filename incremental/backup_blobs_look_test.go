@@ -52,7 +52,7 @@ func TestBlobsThatAPowerFailureHasTakenFromTheMasterAreNamed(t *testing.T) {
 				require.NoError(t, lose(w.file(id)))
 				w.reboot()
 				log := w.logged()
-				require.Contains(t, log, "the blob directory lacks blobs that Data.fs names")
+				require.Contains(t, log, "blobs that Data.fs refers to are missing from the blob directory")
 				require.Contains(t, log, "blobs=1 file="+w.file(id))
 				require.Contains(t, log, "zodbrepl recover -r "+w.repo.String()+" --blobs "+w.dir+
 					" --skip-missing-blobs")
@@ -66,7 +66,7 @@ func TestBlobsThatAPowerFailureHasTakenFromTheMasterAreNamed(t *testing.T) {
 				require.Zero(t, w.lacking())
 
 				require.NoError(t, lose(w.file(blob.ID{OID: 5, TID: kept})))
-				require.Contains(t, w.logged(full), "the blob directory lacks", "a full looks, too")
+				require.Contains(t, w.logged(full), "are missing from the blob directory", "a full looks, too")
 			})
 		})
 	}

@@ -177,7 +177,7 @@ func TestABlobThatCannotBeReadIsBlamedOnItsDirectory(t *testing.T) {
 		{"a directory", nil, func(t *testing.T, path string) {
 			require.NoError(t, os.Remove(path))
 			require.NoError(t, os.Mkdir(path, 0o755))
-		}, fault.Corrupt, " lacks, or has damaged, 1 blob that Data.fs names; the first is the blob of oid " +
+		}, fault.Corrupt, " lacks, or has damaged, 1 blob that Data.fs refers to; the first is the blob of oid " +
 			"0000000000000005"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -446,7 +446,7 @@ func TestABlobOfAnotherSizeThanItsBackupIsNamed(t *testing.T) {
 	require.NoError(t, os.Remove(w.file(blob.ID{OID: 5, TID: id.TID})))
 	var log bytes.Buffer
 	w.backup(full, w.blobs, func(o *BackupOptions) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	require.Equal(t, 1, strings.Count(log.String(), "another size than its backup"))
+	require.Equal(t, 1, strings.Count(log.String(), "a blob and its backup differ in size"))
 	require.Contains(t, log.String(), w.file(id))
 	w.complete()
 }
@@ -471,7 +471,7 @@ func TestABlobThatTheMasterHasLostAsWellIsNamed(t *testing.T) {
 					o.Log = slog.New(slog.NewTextHandler(&log, nil))
 				})
 				require.ErrorIs(t, err, fault.Corrupt)
-				require.ErrorContains(t, err, "1 blob that Data.fs names; the first is the "+lost.String())
+				require.ErrorContains(t, err, "1 blob that Data.fs refers to; the first is the "+lost.String())
 				require.Contains(t, log.String(), w.file(lost))
 				require.FileExists(t, w.repo.Path(blob.Store.Path(id.OID, id.TID)), "the other one is back")
 

@@ -73,7 +73,7 @@ func TestAChainThatIsOldEnoughIsFollowedByAFull(t *testing.T) {
 	w.grow(1)
 	res := run(41)
 	require.Equal(t, "full", res.Action)
-	require.Equal(t, "30d have passed since the full of 2024-05-06", res.Reason)
+	require.Equal(t, "30d have passed since the full backup of 2024-05-06", res.Reason)
 	require.False(t, res.Unasked)
 	incs := incrementsOf(t, w.repo)
 	require.Len(t, incs, 3, "the delta came first")
@@ -95,7 +95,7 @@ func TestDeltasThatTakeMoreThanTheFullAreFollowedByOne(t *testing.T) {
 		actions = append(actions, w.backupAndFull(policy).Action)
 	}
 	require.Equal(t, []string{"full", "delta", "delta", "full", "delta", "delta"}, actions)
-	require.Equal(t, "the deltas since the last full take more than 100 % of its size",
+	require.Equal(t, "the deltas since the last full backup take more than 100 % of its size",
 		incrementsOf(t, w.repo)[4].Entry.Data.Reason)
 	w.whole()
 }

@@ -85,9 +85,9 @@ func TestADataFsThatWasReplacedOrWentBackIsNotBackedUp(t *testing.T) {
 			for _, with := range []func(*BackupOptions){func(*BackupOptions) {}, full, deep, killOld} {
 				_, err := w.try(with)
 				require.ErrorIs(t, err, fault.Diverged)
-				require.ErrorContains(t, err, "was replaced or went back")
+				require.ErrorContains(t, err, "was replaced or rolled back")
 				require.ErrorContains(t, err, backedUp[c.lost].TID.String())
-				require.Equal(t, "no full was made", fault.Kept(err))
+				require.Equal(t, "no full backup was made", fault.Kept(err))
 				require.Contains(t, fault.Next(err), "backup --replaced")
 				require.Equal(t, before, contents(t, w.repo))
 			}
@@ -113,7 +113,7 @@ func TestAPackAfterARefusalExplainsNothing(t *testing.T) {
 	require.NoError(t, os.Remove(w.data+".old"))
 	for range 2 {
 		_, err = w.try()
-		require.ErrorContains(t, err, "was replaced or went back")
+		require.ErrorContains(t, err, "was replaced or rolled back")
 		require.NotZero(t, hints.LastLost(t.Context(), w.repo))
 	}
 	require.Equal(t, "full", w.backup(replaced).Action)

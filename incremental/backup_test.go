@@ -142,7 +142,7 @@ func TestDeepComparesEverythingAndTheCheapProofDoesNot(t *testing.T) {
 	res := w.backup(deep)
 	require.Equal(t, "full", res.Action)
 	require.True(t, res.Unasked)
-	require.Contains(t, res.Reason, "differs from what was backed up between positions 0 and")
+	require.Contains(t, res.Reason, "differs from the backup between positions 0 and")
 	w.whole()
 }
 
@@ -351,7 +351,7 @@ func TestWhenThereIsNoLaterStampNothingIsWritten(t *testing.T) {
 	writeFile(t, w.repo.Path("9999-12-31-23-59-59.index"), "")
 	before := contents(t, w.repo)
 	_, err := w.try()
-	require.ErrorContains(t, err, "there is no stamp after 9999-12-31-23-59-59")
+	require.ErrorContains(t, err, "there is no valid timestamp after 9999-12-31-23-59-59")
 	require.NotEmpty(t, fault.Next(err))
 	require.Equal(t, before, contents(t, w.repo))
 }

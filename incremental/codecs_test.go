@@ -25,7 +25,7 @@ func TestZstdIsNotMixedWithTheCodecsOfRepozo(t *testing.T) {
 			for _, more := range []func(*BackupOptions){func(*BackupOptions) {}, full, killOld} {
 				_, err := w.try(useCodec(tt.asked), more)
 				require.ErrorIs(t, err, fault.Usage)
-				require.ErrorContains(t, err, "not mixed")
+				require.ErrorContains(t, err, "cannot be mixed")
 				require.NotEmpty(t, fault.Next(err))
 				require.Equal(t, before, snapshot(t, w.repo))
 			}

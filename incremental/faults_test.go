@@ -351,7 +351,7 @@ func TestARepositoryThatMayNotBeWritten(t *testing.T) {
 				_, err := w.try()
 				require.ErrorIs(t, err, os.ErrPermission)
 				require.Equal(t, 1, fault.ExitCode(err))
-				require.Contains(t, fault.Next(err), "right to write")
+				require.Contains(t, fault.Next(err), "write permission")
 				require.NotEmpty(t, fault.Kept(err))
 			})
 			require.Equal(t, before, contents(t, w.repo))

@@ -152,12 +152,12 @@ func TestEntriesThatLie(t *testing.T) {
 		{"of the md5", func(d *history.Data) { d.MD5 = strings.Repeat("cd", 16) }, true, "contradict each other"},
 		{"of the end", func(d *history.Data) { d.Position += 100 }, true, "contradict each other"},
 		{"of the start", func(d *history.Data) { d.Start -= 10 }, true, "contradict each other"},
-		{"of the end hash", func(d *history.Data) { d.EndHash[7]++ }, false, "the end hash in its entry is not that"},
+		{"of the end hash", func(d *history.Data) { d.EndHash[7]++ }, false, "the end hash in its entry does not match"},
 		{"of the number of transactions", func(d *history.Data) { d.Transactions++ }, false, "the entry"},
 		{"of the first tid", func(d *history.Data) { d.FirstTID-- }, false, "the entry"},
 		{"of the last tid", func(d *history.Data) { d.LastTID++ }, false, "the entry"},
 		{"of the pack", func(d *history.Data) { d.PackedTo = d.LastTID }, false, "the entry"},
-		{"of the chain", func(d *history.Data) { d.Chain.Number = 2 }, true, "its full cannot be used"},
+		{"of the chain", func(d *history.Data) { d.Chain.Number = 2 }, true, "its full backup is unusable"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(t)

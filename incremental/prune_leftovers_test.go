@@ -87,7 +87,7 @@ func TestWhatOthersLeaveOfTheNewestChainGoesAfterABackup(t *testing.T) {
 			lose(w, incs)
 			_, err := w.orphans()
 			require.ErrorIs(t, err, fault.Gap)
-			require.Contains(t, fault.Next(err), "if it was removed on purpose, back up, then remove what is left")
+			require.Contains(t, fault.Next(err), "if the file was removed on purpose, back up, then remove the rest")
 			w.backup(w.blobs)
 			_, err = w.orphans()
 			require.NoError(t, err)

@@ -145,7 +145,7 @@ func TestAPruneLeavesWhatAStandbyNeeds(t *testing.T) {
 	status := w.repo.Path(layout.StandbyDir + "/" + behind.Node)
 	require.NoError(t, os.WriteFile(status, []byte("{"), 0o644))
 	_, err = w.keepLast(1)
-	require.ErrorContains(t, err, "it is not known what the standbys need")
+	require.ErrorContains(t, err, "cannot read the positions of the standbys")
 	res, err = w.keepLast(1, func(o *retention.Options) { o.IgnoreStandbys = true })
 	require.NoError(t, err)
 	require.Equal(t, []int{2, 0}, removed(res))
@@ -289,7 +289,7 @@ func TestAPruneProvesAChainThatAppearsMeanwhile(t *testing.T) {
 			}
 		}
 	})
-	require.ErrorContains(t, err, "the newest chain has a fault")
+	require.ErrorContains(t, err, "the newest chain failed verification")
 	require.Len(t, moments(t, w.repo), 3)
 }
 

@@ -161,7 +161,7 @@ func TestEveryByteOfAChainIsUnderAnEndHashThatIsVerified(t *testing.T) {
 		_, err = verify.Repository(t.Context(), dir, verify.Options{})
 		require.ErrorIs(t, err, fault.Corrupt)
 		require.ErrorContains(t, err, "faults found: 1")
-		require.ErrorContains(t, err, "the end hash in its entry is not that", inc.File)
+		require.ErrorContains(t, err, "the end hash in its entry does not match", inc.File)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestNoMoreEndHashesAreComputedThanCoverAChain(t *testing.T) {
 		inc.Entry.Data.EndHash[0]++
 		reseal(t, repo, incs)
 		if _, err := verify.Repository(t.Context(), repo, verify.Options{}); err != nil {
-			require.ErrorContains(t, err, "the end hash in its entry is not that", inc.File)
+			require.ErrorContains(t, err, "the end hash in its entry does not match", inc.File)
 			computed++
 		}
 		inc.Entry.Data.EndHash[0]--

@@ -242,7 +242,7 @@ func TestWeakness_TwoRunsAtOnce(t *testing.T) {
 		require.Equal(t, 75, fault.ExitCode(err))
 		require.NotEmpty(t, fault.Kept(err))
 		if i > 0 {
-			require.ErrorContains(t, err, fmt.Sprintf("process %d is at it", os.Getpid()))
+			require.ErrorContains(t, err, fmt.Sprintf("in use by process %d", os.Getpid()))
 		}
 	}
 	w.whole()
@@ -371,7 +371,7 @@ func TestWeakness_GapInAChain(t *testing.T) {
 			all := strings.Join(res.Problems, "\n")
 			require.Contains(t, all, files[1]+": missing, although")
 			require.Contains(t, all, files[2]+": starts at")
-			require.Contains(t, all, "behind the broken increment")
+			require.Contains(t, all, "after the broken increment")
 			require.Len(t, res.Chains[0].Increments, 1, "what is before the gap is good")
 			require.Empty(t, res.Chains[0].Increments[0].Problem)
 			w.grow(1)

@@ -214,7 +214,7 @@ func TestSomeRoomIsLeftOnAFullDisk(t *testing.T) {
 	tree := openTree(t, t.TempDir(), filestorage.Bushy)
 	for _, err := range tree.Put(t.Context(), Each(blobsOf(5)), filled(t, Store, 5), Options{Free: 1 << 62}) {
 		require.ErrorIs(t, err, syscall.ENOSPC)
-		require.ErrorContains(t, err, "are kept for other files")
+		require.ErrorContains(t, err, "are reserved for other files")
 	}
 	require.NoFileExists(t, tree.Path(blobsOf(5)[0].ID))
 }

@@ -118,7 +118,7 @@ func TestZstdThatIsTruncatedOrDamagedIsAnError(t *testing.T) {
 		}
 	}
 	for _, more := range [][]byte{{0}, []byte("garbage"), whole, frame(testkit.Text(5)), make([]byte, 5000)} {
-		require.ErrorContains(t, read(append(bytes.Clone(whole), more...)).err, "something follows")
+		require.ErrorContains(t, read(append(bytes.Clone(whole), more...)).err, "unexpected data after")
 	}
 }
 

@@ -34,7 +34,7 @@ func TestAJournalCountsUpToThePromotedBoundary(t *testing.T) {
 			Boundary: &had}}})
 		if c.end == 0 {
 			require.ErrorIs(t, err, fault.Diverged, c.name)
-			require.Contains(t, fault.Next(err), "back up on b")
+			require.Contains(t, fault.Next(err), "run a backup on b")
 			continue
 		}
 		require.NoError(t, err, c.name)
