@@ -19,42 +19,44 @@ func backupCommand() *command {
 		name:  "backup",
 		usage: "back up everything committed since the last backup",
 		text: `Reads the live Data.fs up to its last commit and writes a delta, which
-continues the newest chain of the repository. It writes a full instead if
-there is no chain or if Data.fs was packed. Before that full it saves the
-transactions between the last backup and the pack, if Data.fs.old still has
-them. If nothing was committed, it writes nothing. If Data.fs lacks
-transactions that are backed up, and no pack explains it, it refuses (5).
+continues the newest chain of the repository. It writes a full backup instead
+if there is no chain or if Data.fs was packed. Before that full backup it
+saves the transactions between the last backup and the pack, if Data.fs.old
+still has them. If nothing was committed, it writes nothing. If backed-up
+transactions are missing from Data.fs, and no pack explains it, backup
+refuses and exits with code 5.
 
 It takes no lock and does not need ZEO: a server may be writing. repozo can
 read the result, unless the codec is zstd. zstd is smaller, and faster to
 write and to read. A repository holds either zstd increments, or gzip and
 uncompressed ones.
 
-With --blobs, the repository also gets each blob that a transaction names,
-once, however many chains name it. The first run with --blobs brings those of
-the whole chain. A run that is interrupted copies none of them again. If the
-blob directory lacks one, nothing is published (4). A full looks whether the
-repository still has all of its blobs, by their sizes, and brings again what
-is lost. --deep does so by their content, and needs no full. A host that was
-promoted needs no --blobs: it knows the directory that watch has filled.
+With --blobs, the repository also stores each blob that a transaction refers
+to, once for all chains. The first run with --blobs copies the blobs of the
+whole chain. After an interruption, no blob is copied twice. If a blob is
+missing from the blob directory, nothing is published (exit code 4). A full
+backup checks the sizes of its blobs in the repository, and copies lost ones
+again. --deep checks their content, and needs no full backup. A promoted host
+needs no --blobs: it uses the blob directory that watch used.
 
-With --full-every and --full-above it begins a new chain from time to time,
-so that prune can remove the old ones. The delta is written and sent first.
-If the full fails, the run ends with an error. It is tried again after 12
-hours.
+With --full-every and --full-above, backup starts a new chain from time to
+time, so that prune can remove the old ones. The delta is written and shipped
+first. If the full backup fails, the run exits with an error, and the full
+backup is retried after 12 hours.
 
 With --prune, the first backup of a day that succeeds, also to all targets,
-runs zodbrepl prune on the repository. --prune-targets does so on each target
-that has everything. If that fails, it is logged, and the result is the same.
+runs zodbrepl prune on the repository. --prune-targets prunes each target
+that is up to date; a failure there is logged and does not change the result.
 
-With --wait-for N, it ends with 0 when N standbys of the repository and the
-targets have everything durably, and with 6 if that takes too long. So a
-script knows that a deployment is safe.
+With --wait-for N, backup exits with code 0 when N standbys of the repository
+and the targets have stored everything durably, and with code 6 after the
+timeout. A script can use this to confirm that a deployment is replicated.
 
-Run by cron, it prints nothing on success. If it writes a full that no option
-asks for, it prints a warning on standard error.`,
+Run by cron, it prints nothing on success. If it writes a full backup that no
+option asked for, it prints a warning on standard error.`,
 		example: "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
 		codes:   []int{3, 4, 5, 6, 75},
+		usual:   "data repository blobs ship full live storage",
 		options: func() options { return &backupOptions{} },
 		run:     backupAll,
 	}
@@ -77,20 +79,20 @@ type backupOptions struct {
 func (o *backupOptions) flags() []cli.Flag {
 	own := slices.Concat([]cli.Flag{o.dataFlag("the live `DATA.FS`"), o.dirFlag()}, o.fullFlags(), []cli.Flag{
 		boolFlag(&o.deep, "deep", "first compare everything that is backed up with Data.fs, not only its end; with "+
-			"--blobs, also read the blobs in the repository, and bring damaged ones again"),
-		textFlag(&o.codec, "codec", "", "how increments are compressed: `CODEC` is gzip, zstd or none; repozo cannot "+
-			"read zstd. By default zstd in a repository of zstd, else gzip"),
+			"--blobs, also read the blobs in the repository, and replace damaged ones"),
+		textFlag(&o.codec, "codec", "", "how increments are compressed: `CODEC` is gzip, zstd or none; repozo "+
+			"cannot read zstd. The default is zstd if the repository has zstd increments, else gzip"),
 		intFlag(&o.level, "level", 0, "the `LEVEL` of compression: gzip 1 (fastest) to 9 (smallest), zstd 1 to 4"),
 		o.jobsFlag(), niceFlag(&o.nice),
 		boolFlag(&o.adopt, "adopt",
 			"continue the history of another host or path, once: this host was renamed, or Data.fs moved"),
 		boolFlag(&o.replaced, "replaced",
-			"back up a Data.fs that lacks backed-up transactions, once: it was replaced or went back"),
+			"back up a Data.fs from which backed-up transactions are missing, once: it was replaced or rolled back"),
 		listFlag(&o.requireAddress, "require-address",
 			"refuse unless this host has the master's `ADDRESS`, an IP address or a name"),
 		listFlag(&o.targets, "ship", "then send the increments to `TARGET`, as zodbrepl ship does"),
-		boolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the configuration or "+
-			"the environment says what to keep"),
+		boolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the retention "+
+			"policy comes from the configuration or the environment"),
 		pruneTargetsFlag(&o.pruneTargets),
 		intFlag(&o.waitFor, "wait-for", 0, "then wait until `N` standbys have everything, as zodbrepl wait does"),
 		timeFlag(&o.timeout, "timeout", time.Minute, "with --wait-for: fail after `TIME`"),
@@ -110,11 +112,12 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 	case err != nil:
 		return nil, asService(ctx, err)
 	case o.live && o.waitFor > 0:
-		return nil, fault.New(fault.Usage, "backup --live does not end, so --wait-for has no meaning").
-			Keeping("nothing was backed up").Remedy("zodbrepl wait waits beside a live backup")
+		return nil, fault.New(fault.Usage, "--wait-for cannot be used with --live, which runs until it is stopped").
+			Keeping("nothing was backed up").Remedy("use zodbrepl wait while the live backup runs")
 	case o.live && turn != nil:
-		return nil, fault.New(fault.Usage, "backup --live is for one database").Keeping("nothing was backed up").
-			Remedy("name it with --storage, and run one service for each")
+		return nil, fault.New(fault.Usage,
+			"backup --live works on one database only").Keeping("nothing was backed up").
+			Remedy("select the database with --storage, and run one service for each")
 	case o.live:
 		return nil, asService(ctx, b.runLive(ctx))
 	}

@@ -21,13 +21,13 @@ type fullOptions struct {
 
 func (o *fullOptions) fullFlags() []cli.Flag {
 	return []cli.Flag{
-		boolFlag(&o.full, "full F", "write a full, which begins a new chain"),
+		boolFlag(&o.full, "full F", "write a full backup, which starts a new chain"),
 		textFlag(&o.fullEvery, "full-every", "",
-			"write a full by itself when the newest chain has that `AGE`: 30d, 1m, 1y5m7d2h"),
-		intFlag(&o.fullAbove, "full-above", 0, "write a full by itself when the deltas of the newest chain take more "+
-			"than `PERCENT` of the size of its full"),
-		textFlag(&o.fullAt, "full-at", "", "write a full that is due by itself only at these `TIMES` of the day: "+
-			"02:00-05:00, in local time. If that was not possible for two days, it is written at any time"),
+			"write a full backup when the newest chain reaches this `AGE`: 30d, 1m, 1y5m7d2h"),
+		intFlag(&o.fullAbove, "full-above", 0,
+			"write a full backup when the deltas of the newest chain exceed `PERCENT` of the size of its full backup"),
+		textFlag(&o.fullAt, "full-at", "", "write a full backup that is due only at these `TIMES` of the day: "+
+			"02:00-05:00, in local time. One that is two days overdue is written at any time"),
 	}
 }
 
@@ -101,8 +101,8 @@ func (turn *fullTurn) withDueFull(storage string,
 		out = full
 	}
 	if err != nil {
-		err = fault.New(nil, "a full is due (%s), and failed", turn.due.Reason).Because(err).
-			Keeping("everything is backed up without it")
+		err = fault.New(nil, "the full backup that was due (%s) failed", turn.due.Reason).Because(err).
+			Keeping("all transactions are backed up in the existing chain")
 	}
 	return out, err
 }

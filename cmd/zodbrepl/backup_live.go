@@ -30,17 +30,18 @@ type liveOptions struct {
 
 func (o *liveOptions) liveFlags() []cli.Flag {
 	return append([]cli.Flag{
-		boolFlag(&o.live, "live", "stay, and bring each commit to the repository and the targets at once (service)"),
+		boolFlag(&o.live, "live", "keep running, and copy each commit to the repository and the targets immediately"),
 		timeFlag(&o.incrementEvery, "increment-every", live.DefaultEvery,
-			"with --live: make an increment after `TIME`"),
+			"with --live: write an increment every `TIME`"),
 		textFlag(&o.incrementSize, "increment-size", "16M",
-			"with --live: make an increment when `SIZE` was committed since the last one"),
+			"with --live: write an increment when `SIZE` was committed since the last one"),
 		timeFlag(&o.durableEvery, "durable-every", live.DefaultDurableEvery,
-			"with --live: of many commits, a repository makes those of `TIME` durable at once; 0: each"),
+			"with --live: sync commits to the disk of each repository at most once every `TIME`; 0 syncs each commit"),
 		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
-			"with --live: it is unhealthy if commits do not arrive at a target for longer than this `TIME`"),
+			"with --live: report unhealthy if commits do not reach a target for longer than `TIME`"),
 	}, o.httpFlags("",
-		"with --live: answer as zodbrepl serve does at `HOST:PORT`; without HOST on the loopback interface only")...)
+		"with --live: serve the status at `HOST:PORT`, as zodbrepl serve does; without HOST on the loopback "+
+			"interface only")...)
 }
 
 // asService is the result of a service: a signal is its end and no failure, also before it has begun.
@@ -56,7 +57,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	size, err := transport.ParseRate(b.incrementSize)
 	if err != nil || size > live.MaxSize || b.incrementEvery <= 0 {
 		return fault.New(fault.Usage, "--increment-size %s, --increment-every %s", b.incrementSize, b.incrementEvery).
-			Because(err).Remedy("give a size up to 32MiB, and a time, as 5m")
+			Because(err).Remedy("give a size of up to 32MiB, and a duration such as 5m")
 	}
 	log, repo := b.out.serviceLogger(), b.base.Repository
 	observer := &monitor.Live{MaxLag: b.maxLag, Places: 1 + len(b.targets)}
@@ -93,7 +94,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	end()
 	after, _, failed := node.ReadState(b.data)
 	if errors.Is(err, fault.Refused) && failed == nil && after.Role == node.Standby && before.Role != node.Standby {
-		log.Info("this host was the master and is a standby now: the backup ends", "data", b.data, "next",
+		log.Info("this host was the master and is a standby now: the live backup exits", "data", b.data, "next",
 			"start zodbrepl watch here")
 		return nil
 	}

@@ -24,9 +24,10 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 	lock, err := live.Lock(repo)
 	if errors.Is(err, fault.Busy) {
 		from := slices.Concat(b.targets, []string{repo.String()})[0]
-		err = fault.New(nil, "").Because(err).Remedy("wait for that run to end. If it is a live backup, it brings "+
-			"every commit, and this ends when a standby has them: %s. To back up by hand, stop it first: systemctl "+
-			"stop zodbrepl-live@%s", fault.Run("wait", "--from", from, "--data", b.data), cmp.Or(b.storage, "NAME"))
+		err = fault.New(nil, "").Because(err).Remedy("if another backup is running, wait until it has finished\n"+
+			"if it is a live backup, it copies every commit; to wait until a standby has them: %s\n"+
+			"if you must back up by hand, stop the live backup first: systemctl stop zodbrepl-live@%s",
+			fault.Run("wait", "--from", from, "--data", b.data), cmp.Or(b.storage, "NAME"))
 	}
 	if err != nil {
 		return backupDocument{}, err
@@ -109,9 +110,9 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}
 	if r.OldFile != "" {
-		fmt.Fprintf(w, "delta %s before it: what was committed before the pack, from Data.fs.old\n", r.OldFile)
+		fmt.Fprintf(w, "delta %s before it: the transactions committed before the pack, from Data.fs.old\n", r.OldFile)
 	}
 	if r.Reason != "" {
-		fmt.Fprintf(w, "a full, because: %s\n", r.Reason)
+		fmt.Fprintf(w, "a full backup, because: %s\n", r.Reason)
 	}
 }

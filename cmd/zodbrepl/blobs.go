@@ -16,12 +16,12 @@ type blobOptions struct{ noBlobs, skipMissingBlobs, blobLink bool }
 // blobFlags are the flags of a command that backs up.
 func (o *blobOptions) blobFlags(dir *string) []cli.Flag {
 	return []cli.Flag{
-		textFlag(dir, "blobs", "", "also back up the blobs that the transactions name, from the blob directory `DIR`"),
-		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not backed up: other means keep them"),
+		textFlag(dir, "blobs", "", "also back up the blobs, from the blob directory `DIR`"),
+		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not backed up: another tool backs them up"),
 		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
-			"back up without the blobs that the directory lacks; the repository names them as missing"),
-		boolFlag(&o.blobLink, "blob-link", "give blobs a second name (hard link) in the repository, where it is on "+
-			"their file system, in place of a copy. Damage to one is damage to both"),
+			"skip blobs that are missing from the blob directory; the repository records them as missing"),
+		boolFlag(&o.blobLink, "blob-link", "hard-link blobs into the repository instead of copying them, if it is "+
+			"on the same file system. Damage to a blob then also damages its backup"),
 	}
 }
 

@@ -21,25 +21,26 @@ import (
 func checkCommand() *command {
 	return &command{
 		name:  "check",
-		usage: "report the protection of a database to monitoring",
+		usage: "check backups and standbys, as a monitoring plug-in",
 		text: `Prints one line, as the plug-ins of Nagios, Icinga, Checkmk and Xymon do, and
-behind it a line for each problem with its remedy. On a master it compares
-Data.fs with its repository, with each target and with the standbys that
-follow them. On a standby it compares Data.fs with the repository that watch
-follows. From half of a limit on, the result is WARNING. If a repository
-cannot be read, it is UNKNOWN. It takes no lock and changes nothing. On any
-other host, --repository alone checks what that repository has.
+then each problem with its next step. On a master it compares Data.fs with
+its repository, with each target and with the standbys that follow them. On a
+standby it compares Data.fs with the repository that watch follows. At half
+of a limit, the result is WARNING. If a repository cannot be read, it is
+UNKNOWN. check takes no lock and changes nothing. On any other host,
+--repository alone checks that repository.
 
-With --preflight it prints a line for each repository and each problem: the
-rights of this account and of the others, room for the next full, the clocks,
-the connection, the locks, and whether the histories belong together. In each
-repository it writes a small file, and removes it.
+With --preflight it prints a line for each repository and each problem. It
+checks the permissions of this account and of the others, the free space for
+the next full backup, the clocks, the connection, the locks, and whether the
+histories match. In each repository it writes a small file, and removes it.
 
-With --textfile, for cron, it ends with 0 when FILE is written, whatever the
-result is. FILE has all databases, and its name ends in .prom.`,
+With --textfile, for cron, it exits with code 0 when FILE is written,
+whatever the result is. FILE has all databases, and its name ends in .prom.`,
 		example: "zodbrepl check -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb",
 		ownCodes: "Exit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
 			"    3  UNKNOWN, also when the command line is wrong",
+		usual:   "data repository target max-age preflight storage",
 		options: func() options { return &checkOptions{} },
 	}
 }
@@ -53,9 +54,9 @@ type checkOptions struct {
 func (o *checkOptions) flags() []cli.Flag {
 	return o.withPlace(append(o.nodeFlags(),
 		boolFlag(&o.preflight, "preflight",
-			"before going live: try everything that this host will need, as the master or as a standby"),
+			"before going live: test everything that this host will need, as the master or as a standby"),
 		textFlag(&o.textfile, "textfile", "",
-			"write the result as metrics to `FILE`, for Prometheus' node_exporter, and print none"),
+			"write the result as metrics to `FILE`, for Prometheus' node_exporter, and print nothing"),
 		o.jsonFlag())...)
 }
 
@@ -67,7 +68,7 @@ func (o *checkOptions) checkTextfile() error {
 		return fault.New(fault.Usage, "check: --textfile %s: node_exporter reads only files that end in .prom",
 			o.textfile)
 	case o.preflight:
-		return fault.New(fault.Usage, "check: --textfile is for cron, and --preflight for a person")
+		return fault.New(fault.Usage, "check: --textfile and --preflight exclude each other")
 	}
 	return nil
 }
@@ -193,8 +194,8 @@ func printChecked(w io.Writer, level monitor.Level, all []checked) {
 		}
 		for _, f := range r.Findings {
 			details = append(details, fmt.Sprintf("%s%s - %s", name, f.Level, text(f.Text)))
-			if f.Next != "" {
-				details = append(details, "  next: "+text(f.Next))
+			for _, line := range nextLines(f.Next) {
+				details = append(details, "  next: "+text(line))
 			}
 		}
 	}

@@ -18,19 +18,20 @@ func checkFSCommand() *command {
 		usage: "check the structure of a Data.fs",
 		text: `Reads every header and applies the rules of ZODB's fstest and more: lengths,
 positions, the order of the tids, and back pointers, which must lead to
-records of the same object. It prints the first fault with its offset and
+records of the same object. It prints the first error with its offset and
 tid, and a summary. It does not read the data of the records.
 
 It takes no lock and changes nothing: a server may be writing. A transaction
-in flight at the end is no fault. Other bytes at the end, for instance after
-a crash of the host, are a fault. A record whose pointer to the previous
-record is wrong causes a warning only, since packs leave such records.
+in flight at the end is not an error. Other bytes at the end, for instance
+after a crash of the host, are an error. A record with a wrong pointer to the
+previous record causes only a warning, since packs leave such records.
 
 A pack by ZODB can change the current data of an object if two undos were
-made in one transaction and a later undo goes back to it. check-fs names such
-objects, and the time from which on a pack is safe. This is no fault.`,
+made in one transaction and a later undo goes back to it. check-fs lists such
+objects, and the earliest pack time that is safe. This is not an error.`,
 		example: "zodbrepl check-fs -f /srv/zeo/Data.fs",
 		codes:   []int{4},
+		usual:   "data json",
 		options: func() options { return &checkFSOptions{} },
 		run:     each(runCheckFS),
 	}
@@ -89,8 +90,8 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 			"cannot be packed\n", h.Reversed)
 	}
 	if h.PrevMismatches > 0 {
-		fmt.Fprintf(w, "warning: %d records have a previous record that is not the last one of the object; packs "+
-			"leave such, and undo may fail on them\n", h.PrevMismatches)
+		fmt.Fprintf(w, "warning: %d records point to a previous record that is not the object's latest; packs leave "+
+			"such records, and undo may fail on them\n", h.PrevMismatches)
 	}
 	for i, p := range h.PackChanges {
 		if i == shownChanges {

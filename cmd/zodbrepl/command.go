@@ -16,6 +16,7 @@ type command struct {
 	name, usage   string
 	arguments     []string // it takes exactly these
 	text, example string
+	usual         string // the options that most people need, which -h shows
 	codes         []int  // its exit codes besides 0, 1 and 2
 	ownCodes      string // the help on its exit codes, if they are not those of zodbrepl
 	// options returns new options. Flags are built only for the command that runs.
@@ -23,7 +24,7 @@ type command struct {
 	run     func(context.Context, *request) error
 }
 
-// allCommands returns the commands in the order of the help.
+// allCommands returns the commands. The help lists them as in commandGroups.
 func allCommands() []*command {
 	return []*command{
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),

@@ -23,15 +23,16 @@ func configCommand() *command {
 		name:      "config",
 		usage:     "check or show the configuration file, or print an example",
 		arguments: []string{"check|show|example"},
-		text: `The configuration file has the databases of this host, and for each of them
+		text: `The configuration file lists the databases of this host, and for each of them
 the options that do not change from run to run. With it, "zodbrepl backup"
-backs up all databases, and --storage names one of them. Without it, or with
---data, --repository or --from, a command uses its own options alone.
+backs up all databases, and --storage selects one of them. Without it, or
+with --data, --repository or --from, a command uses only its own options.
 
-check reads the file as every command does, and also reports what is
-possible but unlikely to be meant. show prints each value that is in force,
-and the line that it is from. example prints a file with every setting.`,
+check reads the file as every command does, and also warns of settings that
+are valid but probably unintended. show prints each effective value with its
+line number. example prints a file with every setting.`,
 		example: "zodbrepl config check",
+		usual:   "config json",
 		options: func() options { return &configOptions{} },
 		run:     each(runConfig),
 	}
@@ -64,7 +65,7 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 			func(w io.Writer) { fmt.Fprint(w, exampleConfig) })
 	}
 	if what != "check" && what != "show" {
-		return fault.New(fault.Usage, "config %s: it is check, show or example", what)
+		return fault.New(fault.Usage, "config %s: expected check, show or example", what)
 	}
 	file, err := readConfig(o.config)
 	if err != nil {
@@ -75,7 +76,7 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 	if what == "check" { // cluster managers ask for the settings also while a mount hangs
 		for _, odd := range oddities(ctx, file) {
 			if doc.Warnings = append(doc.Warnings, odd.text); odd.wrong {
-				wrong = fault.New(fault.Usage, "%s: two databases have one repository or target", file.Path).
+				wrong = fault.New(fault.Usage, "%s: two databases share a repository or target", file.Path).
 					Remedy("give every database a repository and targets of its own")
 			}
 		}

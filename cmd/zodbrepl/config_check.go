@@ -25,7 +25,7 @@ func oddities(ctx context.Context, file config.File) []oddity {
 	all, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(file.Path), After: shortPatience},
 		func() ([]oddity, error) { return suspicious(file), nil }, nil)
 	if err != nil {
-		return []oddity{{text: "a directory in it does not answer: check the mounts"}}
+		return []oddity{{text: "a configured directory is unresponsive: check the mounts"}}
 	}
 	return all
 }
@@ -42,7 +42,7 @@ func (c *configFile) oddities(ctx context.Context) []oddity {
 
 func suspicious(file config.File) (warnings []oddity) {
 	if len(file.Storages) == 0 {
-		return []oddity{{text: "there is no database: zodbrepl config example shows how to write one"}}
+		return []oddity{{text: "no database is configured: zodbrepl config example shows how to write one"}}
 	}
 	used := map[string]string{} // directories and files, by who has them
 	for _, s := range file.Storages {
@@ -52,11 +52,11 @@ func suspicious(file config.File) (warnings []oddity) {
 		}
 		if first(s, "repository") == "" && first(s, "from") == "" {
 			warnings = append(warnings, oddity{storage: s.Name,
-				text: s.Name + " has neither repository nor from: it has no backups and follows none"})
+				text: s.Name + " has neither repository nor from: it is not backed up and follows no repository"})
 		}
 		for _, name := range []string{"prune", "prune-targets"} {
 			if prune, _ := strconv.ParseBool(first(s, name)); prune && !keeps(s) {
-				warn(name, "it needs keep, such as keep: {within: 14d}")
+				warn(name, "it needs a retention policy, such as keep: {within: 14d}")
 			}
 		}
 		for _, command := range pinging {
@@ -71,7 +71,7 @@ func suspicious(file config.File) (warnings []oddity) {
 		for _, name := range []string{"http", "zeo"} { // each database has a watch of its own
 			address := first(s, name)
 			if other := used[address]; other != "" {
-				warn(name, "%s has the same address: only one of them can answer", other)
+				warn(name, "%s has the same address: only one of them can listen there", other)
 			}
 			if address != "" {
 				used[address] = name + " of " + s.Name
@@ -81,20 +81,20 @@ func suspicious(file config.File) (warnings []oddity) {
 			for _, path := range s.Settings[name].Values {
 				dir := transport.LocalDir(path)
 				if dir != "" && !filepath.IsAbs(path) && !strings.Contains(path, "://") {
-					warn(name, "%s is not a whole path: cron and systemd run in other directories", path)
+					warn(name, "%s is not an absolute path: cron and systemd run in other directories", path)
 				}
 				if name == "from" { // it is a target of the master
 					continue
 				}
 				place := resolved(path)
 				if other := used[place]; other != "" {
-					warn(name, "%s is that of %s, too", path, other)
+					warn(name, "%s is also used by %s", path, other)
 					isCopy := name == "repository" || name == "targets"
 					warnings[len(warnings)-1].wrong = isCopy && other != s.Name
 				}
 				used[place] = s.Name
 				if name == "targets" && isInside(place, first(s, "repository")) {
-					warn(name, "%s is in the repository itself", path)
+					warn(name, "%s is inside the repository", path)
 				}
 				if dir == "" { // on another host
 					continue
@@ -107,7 +107,7 @@ func suspicious(file config.File) (warnings []oddity) {
 					warn(name, "%s", err)
 					warnings[len(warnings)-1].missing = true
 				} else if fi.Mode()&0o002 != 0 {
-					warn(name, "everybody may write to %s", dir)
+					warn(name, "%s is world-writable", dir)
 				}
 			}
 		}

@@ -27,7 +27,7 @@ func (c *common) configFlag() cli.Flag {
 
 func (c *common) storageFlag() cli.Flag {
 	f := textFlag(&c.storage, "storage", "",
-		"take the options that are not given from the database `NAME` of the configuration")
+		"use the settings of the database `NAME` in the configuration file")
 	f.EnvVars = []string{"ZODBREPL_STORAGE"}
 	return f
 }
@@ -79,7 +79,7 @@ func (c *configFile) storage(name string) (config.Storage, error) {
 	i, ok := c.index[name]
 	if !ok {
 		return config.Storage{}, fault.New(fault.Usage, "%s has no database %q", c.path, name).
-			Remedy("zodbrepl config show lists them")
+			Remedy("zodbrepl config show lists the databases")
 	}
 	return c.file.Storages[i], nil
 }
@@ -113,7 +113,7 @@ func (v *values) configure() (several []config.Storage, err error) {
 		names = append(names, s.Name)
 	}
 	return nil, fault.New(fault.Usage, "%s has several databases: %s", file.path, strings.Join(names, ", ")).
-		Remedy("name one of them: --storage %s", names[0])
+		Remedy("select one of them: --storage %s", names[0])
 }
 
 func (v *values) setStorage(file *configFile, s config.Storage) error {

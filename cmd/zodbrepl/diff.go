@@ -39,10 +39,11 @@ If one side was packed, positions cannot be compared. Then transactions are
 compared by their tids, and objects by their current revisions; "?" marks
 those that the pack may have removed.
 
-The exit code is 1 if the two differ, also if only a pack made them differ.
-If they cannot be compared, the exit code is another one, never 1.`,
+The exit code is 1 if the two differ, even if only a pack made them differ.
+If they cannot be compared, the exit code is neither 0 nor 1.`,
 		example: "zodbrepl diff /srv/zeo/Data.fs.diverged-040d0bfa00000000 /srv/zeo/Data.fs",
 		codes:   []int{4, 6},
+		usual:   "count json",
 		options: func() options { return &diffOptions{} },
 		run:     each(runDiff),
 	}
@@ -234,8 +235,8 @@ func (d *comparison) end(r diff.Result) error {
 	}
 	fmt.Fprintf(w, "only in A: %s; only in B: %s; changed in both: %d objects\n", onlyText(r.A), onlyText(r.B), r.Both)
 	if r.Altered > 0 {
-		fmt.Fprintf(w, "%d TRANSACTIONS OF THE SAME TID HAVE OTHER RECORDS, and no pack explains it: see zodbrepl "+
-			"check-fs\n", r.Altered)
+		fmt.Fprintf(w, "%d TRANSACTIONS WITH THE SAME TID HAVE DIFFERENT RECORDS, and no pack explains it: see "+
+			"zodbrepl check-fs\n", r.Altered)
 	}
 	printPacked(w, "A", r.A, r.B, r.Packed)
 	printPacked(w, "B", r.B, r.A, r.Packed)

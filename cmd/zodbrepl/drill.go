@@ -18,20 +18,22 @@ import (
 func drillCommand() *command {
 	return &command{
 		name:  "drill",
-		usage: "prove that a repository can be recovered",
-		text: `Recovers the newest moment with its blobs, and then a random earlier one.
-It checks every blob, the structure of the Data.fs and its index, and
+		usage: "test a repository with a trial recovery",
+		text: `Recovers the newest recovery point with its blobs, and then a random earlier
+one. It checks every blob, the structure of the Data.fs and its index, and
 compares the Data.fs with the log and with the standbys that follow the
-repository. With --python, ZODB opens it and reads every object, too. Then it
-removes the files. If DIR has no room, nothing is recovered.
+repository. With --python, ZODB also opens it and reads every object. Then
+drill removes the files. If DIR has too little free space, nothing is
+recovered.
 
-The repository gets the evidence: a small file in drills/ with the result and
-the time that the recovery took. zodbrepl status and check show it.
+The result and the duration of the recovery are recorded in a small file in
+drills/ in the repository. zodbrepl status and check show them.
 
 Run it by cron, for instance once a week. It prints nothing on success. It
 first removes the files that a killed run has left in DIR.`,
 		example: "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
 		codes:   []int{4, 5, 6, 75},
+		usual:   "repository scratch python verbose storage",
 		options: func() options { return &drillOptions{} },
 		run:     each(runDrill),
 	}
@@ -47,12 +49,12 @@ func (o *drillOptions) flags() []cli.Flag {
 	return o.withPlace(
 		o.repositoryFlag(),
 		textFlag(&o.scratch, "scratch", "/var/tmp",
-			"recover to a new directory in `DIR`, which needs room for the database and its blobs"),
+			"recover to a new directory in `DIR`, which needs free space for the database and its blobs"),
 		textFlag(&o.python, "python", "",
-			"also open the Data.fs with ZODB, by the `PYTHON` of the site, and read every object"),
-		boolFlag(&o.noBlobs, "no-blobs", "recover no blobs: other means keep them"),
+			"also open the Data.fs with ZODB, using the site's `PYTHON`, and read every object"),
+		boolFlag(&o.noBlobs, "no-blobs", "do not recover blobs: another tool backs them up"),
 		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
-			"recover without the blobs that the repository lacks, and count them"),
+			"skip blobs that are missing from the repository, and count them"),
 		o.jobsFlag(), niceFlag(&o.nice), o.jsonFlag(), o.verboseFlag(),
 	)
 }
@@ -86,13 +88,13 @@ func printDrill(w io.Writer, d repository.Drill) {
 			tidTimeText(m.LastTID), secondsText(m.Seconds), units.Bytes(m.Position), m.Transactions, m.Objects,
 			fault.Count(m.Blobs, "blob"), units.Bytes(m.BlobBytes))
 		if m.LackingBlobs > 0 {
-			fmt.Fprintf(w, "  the repository lacks %s\n", fault.Count(m.LackingBlobs, "blob"))
+			fmt.Fprintf(w, "  missing from the repository: %s\n", fault.Count(m.LackingBlobs, "blob"))
 		}
 		if m.OpenedBy != "" {
 			fmt.Fprintf(w, "  opened by %s\n", m.OpenedBy)
 		}
 		if m.Standbys > 0 {
-			fmt.Fprintf(w, "  it has what %s applied\n", fault.Count(m.Standbys, "standby"))
+			fmt.Fprintf(w, "  it has the transactions that %s applied\n", fault.Count(m.Standbys, "standby"))
 		}
 	}
 	if d.OK {

@@ -31,20 +31,22 @@ const (
 
 // unusedOptions are those of each command.
 var unusedOptions = map[string][]unused{
-	"backup": {{forHTTP, "goes with --http", without("http")}},
+	"backup": {{forHTTP, "requires --http", without("http")}},
 	"watch": {
-		{forZEO, "goes with --zeo", without("zeo")},
-		{forHTTP, "goes with --http", without("http")},
-		{"exec", "goes with --accept-handover", func(v *values) bool { return !v.isOn("accept-handover") }},
+		{forZEO, "requires --zeo", without("zeo")},
+		{forHTTP, "requires --http", without("http")},
+		{"exec", "requires --accept-handover", func(v *values) bool { return !v.isOn("accept-handover") }},
 	},
 	"serve": {
-		{forZEO + " at scratch blobs", "goes with --zeo", without("zeo")},
+		{forZEO + " at scratch blobs", "requires --zeo", without("zeo")},
 		{forHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age min-free min-free-for",
-			"is not possible with --zeo, which answers ZEO clients alone", with("zeo")},
-		{"data blobs", "is not possible with --at, which recovers the Data.fs and its blobs", with("at")},
-		{"repository scratch", "needs --at with --data, which is served as it is", func(v *values) bool {
-			return with("zeo")(v) && with("data")(v) && !with("at")(v)
-		}},
+			"cannot be used with --zeo, which serves only ZEO clients", with("zeo")},
+		{"data blobs", "cannot be used with --at, which recovers the Data.fs and its blobs", with("at")},
+		{"repository scratch",
+			"has no effect with --data, which is served as it is; to recover, replace --data with --at",
+			func(v *values) bool {
+				return with("zeo")(v) && with("data")(v) && !with("at")(v)
+			}},
 	},
 }
 

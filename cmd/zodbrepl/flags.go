@@ -71,7 +71,7 @@ func (c choice) String() string {
 // Set implements cli.Generic.
 func (c choice) Set(word string) error {
 	if !slices.Contains(c.of, word) {
-		return fmt.Errorf("it is none of %s", strings.Join(c.of, ", "))
+		return fmt.Errorf("expected one of %s", strings.Join(c.of, ", "))
 	}
 	*c.word = word
 	return nil
@@ -156,13 +156,13 @@ func (c *common) verboseFlag() cli.Flag {
 
 func (c *common) jobsFlag() cli.Flag {
 	return intFlag(&c.jobs, "jobs j", 0,
-		"work on at most `N` pieces at the same time, each in a few MiB of memory; by default one for each core")
+		"use at most `N` parallel workers, each with a few MiB of memory; by default one for each core")
 }
 
 // checkShared returns an error for a value of a shared option that its flag accepts and no command can use.
 func (c *common) checkShared() error {
 	if c.given["jobs"] && c.jobs < 1 {
-		return fault.New(fault.Usage, "--jobs %d: give 1 or more", c.jobs).Remedy("leave it out to use all cores")
+		return fault.New(fault.Usage, "--jobs %d: give 1 or more", c.jobs).Remedy("omit --jobs to use all cores")
 	}
 	for _, url := range [][2]string{{"webhook", c.webhook}, {"ping", c.ping}} {
 		if err := notify.CheckURL(url[1]); c.given[url[0]] && err != nil {
@@ -184,7 +184,7 @@ func explained(f cli.Flag, err error) error {
 	}
 	switch f.(type) {
 	case *cli.DurationFlag:
-		return errors.New(text + "give a time, such as 30s, 5m or 24h")
+		return errors.New(text + "give a duration, such as 30s, 5m or 24h")
 	case *cli.BoolFlag:
 		return errors.New(text + "give true or false")
 	case *cli.IntFlag, *cli.Uint64Flag:

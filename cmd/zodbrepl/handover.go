@@ -28,21 +28,22 @@ func handoverCommand() *command {
 new ZEO server. On this host, stop ZEO, then run handover.
 
 handover takes ZODB's lock, makes the last backup, ships it, offers the role
-and waits. Give it the options for blobs that your backups have. The standby
-accepts when it has applied exactly that backup. Then this node is a standby
-at the same position: backup refuses here, and watch
-follows the new master with deltas. No transaction is lost, and nothing is
-copied whole.
+and waits. Give it the same blob options as your backups. The standby accepts
+when it has applied exactly that backup. Then this node is a standby at the
+same position: backup refuses to run here, and watch follows the new master
+with deltas. No transaction is lost, and no full copy is needed.
 
-A live backup (backup --live) makes a last increment and waits. Then it ends,
-or continues if this host is still the master.
+A live backup (backup --live) writes a last increment and pauses. Afterwards
+it exits, or resumes if this host is still the master.
 
 If the standby does not accept in time, handover withdraws the offer, and
 this host is still the master. If the connection breaks at that moment, the
-outcome is unknown. handover reports this, and ZEO must not be started here
-until another run has settled it. It is always safe to run handover again.`,
+outcome is unknown. handover reports this; do not start ZEO here until
+another run has determined the outcome. It is always safe to run handover
+again.`,
 		example: "zodbrepl handover --data /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --to /mnt/zodb",
 		codes:   []int{3, 4, 5, 6, 75},
+		usual:   "data repository to dry-run storage",
 		options: func() options { return &handoverOptions{} },
 		run:     eachWithResult(runHandover),
 	}
@@ -61,10 +62,10 @@ func (o *handoverOptions) flags() []cli.Flag {
 	return append(o.withPlace(
 		o.dataFlag("the master's `DATA.FS`; its ZEO server must be stopped"),
 		o.dirFlag(),
-		textFlag(&o.to, "to", "", "the `TARGET` that the standby follows; by default the first one with a standby "+
-			"that accepts the role: of each --target, then the repository itself"),
+		textFlag(&o.to, "to", "", "the `TARGET` that the standby follows; by default the first --target whose "+
+			"standby accepts a handover, else the repository"),
 		listFlag(&o.targets, "target", "a `TARGET` of the backups"),
-		textFlag(&o.standby, "standby", "", "the `HOST` that takes over, if several standbys are willing"),
+		textFlag(&o.standby, "standby", "", "the `HOST` that takes over, if several standbys accept a handover"),
 		timeFlag(&o.wait, "wait", handover.DefaultWait,
 			"wait at most `TIME` for the standby, then withdraw the offer"),
 		boolFlag(&o.cancel, "cancel", "withdraw an offer that the standby has not accepted yet"),
@@ -165,7 +166,7 @@ func printHandover(w io.Writer, r handover.Result, blobs string) {
 			r.Epoch, r.LastTID, timeText(r.LastTime))
 		return
 	case handover.None:
-		fmt.Fprintf(w, "%s: no handover is under way: there is no offer to withdraw\n", r.Data)
+		fmt.Fprintf(w, "%s: no handover is in progress: there is no offer to withdraw\n", r.Data)
 		return
 	case handover.Withdrawn:
 		fmt.Fprintf(w, "%s: the offer to %s was withdrawn; this host is still the master: start ZEO again\n", r.Data,
@@ -179,12 +180,14 @@ func printHandover(w io.Writer, r handover.Result, blobs string) {
 	fmt.Fprintf(w, "%s %s to %s: it is the master in epoch %d, after transaction %s (%s), position %d\n", r.Data, how,
 		r.Successor, r.Epoch, r.LastTID, timeText(r.LastTime), r.Position)
 	if !r.Promoted {
-		fmt.Fprintln(w, "it has taken over, but has not reported yet that it is ready: run zodbrepl status there")
+		fmt.Fprintln(w,
+			"the new master has taken over, but has not reported yet that it is ready: run zodbrepl status there")
 	}
 	if blobs != "" {
 		blobs = " --blobs " + fault.Quote(blobs)
 	}
-	fmt.Fprintf(w, "next: do not start ZEO here; disable its service, and this host's backups; then follow:\n  "+
-		"zodbrepl watch --data %s --from PLACE%s   (where %s backs up or ships to)\n", fault.Quote(r.Data), blobs,
+	fmt.Fprintf(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
+		"master:\n  zodbrepl watch --data %s --from REPOSITORY%s   (one that %s backs up or ships to)\n",
+		fault.Quote(r.Data), blobs,
 		r.Successor)
 }

@@ -94,10 +94,11 @@ func TestHelpHasAnExampleAndTheExitCodes(t *testing.T) {
 func TestHelpIsPlainAndNarrow(t *testing.T) {
 	vague := regexp.MustCompile(`(?i)\b(tells?|told|goes on|go on|gone on|set aside|gives? back|takes? back|` +
 		`as it was|so many|sees? to|looks? at|had back|stands? back)\b|(^|[.:;] )(What|Who|That) `)
-	for _, args := range [][]string{{"--help"}, {"repozo", "--help"}, {"check", "--help"}} {
-		checkHelp(t, vague, args...)
-	}
-	for _, c := range commands() {
+	checkHelp(t, vague, "repozo", "--help")
+	vague = regexp.MustCompile(vague.String() +
+		`|\b(lacks?|brings?|room|trouble|behind|proves?|ends with|other means|an? full[.,:;])`)
+	checkHelp(t, vague, "--help")
+	for _, c := range withOwnHelp() {
 		checkHelp(t, vague, c.name, "--help")
 	}
 }

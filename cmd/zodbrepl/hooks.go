@@ -53,8 +53,8 @@ func (o *hookOptions) hookFlags(command string) []cli.Flag {
 	case command == "watch":
 		own = []cli.Flag{
 			textFlag(&o.beforeReplay, "before-replay", "",
-				"first run the shell `COMMAND` when increments are to be applied; if it fails, apply none"),
-			textFlag(&o.afterReplay, "after-replay", "", "run the shell `COMMAND` when increments are applied"),
+				"run the shell `COMMAND` before applying increments; if it fails, apply none"),
+			textFlag(&o.afterReplay, "after-replay", "", "run the shell `COMMAND` after applying increments"),
 			textFlag(&o.afterPromote, "after-promote", "",
 				"run the shell `COMMAND` when this node has become the master by a handover")}
 	}
@@ -65,7 +65,7 @@ func (o *hookOptions) hookFlags(command string) []cli.Flag {
 		return nil
 	}
 	return append(own, timeFlag(&o.hookTimeout, "hook-timeout", time.Minute,
-		"end each of these commands after `TIME`; 0 means never"))
+		"stop each hook command after `TIME`; 0 means never"))
 }
 
 // withHooks runs the work of a command between its hooks, and notifies of its beginning and its end.

@@ -23,12 +23,12 @@ type httpOptions struct {
 func (o *httpOptions) httpFlags(address, usage string) []cli.Flag {
 	return []cli.Flag{
 		textFlag(&o.http, "http", address, usage),
-		&cli.GenericFlag{Value: (*list)(&o.httpNames), Name: "http-name", Usage: "answer also when clients call " +
-			"this server `NAME`; may be repeated. Its IP addresses, localhost and the name of this host are known"},
-		textFlag(&o.httpUsers, "http-users", "", "answer only users with a password in `FILE`, which htpasswd -B has "+
-			"made; /healthz and /role show others the status code alone"),
+		&cli.GenericFlag{Value: (*list)(&o.httpNames), Name: "http-name", Usage: "also accept requests for the host " +
+			"`NAME`; may be repeated. IP addresses, localhost and the name of this host are always accepted"},
+		textFlag(&o.httpUsers, "http-users", "", "require a user and password from `FILE`, made with htpasswd -B; "+
+			"without them, /healthz and /role return only the status code"),
 		textFlag(&o.tlsCert, "tls-cert", "",
-			"answer with TLS and the certificate in `FILE` (PEM), which may be renewed at any time"),
+			"use TLS with the certificate in `FILE` (PEM), which may be renewed at any time"),
 		textFlag(&o.tlsKey, "tls-key", "", "the `FILE` with the key of the certificate"),
 	}
 }
@@ -42,7 +42,7 @@ func (o *httpOptions) serveHTTP(ctx context.Context, command string, h http.Hand
 	w := web.Options{Names: o.httpNames, Users: o.httpUsers, Cert: o.tlsCert, Key: o.tlsKey,
 		Open: []string{"/healthz", "/role"}, Log: log}
 	if (w.Cert == "") != (w.Key == "") {
-		return nil, fault.New(fault.Usage, "%s: --tls-cert and --tls-key go together", command)
+		return nil, fault.New(fault.Usage, "%s: --tls-cert and --tls-key must be given together", command)
 	}
 	if w.Address, err = tcpAddress(command, "http", o.http); err != nil {
 		return nil, err
@@ -60,7 +60,8 @@ func tcpAddress(command, option, address string) (string, error) {
 		return "", fault.New(fault.Usage, "%s: --%s %q is not HOST:PORT or :PORT", command, option, address)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 && port != "0" {
-		return "", fault.New(fault.Usage, "%s: --%s %q: the port is a number up to 65535", command, option, address)
+		return "", fault.New(fault.Usage,
+			"%s: --%s %q: the port must be a number up to 65535", command, option, address)
 	}
 	if host == "" {
 		host = "127.0.0.1" // all interfaces must be asked for: 0.0.0.0 or [::]

@@ -22,6 +22,7 @@ refuses if a server or watch holds it. The new index replaces the old one
 when it is complete. Data.fs is only read.`,
 		example: "zodbrepl index -f /srv/zeo/Data.fs",
 		codes:   []int{4, 75},
+		usual:   "data json",
 		options: func() options { return &indexOptions{} },
 		run:     each(runIndex),
 	}
@@ -41,8 +42,8 @@ func runIndex(ctx context.Context, o *indexOptions, out *console) error {
 	var locked *filestorage.LockedError
 	switch {
 	case errors.As(err, &locked):
-		return fault.New(fault.Busy, "%s is locked by %s: a server, or watch, is running on it and keeps "+
-			"the index itself", path, locked.Holder()).
+		return fault.New(fault.Busy,
+			"%s is locked by %s: a server, or watch, is running on it and maintains the index", path, locked.Holder()).
 			Keeping("Data.fs and its index are unchanged").
 			Remedy("stop that process first; do not remove the lock file")
 	case err != nil:

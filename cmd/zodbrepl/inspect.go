@@ -27,19 +27,20 @@ length, user, description. Position and length are in bytes; their sum is the
 position of the next transaction. With --records, a line for each data record
 follows: position, oid, size, and a note if it belongs to a blob, points back
 to an older record (after an undo) or deletes the object. The last line
-reports what follows the last commit.
+reports any bytes after the last commit.
 
-With --oid or --description, it lists who changed an object, or what was
-changed under a path, and when. It reads the headers and skips the data.
+With --oid or --description, it lists the transactions that changed an object,
+or anything under a path. It reads the headers and skips the data.
 
 It takes no lock and changes nothing: a server may be writing. The list ends
-at damage; --tail lists the transactions behind it.
+at damage; --tail lists the transactions after the damage.
 
 FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).`,
 		example: "zodbrepl inspect --tail -n 20 /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --from 2024-03-01-10 --to 2024-03-01-11 --records \\\n   /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --tail --description /Plone/front-page /srv/zeo/Data.fs",
 		codes:   []int{4},
+		usual:   "tail count from to records",
 		options: func() options { return &inspectOptions{} },
 		run:     each(runInspect),
 	}
@@ -64,7 +65,7 @@ func (o *inspectOptions) flags() []cli.Flag {
 			"only transactions up to the `MOMENT`, including it; a shortened date means its end"),
 		listFlag(&o.oids, "oid", "only transactions that changed the object `OID`, as ZODB prints it (0x2a)"),
 		textFlag(&o.description, "description", "",
-			"only transactions whose description has the `TEXT`: Zope writes a path there"),
+			"only transactions whose description contains `TEXT`: Zope writes a path there"),
 		boolFlag(&o.records, "records", "also list the data records of each transaction"),
 		boolFlag(&o.json, "json",
 			"print a JSON object on each line: the transactions, then one of type \"end\" if the end was reached"),
@@ -120,10 +121,11 @@ func unreadable(err error) error {
 	case err == nil || fault.Next(err) != "":
 		return err
 	case errors.Is(err, fault.Corrupt):
-		return e.Remedy("keep this file and recover a good one: %s; zodbrepl inspect --tail lists the "+
-			"transactions behind the damage", fault.Run("recover", "-r", "REPOSITORY", "-o", "OTHER-FILE"))
+		return e.Remedy("keep this file and recover a good one: %s\n"+
+			"to list the transactions after the damage, use zodbrepl inspect --tail",
+			fault.Run("recover", "-r", "REPOSITORY", "-o", "OTHER-FILE"))
 	case errors.As(err, new(*filestorage.ShrunkError)):
-		return e.Remedy("a pack or a restore may have replaced it meanwhile: try again")
+		return e.Remedy("a pack or a restore may have replaced the file meanwhile: try again")
 	}
-	return e.Remedy("check the path and the rights of this user")
+	return e.Remedy("check the path and the permissions of this user")
 }

@@ -96,8 +96,8 @@ func (in *inspection) head() error {
 	case in.json:
 		return printLine(in.out, divergedLine{"diverged", d})
 	default:
-		fmt.Fprintf(in.out, "what %s on %s (epoch %d) had alone, behind transaction %s; positions are those of that "+
-			"file\n", d.Data, d.Host, d.Epoch, d.LastTID)
+		fmt.Fprintf(in.out, "transactions that only %s on %s (epoch %d) had, after transaction %s; positions are "+
+			"those of that file\n", d.Data, d.Host, d.Epoch, d.LastTID)
 	}
 	return nil
 }
@@ -269,10 +269,10 @@ func printTail(w io.Writer, end, inFlight int64, state, reason string) {
 		fmt.Fprintf(w, "after the last commit, at %d: %d bytes in flight, %s; normal while a server runs\n", end,
 			inFlight, reason)
 	case filestorage.TailTorn.String():
-		fmt.Fprintf(w, "after the last commit, at %d: %d bytes that are no transaction (%s); a server that opens "+
-			"the file cuts them off\n", end, inFlight, reason)
+		fmt.Fprintf(w, "after the last commit, at %d: %d bytes that are not a transaction (%s); a server that opens "+
+			"the file truncates them\n", end, inFlight, reason)
 	case filestorage.TailDamaged.String():
-		fmt.Fprintf(w, "after the last commit, at %d: %d damaged bytes (%s); check-fs has the next step\n", end,
+		fmt.Fprintf(w, "after the last commit, at %d: %d damaged bytes (%s); check-fs shows the next step\n", end,
 			inFlight, reason)
 	}
 }

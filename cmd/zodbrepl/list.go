@@ -19,11 +19,12 @@ func listCommand() *command {
 	return &command{
 		name:  "list",
 		usage: "list the chains and increments of a repository",
-		text: `Lists every chain, the oldest first: a full and the deltas that continue it.
-recover can build the state after each of their transactions. It reads only
-the log and the .dat files.`,
+		text: `Lists every chain, the oldest first: a full backup and the deltas that
+continue it. recover can restore the state after each of their transactions.
+list reads only the log and the .dat files.`,
 		example: "zodbrepl list -r /var/backups/zodb",
 		codes:   []int{4},
+		usual:   "repository increments json storage",
 		options: func() options { return &listOptions{} },
 		run:     each(runList),
 	}
@@ -38,8 +39,8 @@ type listOptions struct {
 func (o *listOptions) flags() []cli.Flag {
 	return o.withPlace(
 		o.repositoryFlag(),
-		boolFlag(&o.increments, "increments i", "a line for every increment of each chain"),
-		textFlag(&o.chain, "chain", "", "only the chain of the full with that `STAMP`, with its increments"),
+		boolFlag(&o.increments, "increments i", "print a line for every increment of each chain"),
+		textFlag(&o.chain, "chain", "", "list only the chain whose full backup has this `STAMP`, with its increments"),
 		o.jsonFlag(),
 	)
 }

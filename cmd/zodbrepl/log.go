@@ -25,14 +25,15 @@ func logCommand() *command {
 		usage: "show the history of a repository, with its promotions",
 		text: `Every backup, promotion and handover is an entry in the log of the
 repository. The name of an entry is its epoch and its number. A promotion
-begins the next epoch, and names the last entry that the promoted host had.
-Later entries of the old epoch are stale: they are no part of the history.
+begins the next epoch, and records the last entry that the promoted host had.
+Later entries of the old epoch are stale: they are not part of the history.
 They stay in the repository.
 
-Without --entries, deltas in a row are one line. A repository may lack
-entries before a full: retention removed them, or they were never sent there.`,
+Without --entries, consecutive deltas share one line. Entries before a full
+backup may be missing: prune removed them, or they were never shipped there.`,
 		example: "zodbrepl log -r /var/backups/zodb",
 		codes:   []int{4, 5},
+		usual:   "repository entries json storage",
 		options: func() options { return &logOptions{} },
 		run:     each(runLog),
 	}
@@ -158,7 +159,7 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 	for i := 0; i < len(doc.Entries); i++ {
 		first := doc.Entries[i]
 		if i > 0 && first.Entry.Number > 0 && first.Entry.Name != doc.Entries[i-1].Entry.Next() {
-			fmt.Fprintln(t, "...\t\t\tentries that are not here")
+			fmt.Fprintln(t, "...\t\t\tentries that are not in this repository")
 		}
 		deltas, transactions := 1, first.Transactions
 		for ; !all && i+1 < len(doc.Entries) && first.joins(doc.Entries[i], doc.Entries[i+1]); i++ {
@@ -181,8 +182,8 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 	}
 	t.Flush()
 	if stale {
-		fmt.Fprintln(w, "stale: the host that was promoted next did not have these entries; they are no part of the "+
-			"history")
+		fmt.Fprintln(w,
+			"stale: the host that was promoted next did not have these entries; they are not part of the history")
 	}
 }
 

@@ -19,7 +19,7 @@ func (o *outputOptions) logFlags() []cli.Flag {
 		choiceFlag(&o.logFormat, "log-format", []string{"text", "json"},
 			"write the log, and the error of the command, as `FORMAT`: text (the default) or json"),
 		choiceFlag(&o.logLevel, "log-level", []string{"debug", "info", "warn", "error"},
-			"log from `LEVEL` on: debug, info, warn or error; --verbose includes info"),
+			"the lowest `LEVEL` to log: debug, info, warn or error; --verbose includes info"),
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 func niceFlag(to *string) cli.Flag {
-	return textFlag(to, "nice", string(nice.Low), "the priority of this run: `HOW` is low (nice 10, lowest usual I/O "+
-		"priority), idle (it runs only when nothing else needs the processor or the disk) or none (it is not lowered)")
+	return textFlag(to, "nice", string(nice.Low), "the priority of this run: `HOW` is low (nice 10, lowest usual "+
+		"I/O priority), idle (only when nothing else needs the processor or the disk) or none (unchanged)")
 }
 
 // applyNice lowers the priority of this process for good. Tests replace it.

@@ -31,17 +31,17 @@ func (o *nodeOptions) nodeFlags() []cli.Flag {
 			"the `REPOSITORY` that a standby follows; by default the one that watch followed"),
 		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of the Data.fs"),
 		timeFlag(&o.maxAge, "max-age", 15*time.Minute,
-			"CRITICAL when a transaction is older than `TIME`, and a repository lacks it"),
+			"CRITICAL when a transaction older than `TIME` is missing from a repository"),
 		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
-			"CRITICAL when a standby has lacked something for longer than `TIME`"),
+			"CRITICAL when the lag of a standby exceeds `TIME`"),
 		textFlag(&o.maxDrillAge, "max-drill-age", "",
-			"CRITICAL when no zodbrepl drill has succeeded for that `AGE`: 30d. By default none is needed"),
-		textFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read "+
-			"all of the repository for that `AGE`. By default it need not"),
+			"CRITICAL when no zodbrepl drill has succeeded within `AGE`: 30d. By default there is no limit"),
+		textFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read the "+
+			"whole repository within `AGE`. By default there is no limit"),
 		textFlag(&o.minFree, "min-free", "1G",
 			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
 		textFlag(&o.minFreeFor, "min-free-for", "7d",
-			"WARNING when a disk with a repository is full within `AGE`, at the rate of the last days"),
+			"WARNING when a disk with a repository will be full within `AGE`, at the growth rate of the last days"),
 		textFlag(&o.repository, "repository r", "", "the `REPOSITORY` that a master backs up into"),
 		listFlag(&o.targets, "target", "a `TARGET` that a master ships to"),
 	}
@@ -53,7 +53,7 @@ func (o *nodeOptions) mustNameNode() error {
 		return nil
 	}
 	return fault.New(fault.Usage, "%s: --data is required", o.command).
-		Remedy("give it, or only --repository to see what a repository has")
+		Remedy("give --data, or only --repository for the status of a repository")
 }
 
 func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {

@@ -36,12 +36,13 @@ func (o *hookOptions) notificationFlags(command string) (flags []cli.Flag) {
 	if slices.Contains(notifying, command) {
 		flags = append(flags,
 			textFlag(&o.webhook, "webhook", "",
-				"send JSON to `URL` once for each trouble, once when it is over, and for a new role"),
-			textFlag(&o.notify, "notify", "", "run the shell `COMMAND` on the same occasions, to send a mail"))
+				"send JSON to `URL` when a problem begins, when it is resolved, and when the role changes"),
+			textFlag(&o.notify, "notify", "",
+				"run the shell `COMMAND` for the same events, for instance to send mail"))
 	}
 	if slices.Contains(pinging, command) {
 		flags = append(flags, textFlag(&o.ping, "ping", "",
-			"signal each run to the dead man's switch at `URL`, in the convention of healthchecks.io"))
+			"report each run to the dead man's switch at `URL`, with the protocol of healthchecks.io"))
 	}
 	return flags
 }

@@ -2,9 +2,13 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
+	"regexp"
+	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/term"
@@ -70,6 +74,27 @@ func (c *console) quietly(result any, text func(w io.Writer)) error {
 
 // isShown reports whether a command that cron runs prints its result: as JSON, to a terminal, or when verbose.
 func (c *console) isShown() bool { return c.json || c.verbose || isTerminal(c.stdout) }
+
+// quotedWord matches a path or an argument as fault.Quote writes it, and no apostrophe in a sentence.
+var quotedWord = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\B'[^']*'(?:\\''[^']*')*`) })
+
+// nextLines returns the alternatives of a next step, safe to print. A line break in a quoted word is foreign, and
+// begins no alternative.
+func nextLines(next string) (lines []string) {
+	for line := range strings.SplitSeq(quotedWord().ReplaceAllStringFunc(next, plain.Line), "\n") {
+		if line != "" {
+			lines = append(lines, plain.Line(line))
+		}
+	}
+	return lines
+}
+
+// printNext prints each alternative of a next step after the label.
+func printNext(w io.Writer, indentation, next string) {
+	for _, line := range nextLines(next) {
+		fmt.Fprintf(w, "%snext: %s\n", indentation, line)
+	}
+}
 
 func timeText(t time.Time) string {
 	if t.IsZero() {

@@ -41,10 +41,7 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 		}
 	}
 	app := &cli.App{
-		Name:  "zodbrepl",
-		Usage: "a promotable copy of a ZODB Data.fs, and every moment of its past",
-		UsageText: "zodbrepl COMMAND [options]\n\nzodbrepl COMMAND --help shows the options,\nan example and the " +
-			"exit codes of a command.",
+		Name:   "zodbrepl",
 		Writer: stdout, ErrWriter: stderr,
 		HideVersion:    true,
 		ExitErrHandler: func(*cli.Context, error) {},
@@ -53,8 +50,12 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 		},
 		Action: noCommand,
 	}
+	help := askedHelp(args)
+	if help != noHelp {
+		app.CustomAppHelpTemplate = programHelp()
+	}
 	for _, c := range commands {
-		app.Commands = append(app.Commands, c.forParser(&line, asksForHelp(args)))
+		app.Commands = append(app.Commands, c.forParser(&line, help))
 	}
 	parsing.Lock()
 	defer parsing.Unlock()
@@ -64,20 +65,12 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 	return line, nil
 }
 
-// asksForHelp reports whether cli may take one of the words for a request for help.
-func asksForHelp(args []string) bool {
-	return slices.ContainsFunc(args, func(word string) bool {
-		name, _, _ := strings.Cut(strings.TrimLeft(word, "-"), "=")
-		return name == "help" || name == "h"
-	})
-}
-
 func noCommand(c *cli.Context) error {
 	if c.NArg() > 0 {
 		return fault.New(fault.Usage, "unknown command %q", c.Args().First()).
 			Remedy("zodbrepl --help lists the commands")
 	}
-	if err := cli.ShowAppHelp(c); err != nil {
+	if _, err := io.WriteString(c.App.Writer, programHelp()); err != nil {
 		return err
 	}
 	return &shownError{fault.Usage}
@@ -87,7 +80,7 @@ func noCommand(c *cli.Context) error {
 var errParsed = errors.New("parsed")
 
 // forParser returns the command for cli, which only fills in line.
-func (c *command) forParser(line *commandLine, withHelp bool) *cli.Command {
+func (c *command) forParser(line *commandLine, help helpKind) *cli.Command {
 	flags := c.flagsOf(c.options())
 	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: flags,
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
@@ -99,9 +92,12 @@ func (c *command) forParser(line *commandLine, withHelp bool) *cli.Command {
 			line.command, line.given, line.arguments = c, givenOptions(given, flags), given.Args().Slice()
 			return errParsed
 		}}
-	if withHelp {
+	switch help {
+	case shortHelp:
+		parsed.CustomHelpTemplate = c.shortHelp()
+	case fullHelp:
 		parsed.CustomHelpTemplate = c.help()
-	} else { // between Before and Action, cli takes a time that is quadratic in the number of flags
+	default: // between Before and Action, cli takes a time that is quadratic in the number of flags
 		parsed.Before = cli.BeforeFunc(parsed.Action)
 	}
 	return parsed

@@ -55,7 +55,7 @@ func cleanPath(path string) (string, error) {
 // cleanFile is cleanPath for a file, which is no directory.
 func cleanFile(path string) (string, error) {
 	if strings.HasSuffix(path, "/") {
-		return "", errors.New("the '/' at the end is for a directory, and this is a file")
+		return "", errors.New("the path of a file must not end with '/'")
 	}
 	return cleanPath(path)
 }

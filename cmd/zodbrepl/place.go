@@ -28,7 +28,7 @@ type placeOptions struct {
 func (c *common) withPlace(flags ...cli.Flag) []cli.Flag {
 	return slices.Concat(flags, []cli.Flag{
 		boolFlag(&c.acceptNewHostKey, "accept-new-host-key",
-			"accept the key of a host that is not in known_hosts yet, and write it there"),
+			"accept the key of a host that is not in known_hosts yet, and add it there"),
 		optionalFlag(&c.sshCommand, "ssh-command",
 			"reach sftp:// through `COMMAND` (ssh, perhaps with options) instead of the built-in SSH"),
 		optionalFlag(&c.limitRate, "limit-rate",
@@ -41,7 +41,7 @@ func (c *common) connect(log *slog.Logger) (o transport.Options, err error) {
 	o.Log, o.SSH.AcceptNew, o.SSH.Command = log, c.acceptNewHostKey, strings.TrimSpace(c.sshCommand.text)
 	if c.sshCommand.given && o.SSH.Command == "" {
 		return o, fault.New(fault.Usage, "%s: --ssh-command is empty", c.command).
-			Remedy("omit it, or give a command: --ssh-command ssh")
+			Remedy("omit --ssh-command, or give a command: --ssh-command ssh")
 	}
 	if c.limitRate.given {
 		if o.LimitRate, err = transport.ParseRate(c.limitRate.text); err != nil {
@@ -84,7 +84,7 @@ func (c *common) openBriefly(ctx context.Context, where string, probes *timeout.
 type unresponsive struct{ backend.Place }
 
 func (u unresponsive) err() error {
-	return fault.New(fault.Unreachable, "%s does not answer", u).Remedy("check the mount, and the host behind it")
+	return fault.New(fault.Unreachable, "%s is unresponsive", u).Remedy("check the mount and its file server")
 }
 
 // Abilities returns those of the place: see backend.AbilitiesOf.
@@ -118,6 +118,7 @@ func localRepository(where string) (backend.Dir, error) {
 		return backend.Dir(dir), nil
 	}
 	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
-		Remedy("give a directory of this host, from which backup --ship and ship --to send to others; to bring what " +
-			"the other host has, run on that host: zodbrepl ship -r DIR --all --to sftp://THIS-HOST/DIR")
+		Remedy("to send backups there, give a local directory as the repository, and the URL to backup --ship or " +
+			"ship --to\n" +
+			"to copy that repository here, run on its host: zodbrepl ship -r DIR --all --to sftp://THIS-HOST/DIR")
 }

@@ -19,7 +19,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	result := checked{Storage: o.storage}
 	if o.data == "" {
 		return result, fault.New(fault.Usage, "check --preflight: --data is required").
-			Remedy("name the Data.fs that this host has, or will have as a standby")
+			Remedy("give the Data.fs that this host has, or will have as a standby")
 	}
 	limits, err := o.limits(time.Now())
 	if err != nil {

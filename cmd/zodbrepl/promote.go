@@ -17,21 +17,26 @@ func promoteCommand() *command {
 	return &command{
 		name:  "promote",
 		usage: "make a standby the master",
-		text: `Ends the epoch of the old master in the repository, so that the old master
+		text: `Closes the epoch of the old master in the repository, so that the old master
 can add nothing there. Applies every increment that has arrived, writes
 Data.fs.index, begins the next epoch, records the role, releases the lock and
-runs COMMAND. A running watch ends by itself. From then on watch refuses on
-this node. A second run changes nothing, but runs COMMAND again.
+runs the --exec command. A running watch exits by itself, and from then on
+watch refuses to run on this node. A second run changes nothing, but runs the
+--exec command again.
 
-Neither a damaged increment nor a repository that cannot be reached prevents
-the promotion, and no missing blob does. The output names what is known to be
+A damaged increment, an unreachable repository or a missing blob does not
+prevent the promotion. The output lists the transactions that are known to be
 missing. If the old master cannot be notified, the next backup or ship from
 this node notifies it.
+
+Afterwards, start the backups on this host: until then, new commits have no
+copy.
 
 A ZEO client whose cache is newer than the last transaction refuses to
 connect until its cache file is removed.`,
 		example: "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
 		codes:   []int{3, 4, 5, 6, 75},
+		usual:   "data exec from most-advanced storage",
 		options: func() options { return &promoteOptions{} },
 		run:     eachWithResult(runPromote),
 	}
@@ -50,14 +55,15 @@ func (o *promoteOptions) flags() []cli.Flag {
 		textFlag(&o.from, "from", "",
 			"first apply everything in this `REPOSITORY`; by default the one that watch followed"),
 		boolFlag(&o.noDrain, "no-drain",
-			"promote the standby as it is: apply nothing, and keep what a ZEO server has written to it by mistake"),
+			"promote the standby as it is: apply nothing, and keep the transactions that a ZEO server has committed "+
+				"to it by mistake"),
 		boolFlag(&o.mostAdvanced, "most-advanced", "refuse if another standby has more transactions"),
 		timeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
 			"read the repository for at most `TIME`, then promote without the rest of it"),
 		textFlag(&o.repository, "repository r", "",
-			"for a master whose successor is lost while the role is offered: the `DIR` that it is backed up into"),
+			"on a master whose successor was lost during a handover: the `DIR` of its own repository"),
 		textFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
-		timeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to end"),
+		timeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to exit"),
 		o.jsonFlag(), o.verboseFlag(),
 	)
 }
@@ -89,7 +95,16 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 	if res.Epoch == 0 {
 		return nil, err
 	}
-	return res, cmp.Or(err, out.report(res, func(w io.Writer) { printPromotion(w, res) }))
+	return res, cmp.Or(err, out.report(res, func(w io.Writer) {
+		printPromotion(w, res)
+		printNext(w, "", o.startBackups())
+	}))
+}
+
+// startBackups returns the next step on a node that has become the master.
+func (c *common) startBackups() string {
+	return "start the backups on this host (cron, zodbrepl-backup.timer or zodbrepl-live@" + cmp.Or(c.storage, "NAME") +
+		"); until they run, new commits have no copy"
 }
 
 func printPromotion(w io.Writer, r standby.PromoteResult) {
@@ -124,9 +139,9 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			"make sure that no other host is the master; the next backup or ship from here delivers the promotion\n",
 			r.Undelivered)
 	}
-	fmt.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or goes on "+
-		"showing it; before the server is started here, stop the clients of the old master and remove their caches "+
-		"(*.zec); zeo.log of the old master names its clients\n", r.LastTID)
+	fmt.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps showing "+
+		"the lost data; before they connect to this host, stop the clients of the old master and remove their "+
+		"caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
 	if c := r.Clients; c != nil && len(c.Connected) > 0 {
 		fmt.Fprintf(w, "  connected to this standby until %s:\n", timeText(c.Updated))
 		for _, line := range clientLines(*c) {
@@ -139,23 +154,23 @@ func printBlobs(w io.Writer, r standby.PromoteResult) {
 	c := r.BlobCheck
 	switch {
 	case c == nil:
-		fmt.Fprintln(w, "blobs: watch has brought none; check that the blob directory of this host has them")
+		fmt.Fprintln(w, "blobs: watch has copied none; check that the blob directory of this host has them")
 		return
 	case c.Lacking > 0:
-		fmt.Fprintf(w, "blobs: %s LACKS %d that the transactions name, and has %d; one is %s\n", r.Blobs.Directory,
+		fmt.Fprintf(w, "blobs: %s is MISSING %d that the transactions refer to, and has %d; one missing blob is %s\n",
+			r.Blobs.Directory,
 			c.Lacking, c.Found, c.First)
 	case c.Problem == "":
-		fmt.Fprintf(w, "blobs: %s has all that the transactions name, %d, by names and sizes\n", r.Blobs.Directory,
+		fmt.Fprintf(w,
+			"blobs: %s has all %d that the transactions refer to (names and sizes checked)\n", r.Blobs.Directory,
 			c.Found)
 	default:
-		fmt.Fprintf(w, "blobs: %s has the %d that were looked for\n", r.Blobs.Directory, c.Found)
+		fmt.Fprintf(w, "blobs: %s has the %d that were checked\n", r.Blobs.Directory, c.Found)
 	}
 	if c.Problem != "" {
-		fmt.Fprintf(w, "  not all were looked for: %s\n", c.Problem)
+		fmt.Fprintf(w, "  not all blobs were checked: %s\n", c.Problem)
 	}
-	if c.Next != "" {
-		fmt.Fprintf(w, "  next: %s\n", c.Next)
-	}
+	printNext(w, "  ", c.Next)
 }
 
 // shownTIDs is the number of tids of an increment that are printed. The JSON and the state have all of them.
@@ -168,7 +183,7 @@ func printMissing(w io.Writer, r standby.PromoteResult) {
 		fmt.Fprint(w, "it is not known whether increments are missing")
 	}
 	if r.Lag > 0 {
-		fmt.Fprintf(w, "; the last transaction here is %s behind the last that is known",
+		fmt.Fprintf(w, "; the last transaction here is %s older than the last known transaction",
 			time.Duration(r.Lag*float64(time.Second)).Round(time.Millisecond))
 	}
 	fmt.Fprintln(w)

@@ -21,25 +21,27 @@ func pruneCommand() *command {
 	return &command{
 		name:  "prune",
 		usage: "remove old chains from a repository",
-		text: `Every increment is a moment that can be recovered. The options say which of
-them stay, in the words and the meaning of restic. A chain stays as long as
-one of its moments does. With --cut-chains, the deltas behind the last of
-those go. The blobs that only the removed increments list go with them.
+		text: `Every increment is a recovery point. The --keep options select the ones to
+keep, and have the same names and meaning as in restic. A chain is kept as
+long as one of its recovery points is. --cut-chains also removes the deltas
+after the last retained recovery point. Blobs that only the removed
+increments refer to are removed with them.
 
-The newest chain always stays, and is verified (by stored hashes) before
-anything is removed. So do the increments that a standby has not applied yet.
---dry-run prints what would go, and why the rest would stay.
+The newest chain is always kept, and is verified (by stored hashes) before
+anything is removed. Increments that a standby has not applied yet are kept,
+too. --dry-run shows the chains to be removed, and why the others are kept.
 
-If others have removed a full or a delta, the deltas behind it are of no use.
-They stay, as that file may come back, until a person gives --orphans, on the
-host of the repository. --quarantine-age also removes the directories that
-ship --anew has made; single files only on the host of the repository.
-Neither needs a --keep option.
+If another program has removed a full backup or a delta, the deltas after it
+cannot be recovered. They are kept, because the file may be restored, until
+you run prune --orphans on the host of the repository. --quarantine-age also
+removes the directories that ship --anew has made; it removes single files
+only on the host of the repository. Neither option needs a --keep option.
 
-Run it after the backups, for instance once a day. A run that is killed is
-continued by the next.`,
+Run it after the backups, for instance once a day. If a run is killed, the
+next run continues its work.`,
 		example: "zodbrepl prune -r /var/backups/zodb --keep-within 14d --keep-monthly 12",
 		codes:   []int{4, 6, 75},
+		usual:   "repository keep-within keep-last keep-daily keep-monthly dry-run",
 		options: func() options { return &pruneOptions{} },
 		run:     each(runPrune),
 	}
@@ -59,20 +61,22 @@ func (o *pruneOptions) flags() []cli.Flag {
 	}
 	return o.withPlace(
 		o.repositoryFlag(),
-		word(&o.keep.Last, "last", "the newest `N` moments"),
-		word(&o.keep.Hourly, "hourly", "the newest moment of each of the last `N` hours that have one"),
-		word(&o.keep.Daily, "daily", "the same for `N` days"),
-		word(&o.keep.Weekly, "weekly", "the same for `N` weeks"),
-		word(&o.keep.Monthly, "monthly", "the same for `N` months"),
-		word(&o.keep.Yearly, "yearly", "the same for `N` years"),
-		optionalFlag(&o.keepWithin, "keep-within", "keep all moments of that `AGE` before the newest: 14d, 1y5m7d2h"),
-		boolFlag(&o.cutChains, "cut-chains", "also remove the deltas behind the last moment that is kept of a chain"),
-		boolFlag(&o.orphans, "orphans", "also remove what is left of a chain after others have removed a part of "+
-			"it, and blobs that no list names"),
+		word(&o.keep.Last, "last", "the newest `N` recovery points"),
+		word(&o.keep.Hourly, "hourly", "the newest recovery point of each of the last `N` hours that have one"),
+		word(&o.keep.Daily, "daily", "one recovery point a day for `N` days"),
+		word(&o.keep.Weekly, "weekly", "one recovery point a week for `N` weeks"),
+		word(&o.keep.Monthly, "monthly", "one recovery point a month for `N` months"),
+		word(&o.keep.Yearly, "yearly", "one recovery point a year for `N` years"),
+		optionalFlag(&o.keepWithin, "keep-within",
+			"keep all recovery points within `AGE` of the newest: 14d, 1y5m7d2h"),
+		boolFlag(&o.cutChains, "cut-chains",
+			"also remove the deltas after the last retained recovery point of a chain"),
+		boolFlag(&o.orphans, "orphans", "also remove the rest of a chain from which another program has removed a "+
+			"part, and blobs that are in no blob list"),
 		optionalFlag(&o.quarantineAge, "quarantine-age",
-			"also remove files that have been in quarantine for that `AGE`: 90d. By default they stay"),
+			"also remove files that have been in quarantine for `AGE`: 90d. By default they are kept"),
 		boolFlag(&o.ignoreStandbys, "ignore-standbys",
-			"also remove what a standby has not applied yet: it applies the newest full"),
+			"also remove increments that a standby has not applied yet; it then applies the newest full backup"),
 		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
 }

@@ -20,8 +20,8 @@ import (
 const targetsLimit = 10 * time.Minute
 
 func pruneTargetsFlag(to *bool) cli.Flag {
-	return boolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once "+
-		"a day. A target may have its own words: sftp://bms2/x?keep-daily=7")
+	return boolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once a "+
+		"day. A target may have its own retention policy: sftp://bms2/x?keep-daily=7")
 }
 
 // dailyPrune is the prune that follows a backup or a shipment.
@@ -37,13 +37,13 @@ func (d dailyPrune) ofRepository(ctx context.Context) error {
 	err := d.onceADay(ctx, string(d.repo), func() error { return d.prune(ctx, string(d.repo), false) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
-		log.Info("no prune: the next backup tries again", "repository", d.repo, "err", err)
+		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
 		return ctx.Err()
 	case errors.Is(err, fault.Usage): // of prune; the exit code would say that nothing was done
-		return fault.New(nil, "the backup is done, and no prune: %s", err).Keeping("nothing was removed").
+		return fault.New(nil, "the backup succeeded, but prune did not run: %s", err).Keeping("nothing was removed").
 			Remedy("%s", fault.NextStep(err))
 	case err != nil:
-		return fault.New(nil, "the backup is done, but not its prune").Because(err)
+		return fault.New(nil, "the backup succeeded, but prune failed").Because(err)
 	}
 	return nil
 }
@@ -66,7 +66,7 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 		})
 		switch {
 		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
-			log.Info("no prune of a target: the next run tries again", "target", r.Target, "err", err)
+			log.Info("prune of a target skipped: the next run retries", "target", r.Target, "err", err)
 		case err != nil:
 			log.Warn("a target was not pruned: zodbrepl prune -r on its own host shows why", "target", r.Target,
 				"err", err)

@@ -21,24 +21,28 @@ import (
 func recoverCommand() *command {
 	return &command{
 		name:  "recover",
-		usage: "build the Data.fs of any moment, to the transaction",
-		text: `Writes every transaction up to the moment, including it. A time means the
-end of that day, hour, minute or second. Everything is verified while it is
-written. The output gets its name, and its Data.fs.index, only after
-everything was verified; until then an existing file is unchanged. If that
-file has committed transactions that are not in the repository, recover
-refuses (5). Repositories of repozo can be recovered too.
+		usage: "restore a Data.fs and its blobs to any transaction",
+		text: `Writes every transaction up to and including MOMENT, the recovery point. A
+time means the end of that day, hour, minute or second. Everything is
+verified while it is written. The output is renamed into place, with its
+Data.fs.index, only after everything was verified; until then an existing
+file is unchanged. If that file has committed transactions that are not in
+the repository, recover refuses and exits with code 5. Repositories of repozo
+can be recovered too.
 
 At a terminal, without --at, recover shows the last transactions and asks for
-the moment. It never asks with --json, --dry-run or --stdout.
+the recovery point. It never asks with --json, --dry-run or --stdout.
 
-With --blobs, the blobs are in DIR before DATA.FS names them. Those that DIR
-has with the right size are not copied, and only --deep reads them. If the
-repository lacks one, nothing is replaced (4).
-Blobs that only the replaced DATA.FS named are moved to DIR.replaced. Without
---output, recover only brings the blobs that DIR lacks; a server may use it.`,
-		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n   --at 2024-03-01-10-30",
+With --blobs, the blobs are in DIR before DATA.FS refers to them. Blobs that
+DIR already has with the right size are not copied, and only --deep reads
+them. If a blob is missing from the repository, nothing is replaced (exit
+code 4). Blobs that only the replaced DATA.FS referred to are moved to
+DIR.replaced. Without --output, recover only restores the blobs that are
+missing from DIR; a server may be using DIR meanwhile.`,
+		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
+			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},
+		usual:   "repository output at blobs",
 		options: func() options { return &recoverOptions{} },
 		run:     eachWithResult(runRecover),
 	}
@@ -62,13 +66,13 @@ func (o *recoverOptions) flags() []cli.Flag {
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
 		textFlag(&o.blobs, "blobs", "",
 			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
-		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not recovered: other means bring them"),
-		boolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those with another content than "+
-			"the repository lists; without it, their sizes are compared"),
+		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not recovered: another tool restores them"),
+		boolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those that differ from the "+
+			"repository's; without --deep, only sizes are compared"),
 		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
-			"recover without the blobs that the repository lacks, and name them"),
-		boolFlag(&o.blobLink, "blob-link", "give blobs a second name (hard link) in DIR, where it is on the file "+
-			"system of the repository, in place of a copy. They are not read, and damage to one is damage to both"),
+			"skip blobs that are missing from the repository, and list them"),
+		boolFlag(&o.blobLink, "blob-link", "hard-link blobs into DIR instead of copying them, if it is on the file "+
+			"system of the repository. They are not read, and damage to a blob then also damages its backup"),
 		o.dryRunFlag(),
 		boolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
 		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
@@ -100,7 +104,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		return nil, fault.New(fault.Usage, "recover: --deep needs --blobs")
 	case toStdout && !dry && o.json:
 		return nil, fault.New(fault.Usage, "recover: --json and --stdout both write to standard output").
-			Remedy("leave out --json: the result is printed on standard error")
+			Remedy("omit --json: the result is printed on standard error")
 	case toStdout && !dry && isTerminal(out.stdout):
 		return nil, fault.New(fault.Usage, "recover: standard output is a terminal").
 			Remedy("redirect it, or use --output")
@@ -161,7 +165,7 @@ func warnOfRoot(o restore.RecoverOptions, r restore.RecoverResult) {
 		next = append(next, "chown -R USER: "+fault.Quote(r.BlobDirectory))
 	}
 	if len(next) > 0 {
-		o.Log.Warn("what was recovered belongs to root: a ZEO server of another user cannot open it", "next",
+		o.Log.Warn("the recovered files belong to root: a ZEO server of another user cannot open them", "next",
 			strings.Join(next, " && "))
 	}
 }
@@ -172,7 +176,7 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	case r.DryRun:
 		verb = "would recover"
 	case r.Output == "" && r.BlobDirectory != "":
-		verb = "brought the blobs of"
+		verb = "restored the blobs of"
 	}
 	moment := r.At.String()
 	switch {
@@ -187,7 +191,7 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 		fmt.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, timeText(r.LastTime))
 	}
 	if r.Newest && r.At.TID != 0 {
-		fmt.Fprintln(w, "this is the newest: nothing later is backed up")
+		fmt.Fprintln(w, "this is the newest recovery point: nothing later is backed up")
 	}
 	switch {
 	case r.DryRun:
@@ -202,14 +206,14 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}
 	if r.UnreadBlobs > 0 {
-		fmt.Fprintf(w, "%s had %d of them with the right size, and they were not read: --deep compares their "+
+		fmt.Fprintf(w, "%s already had %d blobs with the right size, which were not read: --deep compares their "+
 			"content\n", r.BlobDirectory, r.UnreadBlobs)
 	}
 	if r.LackingBlobs > 0 {
-		fmt.Fprintf(w, "the repository lacks %s\n", fault.Count(r.LackingBlobs, "blob"))
+		fmt.Fprintf(w, "missing from the repository: %s\n", fault.Count(r.LackingBlobs, "blob"))
 	}
 	if r.ReplacedBlobs > 0 {
-		fmt.Fprintf(w, "moved to %s.replaced: %s that it does not name any more\n", r.BlobDirectory,
+		fmt.Fprintf(w, "moved to %s.replaced: %s that Data.fs no longer refers to\n", r.BlobDirectory,
 			fault.Count(r.ReplacedBlobs, "blob"))
 	}
 }

@@ -40,8 +40,8 @@ func askMoment(ctx context.Context, source backend.Place, w io.Writer) (at resto
 	printMoments(w, m)
 	in := bufio.NewReader(os.Stdin)
 	for {
-		fmt.Fprint(w, "Recover up to and including which one? Enter takes the newest; or a number, or a moment as "+
-			"for --at: ")
+		fmt.Fprint(w, "Recover up to and including which transaction? Type a number, a value as for --at, or Enter "+
+			"for the newest: ")
 		answer, err := readLine(ctx, in)
 		if err != nil {
 			fmt.Fprintln(w)
@@ -57,7 +57,7 @@ func askMoment(ctx context.Context, source backend.Place, w io.Writer) (at resto
 func printMoments(w io.Writer, m restore.Moments) {
 	fmt.Fprintf(w, "%s", fault.Count(m.Chains, "chain"))
 	if m.Last != 0 {
-		fmt.Fprintf(w, ", with moments from %s to %s", tidTimeText(m.First), tidTimeText(m.Last))
+		fmt.Fprintf(w, ", with recovery points from %s to %s", tidTimeText(m.First), tidTimeText(m.Last))
 	}
 	fmt.Fprintln(w)
 	for i, t := range m.Newest {
@@ -102,9 +102,9 @@ func readLine(ctx context.Context, in *bufio.Reader) (string, error) {
 		return "", ctx.Err()
 	case a := <-typed:
 		if a.err != nil {
-			return "", fault.New(fault.Usage, "recover: no moment was chosen").
+			return "", fault.New(fault.Usage, "recover: no recovery point was chosen").
 				Keeping("nothing was written").
-				Remedy("--at latest recovers the newest moment without a question")
+				Remedy("--at latest recovers the newest transaction without asking")
 		}
 		return a.line, nil
 	}

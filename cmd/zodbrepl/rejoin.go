@@ -19,29 +19,31 @@ func rejoinCommand() *command {
 		usage: "make a former master a standby of the new one",
 		text: `Finds the last transaction that both nodes have. Saves everything that only
 this node has in DATA.FS.diverged-TID (TID is the last common transaction)
-and lists it in DATA.FS.diverged-TID.txt. After that, it cuts Data.fs back to
-the end of an increment, so that watch continues with deltas. No transaction
-is thrown away: inspect lists the saved file, and diff compares it. The
-common part of Data.fs is not read. With --blobs, the blobs that those
-transactions name are in DATA.FS.diverged-TID.blobs, a blob directory of
-ZODB. watch keeps what it removes from DIR there, too, if the saved file
-names it.
+and lists it in DATA.FS.diverged-TID.txt. Then it truncates Data.fs to the
+end of an increment, so that watch continues with deltas. No transaction is
+discarded: inspect lists the saved file, and diff compares it. The common
+part of Data.fs is not read. With --blobs, the blobs of the saved
+transactions are kept in DATA.FS.diverged-TID.blobs, a ZODB blob directory.
+When watch later removes a blob from DIR that the saved file refers to, it
+keeps the blob there, too.
 
 If the new master was packed since, the two files differ nearly everywhere.
 Then rejoin renames the whole old Data.fs to DATA.FS.diverged-TID, and watch
-builds a new one from the full. --dry-run reports whether this is so, and the
-disk space that it needs.
+builds a new one from the full backup. --dry-run reports whether this is so,
+and the disk space that it needs.
 
-Stop the ZEO server first. A standby whose Data.fs has left the history of
-its master rejoins in the same way. After a crash, run rejoin again.
+Stop the ZEO server first. A standby whose Data.fs has diverged from the
+history of its master rejoins in the same way. After a crash, run rejoin
+again.
 
-The exit code is 3 if, as far as the repository shows, no other host was
+The exit code is 3 if, according to the repository, no other host was
 promoted after this one, or if a server has Data.fs open. It is 5 if both
 nodes were promoted to the same epoch: a person must decide which is the
 master (--yield-promotion). It is another code if another host was promoted,
 or may have been, but cannot be followed yet.`,
 		example: "zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run",
 		codes:   []int{3, 4, 5, 6, 75},
+		usual:   "data from blobs dry-run storage",
 		options: func() options { return &rejoinOptions{} },
 		run:     eachWithResult(runRejoin),
 	}
@@ -57,7 +59,7 @@ func (o *rejoinOptions) flags() []cli.Flag {
 		o.dataFlag("the former master's `DATA.FS`"),
 		needed{textFlag(&o.from, "from", "",
 			"the `REPOSITORY` that the new master backs up into: a directory, or "+transport.RemoteForms())},
-		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of this host; by default the one that watch filled"),
+		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of this host; by default the one that watch used"),
 		o.dryRunFlag(),
 		boolFlag(&o.yieldPromotion, "yield-promotion",
 			"if both nodes were promoted to the same epoch: give up the promotion of this node"),
@@ -85,7 +87,7 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		fmt.Fprintf(w, "%s is a standby of this history already, at position %d: there is nothing to do; watch "+
 			"continues\n", r.Data, r.Common.Position)
 		if !r.DryRun {
-			fmt.Fprintf(w, "next: %s\n", r.Next)
+			printNext(w, "", r.Next)
 		}
 		return
 	}
@@ -111,15 +113,15 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		if r.SavedBlobs != "" {
 			fmt.Fprintf(w, "the blobs of these transactions were saved in %s", r.SavedBlobs)
 			if r.Way == rejoin.Full {
-				fmt.Fprint(w, "; watch moves the others there that this Data.fs names, when it removes them from the "+
-					"blob directory")
+				fmt.Fprint(w, "; watch moves the other blobs of the saved Data.fs there when it removes them from "+
+					"the blob directory")
 			}
 			fmt.Fprintln(w)
 		}
 	}
 	switch {
 	case r.Applied != nil:
-		fmt.Fprintf(w, "Data.fs %s cut to position %d, where entry %s ends", were, r.Applied.Position,
+		fmt.Fprintf(w, "Data.fs %s truncated to position %d, where entry %s ends", were, r.Applied.Position,
 			r.Applied.Entry.Name)
 		if r.Again > 0 {
 			fmt.Fprintf(w, "; watch applies %s of the common bytes again, with the next increment",
@@ -127,18 +129,18 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		}
 		fmt.Fprintln(w)
 	default:
-		fmt.Fprintf(w, "no increment's end is in Data.fs (the new master was packed, or has made a full): watch "+
-			"builds it from the full, which needs %s; %s are free\n",
+		fmt.Fprintf(w, "no increment ends within Data.fs (the new master was packed, or has made a full backup): "+
+			"watch rebuilds Data.fs from the full backup, which needs %s; %s are free\n",
 			units.Bytes(r.Needed), units.Bytes(r.Free))
 		if r.Needed > r.Free {
-			fmt.Fprintln(w, "THAT IS TOO LITTLE: make space first")
+			fmt.Fprintln(w, "NOT ENOUGH FREE SPACE: free some space first")
 		}
 	}
 	if r.DryRun {
 		fmt.Fprintln(w, "nothing was changed")
 		return
 	}
-	fmt.Fprintf(w, "next: %s\n", r.Next)
+	printNext(w, "", r.Next)
 }
 
 func printOnly(w io.Writer, r rejoin.Result) {
@@ -152,7 +154,7 @@ func printOnly(w io.Writer, r rejoin.Result) {
 		fmt.Fprintf(w, ", %s", fault.Count(o.Blobs, "blob"))
 	}
 	if o.InFlight > 0 {
-		fmt.Fprintf(w, ", and %d bytes behind the last commit", o.InFlight)
+		fmt.Fprintf(w, ", and %d bytes after the last commit", o.InFlight)
 	}
 	fmt.Fprintln(w)
 	if o.Packed {

@@ -46,7 +46,7 @@ func (c *common) onReported(ctx context.Context, do func(path string, write func
 		}
 		repo, name := backend.Dir(dir), "hints/reported"
 		if _, err := os.Stat(repo.Path(path.Dir(name))); dir == "" || err != nil { // it may be no repository at all
-			return nil, errors.New("there is no repository with hints/")
+			return nil, errors.New("no local repository with a hints/ directory")
 		}
 		return do(repo.Path(name), func(b []byte) error { return backend.WriteFile(ctx, repo, name, b) })
 	}, nil)

@@ -26,7 +26,7 @@ import (
 // repozoCommand is repozo's entry in the list of commands. run passes its command line to runRepozo before cli sees
 // it, because getopt has other rules than cli.
 func repozoCommand() *command {
-	return &command{name: "repozo", usage: "what ZODB's repozo does, with its options and exit codes",
+	return &command{name: "repozo", usage: "act as ZODB's repozo, with its options and exit codes",
 		arguments: []string{"-B|-R|-V"}, text: repozoHelp, example: repozoExample, ownCodes: repozoExits,
 		options: func() options { return &common{} }}
 }
@@ -125,7 +125,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	}
 	switch {
 	case damaged != nil:
-		r.log.Warn("a new full was made, because the newest chain cannot be used", "increment", res.File, "err",
+		r.log.Warn("a new full backup was made, because the newest chain cannot be used", "increment", res.File, "err",
 			damaged)
 	default:
 		tellFull(r.log, res)
@@ -187,7 +187,7 @@ func (r *repozo) makeData(ctx context.Context) error {
 	case r.output != "":
 		o.Output = r.output
 	case isTerminal(r.stdout):
-		return repozoUsage("standard output is a terminal, and a Data.fs is no text: redirect it, or use --output")
+		return repozoUsage("standard output is a terminal, and a Data.fs is binary: redirect it, or use --output")
 	default:
 		o.Stdout = r.stdout
 	}
@@ -197,7 +197,7 @@ func (r *repozo) makeData(ctx context.Context) error {
 	}
 	warnOfRoot(o, res)
 	for _, s := range res.Increments {
-		r.tell("took increment %s", s)
+		r.tell("read increment %s", s)
 	}
 	if r.verbose {
 		printRecovery(r.stderr, res)

@@ -111,7 +111,7 @@ func parseRepozo(args []string) (o repozoOptions, err error) {
 	})
 	switch {
 	case f.NArg() > 0:
-		return o, repozoUsage("arguments that are no options: %s", strings.Join(f.Args(), ", "))
+		return o, repozoUsage("unexpected arguments: %s", strings.Join(f.Args(), ", "))
 	case modes == "":
 		return o, repozoUsage("one of --backup, --recover and --verify is required")
 	case len(modes) > 1:
@@ -121,9 +121,9 @@ func parseRepozo(args []string) (o repozoOptions, err error) {
 	case o.backup && o.file == "":
 		return o, repozoUsage("--file is required to make a backup")
 	case o.blobs != "" && o.verify:
-		return o, repozoUsage("--blobs goes with --backup and --recover")
+		return o, repozoUsage("--blobs requires --backup or --recover")
 	case o.noBlobs && (o.blobs != "" || !o.backup):
-		return o, repozoUsage("--no-blobs goes with --backup, and not with --blobs")
+		return o, repozoUsage("--no-blobs requires --backup, and excludes --blobs")
 	case o.blobs != "" && o.recover && o.output == "":
 		return o, repozoUsage("--blobs needs --output")
 	case o.recover && f.Changed("output") && o.output == "":

@@ -16,24 +16,25 @@ import (
 func serveCommand() *command {
 	return &command{
 		name:  "serve",
-		usage: "answer with the status of all databases over HTTP (daemon)",
-		text: `Answers GET requests: / is a page for people, /status is JSON, /metrics is
-for Prometheus, /role is the role of a database. /healthz returns 200 if
-zodbrepl check would be OK or WARNING for all databases, else 503.
+		usage: "serve the status of all databases over HTTP (daemon)",
+		text: `Answers GET requests: / is the status page, /status is JSON, /metrics is for
+Prometheus, /role is the role of a database. /healthz returns 200 if zodbrepl
+check would be OK or WARNING for all databases, else 503.
 
-It reads what status and check read, takes no lock and changes nothing. The
-answers come from memory. While a disk or a mount hangs, they have the last
-known status with its age, and the result is UNKNOWN.
+It reads the same files as status and check, takes no lock and changes
+nothing. The responses come from memory. While a disk or a mount hangs, they
+show the last known status with its age, and the result is UNKNOWN.
 
 If other hosts can reach the address, use --tls-cert, --tls-key and
 --http-users.
 
-With --zeo, the command answers ZEO clients instead. They can only read. They
-see the Data.fs in its state at the start, or the moment of --at, which is
+With --zeo, the command serves ZEO clients instead, read-only. They see the
+Data.fs in its state at the start, or the recovery point of --at, which is
 recovered with its blobs to a scratch directory. The directory is removed at
 the end.`,
 		example: "zodbrepl serve --http :8230\nzodbrepl serve --zeo :8101 -r /var/backups/zodb --at yesterday",
 		codes:   []int{3, 4, 5, 75},
+		usual:   "http zeo at repository",
 		options: func() options { return &serveOptions{} },
 		run:     serveAll,
 	}
@@ -49,25 +50,25 @@ type serveOptions struct {
 
 func (o *serveOptions) flags() []cli.Flag {
 	return o.withPlace(slices.Concat(o.nodeFlags(),
-		o.httpFlags("127.0.0.1:8230", "answer at `HOST:PORT`; without HOST on the loopback interface only"),
+		o.httpFlags("127.0.0.1:8230", "listen at `HOST:PORT`; without HOST on the loopback interface only"),
 		o.zeoFlags(), []cli.Flag{
-			textFlag(&o.at, "at", "", "with --zeo: recover the `MOMENT` from the repository, as recover --at does, "+
-				"and let clients read that"),
+			textFlag(&o.at, "at", "",
+				"with --zeo: recover the `MOMENT` from the repository, as recover --at does, and serve the result"),
 			textFlag(&o.scratch, "scratch", "/var/tmp", "with --at: recover to a new directory in `DIR`"),
-			timeFlag(&o.refresh, "refresh", 30*time.Second, "read the status again after `TIME`"),
+			timeFlag(&o.refresh, "refresh", 30*time.Second, "read the status every `TIME`"),
 		})...)
 }
 
 func (o *serveOptions) validate() error {
 	if o.data == "" && o.repository == "" {
 		return fault.New(fault.Usage, "serve: --data is required").
-			Remedy("give it, or only --repository to see what a repository has")
+			Remedy("give --data, or only --repository for the status of a repository")
 	}
 	if _, err := o.limits(time.Now()); err != nil {
 		return err
 	}
 	if o.refresh <= 0 {
-		return fault.New(fault.Usage, "serve: --refresh %s is not more than 0", o.refresh)
+		return fault.New(fault.Usage, "serve: --refresh %s must be greater than 0", o.refresh)
 	}
 	for _, where := range append(slices.Clone(o.targets), o.repository, o.from) {
 		if where == "" {
@@ -125,7 +126,7 @@ func mustAgree(databases []served) error {
 			{"log-level", "log-level", a.logLevel == b.logLevel},
 		} {
 			if !s.agree {
-				return fault.New(fault.Usage, "serve: the databases differ in %s, and there is one server", s.setting).
+				return fault.New(fault.Usage, "serve: the databases differ in %s, but share one server", s.setting).
 					Remedy("write %s above storages in the configuration file, or give --%s", s.setting, s.option)
 			}
 		}

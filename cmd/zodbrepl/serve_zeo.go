@@ -41,7 +41,7 @@ func runServeZEO(ctx context.Context, o *zeoOptions, databases []served, out *co
 			blobs = filepath.Join(scratch, fmt.Sprintf("%d.blobs", i))
 			err := d.recoverTo(ctx, data, blobs)
 			if errors.Is(err, unix.ENOSPC) {
-				return fault.New(nil, "").Because(err).Remedy("give a directory with more room: --scratch DIR")
+				return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")
 			}
 			if err != nil {
 				return err

@@ -101,7 +101,7 @@ func isAge(text string) error { _, err := retention.ParseAge(text); return err }
 
 func isSize(text string) error {
 	if _, err := transport.ParseRate(text); err != nil {
-		return fmt.Errorf("%q is not possible: %w", text, err)
+		return fmt.Errorf("%q is not valid: %w", text, err)
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func checkValues(file config.File) error {
 // accept the same values, so it asks the first one.
 func (s setting) validate(trials map[string]*values, all []string) (err error) {
 	if len(all) > 1 && !s.isList() {
-		return errors.New("only one value is possible")
+		return errors.New("only one value is allowed")
 	}
 	use, _, _ := strings.Cut(s.options, " ")
 	command, _, _ := strings.Cut(use, ":")
@@ -204,7 +204,7 @@ func (s setting) validate(trials map[string]*values, all []string) (err error) {
 	}
 	for _, value := range all {
 		if err := trials[command].assign(s.option(command), value); err != nil {
-			return fmt.Errorf("%q is not possible: %w", value, err)
+			return fmt.Errorf("%q is not valid: %w", value, err)
 		}
 		if err := s.accepts(value); err != nil {
 			return err

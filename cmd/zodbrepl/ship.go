@@ -23,18 +23,19 @@ func shipCommand() *command {
 	return &command{
 		name:  "ship",
 		usage: "send the increments of a repository to targets",
-		text: `Sends each entry of the log that a target lacks, the oldest first. The data
-of an increment is sent before its entry, so that a target never shows an
-incomplete increment. A partly sent file is resumed. All targets are served
-at the same time: a slow or dead target does not delay the others. The output
-shows the status of each standby that reads a target.
+		text: `Sends each entry of the log that a target does not have, the oldest first.
+The data of an increment is sent before its entry, so that a target never
+shows an incomplete increment. A partly sent file is resumed. All targets are
+served at the same time: a slow or dead target does not delay the others. The
+output shows the status of each standby that follows a target.
 
 If another host was promoted, the log of the target shows it. Then ship
 copies the promotion into this repository, which refuses backups from then
 on.
 
-Any repository can be shipped, by any host: the one that a standby follows to
-a third host, or a target to a new directory in place of a lost repository.
+Any host can ship any repository: a standby can ship the one that it follows
+to a third host, and a target can be shipped to a new directory to replace a
+lost repository.
 
 An sftp:// target needs an ordinary OpenSSH server. ship reads ~/.ssh/config.
 Keys come from the agent and from files; passwords are not supported. The key
@@ -42,6 +43,7 @@ of the host must be in known_hosts. If the connection breaks, ship retries
 for a while; the next run resumes.`,
 		example: "zodbrepl ship -r /var/backups/zodb \\\n   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb",
 		codes:   []int{3, 4, 5, 6, 75},
+		usual:   "repository to all limit-rate storage",
 		options: func() options { return &shipOptions{} },
 		run:     eachWithResult(runShip),
 	}
@@ -60,7 +62,7 @@ func (o *shipOptions) flags() []cli.Flag {
 			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
 		boolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
 		boolFlag(&o.anew, "anew",
-			"if a target holds another history, begin it anew: everything there is renamed to quarantine"),
+			"if a target holds another history, start it again: its contents are moved to quarantine"),
 		pruneTargetsFlag(&o.pruneTargets),
 		o.jsonFlag(), o.verboseFlag(),
 	)
@@ -157,6 +159,6 @@ func lagText(lags []transport.Lag, a repository.StandbyStatus) string {
 // tellFull warns of a full that nobody asked for, so that cron's mail reports it.
 func tellFull(log *slog.Logger, r incremental.BackupResult) {
 	if r.Action == string(history.Full) && r.Unasked {
-		log.Warn("a new full was made", "increment", r.File, "reason", r.Reason)
+		log.Warn("a new full backup was made", "increment", r.File, "reason", r.Reason)
 	}
 }

@@ -19,21 +19,22 @@ func statusCommand() *command {
 	return &command{
 		name:  "status",
 		usage: "show role, position and condition of a node",
-		text: `Shows what zodbrepl check finds, each problem with the next step. Below are
-the role, the last transaction, the condition, and the entries of the
-repository that are not applied yet. Of several databases it shows a line
-each, and one for each copy; --storage shows everything of one. It takes no
-lock and changes nothing.
+		text: `Shows the problems that zodbrepl check finds, each with its next step. Then
+it shows the role, the last transaction, the condition, and the entries of
+the repository that are not applied yet. For several databases it shows one
+line each, and one for each copy; --storage shows the details of one. It
+takes no lock and changes nothing.
 
-On a master it shows how much of Data.fs its repository has, and each target,
-and the standbys that follow them. Without --data it shows what a repository
-has, on any host that can read it.
+On a master it shows how much of Data.fs is in the repository, in each
+target, and on the standbys that follow them. Without --data it shows the
+status of a repository, on any host that can read it.
 
 With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.
 
 A terminal gets colours, unless the environment variable NO_COLOR is set.`,
 		example: "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
+		usual:   "data repository from watch json storage",
 		options: func() options { return &statusOptions{} },
 		run:     statusAll,
 	}
@@ -48,9 +49,9 @@ type statusOptions struct {
 func (o *statusOptions) flags() []cli.Flag {
 	return o.withPlace(append(o.nodeFlags(),
 		boolFlag(&o.offline, "offline",
-			"read only the files of this host: it ends at once, also if the repository cannot be reached"),
-		boolFlag(&o.watch, "watch", "show it again and again, until Ctrl-C"),
-		timeFlag(&o.interval, "interval", 2*time.Second, "with --watch: read it again after `TIME`"),
+			"read only the files of this host, so that an unreachable repository causes no delay"),
+		boolFlag(&o.watch, "watch", "refresh the status until Ctrl-C"),
+		timeFlag(&o.interval, "interval", 2*time.Second, "with --watch: refresh every `TIME`"),
 		o.jsonFlag())...)
 }
 
@@ -63,7 +64,7 @@ func (o *statusOptions) validate() error {
 		return fault.New(fault.Usage, "status: --offline reads no repository, --from reads %s", o.from).
 			Remedy("give one of the two")
 	case o.interval <= 0:
-		return fault.New(fault.Usage, "status: --interval %s is not more than 0", o.interval)
+		return fault.New(fault.Usage, "status: --interval %s must be greater than 0", o.interval)
 	}
 	return nil
 }
@@ -119,7 +120,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 		if rows == nil {
 			return err
 		}
-		head := row{time.Now().Format("15:04:05"), fmt.Sprintf("every %s; Ctrl-C ends", o.interval), ""}
+		head := row{time.Now().Format("15:04:05"), fmt.Sprintf("every %s; Ctrl-C exits", o.interval), ""}
 		if t.replace(append([]row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {
 			return nil
 		}

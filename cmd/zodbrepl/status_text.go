@@ -31,9 +31,7 @@ func findingRows(all []checked) (rows []row) {
 					text = r.label + ": " + text
 				}
 				rows = append(rows, row{level.String(), text, levelColours[level]})
-				if f.Next != "" {
-					rows = append(rows, row{label: "next", text: f.Next})
-				}
+				rows = append(rows, nextRows(f.Next)...)
 			}
 		}
 	}
@@ -41,6 +39,14 @@ func findingRows(all []checked) (rows []row) {
 		rows = []row{{monitor.OK.String(), "there is nothing to do", levelColours[monitor.OK]}}
 	}
 	return append(rows, row{})
+}
+
+// nextRows are a row for each alternative of a next step.
+func nextRows(next string) (rows []row) {
+	for _, line := range nextLines(next) {
+		rows = append(rows, row{label: "next", text: line})
+	}
+	return rows
 }
 
 // lineRows are a line for a database, and one for each copy.
@@ -122,12 +128,12 @@ func copyText(c monitor.Copy, since string) string {
 	case c.Problem != "":
 		text = c.Problem
 	case c.Missing > 0:
-		text = fmt.Sprintf("lacks %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
+		text = fmt.Sprintf("is missing %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
 	case !c.Since.IsZero():
-		text = "lacks the newest full, " + since
+		text = "is missing the newest full backup, " + since
 	}
 	if c.BlobsOut {
-		text += "; the last backup has left out the blobs"
+		text += "; the last backup did not include the blobs"
 	}
 	return text
 }
@@ -256,7 +262,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("drill", "%s, of %s: recovered in %s", moment(d.Started, now), d.Repository,
 			secondsText(d.Moments[0].Seconds))
 	} else if d != nil {
-		add("drill", "%s, of %s: it has failed", moment(d.Started, now), d.Repository)
+		add("drill", "%s, of %s: failed", moment(d.Started, now), d.Repository)
 	}
 	for _, o := range s.Others {
 		text := fmt.Sprintf("%s: host %s, epoch %d", o.Relation, o.Host, o.Epoch)
@@ -297,12 +303,12 @@ func clientsText(c node.Clients) string {
 func blobsText(b node.Blobs) string {
 	switch {
 	case b.Whole && b.Lacking > 0:
-		return fmt.Sprintf("%s got those of all that is applied, but for %d that the repository never had: see "+
-			"zodbrepl verify", b.Directory, b.Lacking)
+		return fmt.Sprintf("%s has the blobs of all applied transactions, except %d that the repository never had: "+
+			"see zodbrepl verify", b.Directory, b.Lacking)
 	case b.Whole:
-		return b.Directory + " got those of all that is applied"
+		return b.Directory + " has the blobs of all applied transactions"
 	}
-	return b.Directory + " gets those of all that is applied"
+	return b.Directory + ": copying blobs for transactions already applied"
 }
 
 // conditionRows are the condition of a node, with what was not told as a problem.
@@ -318,10 +324,7 @@ func conditionRows(c node.Condition, v monitor.Verdict, now time.Time) []row {
 	if c.Message != "" {
 		rows = append(rows, row{text: c.Message})
 	}
-	if c.Next != "" {
-		rows = append(rows, row{label: "next", text: c.Next})
-	}
-	return rows
+	return append(rows, nextRows(c.Next)...)
 }
 
 func promotionRows(p *node.PromotionReport, now time.Time) []row {

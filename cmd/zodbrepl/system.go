@@ -20,7 +20,7 @@ func worksOn(system, command string, uid int) error {
 			Remedy("run it on a host with Linux; these commands work here: %s", anywhere)
 	case uid == 0: // internal/durable checks links with system calls of Linux
 		return fault.New(fault.Usage, "root can use zodbrepl only on Linux").Keeping("nothing was done").
-			Remedy("run it as yourself, without sudo")
+			Remedy("run zodbrepl as an ordinary user, without sudo")
 	}
 	return nil
 }

@@ -23,14 +23,16 @@ func verifyCommand() *command {
 		text: `Decompresses every increment of every chain and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
 every blob that the repository lists. It changes no backup, and works on any
-copy of a repository. If it finds damage where this host backs up, or with
---max-time, check is CRITICAL until a later verify finds none.
+copy of a repository. If it finds damage in the repository that this host
+backs up into, or with --max-time, check is CRITICAL until a later verify
+finds none.
 
-With --max-time 30m, a run each night reads a large repository in turns. It
-always begins with what was not read for the longest time. The repository
-must be a directory of this host, which remembers that in hints/.`,
+With --max-time 30m, nightly runs verify a large repository part by part.
+Each run starts with the data that was verified longest ago. The repository
+must be a local directory; the progress is recorded in its hints/.`,
 		example: "zodbrepl verify -r /var/backups/zodb",
 		codes:   []int{4, 5, 6},
+		usual:   "repository quick max-time verbose storage",
 		options: func() options { return &verifyOptions{} },
 		run:     each(runVerify),
 	}
@@ -46,11 +48,11 @@ func (o *verifyOptions) flags() []cli.Flag {
 	return o.withPlace(
 		o.repositoryFlag(),
 		boolFlag(&o.quick, "quick",
-			"check stored sizes and SHA-256, and of blobs the sizes; decompress only what has no hash"),
+			"check only stored sizes and SHA-256, and the sizes of blobs; decompress only increments without a hash"),
 		textFlag(&o.blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest chain, "+
 			"and read them; with --quick, compare their sizes"),
 		timeFlag(&o.maxTime, "max-time", 0,
-			"begin nothing more after `TIME`; the next run with this option continues there"),
+			"start no new work after `TIME`; the next run with this option continues from there"),
 		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
 }
@@ -66,7 +68,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	defer source.Close()
 	local, limit := backend.Dir(transport.LocalDir(o.repository)), o.maxTime
 	if limit < 0 || limit > 0 && local == "" {
-		return fault.New(fault.Usage, "verify: --max-time needs a time, and a directory of this host")
+		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
 	}
 	tell, done := out.progress("verify")
 	res, err := verify.Repository(ctx, source,
@@ -103,7 +105,7 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 		fmt.Fprintf(w, "not published: %s (a run died or is still writing; it is ignored)\n", p)
 	}
 	if stale := len(r.Stale); verbose && stale > 0 {
-		fmt.Fprintf(w, "stale: %d increments from %s on, which are no part of the history since a promotion: see "+
+		fmt.Fprintf(w, "stale: %d increments from %s on, which are not part of the history since a promotion: see "+
 			"zodbrepl log\n", stale, r.Stale[0])
 	}
 	if verbose && r.OK {

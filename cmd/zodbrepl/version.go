@@ -21,6 +21,7 @@ func versionCommand() *command {
 		usage:   "print the version and the commit, as --version does",
 		text:    "Prints the version of the program, its commit, and the version of Go.",
 		example: "zodbrepl version",
+		usual:   "json",
 		options: func() options { return &versionOptions{} },
 		run:     each(runVersion),
 	}

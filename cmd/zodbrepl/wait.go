@@ -19,13 +19,15 @@ func waitCommand() *command {
 	return &command{
 		name:  "wait",
 		usage: "wait until standbys have a transaction",
-		text: `Ends with 0 as soon as the standbys have the transaction durably. Each writes
-its status into the repository, at most once a second. So a script knows that
-a deployment is safe. Without backup --live this takes until the next backup
-is shipped and applied. A standby that has the transactions of another master
-does not count, however new they are.`,
+		text: `Exits with code 0 as soon as the standbys have stored the transaction
+durably. Each standby writes its status into the repository, at most once a
+second. A script can use this to confirm that a deployment is replicated.
+Without backup --live this takes until the next backup is shipped and
+applied. A standby that has the transactions of another master does not
+count, however new they are.`,
 		example: "zodbrepl wait --from /mnt/zodb --data /srv/zeo/Data.fs --standbys 2",
 		codes:   []int{6},
+		usual:   "from data tid standbys timeout",
 		options: func() options { return &waitOptions{} },
 		run:     each(runWait),
 	}
@@ -42,8 +44,8 @@ func (o *waitOptions) flags() []cli.Flag {
 	return o.withPlace(
 		needed{textFlag(&o.from, "from", "", "the `REPOSITORY` that the standbys follow")},
 		textFlag(&o.tid, "tid", "", "the `TID` to wait for, as 16 hexadecimal digits"),
-		textFlag(&o.data, "data f", "", "in place of a tid: wait for the last transaction that `DATA.FS` has now"),
-		intFlag(&o.standbys, "standbys", 1, "how many standbys must have it"),
+		textFlag(&o.data, "data f", "", "instead of --tid: wait for the last transaction that `DATA.FS` has now"),
+		intFlag(&o.standbys, "standbys", 1, "wait for `N` standbys"),
 		timeFlag(&o.timeout, "timeout", time.Minute, "fail after `TIME`"),
 		o.jsonFlag(),
 	)

@@ -22,41 +22,42 @@ func watchCommand() *command {
 		name:  "watch",
 		usage: "keep a standby's Data.fs current (daemon)",
 		text: `Verifies each increment completely, then appends it to the standby's Data.fs.
-A new full is built beside Data.fs and then replaces it. watch holds ZODB's
-lock, so that no ZEO server opens Data.fs for writing. A read-only
-FileStorage may open it.
+A new full backup is restored beside Data.fs and then replaces it. watch
+holds ZODB's lock, so that no ZEO server opens Data.fs for writing. A
+read-only FileStorage may open it.
 
-When this node is promoted, a running watch ends with 0. It refuses to start,
-and a running one ends, if
+When this node is promoted, a running watch exits with code 0. It refuses to
+start, and a running one exits, if
  - this node was promoted before,
  - another process holds the lock,
  - this host has the master's address, or
  - Data.fs and the repository have different histories.
-A gap or a damaged increment does not end it: zodbrepl status names the
-condition. On SIGTERM, watch writes Data.fs.index and ends.
+A gap or a damaged increment does not stop it: zodbrepl status shows the
+condition. On SIGTERM, watch writes Data.fs.index and exits.
 
-With --blobs, the blobs of an increment are in DIR, durable, before the
-transactions that name them are in Data.fs. The first run brings those of all
-that was applied before. DIR has ZODB's layout bushy, or the one that it has
-already.
+With --blobs, the blobs of an increment are durable in DIR before the
+transactions that refer to them are in Data.fs. The first run also copies the
+blobs of the transactions already applied. DIR keeps its layout; a new one
+gets ZODB's bushy layout.
 
-With --accept-handover, watch becomes the master when the master runs
-zodbrepl handover: it applies the last increment, records the role, releases
-the lock, runs COMMAND, checks that a server has opened Data.fs, and ends
-with 0. In a systemd service, COMMAND must start the server as a service of
-its own (systemctl start zeo): the processes of watch's service end with it.
+With --accept-handover, this node becomes the master when the master runs
+zodbrepl handover: watch applies the last increment, records the role,
+releases the lock, runs the --exec command, checks that a server has opened
+Data.fs, and exits with code 0. Then start the backups on this host. In a
+systemd service, the command must start the server as a service of its own
+(systemctl start zeo): systemd stops all processes of watch's service.
 
-With --http, watch answers GET /, a page for people, /healthz, /role and
-/metrics. /healthz returns 200 if the standby had everything in the
-repository at most --max-lag ago; else it returns 503 and the reason. /role
-returns the role; /role?is=standby returns 200 or 503. /metrics is for
-Prometheus. When watch has ended, for instance after a promotion, nothing
-answers.
+With --http, watch serves the status page (/), /healthz, /role and /metrics.
+/healthz returns 200 if the standby had everything in the repository at most
+--max-lag ago; else it returns 503 and the reason. /role returns the role;
+/role?is=standby returns 200 or 503. /metrics is for Prometheus. When watch
+has exited, for instance after a promotion, the port is closed.
 
 As a systemd service of Type=notify, watch notifies systemd when it follows
 the repository, of its status, and, for the watchdog, of its progress.`,
 		example: "zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n   --refuse-if-address 10.0.0.5",
 		codes:   []int{3, 4, 5, 6},
+		usual:   "from data blobs once storage",
 		options: func() options { return &watchOptions{} },
 		run:     eachWithResult(runWatch),
 	}
@@ -77,25 +78,26 @@ func (o *watchOptions) flags() []cli.Flag {
 		needed{textFlag(&o.from, "from", "",
 			"the `REPOSITORY` to follow: a directory, or "+transport.RemoteForms()+" to pull from another host")},
 		o.dataFlag("the standby's `DATA.FS`; it is created if it does not exist"),
-		boolFlag(&o.once, "once", "apply everything that has arrived, then end"),
+		boolFlag(&o.once, "once", "apply everything that has arrived, then exit"),
 		timeFlag(&o.interval, "interval", standby.DefaultInterval, "the `TIME` between two polls of the repository"),
 		listFlag(&o.refuseIfAddress, "refuse-if-address", "refuse while this host has the master's `ADDRESS`, an IP "+
 			"address or a name, which is resolved at each poll"),
 		boolFlag(&o.acceptHandover, "accept-handover", "become the master when the master hands over to this standby"),
 		textFlag(&o.exec, "exec", "", "with --accept-handover: the shell `COMMAND` that starts the ZEO server"),
-		textFlag(&o.blobs, "blobs", "", "the standby's blob directory `DIR`, which gets the blobs of each increment "+
-			"first; by default the one of the run before"),
-		boolFlag(&o.noBlobs, "no-blobs", "bring no blobs: other means do"),
+		textFlag(&o.blobs, "blobs", "", "the standby's blob directory `DIR`, to which the blobs of each increment "+
+			"are copied first; by default that of the previous run"),
+		boolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
 		timeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
-			"remove a blob `TIME` after a pack of the master has"),
+			"keep a blob for `TIME` after a pack on the master has removed it"),
 		o.jsonFlag(), o.verboseFlag(),
 	), o.httpFlags("",
-		"answer with a page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback interface only",
+		"serve the status page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback interface "+
+			"only",
 	), []cli.Flag{
 		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
-			"the standby is unhealthy if it last had everything longer than this `TIME` ago"),
-		timeFlag(&o.maxQuiet, "max-quiet", 0, "the standby is unhealthy if nothing was applied for longer than this "+
-			"`TIME`, for a database that is never quiet so long; by default there is no limit"),
+			"report unhealthy if the standby was last up to date more than `TIME` ago"),
+		timeFlag(&o.maxQuiet, "max-quiet", 0, "report unhealthy if nothing was applied for longer than `TIME`, for "+
+			"a database that is never idle that long; by default there is no limit"),
 	}, o.zeoFlags())
 }
 
@@ -140,19 +142,26 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	var result any
 	if res.TookOver {
 		result = res
+		log.Info("the new master needs backups", "data", w.Data, "next", o.startBackups())
 		_ = hooks.Follow(ctx, hook.Spec{Name: "after-promote", Operation: "promote", Command: o.afterPromote,
 			Result: res.State, Err: err})
 	}
 	if err != nil || !o.once && !o.json {
 		return result, err
 	}
-	return res, out.quietly(res, func(w io.Writer) { printWatch(w, res) })
+	if !res.TookOver {
+		return res, out.quietly(res, func(w io.Writer) { printWatch(w, res) })
+	}
+	return res, out.report(res, func(w io.Writer) { // also under cron: somebody has to act
+		printWatch(w, res)
+		printNext(w, "", o.startBackups())
+	})
 }
 
 // replayOptions checks the options of the replay itself.
 func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 	if o.interval <= 0 {
-		return w, fault.New(fault.Usage, "watch: --interval %s is not more than 0", o.interval)
+		return w, fault.New(fault.Usage, "watch: --interval %s must be greater than 0", o.interval)
 	}
 	if o.blobs != "" && o.noBlobs {
 		return w, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")

@@ -18,15 +18,16 @@ func (o *watchOptions) health(ctx context.Context, log *slog.Logger) (*monitor.H
 		Past: pastReader(ctx, &o.common, nil, log)}
 	switch {
 	case h.MaxLag <= 0, h.MaxAge < 0:
-		return nil, fault.New(fault.Usage, "watch: --max-lag and --max-quiet are lengths of time")
+		return nil, fault.New(fault.Usage,
+			"watch: --max-lag must be greater than 0, and --max-quiet must not be negative")
 	case o.http == "":
 		return h, nil
 	case o.once:
-		return nil, fault.New(fault.Usage, "watch: --http and --once exclude each other: with --once nothing "+
-			"answers for long")
+		return nil, fault.New(fault.Usage,
+			"watch: --http and --once exclude each other: with --once, watch does not keep running")
 	case h.MaxLag <= o.interval:
-		return nil, fault.New(fault.Usage, "watch: --max-lag %s is not longer than --interval %s: it would be "+
-			"unhealthy between two polls", h.MaxLag, o.interval)
+		return nil, fault.New(fault.Usage, "watch: --max-lag %s is not longer than --interval %s: the standby would "+
+			"be unhealthy between two polls", h.MaxLag, o.interval)
 	}
 	return h, nil
 }
@@ -41,8 +42,8 @@ func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Rea
 		return nil, err
 	}
 	if o.once {
-		return nil, fault.New(fault.Usage, "watch: --zeo and --once exclude each other: with --once nothing "+
-			"answers for long")
+		return nil, fault.New(fault.Usage,
+			"watch: --zeo and --once exclude each other: with --once, watch does not keep running")
 	}
 	if listen.Network == "tcp" && o.http != "" {
 		if http, err := tcpAddress(o.command, "http", o.http); err != nil || overlap(http, listen.Address) {

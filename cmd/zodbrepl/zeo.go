@@ -25,7 +25,7 @@ func (o *zeoOptions) zeoFlags() []cli.Flag {
 		textFlag(&o.zeoCert, "zeo-cert", "", "serve ZEO clients with TLS and the certificate in `FILE` (PEM)"),
 		textFlag(&o.zeoKey, "zeo-key", "", "the `FILE` with the key of the certificate"),
 		textFlag(&o.zeoClients, "zeo-clients", "",
-			"the `FILE` with the certificates of the clients, or of who has signed them"),
+			"the `FILE` with the certificates of the clients, or of their certificate authority"),
 	}
 }
 
@@ -33,8 +33,8 @@ func (o *zeoOptions) zeoFlags() []cli.Flag {
 func (o *zeoOptions) listenOptions(command string, log *slog.Logger) (l zeo.ListenOptions, err error) {
 	l = zeo.ListenOptions{Network: "unix", Address: o.zeo}
 	if fi, err := os.Lstat(o.zeo); err == nil && fi.Mode().Type() != os.ModeSocket {
-		return l, fault.New(fault.Usage, "%s: --zeo %s is a file, and no socket", command, o.zeo).
-			Keeping("it is unchanged").Remedy("give HOST:PORT, or a path that no file has")
+		return l, fault.New(fault.Usage, "%s: --zeo %s exists and is not a socket", command, o.zeo).
+			Keeping("the file is unchanged").Remedy("give HOST:PORT, or a path that does not exist yet")
 	}
 	if !strings.Contains(o.zeo, "/") {
 		l.Network = "tcp"
@@ -47,8 +47,9 @@ func (o *zeoOptions) listenOptions(command string, log *slog.Logger) (l zeo.List
 		return l, nil
 	}
 	if cert == "" || key == "" || clients == "" {
-		return l, fault.New(fault.Usage, "%s: --zeo-cert, --zeo-key and --zeo-clients go together", command).
-			Remedy("give all three: ZEO knows its clients by their certificates")
+		return l, fault.New(fault.Usage,
+			"%s: --zeo-cert, --zeo-key and --zeo-clients must be given together", command).
+			Remedy("give all three: ZEO identifies its clients by their certificates")
 	}
 	if l.TLS, err = web.TLS(cert, key, log); err != nil {
 		return l, fault.New(fault.Usage, "--zeo-cert %s, --zeo-key %s", cert, key).Because(err)

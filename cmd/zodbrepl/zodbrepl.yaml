@@ -1,37 +1,37 @@
-# /etc/zodbrepl/zodbrepl.yaml: the databases that zodbrepl looks after. It may be the same on all hosts: which one is the
-# master is not written here, but beside each Data.fs.
+# /etc/zodbrepl/zodbrepl.yaml: the databases that zodbrepl manages. The file may be the same on all hosts: the role of a
+# host is not recorded here, but beside each Data.fs.
 #
-# A setting is the option of the same name, for every command that has it. What the command line or the environment
-# (ZODBREPL_CODEC and so on) says comes first. zodbrepl config check tells what is wrong here.
+# A setting is the option of the same name, for every command that has it. The command line and the environment
+# (ZODBREPL_CODEC and so on) take precedence. zodbrepl config check reports errors in this file.
 
-# Settings for all databases; each may have its own.
+# Settings for all databases; each database may override them.
 
 # How increments are compressed: gzip, zstd (smaller and faster, but repozo cannot read it) or none.
 codec: gzip
 # level: 6
 # jobs: 2
-# How many databases a command works on at the same time. This setting is for all of them.
+# How many databases a command works on at the same time. A database cannot override this setting.
 # parallel: 2
 # The priority of backups: low, idle or none.
 nice: low
 
-# When backup --live makes an increment: after this time, or when so much was committed.
+# When backup --live writes an increment: after this time, or when this much data was committed.
 increment:
   every: 5m
   size: 16M
-# How long it may leave commits to the memory of a repository's host: 0 makes each durable before the next is sent.
+# How often it syncs commits to the disk of each repository; 0 syncs each commit before the next is sent.
 # durable-every: 1s
 
-# When a backup begins a new chain by itself, so that prune can remove the old ones. The options --full-every and so on.
+# When backup starts a new chain with a full backup, so that prune can remove the old ones (--full-every and so on).
 full:
   every: 30d
-  # above: 100 # percent of the size of the last full that its deltas take
+  # above: 100 # the size of the deltas, in percent of the last full backup
   at: 02:00-05:00
 
-# Addresses that only the master has: a host without them makes no backup, and one with them is no standby.
+# Addresses that only the master has: backup refuses to run on a host without them, and watch on a host with them.
 # master-address: [10.0.0.5]
 
-# What prune keeps. The options --keep-last, --keep-within and so on in one place.
+# The retention policy of prune (--keep-last, --keep-within and so on).
 keep:
   within: 14d
   monthly: 12
@@ -41,12 +41,12 @@ keep:
   # weekly: 8
   # yearly: 5
 # cut-chains: true
-# backup runs prune by itself, once a day. Without this, let cron or a timer do so.
+# backup runs prune by itself, once a day. Without this, run prune from cron or a timer.
 # prune: true
-# backup and ship also run it on the targets. A target may have its own words, see below.
+# backup and ship also prune the targets. A target may have its own retention policy, see below.
 # prune-targets: true
-# What is no part of the history is renamed to *.quarantine, and what a target had before it was begun anew to
-# quarantine-TIME. prune removes it after this time; by default never.
+# Files that are not part of the history are renamed to *.quarantine, and ship --anew moves the old contents of a
+# target to quarantine-TIME. prune removes them after this time; by default never.
 # quarantine-age: 90d
 
 # How other hosts are reached.
@@ -54,29 +54,29 @@ keep:
 # ssh-command: ssh -F /etc/zodbrepl/ssh_config
 # accept-new-host-key: true
 
-# When check is CRITICAL: a repository lacks a transaction of that age, or a disk has less room. max-lag is that of a
-# standby.
+# When check is CRITICAL: a transaction of this age is missing from a repository, or a disk has less free space. The
+# limit for a standby is max-lag.
 # max-age: 15m
 # min-free: 1G
-# WARNING when a disk is full within that time, at the rate of the last days.
+# WARNING when a disk will be full within this time, at the growth rate of the last days.
 # min-free-for: 7d
-# CRITICAL, too, when no drill has succeeded for that long, or the repository was not verified.
+# CRITICAL, too, when no drill has succeeded within this time, or the repository was not verified within it.
 # max-drill-age: 30d
 # max-verify-age: 30d
 
-# Where drill recovers the databases on trial.
+# The directory for the trial recoveries of drill.
 # scratch: /var/tmp
-# The Python of the site, with which drill also opens them.
+# The Python of the site, with which drill also opens the databases.
 # python: /srv/zeo/bin/python
 
-# How and from which level on commands log: text or json; debug, info, warn or error.
+# The log format (text or json) and the lowest level to log (debug, info, warn or error).
 # log-format: json
 # log-level: info
 
-# Where zodbrepl serve answers, by default on 127.0.0.1 only, and how often it reads the status.
+# Where zodbrepl serve listens, by default on 127.0.0.1 only, and how often it reads the status.
 # serve-http: 0.0.0.0:8230
 # refresh: 30s
-# For serve and for http: TLS, users (htpasswd -B), and names by which clients call this host.
+# For serve and for http: TLS, users (htpasswd -B), and further host names that clients use.
 # tls-cert: /etc/zodbrepl/cert.pem
 # tls-key: /etc/zodbrepl/key.pem
 # http-users: /etc/zodbrepl/htpasswd
@@ -89,10 +89,10 @@ keep:
 # zeo-key: /etc/zodbrepl/zeo.key
 # zeo-clients: /etc/zodbrepl/zeo-clients.pem
 
-# What a standby does.
+# Settings of a standby.
 # interval: 1s
 # blob-grace: 24h
-# Where it answers; a live backup does so, too, and is unhealthy when commits do not arrive for that time.
+# Where watch or a live backup serves its status, and the lag at which it reports unhealthy.
 # http: 127.0.0.1:8001
 # max-lag: 5m
 # accept-handover: true
@@ -100,7 +100,7 @@ keep:
 # exec: systemctl start zeo
 # drain-limit: 2m
 
-# Commands of your own around those of zodbrepl. If a command before something fails, that is not done.
+# Hooks: your own shell commands before and after an operation. If a before hook fails, the operation does not run.
 # before-backup: mountpoint -q /mnt/zodb
 # after-backup: curl -fsS --retry 3 https://monitoring.example.com/backup/$ZODBREPL_STORAGE/$ZODBREPL_EXIT_CODE
 # before-ship: mountpoint -q /mnt/zodb
@@ -113,13 +113,13 @@ keep:
 # after-rejoin: systemctl start zodbrepl-watch@main
 # before-recover: systemctl stop zeo
 # after-recover: logger -t zodbrepl recovered
-# Before a standby applies increments, and when it has.
+# Before and after a standby applies increments.
 # before-replay: mountpoint -q /srv/zeo
 # after-replay: logger -t zodbrepl "applied $ZODBREPL_RESULT_LAST_TID"
 # on-failure: printf '%s\n' "$ZODBREPL_ERROR" | mail -s "zodbrepl $ZODBREPL_OPERATION failed" root
 # hook-timeout: 1m
 
-# Who is notified of a trouble, once, and when it is over: a URL that gets JSON, as chat servers take it, and a command.
+# Notifications when a problem begins and when it is resolved: a webhook that receives JSON, and a command.
 # This file then has secrets: only the users that run zodbrepl may read it.
 # webhook: https://hooks.slack.com/services/T000/B000/XXXX
 # notify: printf '%s\n' "$ZODBREPL_RESULT_TEXT" | mail -s "$ZODBREPL_RESULT_SUMMARY" root
@@ -127,7 +127,7 @@ keep:
 storages:
   main:
     data: /srv/zeo/Data.fs
-    # The blob directory, or no-blobs if other means keep the blobs.
+    # The blob directory, or no-blobs if another tool backs up the blobs.
     blobs: /srv/zeo/blobs
     # blob-link: true
     # no-blobs: true
@@ -135,8 +135,8 @@ storages:
     repository: /var/backups/zodb
     targets:
       - /mnt/zodb
-      # A URL may have a rate of its own, and the time for which a broken connection is tried again. With keep-daily=30
-      # and so on it has its own words for prune; keep-last=-1 keeps everything.
+      # A URL may have its own rate limit, and the time for which a broken connection is retried. With keep-daily=30
+      # and so on it has its own retention policy; keep-last=-1 keeps everything.
       # - sftp://zodbship@bms2/increments?limit-rate=500K&patience=10m
     # Dead man's switches, such as the checks of healthchecks.io: they report that a command does not run any more.
     # ping-backup: https://hc-ping.com/11111111-2222-3333-4444-555555555551

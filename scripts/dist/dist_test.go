@@ -47,13 +47,26 @@ func TestTheManualNamesEveryOption(t *testing.T) {
 	require.Greater(t, seen, 100)
 }
 
+func TestTheManualHasTheGroupsAsSubsections(t *testing.T) {
+	pages := read(t).manual("1.0", time.Unix(0, 0))
+	require.Contains(t, string(pages["zodbrepl.1"]), ".SS \"Back up\"\n.TP\n.BR zodbrepl\\-backup (1)\n")
+	backup := string(pages["zodbrepl-backup.1"])
+	require.Equal(t, 1, strings.Count(backup, ".SH OPTIONS\n"))
+	titles := regexp.MustCompile(`(?m)^  (\w.*):$`).FindAllStringSubmatch(output(t, "backup", "--help"), -1)
+	require.Greater(t, len(titles), 5)
+	for _, m := range titles {
+		require.Contains(t, backup, "\n.SS \""+m[1]+"\"\n.TP\n")
+	}
+}
+
 func TestBashCompletes(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "zodbrepl")
 	require.NoError(t, os.WriteFile(script, read(t).bash(), 0o644))
 	for line, want := range map[string]string{
 		"zodbrepl ba":              "backup",
 		"zodbrepl backup --dee":    "--deep",
-		"zodbrepl backup -r /srv/": "", // a path, which readline completes
+		"zodbrepl backup --para":   "--parallel", // in the last group
+		"zodbrepl backup -r /srv/": "",           // a path, which readline completes
 		"zodbrepl config ex":       "example",
 		"zodbrepl repozo --kill":   "--kill-old-on-full",
 	} {

@@ -14,6 +14,7 @@ type program struct {
 
 type command struct {
 	name, summary, usage string
+	group                string // the heading above it in the list of commands
 	text                 string // the description, which is not indented, and the options
 	options              []option
 	choices              []string // the arguments that are possible, if the usage lists them: check|show|example
@@ -27,7 +28,8 @@ type option struct {
 
 var (
 	optionLine  = regexp.MustCompile(`^   (?:-(\w), |    )--([a-z-]+)(?: (\S+(?: \S+)*))?(?:  +(\S.*))?$`)
-	commandLine = regexp.MustCompile(`(?m)^   ([a-z-]+) +(\S.*)$`)
+	commandLine = regexp.MustCompile(`^   ([a-z-]+) +(\S.*)$`)
+	groupLine   = regexp.MustCompile(`^  ([A-Z].*):$`) // a heading among commands or options
 	choices     = regexp.MustCompile(`[a-z]+(\|[a-z]+)+`)
 )
 
@@ -38,8 +40,16 @@ func readHelp(run func(args ...string) (string, error)) (program, error) {
 		return program{}, err
 	}
 	p := program{summary: summary(text), usage: section(text, "USAGE")}
-	for _, m := range commandLine.FindAllStringSubmatch(section(text, "COMMANDS"), -1) {
-		c := command{name: m[1], summary: m[2]}
+	group := ""
+	for line := range strings.SplitSeq(section(text, "COMMANDS"), "\n") {
+		if m := groupLine.FindStringSubmatch(line); m != nil {
+			group = m[1]
+		}
+		m := commandLine.FindStringSubmatch(line)
+		if m == nil {
+			continue
+		}
+		c := command{name: m[1], summary: m[2], group: group}
 		help, err := run(c.name, "--help")
 		if err != nil {
 			return p, err
@@ -67,7 +77,7 @@ func readHelp(run func(args ...string) (string, error)) (program, error) {
 // section returns the lines below a heading, as they are.
 func section(help, heading string) string {
 	_, rest, _ := strings.Cut("\n"+help, "\n"+heading+":\n")
-	if end := regexp.MustCompile(`(?m)^[A-Z ]+:$`).FindStringIndex(rest); end != nil {
+	if end := regexp.MustCompile(`(?m)^[A-Z][A-Z ]*:$`).FindStringIndex(rest); end != nil {
 		rest = rest[:end[0]]
 	}
 	return strings.TrimRight(rest, "\n ")

@@ -15,8 +15,11 @@ func (p program) manual(version string, made time.Time) map[string][]byte {
 			".SH SYNOPSIS\n.nf\n%s\n.fi\n.SH DESCRIPTION\n%s", strings.ToUpper(roff(title)),
 			made.Format(time.DateOnly), version, roff(title), roff(summary), roff(usage), text)
 	}
-	list := ""
+	list, group := "", ""
 	for _, c := range p.commands {
+		if c.group != group {
+			list, group = list+subsection(c.group), c.group
+		}
 		name := "zodbrepl-" + c.name
 		list += fmt.Sprintf(".TP\n.BR %s (1)\n%s\n", roff(name), roff(c.summary))
 		page("zodbrepl "+c.name, c.summary, c.usage, body(c.text)+".SH SEE ALSO\n.BR zodbrepl (1)\n")
@@ -27,6 +30,8 @@ func (p program) manual(version string, made time.Time) map[string][]byte {
 		"the manual, with its index in docs/README.md, and examples for cron, keepalived and polkit\n")
 	return pages
 }
+
+func subsection(title string) string { return `.SS "` + roff(title) + "\"\n" }
 
 // body returns a help text as a part of a manual page. Its lines are filled, except for those that are indented.
 func body(text string) string {
@@ -46,6 +51,9 @@ func body(text string) string {
 		switch {
 		case line == "":
 			begin(none, "")
+			continue
+		case options && groupLine.MatchString(line):
+			begin(none, subsection(groupLine.FindStringSubmatch(line)[1]))
 			continue
 		case m != nil:
 			if !options {

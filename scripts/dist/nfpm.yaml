@@ -8,10 +8,10 @@ section: database
 maintainer: the zodbrepl authors <zodbrepl@localhost>
 license: MIT
 description: |
-  a promotable copy of a ZODB Data.fs, and every moment of its past
+  backup and replication for ZODB
   zodbrepl makes incremental backups of a live ZODB database and its blobs,
-  keeps a standby on another host current, promotes it, and recovers any
-  moment. ZODB's repozo reads its backups.
+  keeps a standby on another host current, promotes it, and recovers to any
+  transaction. ZODB's repozo reads its backups.
 
 rpm: {buildhost: localhost, group: Applications/Databases}
 scripts:
@@ -40,6 +40,7 @@ contents:
   - {src: LICENSE, dst: /usr/share/doc/zodbrepl/copyright, file_info: *file}
   - {src: "*.md", dst: /usr/share/doc/zodbrepl/, file_info: *file}
   - {src: docs/*.md, dst: /usr/share/doc/zodbrepl/docs/, file_info: *file}
+  - {src: docs/status.png, dst: /usr/share/doc/zodbrepl/docs/status.png, file_info: *file}
   # Nothing is enabled by the installation, so what acts by its mere presence is an example.
   - {src: scripts/cron/zodbrepl, dst: /usr/share/doc/zodbrepl/examples/cron/zodbrepl, file_info: *file}
   - {src: scripts/systemd/zodbrepl.rules, dst: /usr/share/doc/zodbrepl/examples/polkit/zodbrepl.rules, file_info: *file}

@@ -60,7 +60,7 @@ func writeWheel(binary, arch, version string, made time.Time, pages map[string][
 	}
 	files := map[string][]byte{
 		info + "METADATA": []byte("Metadata-Version: 2.1\nName: zodbrepl\nVersion: " + version + "\nSummary: " +
-			"a promotable copy of a ZODB Data.fs, and every moment of its past\nLicense: MIT\n" +
+			"backup and replication for ZODB\nLicense: MIT\n" +
 			"Description-Content-Type: text/markdown\n\n" + string(readme)),
 		info + "WHEEL":   []byte("Wheel-Version: 1.0\nGenerator: zodbrepl\nRoot-Is-Purelib: false\n" + tags),
 		info + "LICENSE": license,

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/urfave/cli/v2"
+)
+
+// group is a part of a list in the help: its heading, and the names in it, separated by spaces.
+type group struct{ title, names string }
+
+// commandGroups are the commands by task.
+var commandGroups = []group{
+	{"Back up", "backup ship prune"},
+	{"Recover and verify", "recover list log verify drill"},
+	{"Standby and failover", "watch wait promote handover rejoin"},
+	{"Monitor", "status check serve"},
+	{"Work with a Data.fs", "inspect diff check-fs index"},
+	{"Other", "config repozo version"},
+}
+
+// optionGroups are the groups that follow the own options of a command. command:option is the option of that command
+// alone.
+var optionGroups = []group{
+	{"Blobs", "blobs no-blobs skip-missing-blobs blob-link blob-grace recover:deep"},
+	{"Full backups", "full full-every full-above full-at"},
+	{"Live backup", "live increment-every increment-size durable-every backup:max-lag"},
+	{"Monitoring limits", "max-age watch:max-lag status:max-lag check:max-lag serve:max-lag max-quiet max-drill-age " +
+		"max-verify-age min-free min-free-for"},
+	{"HTTP", "http refresh " + forHTTP},
+	{"ZEO clients", "zeo serve:at serve:scratch " + forZEO},
+	{"Resources", "jobs nice limit-rate"},
+	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +
+		"ping hook-timeout"},
+	{"SSH", "accept-new-host-key ssh-command"},
+	{"Output and logging", "json verbose log-format log-level"},
+	{"Configuration", "storage config parallel"},
+}
+
+// has reports whether the group has that option of a command.
+func (g group) has(command string, f cli.Flag) bool {
+	name, _ := namesOf(f)
+	return hasWord(g.names, name) || hasWord(g.names, command+":"+name)
+}
+
+// groupedFlags returns the flags of a command that are in no group, and those of each of optionGroups.
+func (c *command) groupedFlags() (own []cli.Flag, grouped [][]cli.Flag) {
+	grouped = make([][]cli.Flag, len(optionGroups))
+	for _, f := range c.flagsOf(c.options()) {
+		if i := slices.IndexFunc(optionGroups, func(g group) bool { return g.has(c.name, f) }); i >= 0 {
+			grouped[i] = append(grouped[i], f)
+		} else {
+			own = append(own, f)
+		}
+	}
+	return own, grouped
+}

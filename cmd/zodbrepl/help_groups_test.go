@@ -1,0 +1,110 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// withOwnHelp returns all commands but repozo, which has the help of repozo.
+func withOwnHelp() []*command { return append(commands(), checkCommand()) }
+
+// matches returns the first group of each match.
+func matches(pattern, text string) (all []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		all = append(all, m[1])
+	}
+	return all
+}
+
+const optionName = `(?m)^   (?:-\w, |    )--([a-z-]+)`
+
+func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
+	var names []string
+	for _, c := range allCommands() {
+		names = append(names, c.name)
+	}
+	_, help, _ := runHere(t, "--help")
+	_, list, _ := strings.Cut(help, "\nCOMMANDS:")
+	require.ElementsMatch(t, names, matches(`(?m)^   ([a-z-]+)  +\S`, list))
+	require.True(t, strings.HasPrefix(list, "\n  Back up:\n   backup "), list)
+	for _, args := range [][]string{{}, {"-h"}, {"help"}} {
+		_, same, _ := runHere(t, args...)
+		require.Equal(t, help, same, args)
+	}
+}
+
+func TestTheShortHelpFitsAScreen(t *testing.T) {
+	for _, c := range withOwnHelp() {
+		t.Run(c.name, func(t *testing.T) {
+			for name := range strings.FieldsSeq(c.usual) {
+				require.NotNil(t, findFlag(flagsOf(c), name), "there is no --%s", name)
+			}
+			code, stdout, stderr := runHere(t, c.name, "-h")
+			require.Zero(t, code)
+			require.Empty(t, stderr)
+			require.LessOrEqual(t, strings.Count(stdout, "\n"), 24, stdout)
+			for line := range strings.SplitSeq(stdout, "\n") {
+				require.LessOrEqual(t, len([]rune(line)), helpWidth, line)
+			}
+			for _, part := range []string{c.usage, "Usage:\n   zodbrepl " + c.name, "Example:\n   zodbrepl " + c.name,
+				"\nzodbrepl " + c.name + " --help shows"} {
+				require.Contains(t, stdout, part)
+			}
+			shown := matches(optionName, stdout)
+			require.NotEmpty(t, shown)
+			require.Equal(t, strings.Fields(c.usual), shown)
+			for _, f := range flagsOf(c) {
+				if f, ok := f.(needed); ok {
+					require.Contains(t, shown, f.Name, "it is required")
+				}
+			}
+		})
+	}
+}
+
+func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
+	for _, c := range withOwnHelp() {
+		t.Run(c.name, func(t *testing.T) {
+			names := []string{"help"}
+			for _, f := range flagsOf(c) {
+				names = append(names, f.Names()[0])
+				groups := slices.DeleteFunc(slices.Clone(optionGroups), func(g group) bool { return !g.has(c.name, f) })
+				require.LessOrEqual(t, len(groups), 1, f.Names())
+			}
+			_, help, _ := runHere(t, c.name, "--help")
+			require.ElementsMatch(t, names, matches(optionName, help))
+			for _, args := range [][]string{{"help", c.name}, {"h", c.name}, {"--help", c.name}} {
+				_, same, _ := runHere(t, args...)
+				require.Equal(t, help, same, args)
+			}
+		})
+	}
+	_, help, _ := runHere(t, "backup", "--help")
+	require.Contains(t, help, "\nOPTIONS:\n   -f, --data ")
+	require.Contains(t, help, "\n\n  Blobs:\n       --blobs ")
+}
+
+func TestTheGroupsHaveOnlyOptionsThatExist(t *testing.T) {
+	var all []string
+	for _, c := range allCommands() {
+		for _, f := range flagsOf(c) {
+			all = append(all, f.Names()[0], c.name+":"+f.Names()[0])
+		}
+	}
+	for _, g := range optionGroups {
+		require.Subset(t, all, strings.Fields(g.names), g.title)
+	}
+}
+
+// The time to start is most of a backup that finds nothing new.
+func TestACommandThatRunsPreparesNoHelp(t *testing.T) {
+	for _, c := range withOwnHelp() {
+		args := append([]string{"zodbrepl", c.name}, required[c.name]...)
+		require.Equal(t, noHelp, askedHelp(args))
+		require.Empty(t, c.forParser(&commandLine{}, askedHelp(args)).CustomHelpTemplate)
+	}
+}
