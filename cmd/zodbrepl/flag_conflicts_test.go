@@ -12,18 +12,18 @@ import (
 
 func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
 	for line, says := range map[string]string{
-		"serve --data x --zeo :1 --http :2":                    "--http is not possible with --zeo",
-		"serve --data x --zeo :1 --tls-cert c --tls-key k":     "--tls-cert is not possible with --zeo",
-		"serve --data x --zeo :1 --at latest -r r":             "--data is not possible with --at",
-		"serve --data x --zeo :1 -r r":                         "--repository needs --at",
-		"serve --data x --zeo-cert c":                          "--zeo-cert goes with --zeo",
-		"serve --data x --at latest":                           "--at goes with --zeo",
-		"watch --data x --from x --zeo-storage main":           "--zeo-storage goes with --zeo",
-		"watch --data x --from x --http-users u":               "--http-users goes with --http",
-		"watch --data x --from x --exec true":                  "--exec goes with --accept-handover",
+		"serve --data x --zeo :1 --http :2":                    "--http cannot be used with --zeo",
+		"serve --data x --zeo :1 --tls-cert c --tls-key k":     "--tls-cert cannot be used with --zeo",
+		"serve --data x --zeo :1 --at latest -r r":             "--data cannot be used with --at",
+		"serve --data x --zeo :1 -r r":                         "--repository has no effect with --data",
+		"serve --data x --zeo-cert c":                          "--zeo-cert requires --zeo",
+		"serve --data x --at latest":                           "--at requires --zeo",
+		"watch --data x --from x --zeo-storage main":           "--zeo-storage requires --zeo",
+		"watch --data x --from x --http-users u":               "--http-users requires --http",
+		"watch --data x --from x --exec true":                  "--exec requires --accept-handover",
 		"watch --data x --from x --zeo :17 --http 0.0.0.0:17":  "--http and --zeo have the same port",
 		"watch --data x --from x --zeo [::]:17 --http [::]:17": "--http and --zeo have the same port",
-		"backup --data x -r r --tls-key k":                     "--tls-key goes with --http",
+		"backup --data x -r r --tls-key k":                     "--tls-key requires --http",
 	} {
 		code, _, stderr := runHere(t, strings.Fields(line)...)
 		require.Equal(t, 2, code, "%s: %s", line, stderr)

@@ -151,7 +151,7 @@ func TestANotificationThatFailsChangesNothing(t *testing.T) {
 	defer close(free) // so a backup that ends has not waited for the answer
 	refusing := "http://" + testkit.FreeAddress(t) + "/"
 	for name, c := range map[string]struct{ url, says string }{
-		"hangs":     {server.URL + "/hangs/", "it did not end within 300ms"},
+		"hangs":     {server.URL + "/hangs/", "timed out after 300ms"},
 		"redirects": {server.URL + "/redirects/", "the server answers 302 Found"},
 		"fails":     {server.URL + "/fails/", "the server answers 500 Internal Server Error"},
 		"refuses":   {refusing, "connection refused"},
@@ -287,7 +287,7 @@ func TestTheURLOfANotificationIsNotShown(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	for config, want := range map[string]string{
 		"webhook: https://chat.example.com/" + secret: "https://chat.example.com/***",
-		"webhook: chat.example.com/" + secret:         "webhook: it is no URL",
+		"webhook: chat.example.com/" + secret:         "webhook: not a URL",
 		"ping-backup: https://hc-ping.com/" + secret:  "ping-backup of b: ping-backup of a has the same URL",
 	} {
 		content := config + "\nstorages:\n  a: {repository: /r/a}\n  b: {repository: /r/b}\n"
@@ -301,7 +301,7 @@ func TestTheURLOfANotificationIsNotShown(t *testing.T) {
 	}
 	code, stderr := zodbreplHere("verify", "-r", "/r", "--ping", "hc-ping.com/"+secret)
 	require.Equal(t, 2, code)
-	require.Contains(t, stderr, "verify: --ping: it is no URL")
+	require.Contains(t, stderr, "verify: --ping: not a URL")
 	require.NotContains(t, stderr, secret)
 }
 

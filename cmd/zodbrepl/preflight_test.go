@@ -36,18 +36,18 @@ func TestAPreflightTriesTheConnection(t *testing.T) {
 	known := sshtest.KnownLine(other.Addr, other.HostKeys[0].PublicKey()) +
 		sshtest.KnownLine(readOnly.Addr, readOnly.HostKeys[0].PublicKey())
 	require.NoError(t, os.WriteFile(filepath.Join(os.Getenv("HOME"), ".ssh", "known_hosts"), []byte(known), 0o600))
-	sees(1, other.URL(other.Dir), "its server lacks fsync@openssh.com")
+	sees(1, other.URL(other.Dir), "the server does not support fsync@openssh.com")
 
 	if os.Geteuid() == 0 {
 		require.NoError(t, os.Chown(other.Dir, 0, zope))
-		sees(1, other.URL(other.Dir), "has another group than the directory")
+		sees(1, other.URL(other.Dir), "do not get the group of the directory")
 		require.NoError(t, os.Chown(other.Dir, 0, 0))
 	}
 
 	// A standby may follow a repository that its account can only read.
 	p.run(0, "ship", "-r", "repo", "--to", other.Dir)
 	stdout, _ := p.run(0, "check", "--preflight", "-f", "new.fs", "--from", readOnly.URL(other.Dir))
-	require.Contains(t, stdout, "can only be read by this account")
+	require.Contains(t, stdout, "is read-only for this account")
 	require.Contains(t, stdout, "can be followed")
 }
 
@@ -65,7 +65,7 @@ func TestAPreflightLooksAtTheRightsOfAllAccounts(t *testing.T) {
 		{"root tries what zope will do", 0, zope, zope, 0o755, 1, "belongs to 12345"},
 		{"root's", zope, 0, 0, 0o755, 2, "cannot be written"},
 		{"that of an account which ships, without its group", zope, 1, zope, 0o770, 1, "does not allow"},
-		{"that of an account which is not in the group", zope, 1, zope, 0o770 | os.ModeSetgid, 1, "not in its group"},
+		{"that of an account which is not in the group", zope, 1, zope, 0o770 | os.ModeSetgid, 1, "not in the directory's group"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.NoError(t, os.Chown(a.path("one/repo"), c.uid, c.gid))

@@ -62,7 +62,7 @@ func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
 			"2024-03-03"}, "2024-03-02-02-00-00.deltafs"},
 		"another run in the repository": {[]string{"-B", "-r", at("busy"), "-f", good}, "process"},
 		"a wrong command line": {[]string{"-B", "-r", at("empty"), "-f", good, "extra"},
-			"arguments that are no options"},
+			"unexpected arguments"},
 		"a date that is none, before any output": {[]string{"-R", "-r", at("repo"), "-o", at("Data.fs"), "-D",
 			"today"}, "is not of the form"},
 	} {

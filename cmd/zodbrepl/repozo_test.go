@@ -276,7 +276,7 @@ func TestRepozoMakesAFullWhenWhatIsStoredIsDamaged(t *testing.T) {
 				require.NoFileExists(t, repo+"/2024-04-01-00-00-00.fsz")
 				return
 			}
-			require.Contains(t, stderr, "a new full was made")
+			require.Contains(t, stderr, "a new full backup was made")
 			require.FileExists(t, repo+"/2024-04-01-00-00-00.fsz")
 			out := filepath.Join(t.TempDir(), "out")
 			repozoRun(t, 0, "-R", "-r", repo, "-o", out)

@@ -72,7 +72,7 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(body), &all))
 	require.Equal(t, "main", all.Databases[0].Storage)
 	if stillHangs() {
-		require.Equal(t, "its status is being read for the first time", all.Databases[1].Summary)
+		require.Equal(t, "the status is being read for the first time", all.Databases[1].Summary)
 	}
 
 	until(t, "the status of a repository alone", func() bool {
@@ -115,13 +115,13 @@ func TestServeRefusesWhatCannotBeMeant(t *testing.T) {
 		return file
 	}
 	for says, args := range map[string][]string{
-		"the databases differ in serve-http,":     {"--config", differ("serve-http: ':1'")},
-		"the databases differ in refresh,":        {"--config", differ("refresh: 1s")},
-		"--refresh 0s is not more than 0":         {"--data=x", "--refresh=0"},
-		"--min-free":                              {"--data=x", "--min-free=much"},
-		"--tls-cert and --tls-key go together":    {"--data=x", "--tls-cert=x"},
-		"--http-users: open missing: no such":     {"--data=x", "--http-users=missing"},
-		"--tls-cert missing, --tls-key missing: ": {"--data=x", "--tls-cert=missing", "--tls-key=missing"},
+		"the databases differ in serve-http,":             {"--config", differ("serve-http: ':1'")},
+		"the databases differ in refresh,":                {"--config", differ("refresh: 1s")},
+		"--refresh 0s must be greater than 0":             {"--data=x", "--refresh=0"},
+		"--min-free":                                      {"--data=x", "--min-free=much"},
+		"--tls-cert and --tls-key must be given together": {"--data=x", "--tls-cert=x"},
+		"--http-users: open missing: no such":             {"--data=x", "--http-users=missing"},
+		"--tls-cert missing, --tls-key missing: ":         {"--data=x", "--tls-cert=missing", "--tls-key=missing"},
 	} {
 		code, _, stderr := runHere(t, append([]string{"serve"}, args...)...)
 		require.Equal(t, 2, code, stderr)
@@ -136,7 +136,7 @@ func TestAZEOAddressThatIsAFileIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	code, _, stderr := runHere(t, "serve", "--zeo", data, "--data", data)
 	require.Equal(t, 2, code)
-	require.Contains(t, stderr, "is a file, and no socket")
+	require.Contains(t, stderr, "exists and is not a socket")
 	after, err := os.ReadFile(data)
 	require.NoError(t, err)
 	require.Equal(t, before, after)
@@ -154,7 +154,7 @@ func TestMomentsOfSeveralDatabasesAreServedAtOnce(t *testing.T) {
 	scratch := filepath.Join(dir, fmt.Sprintf("zodbrepl-serve-%d", os.Geteuid()))
 	serve := func() *process {
 		p := start(t, "serve", "--config", config, "--zeo", socket, "--at", "latest", "--scratch", dir)
-		until(t, "it serves", func() bool { return strings.Contains(p.stderr.String(), "ZEO clients can read") })
+		until(t, "it serves", func() bool { return strings.Contains(p.stderr.String(), "listening for ZEO clients") })
 		return p
 	}
 	killed := serve()

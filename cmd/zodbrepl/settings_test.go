@@ -58,10 +58,10 @@ func TestTheExampleHasEverySetting(t *testing.T) {
 func TestAWrongValueSaysWhatIsPossible(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	for line, want := range map[string]string{
-		"max-age: 1d":         `max-age: "1d" is not possible: give a time, such as 30s, 5m or 24h`,
-		"prune: yes":          `prune: "yes" is not possible: give true or false`,
-		"full: {above: 100%}": `full-above: "100%" is not possible: give a whole number, without a unit`,
-		"min-free: 1 GB":      `min-free: "1 GB" is not possible: it is not a number of bytes, such as 500K`,
+		"max-age: 1d":         `max-age: "1d" is not valid: give a duration, such as 30s, 5m or 24h`,
+		"prune: yes":          `prune: "yes" is not valid: give true or false`,
+		"full: {above: 100%}": `full-above: "100%" is not valid: give a whole number, without a unit`,
+		"min-free: 1 GB":      `min-free: "1 GB" is not valid: not a number of bytes, such as 500K`,
 		"nice: lowest":        "nice: ",
 		"colour: red":         "there is no setting colour",
 	} {
@@ -72,7 +72,7 @@ func TestAWrongValueSaysWhatIsPossible(t *testing.T) {
 	}
 	var errs bytes.Buffer
 	require.Equal(t, 2, run([]string{"zodbrepl", "backup", "--hook-timeout", "1d"}, &errs, &errs))
-	require.Contains(t, errs.String(), `"1d" for flag -hook-timeout: give a time, such as 30s, 5m or 24h`)
+	require.Contains(t, errs.String(), `"1d" for flag -hook-timeout: give a duration, such as 30s, 5m or 24h`)
 }
 
 func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
@@ -84,18 +84,18 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 		"": "there is no database",
 		"a: {data: DIR/a.fs, repository: DIR/repo}":                              "",
 		"a: {data: DIR/a.fs}":                                                    "a has neither repository nor from",
-		"a: {repository: DIR/repo, prune: true}":                                 "prune of a: it needs keep",
+		"a: {repository: DIR/repo, prune: true}":                                 "prune of a: it needs a retention policy",
 		"a: {repository: DIR/repo, prune: true, keep: {last: 3}}":                "",
-		"a: {repository: DIR/repo, prune-targets: true}":                         "prune-targets of a: it needs keep",
+		"a: {repository: DIR/repo, prune-targets: true}":                         "prune-targets of a: it needs a retention policy",
 		"a: {from: repo}":                                                        "from of a: repo is not a whole",
 		"a: {data: sftp://bms1/a.fs, from: sftp://bms1/repo}":                    "",
 		"a: {from: /r, zeo: ':1'}; b: {from: /q, zeo: ':1'}":                     "zeo of b: zeo of a has the same",
 		"a: {repository: DIR/repo, targets: [DIR/none]}":                         "targets of a: stat DIR/none",
 		"a: {repository: DIR/repo, targets: [DIR/link]}":                         "in the repository itself",
-		"a: {repository: DIR/repo}; b: {repository: DIR/repo/}":                  "is that of a, too",
-		"a: {repository: DIR/repo}; b: {repository: DIR/repo/../repo}":           "is that of a, too",
-		"a: {repository: DIR/repo}; b: {repository: DIR/link}":                   "is that of a, too",
-		"a: {data: DIR/repo/a.fs, from: /r}; b: {data: DIR/link/a.fs, from: /r}": "is that of a, too",
+		"a: {repository: DIR/repo}; b: {repository: DIR/repo/}":                  "is also used by a",
+		"a: {repository: DIR/repo}; b: {repository: DIR/repo/../repo}":           "is also used by a",
+		"a: {repository: DIR/repo}; b: {repository: DIR/link}":                   "is also used by a",
+		"a: {data: DIR/repo/a.fs, from: /r}; b: {data: DIR/link/a.fs, from: /r}": "is also used by a",
 	} {
 		content := "storages: {}\n"
 		if databases != "" {

@@ -128,7 +128,7 @@ func TestAStandbyPullsThroughAnAccountThatMayOnlyRead(t *testing.T) {
 
 	_, stderr := p.run(1, "ship", "-r", "repo", "--to", p.server.URL(served))
 	require.Contains(t, stderr, "cannot be written")
-	require.Contains(t, stderr, "next: give that account the right")
+	require.Contains(t, stderr, "next: give the SSH account permission")
 	require.NoFileExists(t, filepath.Join(served, "zodbrepl.lock"))
 }
 

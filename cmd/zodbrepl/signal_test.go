@@ -292,7 +292,7 @@ func TestAMasterWhoseSuccessorIsLostIsPromotedAgain(t *testing.T) {
 	}
 	require.Contains(t, command(3, "backup", "-f", "Data.fs", "-r", "repo"), "the role is offered")
 	require.Contains(t, command(1, "handover", "--data", "Data.fs", "-r", "repo", "--to", "share", "--cancel"),
-		"lost for good: zodbrepl promote --data ")
+		"permanently lost: zodbrepl promote --data ")
 	require.Contains(t, command(0, "promote", "--data", "Data.fs", "-r", "repo"), "in epoch 2")
 	command(0, "backup", "-f", "Data.fs", "-r", "repo")
 	require.True(t, holds("repo/log/00002-0000000000", `"kind": "promoted"`))

@@ -53,7 +53,7 @@ func TestStatusAtATerminalIsColouredAndAsWideAsThat(t *testing.T) {
 	t.Setenv("NO_COLOR", "1")
 	plain := shownAt(t, 60, 24)
 	require.NotContains(t, plain, "\x1b")
-	require.Contains(t, plain, "\nnext       see whether zodbrepl backup runs, and what it\n           logs\n")
+	require.Contains(t, plain, "\nnext       check that zodbrepl backup runs, and read its log\n           messages\n")
 	t.Setenv("NO_COLOR", "")
 	t.Setenv("TERM", "dumb")
 	free := regexp.MustCompile(`[\d.]+ .iB\s+free`) // others write to that disk, too

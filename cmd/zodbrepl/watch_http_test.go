@@ -83,12 +83,12 @@ func TestWrongHealthFlagsAreRefused(t *testing.T) {
 		args       []string
 	}{
 		{"no port", "is not HOST:PORT", []string{"--http", "localhost"}},
-		{"a port by name", "the port is a number", []string{"--http", ":http"}},
-		{"a port too high", "the port is a number", []string{"--http", ":65536"}},
+		{"a port by name", "the port must be a number", []string{"--http", ":http"}},
+		{"a port too high", "the port must be a number", []string{"--http", ":65536"}},
 		{"a lag shorter than the interval", "unhealthy between two polls",
 			[]string{"--http", ":0", "--interval", "10m"}},
-		{"no lag at all", "lengths of time", []string{"--max-lag", "0"}},
-		{"an age below nothing", "lengths of time", []string{"--max-quiet", "-1s"}},
+		{"no lag at all", "--max-lag must be greater than 0", []string{"--max-lag", "0"}},
+		{"an age below nothing", "--max-quiet must not be negative", []string{"--max-quiet", "-1s"}},
 		{"a watch that ends", "--http and --once exclude each other", []string{"--http", ":0", "--once"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
