@@ -24,7 +24,7 @@ func (o *httpOptions) httpFlags(address, usage string) []cli.Flag {
 	return []cli.Flag{
 		textFlag(&o.http, "http", address, usage),
 		&cli.GenericFlag{Value: (*list)(&o.httpNames), Name: "http-name", Usage: "also accept requests for the host " +
-			"`NAME`; may be repeated. IP addresses, localhost and the name of this host are always accepted"},
+			"`NAME`; may be repeated. The IP addresses and name of this host, and localhost, are accepted"},
 		textFlag(&o.httpUsers, "http-users", "", "require a user and password from `FILE`, made with htpasswd -B; "+
 			"without them, /healthz and /role return only the status code"),
 		textFlag(&o.tlsCert, "tls-cert", "",
