@@ -1,7 +1,7 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,latency,cache,blobs,live,zeo]
+             [--tables commands,growth,history,latency,cache,blobs,live,zeo,start]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes
@@ -11,6 +11,7 @@ cache      how many pages of a server a backup leaves in the page cache
 blobs      the first backup and the recovery of 20,000 blobs, and a backup of 100 new ones
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
+start      runs with nothing to do: against an earlier release, and with many databases
 
 Every number is the median of N runs; the contenders of a row take turns. The data is in the page cache. Written files
 are flushed before the next run begins. Times are of whole processes, from start to end. Memory is the peak resident
@@ -35,13 +36,14 @@ import commands
 import history
 import latency
 import live
+import start
 import zeo
 from measure import Failed, Table, end_children, show
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "live", "zeo")
+TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "live", "zeo", "start")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -170,6 +172,8 @@ def estimate(options, sizes):
         minutes += live.estimate(options.runs) / 60
     if "zeo" in options.tables:
         minutes += zeo.estimate(options.runs) / 60
+    if "start" in options.tables:
+        minutes += 1
     return minutes
 
 
@@ -207,6 +211,9 @@ def measure(tools, options):
     if "live" in options.tables:
         print()
         live.table(tools, options.runs)
+    if "start" in options.tables:
+        print()
+        start.table(tools, options.runs)
     if table.missed:
         print("\n" + "\n".join("missed: " + m for m in table.missed))
     elif "commands" in options.tables:
