@@ -8,8 +8,7 @@
 //   - A delta that stays keeps its full backup and the deltas before it.
 //   - What a standby has not applied stays, unless the options say otherwise.
 //   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run
-//
-// continues.
+//     continues.
 //
 // [Outlook] shows the decision without a change. [Daily] limits the prunes that follow backups to one a day.
 package retention

@@ -1,5 +1,5 @@
 // Package sftp reaches the directory of a repository on another host, behind an OpenSSH or other SFTP server. [Target]
-// is an backend.Place over one connection of package ssh.
+// is a backend.Place over one connection of package ssh.
 //
 // The package promises:
 //
