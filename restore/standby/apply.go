@@ -323,8 +323,7 @@ func (s *follower) zeros(ctx context.Context, r history.Record) (history.Zeros, 
 			return nil, ctx.Err()
 		}
 		return nil, unusable(fault.New(fault.Gap, "%s: cannot read the entry that began epoch %d",
-			s.src, r.Epoch).Because(err).
-			Remedy("ship again from the master"))
+			s.src, r.Epoch).Because(err).Remedy("ship again from the master"))
 	}
 	own := s.state.Led()
 	if i := slices.IndexFunc(own, func(e *history.Entry) bool { return e.Ref() == zeros[0].Ref() }); i > 0 {

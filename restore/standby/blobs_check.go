@@ -70,8 +70,7 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	switch {
 	case c.Lacking > 0:
 		log.Warn("blobs that Data.fs refers to are missing",
-			"data", data, "directory", dir, "blobs", c.Lacking, "file",
-			c.First, "next", c.Next)
+			"data", data, "directory", dir, "blobs", c.Lacking, "file", c.First, "next", c.Next)
 	case err != nil:
 		log.Warn("cannot check whether all blobs that Data.fs refers to exist", "data", data, "directory", dir,
 			"err", err, "next", c.Next)

@@ -187,8 +187,7 @@ func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2
 		return nil, ctx.Err()
 	case err != nil:
 		s.logger.Warn("a saved Data.fs cannot be read: keeping every blob that it may refer to",
-			"data", s.data, "saved",
-			file, "err", err)
+			"data", s.data, "saved", file, "err", err)
 		return list, nil
 	}
 	return blob.Without(list, blob.Without(list, named)), nil // what both have

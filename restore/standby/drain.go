@@ -180,8 +180,8 @@ func (p *promotion) compareOthers() error {
 	if err != nil {
 		if p.MostAdvanced {
 			return fault.New(fault.Refused, "cannot read the positions of the other standbys").Because(err).
-				Keeping("nothing was promoted").Remedy("if no other standby has later transactions, promote without " +
-				"--most-advanced")
+				Keeping("nothing was promoted").
+				Remedy("if no other standby has later transactions, promote without --most-advanced")
 		}
 		s.logger.Info("cannot read the positions of the other standbys", "repository", s.src, "err", err)
 	}
@@ -202,9 +202,9 @@ func (p *promotion) compareOthers() error {
 		more := fault.New(fault.Refused, "%s on %s has transactions up to %s, and this node up to %s", o.Data, o.Host,
 			node.TimeText(o.LastTID), node.TimeText(own)).
 			Keeping("nothing was promoted").
-			Remedy("promote the other node\n" +
-				"if the other node is lost, promote this node without --most-advanced, which gives up the later " +
-				"transactions")
+			Remedy("promote the node on %s instead\n"+
+				"if that node is lost, promote this node without --most-advanced, which gives up the later "+
+				"transactions", history.Printable(o.Host))
 		if p.MostAdvanced {
 			return more
 		}

@@ -46,13 +46,13 @@ func startZEO(ctx context.Context, data, command string) error {
 	}
 	if pid, held, _ := filestorage.LockHolder(data); held && !endsWithUs(pid) {
 		return fault.New(nil, "%s is promoted, and process %d serves it", data, pid).Because(err).
-			Keeping("the promotion stands").Remedy("check why the command failed, and whether clients " +
-			"reach the server")
+			Keeping("the promotion stands").
+			Remedy("check why the command failed, and whether clients reach the server")
 	}
 	return fault.New(nil, "%s is promoted, but no ZEO server runs", data).Because(err).
-		Keeping("the promotion stands").Remedy("if the ZEO server has other databases as well, promote them too: it " +
-		"starts after the last promotion\n" +
-		"otherwise start the ZEO server by hand, and read its log")
+		Keeping("the promotion stands").
+		Remedy("if the ZEO server has other databases as well, promote them too: it starts after the last one\n" +
+			"otherwise start the ZEO server by hand, and read its log")
 }
 
 // lockedAt returns when the lock of the Data.fs was taken last: who takes it writes its pid into the file.
