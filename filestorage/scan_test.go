@@ -157,7 +157,7 @@ func TestDamagedRecordsAreCorruption(t *testing.T) {
 		want  string
 	}{
 		{"a version", patched(b.b, rec+33, 1), "version"},
-		{"another transaction's position", patched(b.b, rec+24, u64(4)...), "names the transaction at 4"},
+		{"another transaction's position", patched(b.b, rec+24, u64(4)...), "refers to the transaction at 4"},
 		{"a previous record later on", patched(b.b, rec+16, u64(uint64(rec))...), "previous record"},
 		{"data beyond the transaction", patched(b.b, rec+34, u64(1<<20)...), "exceeds"},
 		{"data that ends before the next record", patched(b.b, rec+34, u64(5)...), ""},

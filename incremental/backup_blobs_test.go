@@ -149,7 +149,7 @@ func TestAMissingBlobIsAnErrorAndNothingIsPublished(t *testing.T) {
 	require.NoError(t, os.Remove(w.file(id)))
 	_, err := w.try(w.blobs)
 	require.ErrorIs(t, err, fault.Corrupt)
-	for _, part := range []string{w.dir, "lacks 1 blob", id.OID.String(), tid.String(), "jörg",
+	for _, part := range []string{w.dir, "is missing 1 blob", id.OID.String(), tid.String(), "jörg",
 		tid.Time().Format("2006-01-02T15:04:05")} {
 		require.ErrorContains(t, err, part)
 	}
@@ -177,7 +177,8 @@ func TestABlobThatCannotBeReadIsBlamedOnItsDirectory(t *testing.T) {
 		{"a directory", nil, func(t *testing.T, path string) {
 			require.NoError(t, os.Remove(path))
 			require.NoError(t, os.Mkdir(path, 0o755))
-		}, fault.Corrupt, " lacks, or has damaged, 1 blob that Data.fs refers to; the first is the blob of oid " +
+		}, fault.Corrupt, " is missing, or has damaged copies of, 1 blob that Data.fs refers to; the first is " +
+			"the blob of oid " +
 			"0000000000000005"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
