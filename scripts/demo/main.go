@@ -103,11 +103,11 @@ func (d *demo) moreCommits() {
 
 func (d *demo) cron() {
 	d.title("Backups, as cron makes them")
-	d.tell("The first backup is a full. The ones after it are deltas, each as small as the changes since the last " +
-		"one. They are shipped to a directory that both hosts share. The database is neither stopped nor asked. -v " +
-		"prints the result, which cron would not see.")
+	d.tell("The first backup is a full backup. The later ones are deltas, each as small as the changes since the " +
+		"last one. They are shipped to a directory that both hosts share. The database is neither stopped nor " +
+		"contacted. -v prints the result, which cron would not see.")
 	line := backup + " --ship shared"
-	d.check(strings.Contains(d.run(0, line+" -v"), "full"), "the first one is a full")
+	d.check(strings.Contains(d.run(0, line+" -v"), "full"), "the first one is a full backup")
 	d.moreCommits()
 	d.check(strings.Contains(d.run(0, line+" -v"), "delta"), "the second one is a delta")
 	d.tell("\nNow a loop runs backups in place of cron:")
@@ -190,15 +190,15 @@ func (d *demo) sameHashes(n int64) {
 func (d *demo) pack() {
 	d.title("A pack on the master")
 	d.tell("A pack rewrites Data.fs: the new file is shorter, and nearly every byte is elsewhere. No delta fits any " +
-		"more. The next backup detects this, reports it and makes a full. The standby builds the full beside its " +
-		"own file and then replaces that file, so that readers never see half of it.")
+		"more. The next backup detects this, reports it and makes a full backup. The standby builds a new " +
+		"Data.fs beside its own file and then replaces that file, so that readers never see half of it.")
 	before, size := d.inode("bms2/Data.fs"), len(d.read("bms1/Data.fs"))
 	d.server.end(syscall.SIGTERM)
 	d.run(0, "grow -f bms1/Data.fs -count 1 -abort 0 -pack 1 -seed 2 -v")
 	d.check(len(d.read("bms1/Data.fs")) < size, "the pack made the master's Data.fs shorter, from %d bytes to %d",
 		size, len(d.read("bms1/Data.fs")))
 	d.check(strings.Contains(d.run(0, backup+" --ship shared"), "packed"),
-		"the backup reports, unasked, that it made a full, and why")
+		"the backup reports, unasked, that it made a full backup, and why")
 	d.followed()
 	d.sameHashes(d.status("bms2").Position)
 	d.check(d.inode("bms2/Data.fs") != before, "the standby's Data.fs is another file now (inode %d, it was %d)",
@@ -229,10 +229,10 @@ func (d *demo) past() {
 
 func (d *demo) promotion() {
 	d.title("Promotion, while the daemon runs")
-	d.tell("bms1 is believed to be lost. A person, or the cluster manager, makes bms2 the master. The daemon ends " +
+	d.tell("bms1 is believed to be lost. A person, or the cluster manager, makes bms2 the master. The daemon exits " +
 		"by itself, since it must never write to a master. With --exec, promote also starts the ZEO server.")
 	d.run(0, "zodbrepl promote --data bms2/Data.fs")
-	d.check(d.wait(d.watch) == 0, "the daemon ended with exit code 0. Its last output:")
+	d.check(d.wait(d.watch) == 0, "the daemon exited with code 0. Its last output:")
 	said := strings.Split(strings.TrimSpace(d.watch.said()), "\n")
 	d.output(strings.Join(said[max(0, len(said)-3):], "\n"))
 	st := d.status("bms2")
@@ -264,16 +264,16 @@ func (d *demo) staleMaster() {
 func (d *demo) newHistory() {
 	d.title("The new master continues the history")
 	d.tell("The shared directory is a repository, so bms2 backs up into it. But first somebody copies the stale " +
-		"backup of bms1 there by hand, with its entry in the log. The promotion names the last entry that bms2 had, " +
-		"so every host can tell that this one is stale.")
+		"backup of bms1 there by hand, with its entry in the log. The promotion records the last entry that bms2 " +
+		"had, so every host can tell that this one is stale.")
 	backups, entries := d.files("bms1/backups/*fsz"), d.files("bms1/backups/log/00001-*")
 	stale := entries[len(entries)-2] // behind it is the end of the epoch
 	d.run(0, "cp "+backups[len(backups)-1]+" shared/ && cp "+stale+" shared/log/")
 	d.run(0, "grow -f bms2/Data.fs -count 30 -interval 5ms -abort 0.2 -pack 0 -seed 3")
 	out := d.run(0, "zodbrepl backup -f bms2/Data.fs -r shared")
 	d.check(strings.Contains(out, "quarantine"), "the backup reports, unasked, that it has renamed the stale one")
-	d.tell("\nA third host, bms3, follows the new master. It builds its Data.fs from the last full of bms1 and the " +
-		"deltas of both masters:")
+	d.tell("\nA third host, bms3, follows the new master. It builds its Data.fs from the last full backup of bms1 " +
+		"and the deltas of both masters:")
 	d.run(0, third)
 	d.check(string(d.read("bms3/Data.fs")) == string(d.read("bms2/Data.fs")),
 		"bms3 has the same bytes as the new master")
@@ -283,12 +283,12 @@ func (d *demo) failback() {
 	d.title("The former master comes back")
 	d.server.end(syscall.SIGTERM)
 	d.tell("The server of bms1 is stopped. Its commits after the promotion are on no other host. rejoin finds the " +
-		"last transaction that both have, saves everything behind it in a file, lists it, and only then cuts " +
+		"last transaction that both have, saves everything after it in a file, lists it, and only then truncates " +
 		"Data.fs, so that bms1 follows with deltas. First a dry run:")
 	before := string(d.read("bms1/Data.fs"))
 	rejoin := "zodbrepl rejoin --data bms1/Data.fs --from shared"
 	out := d.run(0, rejoin+" --dry-run | cut -c1-160 | grep -v '^  '")
-	d.check(strings.Contains(out, "would be cut") && string(d.read("bms1/Data.fs")) == before,
+	d.check(strings.Contains(out, "would be truncated") && string(d.read("bms1/Data.fs")) == before,
 		"a dry run changes nothing")
 	d.run(0, rejoin+" | tail -3")
 	d.run(0, "head -9 bms1/Data.fs.diverged-*.txt | cut -c1-120")
@@ -315,12 +315,12 @@ func (d *demo) files(pattern string) []string {
 func (d *demo) verify() {
 	d.title("Is everything good?")
 	d.tell("verify decompresses every increment of every chain. It checks hashes, positions, transactions and " +
-		"structure, and that no increment is missing. One wrong byte ends it with exit code 4.")
+		"structure, and that no increment is missing. After one wrong byte, it exits with code 4.")
 	d.check(strings.Contains(d.run(0, "zodbrepl verify -r shared -v"), "all good"), "the shared directory is good")
-	d.tell("\nIts log tells the whole story: the backups of bms1, the full after the pack, the promotion, and the " +
-		"backup of the new master. Each entry names the hash of the one that it follows.")
+	d.tell("\nIts log shows the whole history: the backups of bms1, the full backup after the pack, the promotion, " +
+		"and the backup of the new master. Each entry records the hash of the one that it follows.")
 	d.check(strings.Contains(d.run(0, "zodbrepl log -r shared"), "promoted, after"),
-		"the promotion names the last backup that bms2 had; the one that was copied there by hand is stale")
+		"the promotion records the last backup that bms2 had; the one that was copied there by hand is stale")
 	all := d.files("shared/*fsz")
 	d.run(0, "printf X | dd of="+all[len(all)-1]+" bs=1 seek=20 conv=notrunc 2>/dev/null")
 	d.run(4, "zodbrepl verify -r shared")

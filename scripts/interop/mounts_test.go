@@ -62,7 +62,7 @@ func TestNothingIsBegunWhereAMountIsMissing(t *testing.T) {
 	for _, args := range [][]string{backup, shipped} {
 		out := with(1, []string{target}, args...)
 		require.Contains(t, out, missing(repo))
-		require.Contains(t, out, "next: mount '"+repo+"'; or, ")
+		require.Contains(t, out, "next: if a file system belongs there: mount '"+repo+"'\n    if you want ")
 	}
 	require.Len(t, increments(t, shared), 1)
 
@@ -148,7 +148,7 @@ func TestNoDatabaseIsBegunWhereAMountIsMissing(t *testing.T) {
 		} {
 			out := among(t, 1, fstab, nil, args...)
 			require.Contains(t, out, missing, args[0])
-			require.Contains(t, out, "next: mount "+site, args[0])
+			require.Contains(t, out, "next: if a file system belongs there: mount "+site, args[0])
 			now, changed := left()
 			require.Equal(t, names, now, args[0])
 			require.Equal(t, files, changed, args[0])
@@ -185,7 +185,7 @@ func TestNoBlobIsWrittenWhereTheirDiskIsMissing(t *testing.T) {
 	refused := func(point string, mounted []string, args ...string) {
 		out := among(t, 1, fstab, mounted, args...)
 		require.Contains(t, out, point+" is a mount point of /etc/fstab, and nothing is mounted there")
-		require.Contains(t, out, "next: mount "+point)
+		require.Contains(t, out, "next: if a file system belongs there: mount "+point)
 		require.Empty(t, contents(t, point))
 	}
 	refused(store, nil, backup...)

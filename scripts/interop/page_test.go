@@ -69,7 +69,9 @@ func TestThePageInABrowser(t *testing.T) {
 		require.Contains(t, text, site.Summary)
 		for _, f := range site.Findings {
 			require.Contains(t, text, f.Text)
-			require.Contains(t, text, f.Next)
+			for alternative := range strings.SplitSeq(f.Next, "\n") {
+				require.Contains(t, text, alternative)
+			}
 		}
 	}
 

@@ -49,7 +49,7 @@ func listening(t *testing.T, name string, args ...string) string {
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() { cancel(); _ = cmd.Wait() })
 	var log bytes.Buffer
-	address := regexp.MustCompile(`(?:over HTTP|Listening on)" address=(\S+)\n`)
+	address := regexp.MustCompile(`(?:for HTTP requests|Listening on)" address=(\S+)\n`)
 	for part := make([]byte, 1024); !address.Match(log.Bytes()); {
 		n, err := logged.Read(part)
 		log.Write(part[:n])

@@ -43,7 +43,7 @@ func TestZstdsOwnCommandReadsARepositoryOfZstd(t *testing.T) {
 
 		r := tryAt(t, moment(4), "repozo", "-Bz", "-r", repo, "-f", data)
 		require.NotZero(t, r.code)
-		require.Contains(t, r.stderr, "zstd is not mixed")
+		require.Contains(t, r.stderr, "zstd cannot be mixed")
 		require.Equal(t, before, contents(t, repo))
 	})
 }

@@ -86,7 +86,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 	require.NoError(t, ship.Start())
 	entry := filepath.Join(other, "log", "00001-0000000002")
 	require.Eventually(t, func() bool { _, err := os.Stat(entry); return err == nil }, limit, 50*time.Millisecond)
-	ends(75, "is at it", "ship", "-r", repo, "--to", silent)
+	ends(75, "which holds the lock", "ship", "-r", repo, "--to", silent)
 	begun := time.Now()
 	require.NoError(t, ship.Process.Signal(syscall.SIGTERM))
 	require.Error(t, ship.Wait())
@@ -106,7 +106,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 		{"prune", "-r", silent, "--keep-last", "1"},
 		{"backup", "-f", data, "-r", silent},
 	} {
-		wg.Go(func() { ends(1, "does not answer", args...) })
+		wg.Go(func() { ends(1, "is unresponsive", args...) })
 	}
 	wg.Wait()
 
@@ -114,7 +114,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 	grow()
 	require.Eventually(t, replayed, limit, 50*time.Millisecond)
 	condition, _ := exec.Command(binary, "status", "--data", hot).CombinedOutput()
-	require.Contains(t, string(condition), silent+"/blobs does not answer")
+	require.Contains(t, string(condition), silent+"/blobs is unresponsive")
 
 	// serve still answers. It does not ask there again and again: each time would leave a thread in the kernel.
 	r, err := http.Get("http://" + address + "/status")
@@ -122,7 +122,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 	defer r.Body.Close()
 	status, err := io.ReadAll(r.Body)
 	require.NoError(t, err)
-	require.Contains(t, string(status), silent+` does not answer"`)
+	require.Contains(t, string(status), silent+` is unresponsive"`)
 	require.NoError(t, speak())
 	require.NoError(t, follows.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, follows.Wait())

@@ -229,8 +229,8 @@ func TestKeepalivedStartsOneOfTwoMasters(t *testing.T) {
 	require.NoError(t, os.Remove(damaged))
 
 	promoteApart(t, share, one, two)
-	refused(one, "lacks the promotion of this node")
-	refused(two, "lacks the promotion of this node")
+	refused(one, "the promotion of this host is not yet recorded")
+	refused(two, "the promotion of this host is not yet recorded")
 	good(t, "backup", "-f", one, "-r", share)
 	refused(two, "holds another history")
 	n := newNotified(t, filepath.Dir(one), one, share)

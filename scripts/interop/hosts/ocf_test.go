@@ -252,7 +252,7 @@ func TestPacemakerDrivesAPair(t *testing.T) {
 
 	// The watch of b is killed: Pacemaker finds out, and recovers it.
 	b.kill()
-	require.Contains(t, b.call(ocfGeneric, "monitor"), "has ended")
+	require.Contains(t, b.call(ocfGeneric, "monitor"), "has exited")
 	b.call(ocfSuccess, "stop")
 	b.call(ocfNotRunning, "monitor")
 	b.call(ocfSuccess, "start")

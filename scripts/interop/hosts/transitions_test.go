@@ -110,7 +110,7 @@ func TestWrongTransitionsAreRefused(t *testing.T) {
 	refuse("the standby is backed up", b, 3, "is a standby", "backup", "-f", b.data, "-r", b.repo)
 	refuse("a second watch", b, 3, "is in use by process", "watch", "--once", "--from", b.repo, "--data", b.data)
 	refuse("the standby rejoins, whose watch runs", b, 3, "", "rejoin", "--data", b.data, "--from", b.repo)
-	refuse("the master is promoted", a, 1, "is no standby", "promote", "--data", a.data)
+	refuse("the master is promoted", a, 1, "is not a standby", "promote", "--data", a.data)
 	refuse("the master rejoins", a, 3, "is the master of epoch 1", "rejoin", "--data", a.data, "--from", a.repo)
 	stop := zeoOn(a)
 	refuse("a watch is started on the master, whose ZEO runs", a, 3, "is in use by process", "watch", "--once",

@@ -322,7 +322,7 @@ func TestWhatIsWrongWithATargetIsSaid(t *testing.T) {
 		{"no usable key", stranger, s.URL("mine"), 1, []string{"no usable key", "authorized_keys"}},
 		{"a missing path", h, s.URL("missing"), 1, []string{"does not exist", "mkdir -p"}},
 		{"a file", h, s.URL("file"), 1, []string{"not a directory"}},
-		{"no permission", h, s.URL("closed"), 1, []string{"cannot be read", "right"}},
+		{"no permission", h, s.URL("closed"), 1, []string{"cannot be read", "permission to read"}},
 		{"another lineage", h, s.URL("other"), 5, []string{"another database", "an empty directory"}},
 		{"a URL with a password", h, "sftp://nobody:secret@127.0.0.1:" + port + s.Path, 2,
 			[]string{"password", "ssh-keygen"}},

@@ -23,5 +23,5 @@ func TestAPreflightFindsThatTheNextFullHasNoRoom(t *testing.T) {
 	m.backup(1, 1000)
 	preflight(0, s.URL()+" can be written and read")
 	m.backup(20, 250_000)
-	preflight(2, "and the next full may take")
+	preflight(2, "but the next full backup may need")
 }
