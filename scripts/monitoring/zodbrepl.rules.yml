@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.storage }} on {{ $labels.instance }} is not protected"
-          description: zodbrepl check, run there, names each problem and the next step.
+          description: Run zodbrepl check on that host to see each problem and the next step.
 
       - alert: ZodbreplWarning
         expr: zodbrepl_check_level == 1
@@ -16,7 +16,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.storage }} on {{ $labels.instance }} will soon not be protected"
-          description: zodbrepl check, run there, names each problem and the next step.
+          description: Run zodbrepl check on that host to see each problem and the next step.
 
       - alert: ZodbreplUnknown
         expr: zodbrepl_check_level == 3
@@ -24,14 +24,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "it is not known whether {{ $labels.storage }} on {{ $labels.instance }} is protected"
-          description: zodbrepl check, run there, names what cannot be read.
+          description: Run zodbrepl check on that host to see which file or repository cannot be read.
 
       - alert: ZodbreplCheckStopped
         expr: abs(time() - zodbrepl_check_timestamp_seconds) > 900
         labels: {severity: critical}
         annotations:
           summary: "zodbrepl check of {{ $labels.storage }} does not run on {{ $labels.instance }}"
-          description: All that is known is {{ $value | humanizeDuration }} old. See whether cron runs, and what it mails.
+          description: The last result is {{ $value | humanizeDuration }} old. Check that cron runs, and read its mail.
 
       # Of a database that is quiet, nothing is missing, so check does not notice it. Give more than the longest pause.
       # After a clock was ahead, the time may be in the future.
@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "no {{ $labels.operation }} of {{ $labels.storage }} has succeeded on {{ $labels.instance }}"
-          description: The last one was {{ $value | humanizeDuration }} ago. See whether it runs, and what it logs.
+          description: The last success was {{ $value | humanizeDuration }} ago. Check the job and its log.
 
       # While they do not reach each other, the hosts cannot know it.
       - alert: ZodbreplTwoMasters
@@ -49,7 +49,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.storage }} has {{ $value }} masters"
-          description: Stop the ZEO server of all but one, then see "Split brain" in docs/operations.md.
+          description: Stop the ZEO server on all masters but one, then see "Split brain" in docs/operations.md.
 
       # The two below need the job zodbrepl, which reads GET /metrics of watch --http.
       - alert: ZodbreplStandbyUnhealthy
@@ -58,12 +58,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the standby of {{ $labels.storage }} on {{ $labels.instance }} is behind"
-          description: GET /healthz there returns the reason and the next step.
+          description: GET /healthz on that host returns the reason and the next step.
 
       - alert: ZodbreplWatchDown
         expr: up{job="zodbrepl"} == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "zodbrepl watch does not answer on {{ $labels.instance }}"
-          description: Start it. If this host was promoted, there is no standby until another host follows it.
+          summary: "zodbrepl watch is down or unreachable on {{ $labels.instance }}"
+          description: Start watch. If this host was promoted, there is no standby until another host follows it.

@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: critical, storage: main, instance: bms1}
             exp_annotations:
               summary: zodbrepl check of main does not run on bms1
-              description: All that is known is 16m 0s old. See whether cron runs, and what it mails.
+              description: The last result is 16m 0s old. Check that cron runs, and read its mail.
 
   - name: backups of a quiet database have stopped
     interval: 1h
