@@ -215,7 +215,7 @@ func TestASiteWithBlobsIsRecoveredFromAnotherHost(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, lost, 1)
 	require.NoError(t, os.Remove(lost[0]))
-	require.Contains(t, recoverTo(4, "refused"), "lacks 1 blob")
+	require.Contains(t, recoverTo(4, "refused"), "is missing 1 blob")
 	require.NoFileExists(t, "refused/Data.fs")
 	require.NoDirExists(t, "refused/blobs")
 }
