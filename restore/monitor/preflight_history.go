@@ -155,6 +155,7 @@ func (p *preflight) checkRoom(ctx context.Context, v *Verdict, log *history.Log,
 		v.fail(err)
 	} else if facts.Free < newest.Data.Position {
 		v.find(Critical, "free some space on that disk",
-			"the disk of %s has %d MiB free, but a full backup needs %d MiB", p.Data, facts.Free>>20, newest.Data.Position>>20)
+			"the disk of %s has %d MiB free, but a full backup needs %d MiB", p.Data, facts.Free>>20,
+			newest.Data.Position>>20)
 	}
 }
