@@ -77,7 +77,7 @@ func TestAMomentWhoseBlobsWerePackedAwayNamesThoseBesideIt(t *testing.T) {
 	_, err = s.recover(at(tids[3]))
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.ErrorContains(t, err, "is missing 2 blobs that the moment needs, all of them old revisions; the first")
-	require.ErrorContains(t, err, "no copy has it")
+	require.ErrorContains(t, err, "no repository has it")
 	require.NotContains(t, fault.Next(err), "copy them from there")
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 	near := regexp.MustCompile(`--at (\S+)`).FindAllStringSubmatch(fault.Next(err), -1)

@@ -236,7 +236,7 @@ func TestABlobThatTheRepositoryLacksIsNamed(t *testing.T) {
 			_, err = s.recover(at(tids[2]))
 			require.ErrorIs(t, err, fault.Corrupt)
 			require.Equal(t, 4, fault.ExitCode(err))
-			require.ErrorContains(t, err, "lacks 1 blob")
+			require.ErrorContains(t, err, "is missing 1 blob")
 			require.ErrorContains(t, err, id.OID.String())
 			require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 			after := restoretest.Tree(t, filepath.Dir(s.out))

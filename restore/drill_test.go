@@ -92,13 +92,13 @@ func TestADrillFindsFaults(t *testing.T) {
 		"a missing blob": {func(s *blobSite, _ repository.Increment) {
 			id := restoretest.NamedBlobs(s.T, s.G.Path())[0]
 			s.Remove(blob.Store.Path(id.OID, id.TID))
-		}, fault.Corrupt, "lacks 1 blob"},
+		}, fault.Corrupt, "is missing 1 blob"},
 		"a blob with another content": {func(s *blobSite, _ repository.Increment) {
 			id := restoretest.NamedBlobs(s.T, s.G.Path())[0]
 			path := s.Repo.Path(blob.Store.Path(id.OID, id.TID))
 			require.NoError(s.T, os.Chmod(path, 0o640))
 			restoretest.Change(s.T, path, func(b []byte) []byte { b[0] ^= 1; return b })
-		}, fault.Corrupt, "lacks 1 blob"},
+		}, fault.Corrupt, "is missing 1 blob"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newBlobSite(t)

@@ -116,7 +116,7 @@ func TestACheckFindsADataFsThatIsNotTheOneThatWasBackedUp(t *testing.T) {
 		level, texts := found(t, v)
 		require.Equal(t, monitor.Critical, level)
 		require.Len(t, texts, 1, "one cause is one finding")
-		require.Contains(t, texts[0], "Data.fs was replaced or went back")
+		require.Contains(t, texts[0], "Data.fs was replaced or rolled back")
 		_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo})
 		require.ErrorIs(t, err, fault.Diverged)
 		require.Equal(t, fault.Next(err), v.Findings[0].Next)
@@ -162,7 +162,7 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 	require.True(t, s.Copies[1].Unknown)
 	require.Equal(t, "none", s.Condition.Name, "the master may go on")
 	require.Contains(t, s.Copies[1].Problem, "log: repository "+string(p.Shipped)+" does not exist")
-	require.Contains(t, s.Copies[1].Next, "or mount it")
+	require.Contains(t, s.Copies[1].Next, "whether its file system is mounted")
 
 	p.Grow(1)
 	_, v = checkMaster(t, p, 2*time.Hour)
@@ -440,7 +440,7 @@ func TestACheckFindsAHostThatWentBack(t *testing.T) {
 		s, v := checkMaster(t, p, 0)
 		level, texts := found(t, v)
 		require.Equal(t, monitor.Critical, level)
-		require.Contains(t, texts[0], "this host went back to an older moment")
+		require.Contains(t, texts[0], "went back to an older state")
 		require.Contains(t, v.Findings[0].Next, "zodbrepl promote on a standby")
 		require.Empty(t, s.Others, "there is no other host")
 	}

@@ -41,7 +41,7 @@ func TestAStatusThatCannotBeReadIsUnknown(t *testing.T) {
 	v := monitor.Unreadable(err)
 	require.Equal(t, monitor.Unknown, v.Level)
 	require.Equal(t, err.Error(), v.Summary)
-	require.Contains(t, completed(v), "run it as the user that owns /srv/Data.fs")
+	require.Contains(t, completed(v), "check the owner and the permissions of /srv/Data.fs")
 }
 
 func TestANextStepThatTheCallerHasSetIsKept(t *testing.T) {
@@ -56,7 +56,7 @@ func TestTheFindingsOfAMasterCarryTheirCommands(t *testing.T) {
 	target := monitor.Place{Source: p.Shipped, Local: string(p.Shipped)}
 	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{target}})
 	require.NoError(t, err)
-	require.Contains(t, completed(s.Check(monitor.Limits{}, p.Now())), "then: zodbrepl rejoin --storage main, which")
+	require.Contains(t, completed(s.Check(monitor.Limits{}, p.Now())), "has: zodbrepl rejoin --storage main")
 
 	require.NoError(t, os.RemoveAll(string(p.Shipped)))
 	require.NoError(t, os.Mkdir(string(p.Shipped), 0o755))
@@ -68,7 +68,7 @@ func TestARecordedConditionGetsItsCommandsFromItsName(t *testing.T) {
 	for want, s := range map[string]monitor.Status{
 		"be the master: zodbrepl promote --storage main": {Role: "standby",
 			Condition: node.ConditionOf(node.RefuseAddresses(t.Context(), []string{"127.0.0.1"}))},
-		"zodbrepl rejoin --storage main,": {Role: "promoted",
+		"has: zodbrepl rejoin --storage main": {Role: "promoted",
 			Condition: node.Condition{Name: node.ConditionSuperseded, Next: "as another release has worded it"}},
 		"as it was recorded": {Role: "standby",
 			Condition: node.Condition{Name: node.ConditionFailed, Next: "as it was recorded"}},
