@@ -181,7 +181,7 @@ func TestCheckFileFollowsPointers(t *testing.T) {
 		{"a back pointer to another object's record is a fault",
 			back.Pos + dataHeader, other.Pos, "a record of oid " + other.OID.String(), 0},
 		{"a back pointer into the middle of a record is a fault",
-			back.Pos + dataHeader, other.Pos + 3, "where no data record is", 0},
+			back.Pos + dataHeader, other.Pos + 3, "which is not a data record", 0},
 		{"a previous record that is not the last one is a warning", after.Pos + prevAt, other.Pos, "", 1},
 		{"no previous record where there is one is a warning", after.Pos + prevAt, 0, "", 1},
 	} {

@@ -260,7 +260,7 @@ func TestAnotherHostOrPathContinuesOnlyWhenToldTo(t *testing.T) {
 		for _, with := range []func(*BackupOptions){func(*BackupOptions) {}, full, deep, killOld} {
 			_, err := clone.try(with)
 			require.ErrorIs(t, err, fault.Refused)
-			require.ErrorContains(t, err, "this is another host or path")
+			require.ErrorContains(t, err, "this node has another host name or Data.fs path")
 			require.Contains(t, fault.Next(err), "--adopt")
 			require.Equal(t, before, snapshot(t, w.repo))
 		}

@@ -47,7 +47,7 @@ var damages = []struct {
 		b, err := os.ReadFile(other.repo.Path(history.Dir + "/" + filepath.Base(path)))
 		require.NoError(t, err)
 		writeFile(t, path, string(b))
-	}, "of lineage", 5, 5},
+	}, "the entry has lineage", 5, 5},
 	{"a directory is in its place", func(t *testing.T, path string) {
 		require.NoError(t, os.Remove(path))
 		require.NoError(t, os.Mkdir(path, 0o755))

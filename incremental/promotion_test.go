@@ -317,7 +317,7 @@ func TestAMasterThatHandsOverIsNotBackedUp(t *testing.T) {
 	w.append(history.Taken, func(e *history.Entry) {
 		e.Host, e.Promotion = "bms2", &history.Promotion{ID: uuid.NewString()}
 	})
-	refused("bms2 has taken the role")
+	refused("bms2 has taken over as master")
 }
 
 // A promoted node that dies anywhere while it delivers its promotion has lost nothing, and repozo reads a state that

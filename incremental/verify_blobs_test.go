@@ -102,8 +102,8 @@ func TestAWarningNamesSomeOfManyBlobs(t *testing.T) {
 	res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.NoError(t, err)
 	require.Len(t, res.Warnings, 2)
-	require.Regexp(t, `lacked 6 blobs .* and 1 more$`, res.Warnings[0])
-	require.Regexp(t, `names 120 files .*stray-004 and 115 more$`, res.Warnings[1])
+	require.Regexp(t, `was missing 6 blobs .* and 1 more$`, res.Warnings[0])
+	require.Regexp(t, `refers to 120 files .*stray-004 and 115 more$`, res.Warnings[1])
 }
 
 func TestVerifyChecksABlobDirectoryThatIsSharedByOtherMeans(t *testing.T) {

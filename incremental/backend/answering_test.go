@@ -54,7 +54,7 @@ func TestAPlaceThatDoesNotAnswerIsLeftBehind(t *testing.T) {
 			begun := time.Now()
 			err := c.do(t.Context())
 			require.ErrorIs(t, err, fault.Unreachable, c.name)
-			require.ErrorContains(t, err, "/mnt/gone does not answer")
+			require.ErrorContains(t, err, "/mnt/gone is unresponsive")
 			require.Equal(t, c.ends, time.Since(begun), c.name)
 
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)

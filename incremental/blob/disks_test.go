@@ -86,7 +86,7 @@ func TestAPutThatIsKilledLeavesNothingOnAnotherDisk(t *testing.T) {
 	left, err := os.ReadDir(disk)
 	require.NoError(t, err)
 	require.Len(t, left, 1)
-	require.Regexp(t, ours, left[0].Name())
+	require.Regexp(t, ours(), left[0].Name())
 
 	_, err = collect(tree.Put(t.Context(), Each(blobs[1:]), source, Options{})) // the other may not be wanted any more
 	require.NoError(t, err)

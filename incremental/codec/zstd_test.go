@@ -132,9 +132,9 @@ func TestOnlyFramesAsWeWriteThemAreTaken(t *testing.T) {
 		file []byte
 		want string
 	}{
-		{"no zstd at all", []byte("FS30 and more of it"), "nothing tells the size"},
-		{"gzip", ours(testkit.Text(1000)), "nothing tells the size"},
-		{"a frame without its size", ended(good, foreign), "nothing tells the size"},
+		{"no zstd at all", []byte("FS30 and more of it"), "the size of the next frame is missing"},
+		{"gzip", ours(testkit.Text(1000)), "the size of the next frame is missing"},
+		{"a frame without its size", ended(good, foreign), "the size of the next frame is missing"},
 		{"a frame that is too large", ended(sized(encoder.EncodeAll(make([]byte, frameSize+1), nil))), "a zstd frame"},
 		{"a frame that is stored too large", ended(good, sized(make([]byte, maxStoredFrame+1))), "at most"},
 		{"no end", slices.Concat(good, good), "unexpected EOF"},
