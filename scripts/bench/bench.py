@@ -146,7 +146,7 @@ def growth_table(results):
     print("\nhow it grows, zodbrepl alone: seconds and peak MiB")
     print("%-40s" % "what" + "".join("%22s" % ("%d MiB" % s) for s in sizes))
     print("-" * (40 + 22 * len(sizes)))
-    for n, (what, _, _) in enumerate(results[sizes[-1]]):
+    for n, (what, _, _) in enumerate(min(results.values(), key=len)):  # the compared size has more rows at its end
         cells = ""
         for s in sizes:
             _, seconds, memory = results[s][n]

@@ -37,7 +37,7 @@ func bench(t *testing.T, arguments ...string) (cmd *exec.Cmd, dir string, out *b
 func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
 	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
-	cmd, dir, out := bench(t, "--size", "4", "--long", "10,20",
+	cmd, dir, out := bench(t, "--size", "4", "--sizes", "5", "--long", "10,20",
 		"--tables", "commands,growth,history,latency,cache,blobs,zeo,start") // live takes minutes at any size
 	require.NoError(t, cmd.Run(), out)
 	for _, row := range []string{
