@@ -68,7 +68,7 @@ func BenchmarkShip(b *testing.B) {
 				puts = append(puts, put())
 				ships = append(ships, ship())
 				require.True(b, sameFile(found[0], filepath.Join(s.Dir, filepath.Base(found[0]))))
-				run(b, "sh", "-c", "rm -f "+s.Dir+"/*")
+				run(b, "sh", "-c", "rm -rf "+s.Dir+"/*")
 			}
 			mib := float64(c.size) / (1 << 20)
 			b.ReportMetric(mib/median(ships).Seconds(), "ship-MiB/s")
