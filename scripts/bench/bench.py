@@ -198,16 +198,16 @@ def measure(tools, options):
             growth_table(results)
     if "history" in options.tables:
         history.table(tools, options.long, options.runs)
+    if "blobs" in options.tables:  # before this process grows: its size counts into the peak of its children
+        print()
+        table.head()
+        blobs.table(tools, table, options.runs)
     for name, module in (("latency", latency), ("cache", cache), ("zeo", zeo)):
         if name in options.tables:
             source = generate(tools, min(options.size, module.SIZE))
             os.makedirs(tools.work, exist_ok=True)
             print(flush=True)
             module.table(tools, source, options.runs)
-    if "blobs" in options.tables:
-        print()
-        table.head()
-        blobs.table(tools, table, options.runs)
     if "live" in options.tables:
         print()
         live.table(tools, options.runs)

@@ -46,9 +46,11 @@ def nothing_new(tools: Tools, data: str, runs: int) -> None:
     backups = []
     for name, binary in (("ours", tools.zodbrepl), ("theirs", release)):
         os.makedirs(tools.path(name))
-        backups.append(Contender([binary, "backup", "-f", data, "-r", tools.path(name)]))
+        # How a binary came into the page cache changes its start by a third, so both are copied.
+        copy = shutil.copy(binary, tools.path(name + ".bin"))
+        backups.append(Contender([copy, "backup", "-f", data, "-r", tools.path(name)]))
         timed(backups[-1].argv, tools.scratch())
-    version = Contender([tools.zodbrepl, "version"])
+    version = Contender([backups[0].argv[0], "version"])
     in_turns(OFTEN * runs, [*backups, version], tools.scratch())
     ours, theirs, start = (statistics.median(c.cpu) for c in (*backups, version))
     print(f"CPU time of a backup with nothing new: {show(ours)}, {ours / theirs:.2f} times the {show(theirs)} of "
