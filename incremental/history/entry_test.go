@@ -156,7 +156,7 @@ func TestEntriesThatContradictThemselvesAreRefused(t *testing.T) {
 		{"no offer", Offered, func(e *Entry) { e.Offer = nil }, "offer:"},
 		{"no promotion", Taken, func(e *Entry) { e.Promotion = nil }, "promotion:"},
 		{"a closed entry with a boundary", Closed, func(e *Entry) { e.Promotion = good(Promoted).Promotion },
-			"only names"},
+			"only the id of the promotion"},
 		{"a promotion without boundary", Promoted, func(e *Entry) { e.Promotion.Boundary = nil }, "boundary"},
 		{"promotions out of order", Promoted, func(e *Entry) { e.Promotion.Led[0].Epoch = 3 }, "does not lead"},
 		{"a file elsewhere", Delta, func(e *Entry) { e.Data.File = "../" + e.Data.File }, "want a stamp"},
@@ -170,7 +170,7 @@ func TestEntriesThatContradictThemselvesAreRefused(t *testing.T) {
 		{"a delta without transactions", Delta, func(e *Entry) { e.Data.Transactions = 0 }, "continues"},
 		{"an empty delta that tells nothing", Delta, func(e *Entry) {
 			e.Data.Transactions, e.Data.FirstTID, e.Data.Position = 0, 0, e.Data.Start
-		}, "tells nothing"},
+		}, "must list blobs or be adopted"},
 		{"an increment that goes back", Delta, func(e *Entry) { e.Data.Position = 551252 }, "after start"},
 		{"a position that overflows", Delta, func(e *Entry) { e.Data.Position = 1 << 62 }, "position"},
 		{"more transactions than bytes", Delta, func(e *Entry) { e.Data.Transactions = 1 << 62 }, "transactions"},

@@ -32,7 +32,7 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 			"is a standby", "on the master"},
 		{"when the repository is of another master", func(t *testing.T, _ *twin, o *handover.Options) {
 			o.Repository = backend.Dir(t.TempDir())
-		}, 6, "has no backup of", "name the repository"},
+		}, 6, "has no backup of", "specify the repository"},
 		{"when the place cannot be read", func(t *testing.T, w *twin, _ *handover.Options) {
 			require.NoError(t, os.RemoveAll(string(w.standby().Shipped)))
 		}, 1, "cannot be read", "check the path"},
@@ -47,11 +47,11 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 		}, 6, "condition gap", "zodbrepl status"},
 		{"when the standby is of another database", func(_ *testing.T, w *twin, _ *handover.Options) {
 			w.reports(func(a *repository.StandbyStatus) { a.Lineage = "another" })
-		}, 6, "of another database", ""},
+		}, 6, "follows another database", ""},
 		{"when another host was promoted", func(t *testing.T, w *twin, _ *handover.Options) {
 			_, err := w.standby().Promote()
 			require.NoError(t, err)
-		}, 3, "was promoted: epoch 2 has begun", "stop the server"},
+		}, 3, "was promoted: epoch 2 has begun", "stop the ZEO server"},
 		{"when a promotion has not ended", func(_ *testing.T, w *twin, _ *handover.Options) {
 			w.standby().Kill("promote", "closed", 1)
 		}, 3, "nobody is the master", "zodbrepl promote"},
@@ -60,7 +60,7 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 		}, 6, "2 standbys", "--standby HOST"},
 		{"when the one that was asked for is another", func(_ *testing.T, _ *twin, o *handover.Options) {
 			o.Standby = "bms9"
-		}, 6, "not asked for", ""},
+		}, 6, "not the host given with --standby", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newTwin(t, t.TempDir(), false)

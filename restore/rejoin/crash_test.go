@@ -76,9 +76,9 @@ func TestARejoinThatIsKilledAnywhereLosesNothingAndCanBeRepeated(t *testing.T) {
 					files := formerTree(t, f)
 					_, err = f.Watch(func(o *standby.WatchOptions) { o.Data = f.Former })
 					require.ErrorIs(t, err, fault.Refused)
-					require.ErrorContains(t, err, "did not come to its end")
+					require.ErrorContains(t, err, "did not finish")
 					_, err = standby.Promote(t.Context(), standby.PromoteOptions{Data: f.Former})
-					require.ErrorContains(t, err, "did not come to its end")
+					require.ErrorContains(t, err, "did not finish")
 					require.Equal(t, files, formerTree(t, f))
 				}
 				requireNothingLost(t, f, before)

@@ -46,7 +46,7 @@ func TestRejoinRefuses(t *testing.T) {
 				e.Kind, e.Offer = history.Offered, &history.Offer{Successor: uuid.NewString(), SuccessorHost: "bms2",
 					Acceptance: uuid.NewString(), Target: "/mnt/zodb"}
 			})
-		}, fault.Gap, "this is not decided"},
+		}, fault.Gap, "a handover is pending"},
 		{"a source whose epoch was closed, and nobody has begun the next", func(t *testing.T,
 			f *restoretest.Failover) {
 			asBefore(t, f)
@@ -69,7 +69,7 @@ func TestRejoinRefuses(t *testing.T) {
 			_, err = g.Commit("u", "d", fixtures.Record{OID: 1, Data: []byte("x")})
 			require.NoError(t, err)
 			require.NoError(t, g.Close())
-		}, fault.Diverged, "another database"},
+		}, fault.Diverged, "different databases"},
 		{"an empty directory, as where nothing is mounted", func(t *testing.T, f *restoretest.Failover) {
 			require.NoError(t, os.RemoveAll(string(f.Shipped)))
 			require.NoError(t, os.Mkdir(string(f.Shipped), 0o755))
@@ -99,7 +99,7 @@ func TestRejoinRefuses(t *testing.T) {
 		{"a gap behind the common position", func(t *testing.T, f *restoretest.Failover) {
 			f.CutFormer(f.EndsOf()[2])
 			require.NoError(t, os.Remove(f.Shipped.Path(history.Name{Epoch: 1, Number: 2}.Path())))
-		}, fault.Gap, "is not here"},
+		}, fault.Gap, "is missing: no older increment"},
 		{"an increment that is damaged where it differs", func(t *testing.T, f *restoretest.Failover) {
 			restoretest.Change(t, f.DataFileOf(f.Newest()),
 				func(b []byte) []byte { return append(b[:40:40], 'x', 'y', 'z') })

@@ -116,7 +116,7 @@ func TestADataFsWithoutAStateIsRefusedAndNotChanged(t *testing.T) {
 		{"when the directory is empty", func(p *restoretest.Pair, _ []int64, all []byte) []byte {
 			p.Shipped = backend.Dir(restoretest.Mkdir(p.T, p.Dir, "empty"))
 			return all
-		}, fault.Gap, "holds no chain"},
+		}, fault.Gap, "has no backup chain"},
 		{"when the directory is not there", func(p *restoretest.Pair, _ []int64, all []byte) []byte {
 			p.Shipped = backend.Dir(filepath.Join(p.Dir, "none"))
 			return all

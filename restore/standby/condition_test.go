@@ -38,7 +38,7 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 			require.NoError(p.T, os.Remove(p.DataFileOf(b)))
 		}, "gap", 6, "is missing"},
 		{"an increment that is missing before another", func(p pair, b end) { p.Step(1); p.Unship(b) }, "gap", 6,
-			"lacks the entry behind"},
+			"is missing the next entry"},
 		{"an increment that is cut", func(p pair, b end) {
 			restoretest.Change(p.T, p.DataFileOf(b), func(b []byte) []byte { return b[:len(b)-1] })
 		}, "bad-increment", 4, "increment"},
@@ -63,7 +63,7 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 		}, "bad-increment", 4, "does not follow"},
 		{"an entry that lies about the tail", func(p pair, b end) {
 			p.ChangeEntry(b, func(e *history.Entry) { e.Data.EndHash[0]++ })
-		}, "bad-increment", 4, "end hash does not hold"},
+		}, "bad-increment", 4, "end hash does not match"},
 		{"an entry that lies about the last tid", func(p pair, b end) {
 			p.ChangeEntry(b, func(e *history.Entry) { e.Data.LastTID++ })
 		}, "bad-increment", 4, "records"},

@@ -17,7 +17,7 @@ func TestNoServerIsWaitedForForEver(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, lock.Release())
 	require.ErrorContains(t, serves(t.Context(), data, lockedAt(data), time.Millisecond, 0),
-		"no process has opened it within 1ms")
+		"no process has opened Data.fs within 1ms")
 }
 
 // The command that starts a server may end long before the server opens Data.fs.
@@ -27,7 +27,7 @@ func TestAServerHasTimeToOpenDataFsAndMustKeepItOpen(t *testing.T) {
 		says  string
 	}{
 		"it stays": {time.Minute, ""},
-		"it ends":  {settles / 2, "a process has opened it, and has ended"},
+		"it ends":  {settles / 2, "a process opened Data.fs and then exited"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -26,7 +26,7 @@ func TestACommandThatStartsNoServerIsAFailure(t *testing.T) {
 		// Unlike ZEO, the shell may write the lock within the same tick of the file system's clock as the promotion.
 		{"a server that ends, since its port is in use", `(exec 9>>"$ZODBREPL_DATA.lock"; flock 9
 			echo " 1" >"$ZODBREPL_DATA.lock"); touch -t 203701010000 "$ZODBREPL_DATA.lock"`,
-			"a process has opened it, and has ended"},
+			"a process opened Data.fs and then exited"},
 		// As a hook under the unit of watch: systemd ends the server with watch.
 		{"a server in the service of this command", server, "belongs to the systemd service of this command"},
 	} {

@@ -75,7 +75,7 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 			_, err = g.Commit("x", "y", fixtures.Record{OID: 1, Data: []byte("z")})
 			require.NoError(t, err)
 			require.NoError(t, g.Close())
-		}, kind: fault.Diverged, code: 5, says: "which nobody applied", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "zodbrepl did not apply", next: "zodbrepl inspect"},
 		{name: "a byte behind the position", do: func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func(b []byte) []byte { return append(b, 0) })
 		}, kind: fault.Diverged, code: 5, says: "it has 1 bytes after", next: "zodbrepl inspect"},
@@ -86,7 +86,7 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 		{name: "another Data.fs in its place", do: func(t *testing.T, p *restoretest.Pair) {
 			b := fixtures.Plain()
 			require.NoError(t, os.WriteFile(p.Data, b, 0o644))
-		}, kind: fault.Diverged, code: 5, says: "not what its state says", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "does not match its state file", next: "zodbrepl inspect"},
 		{name: "the master's address", options: func(o *standby.WatchOptions) {
 			o.RefuseIfAddress = []string{"192.0.2.1", "127.0.0.1"}
 		},
@@ -97,7 +97,7 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 		{name: "an address that is none", options: func(o *standby.WatchOptions) {
 			o.RefuseIfAddress = []string{"10.0.0.5/24"}
 		},
-			kind: fault.Usage, code: 2, says: "is no IP address", next: "such as 10.0.0.5"},
+			kind: fault.Usage, code: 2, says: "is neither an IP address", next: "such as 10.0.0.5"},
 		{name: "a name of the master's address",
 			options: func(o *standby.WatchOptions) { o.RefuseIfAddress = []string{"zeo.example"} },
 			find:    restoretest.ResolveTo("192.0.2.1", "127.0.0.1"), kind: fault.Refused, code: 3,
@@ -179,7 +179,7 @@ func TestTheSourceIsRefusedAndNothingIsApplied(t *testing.T) {
 		}, "holds the history of another database", false},
 		{"two databases in one repository", func(p *restoretest.Pair) {
 			p.ChangeEntry(p.Step(1).Boundary, func(e *history.Entry) { e.Lineage = uuid.NewString() })
-		}, "while the log is of", true},
+		}, "but the log has lineage", true},
 		{"another history with an entry of the same number", func(p *restoretest.Pair) {
 			p.ChangeEntry(p.Newest(), func(e *history.Entry) { e.Version = "another" })
 		}, "holds another history", false},

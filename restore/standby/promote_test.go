@@ -199,7 +199,7 @@ func TestAPromotionIsRefused(t *testing.T) {
 			"is in use by process"},
 		{"of a file that somebody wrote to", func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func(b []byte) []byte { return append(b, 0) })
-		}, nil, 5, "nobody applied"},
+		}, nil, 5, "zodbrepl did not apply"},
 		{"while another promotion runs", func(t *testing.T, p *restoretest.Pair) {
 			l, err := node.AnnouncePromotion(p.Data)
 			require.NoError(t, err)
@@ -208,12 +208,12 @@ func TestAPromotionIsRefused(t *testing.T) {
 		{"of something that is no standby", func(t *testing.T, p *restoretest.Pair) {
 			require.NoError(t, os.Remove(node.StatePath(p.Data)))
 		},
-			func(o *standby.PromoteOptions) { o.Source = nil }, 1, "is no standby"},
+			func(o *standby.PromoteOptions) { o.Source = nil }, 1, "is not a standby"},
 		{"of nothing", func(t *testing.T, p *restoretest.Pair) {
 			p.Data = filepath.Join(restoretest.Mkdir(t, p.Dir, "new"), "Data.fs")
 		},
 			func(o *standby.PromoteOptions) { o.Source = backend.Dir(filepath.Dir(o.Data)) }, 6,
-			"holds no full to begin with"},
+			"has no full backup to start from"},
 		{"of nothing, and without a repository", func(t *testing.T, p *restoretest.Pair) {
 			require.NoError(t, node.State{Role: node.Standby}.Write(p.Data))
 		}, func(o *standby.PromoteOptions) { o.Source = nil }, 5, "another process wrote to it"},
