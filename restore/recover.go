@@ -81,7 +81,8 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 		return r.res, err
 	}
 	r.Log.Warn("Data.fs was replaced or packed after that moment: it is recovered as it was before", "tid", before.had,
-		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s", before.has))
+		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s",
+			before.has))
 	o.At = MomentAt(before.had)
 	res, err := Recover(ctx, o)
 	res.At = r.At

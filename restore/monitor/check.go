@@ -273,7 +273,8 @@ func (v *Verdict) room(c Copy, l Limits, now time.Time) {
 	case *c.Free < l.Free:
 		v.advise(Critical, next, "%s: %d MiB are free", c.Where, *c.Free>>20)
 	case *c.Free < c.Full:
-		v.advise(Warning, next, "%s: %d MiB are free, but a full backup needs %d MiB", c.Where, *c.Free>>20, c.Full>>20)
+		v.advise(Warning, next, "%s: %d MiB are free, but a full backup needs %d MiB", c.Where, *c.Free>>20,
+			c.Full>>20)
 	case !c.FullAt.IsZero() && c.FullAt.Sub(now) < l.Full:
 		v.advise(Warning, next, "%s: %d MiB are free, and the repository grows by %d MiB a day", c.Where,
 			*c.Free>>20, *c.Daily>>20)

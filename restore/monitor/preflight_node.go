@@ -94,7 +94,8 @@ func (p *preflight) checkAccount(v *Verdict) {
 func checkWritable(v *Verdict, path string) {
 	err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK, unix.AT_EACCESS)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		v.find(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path, err)
+		v.find(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path,
+			err)
 	}
 }
 

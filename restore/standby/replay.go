@@ -385,6 +385,6 @@ func (s *follower) unwritable(err error) error {
 		again = "run promote again"
 	}
 	return fault.Unwritable(s.data, err, again).
-		Keeping("Data.fs ends at position %d as before, or will be truncated to that position",
+		Keeping("Data.fs is unchanged at position %d, or will be truncated to that position",
 			s.state.Applied.Position)
 }

@@ -7,14 +7,14 @@ import pickletools
 shared = ["x"]
 value = [None, True, 1, 300, -70000, 1 << 70, 1.5, "h\xe9\n", b"\x00\n", bytearray(b"a"), (), (1,), (1, 2, 3, 4),
          {"a": shared, "b": shared}, {1}, frozenset({2}), collections.OrderedDict(a=1)]
-cases = {"protocol %d" % p: pickle.dumps(value, p) for p in range(6)}
+cases = {f"protocol {p}": pickle.dumps(value, p) for p in range(6)}
 
 # Picklers write some opcodes only for huge values, or only in Python 2.
 p = pickletools
 counts = {p.TAKEN_FROM_ARGUMENT1: 1, p.TAKEN_FROM_ARGUMENT4: 4, p.TAKEN_FROM_ARGUMENT4U: 4, p.TAKEN_FROM_ARGUMENT8U: 8}
 
 
-def argument(op):
+def argument(op: pickletools.OpcodeInfo) -> bytes:
     if op.arg is None:
         return b""
     if op.arg.n in counts:
