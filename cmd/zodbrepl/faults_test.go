@@ -121,6 +121,7 @@ func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
 						require.LessOrEqual(t, code, 1)
 						continue
 					}
+					said = strings.ReplaceAll(said, "\n    ", " ") // further alternatives of the next step
 					lines := strings.Split(strings.TrimSpace(said), "\n  ")
 					if len(lines) < 3 || !strings.HasPrefix(lines[len(lines)-1], "next: ") {
 						t.Errorf("zodbrepl %s: exit code %d\n%s", c, code, out)

@@ -29,8 +29,8 @@ follows: position, oid, size, and a note if it belongs to a blob, points back
 to an older record (after an undo) or deletes the object. The last line
 reports any bytes after the last commit.
 
-With --oid or --description, it lists the transactions that changed an object,
-or anything under a path. It reads the headers and skips the data.
+With --oid or --description, it lists the transactions that changed an
+object, or anything under a path. It reads the headers and skips the data.
 
 It takes no lock and changes nothing: a server may be writing. The list ends
 at damage; --tail lists the transactions after the damage.

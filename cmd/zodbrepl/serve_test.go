@@ -83,7 +83,7 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	require.Equal(t, 503, code)
 	require.Regexp(t, `^main OK - master, .*\nhung UNKNOWN - `, body)
 	if stillHangs() {
-		require.Contains(t, body, "\nhung UNKNOWN - its status")
+		require.Contains(t, body, "\nhung UNKNOWN - the status")
 	}
 	_, body = httpGet(t, url+"/healthz?format=json")
 	require.NoError(t, checkJSON("serve", []byte(body)), body)

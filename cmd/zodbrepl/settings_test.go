@@ -81,7 +81,7 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 	require.NoError(t, os.Mkdir(repo, 0o755))
 	require.NoError(t, os.Symlink(repo, filepath.Join(dir, "link")))
 	for databases, want := range map[string]string{
-		"": "there is no database",
+		"": "no database is configured",
 		"a: {data: DIR/a.fs, repository: DIR/repo}":                              "",
 		"a: {data: DIR/a.fs}":                                                    "a has neither repository nor from",
 		"a: {repository: DIR/repo, prune: true}":                                 "prune of a: it needs a retention policy",

@@ -54,7 +54,7 @@ func TestARunningWatchAnswersOverHTTP(t *testing.T) {
 	require.Contains(t, body, fmt.Sprintf("\nzodbrepl_healthy{storage=%q} 1\n", standby))
 	until(t, "what the repository has", func() bool {
 		code, body = get("/")
-		return code == 200 && strings.Contains(body, "1 state since")
+		return code == 200 && strings.Contains(body, "1 increment since")
 	})
 	require.Contains(t, body, "<h1>All is well</h1>")
 	require.Contains(t, body, "Last transactions")
