@@ -97,7 +97,7 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	require.Contains(t, body, "<h1>It is not known whether all is well</h1>")
 	until(t, "what a repository has", func() bool {
 		_, body = httpGet(t, url+"/")
-		return strings.Contains(body, "1 state since") && strings.Contains(body, "; the next prune removes none<")
+		return strings.Contains(body, "1 increment since") && strings.Contains(body, "; the next prune removes none<")
 	})
 	pings, _ := pinged.take()
 	require.Empty(t, pings, "nothing was pruned")

@@ -45,7 +45,7 @@ func (o *waitOptions) flags() []cli.Flag {
 		needed{textFlag(&o.from, "from", "", "the `REPOSITORY` that the standbys follow")},
 		textFlag(&o.tid, "tid", "", "the `TID` to wait for, as 16 hexadecimal digits"),
 		textFlag(&o.data, "data f", "", "instead of --tid: wait for the last transaction that `DATA.FS` has now"),
-		intFlag(&o.standbys, "standbys", 1, "wait for `N` standbys"),
+		intFlag(&o.standbys, "standbys", 1, "the number of standbys to wait for"),
 		timeFlag(&o.timeout, "timeout", time.Minute, "fail after `TIME`"),
 		o.jsonFlag(),
 	)
