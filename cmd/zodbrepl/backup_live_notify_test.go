@@ -52,7 +52,8 @@ func TestALiveBackupAnswersAndNotifies(t *testing.T) {
 
 	require.NoError(t, os.Rename(target, target+".away"))
 	require.NoError(t, grow(data, false, 1, 300, "", false))
-	until(t, "not healthy", healthy(http.StatusServiceUnavailable, "commits are not copied to "+target+" immediately: "))
+	until(t, "not healthy", healthy(http.StatusServiceUnavailable,
+		"commits are not copied to "+target+" immediately: "))
 	until(t, "a failure", gets(hook, `"event":"failure"`))
 	require.NoError(t, os.Rename(target+".away", target))
 	until(t, "a recovery", gets(hook, `"event":"recovery"`))

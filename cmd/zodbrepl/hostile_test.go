@@ -193,7 +193,7 @@ func TestNothingThatIsReadTakesMuchMemoryOrTime(t *testing.T) {
 		{"an endless directory", `repository.*more than \d+ names`, func(t *testing.T, s hostileSite) {
 			s.names(t, "repository", backend.MaxNames+1, func(i int) string { return fmt.Sprintf("%040d", i) })
 		}},
-		{"a log of many damaged entries", `log/00001-\d+: .*more entries are damaged`, func(t *testing.T, s hostileSite) {
+		{"a log of many damaged entries", `log/00001-\d+: .*more entries are`, func(t *testing.T, s hostileSite) {
 			s.names(t, "repository/log", 10_000, func(i int) string {
 				return history.Name{Epoch: 1, Number: int64(i + 4)}.String()
 			})

@@ -65,7 +65,8 @@ func TestAPreflightLooksAtTheRightsOfAllAccounts(t *testing.T) {
 		{"root tries what zope will do", 0, zope, zope, 0o755, 1, "belongs to 12345"},
 		{"root's", zope, 0, 0, 0o755, 2, "cannot be written"},
 		{"that of an account which ships, without its group", zope, 1, zope, 0o770, 1, "does not allow"},
-		{"that of an account which is not in the group", zope, 1, zope, 0o770 | os.ModeSetgid, 1, "not in the directory's group"},
+		{"that of an account which is not in the group", zope, 1, zope, 0o770 | os.ModeSetgid, 1,
+			"not in the directory's group"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.NoError(t, os.Chown(a.path("one/repo"), c.uid, c.gid))

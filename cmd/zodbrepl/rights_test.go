@@ -198,7 +198,8 @@ func TestCheckByAnotherUserHasANextStep(t *testing.T) {
 	a.ok(zope, "watch --once --from one/repo --data two/Data.fs")
 	out, err := a.command(t.Context(), zope+1, "check --data two/Data.fs").Output()
 	require.ErrorContains(t, err, "exit status 3")
-	require.Contains(t, string(out), "\n  next: check the owner and the permissions of two/Data.fs.zodbrepl and its directory")
+	require.Contains(t, string(out),
+		"\n  next: check the owner and the permissions of two/Data.fs.zodbrepl and its directory")
 }
 
 // zope owns the directories and can put anything there, while root runs each command. No file of root changes, and no

@@ -82,12 +82,13 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 	require.NoError(t, os.Symlink(repo, filepath.Join(dir, "link")))
 	for databases, want := range map[string]string{
 		"": "no database is configured",
-		"a: {data: DIR/a.fs, repository: DIR/repo}":                              "",
-		"a: {data: DIR/a.fs}":                                                    "a has neither repository nor from",
-		"a: {repository: DIR/repo, prune: true}":                                 "prune of a: it needs a retention",
-		"a: {repository: DIR/repo, prune: true, keep: {last: 3}}":                "",
-		"a: {repository: DIR/repo, prune-targets: true}":                         "prune-targets of a: it needs",
-		"a: {from: repo}":                                                        "from of a: repo is not an absolute",
+		"a: {data: DIR/a.fs, repository: DIR/repo}":               "",
+		"a: {data: DIR/a.fs}":                                     "a has neither repository nor from",
+		"a: {repository: DIR/repo, prune: true}":                  "prune of a: it needs a retention",
+		"a: {repository: DIR/repo, prune: true, keep: {last: 3}}": "",
+		"a: {repository: DIR/repo, prune-targets: true}": "prune-targets of a: it needs a " +
+			"retention policy",
+		"a: {from: repo}": "from of a: repo is not an absolute",
 		"a: {data: sftp://bms1/a.fs, from: sftp://bms1/repo}":                    "",
 		"a: {from: /r, zeo: ':1'}; b: {from: /q, zeo: ':1'}":                     "zeo of b: zeo of a has the same",
 		"a: {repository: DIR/repo, targets: [DIR/none]}":                         "targets of a: stat DIR/none",
