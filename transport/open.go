@@ -26,12 +26,12 @@ func OpenWith(where string, o Options) (backend.Place, error) {
 
 // mustBeMounted refuses a target on this host whose file system is not mounted: see [durable.MustBeMounted].
 func mustBeMounted(ctx context.Context, target backend.Place, where string, o Options) error {
-	dir := LocalDir(where)
-	if dir == "" {
+	at, q, _ := parse(where) // the target is open, so the name is valid
+	if at.dir == "" {
 		return nil
 	}
-	return timeout.Do(ctx, timeout.Limit{Where: target, After: o.withDefaults().Timeout}, func() error {
-		return durable.MustBeMounted(dir)
+	return timeout.Do(ctx, timeout.Limit{Where: target, After: q.apply(o).withDefaults().Timeout}, func() error {
+		return durable.MustBeMounted(at.dir)
 	})
 }
 

@@ -75,6 +75,28 @@ func TestOneRowIsEnoughToShipToANewKindOfPlace(t *testing.T) {
 	require.Equal(t, where, continued)
 }
 
+func TestShipUsesTheTimeoutOfEachURL(t *testing.T) {
+	for _, c := range []struct {
+		name, where  string
+		caller, want time.Duration
+	}{
+		{"the default", "vault://top", 0, defaultTimeout},
+		{"that of the URL", "vault://top?patience=10m", 0, 10 * time.Minute},
+		{"that of the caller comes first", "vault://top?patience=10m", time.Hour, time.Hour},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			v, m := addVault(t), standard(t)
+			require.NoError(t, os.Mkdir(filepath.Join(v.root, "top"), 0o755))
+			o := m.to(c.where)
+			o.Connect.Timeout = c.caller
+			_, err := Ship(t.Context(), o)
+			require.NoError(t, err)
+			require.Len(t, v.opened, 1)
+			require.Equal(t, c.want, v.opened[0].Timeout)
+		})
+	}
+}
+
 func TestMessagesListTheRowsOfTheTable(t *testing.T) {
 	const give = "give a directory, as a path or as file:///path, or a directory of another host as " +
 		"sftp://user@host/path"

@@ -76,7 +76,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	o.Connect.Log = o.Log
-	o.Connect = o.Connect.or(o.Options).withDefaults()
+	o.Connect = o.Connect.or(o.Options) // no defaults yet: they would override the timeout of a URL
 	for _, where := range o.Targets {
 		if err := checkPlace(ctx, o.Repository, where); err != nil {
 			return nil, err
