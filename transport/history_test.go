@@ -547,7 +547,7 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, foreign))
 	out = again()
 	require.Equal(t, 1, strings.Count(out, "level=WARN"), out)
-	require.Contains(t, out, "remove standby/"+foreign.Node+" there")
+	require.Contains(t, out, "remove standby/"+foreign.Node+" from the target")
 }
 
 func TestStandbyStatusesAreReadFromTimeToTime(t *testing.T) {

@@ -202,7 +202,7 @@ func TestATargetThatWasAwayIsRecognised(t *testing.T) {
 	m.backup()
 	_, err := Ship(t.Context(), m.to(dir))
 	require.ErrorContains(t, err, "does not exist")
-	require.Contains(t, fault.Next(err), "mount it")
+	require.Contains(t, fault.Next(err), "is mounted")
 	// Only the hint knows the head of the target then.
 	m.backup(full, func(o *incremental.BackupOptions) { o.KillOld = true })
 	require.NoError(t, os.Rename(dir+".away", dir))
@@ -530,7 +530,7 @@ func TestWhatAnotherProgramHasRemovedIsReportedAndSentAgain(t *testing.T) {
 	}})
 	require.ErrorContains(t, err, "another program removed "+file)
 	require.Equal(t, 1, fault.ExitCode(err))
-	require.Contains(t, fault.Next(err), "ship again")
+	require.Contains(t, fault.Next(err), "find the program")
 	require.NotEmpty(t, fault.Kept(err))
 	m.ship(dir)
 	m.same(dir)

@@ -65,7 +65,7 @@ func TestNamesThatAreNoPlacesOnOtherHosts(t *testing.T) {
 		{"a rate that is none", "sftp://bms2/x?limit-rate=fast", "limit-rate=fast", ""},
 		{"no patience", "sftp://bms2/x?limit-rate=2M&patience=0s", "patience=0s", ""},
 		{"a number that is none", "sftp://bms2/x?keep-last=all", "keep-last=all", ""},
-		{"a word for prune that there is not", "sftp://bms2/x?keep-minutely=3", "no keep-minutely", ""},
+		{"a word for prune that there is not", "sftp://bms2/x?keep-minutely=3", "unknown option keep-minutely", ""},
 		{"a byte 0", "sftp://bms2/%00", "NUL byte", ""},
 		{"one slash", "sftp:/bms2/x", "two slashes", ""},
 		{"rsync's form", "zope@bms2:x", "looks like a host", "sftp://zope@bms2/~/x"},

@@ -157,7 +157,7 @@ func TestAJournalBesideItsNextEntryIsNotForgotten(t *testing.T) {
 	o.Replaced, o.Log = true, slog.New(slog.NewTextHandler(&log, nil))
 	_, err = incremental.Backup(t.Context(), o)
 	require.NoError(t, err)
-	require.Contains(t, log.String(), "it is renamed")
+	require.Contains(t, log.String(), "the journal was renamed")
 	kept, err := os.ReadFile(m.repo.Path(name + durable.QuarantineSuffix))
 	require.NoError(t, err)
 	require.Equal(t, lost, kept)

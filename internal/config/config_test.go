@@ -55,7 +55,7 @@ func TestAWrongFileNamesThePlace(t *testing.T) {
 		"no value":             {"codec:\n", "codec has no value", ""},
 		"a map as a value":     {"codec: {a: b}\n", "z.yaml:1:8: codec has no value", ""},
 		"a list in a list":     {"targets: [[a]]\n", "z.yaml:1:11: targets has no value", ""},
-		"a name with a slash":  {"storages:\n  a/b: {}\n", "z.yaml:2:3: the name \"a/b\"", ""},
+		"a name with a slash":  {"storages:\n  a/b: {}\n", "z.yaml:2:3: invalid name \"a/b\"", ""},
 		"a list of databases":  {"storages: [main]\n", "z.yaml:1:11: this is not a map", ""},
 		"not YAML":             {"codec: 'zstd\n", "z.yaml:2: found unexpected end", ""},
 		"two documents":        {"codec: zstd\n---\ncodec: zstd\n", "z.yaml: there is more than one document", ""},

@@ -89,5 +89,5 @@ func TestLevelsHaveNames(t *testing.T) {
 		require.Equal(t, l, got)
 	}
 	_, err := Parse("high")
-	require.ErrorContains(t, err, "want none, low or idle")
+	require.ErrorContains(t, err, "expected none, low or idle")
 }

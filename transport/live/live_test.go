@@ -358,7 +358,7 @@ func TestADataFSThatWentBackBehindAJournalIsRefused(t *testing.T) {
 
 			err = live.Run(t.Context(), s.o)
 			require.ErrorIs(t, err, fault.Diverged)
-			require.ErrorContains(t, err, "went back")
+			require.ErrorContains(t, err, "was replaced or rolled back")
 			after, err := os.ReadFile(place.Path(name))
 			require.NoError(t, err)
 			require.Equal(t, before, after)

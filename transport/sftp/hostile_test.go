@@ -48,7 +48,7 @@ func TestAServerThatIsBusyInVainEndsInAnError(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			timing := hurried
-			if strings.Contains(c.says[len(c.says)-1], "within 1s") {
+			if strings.Contains(c.says[len(c.says)-1], "after 1s") {
 				testkit.Long(t, "it waits in real time for what TestEachTimeoutEndsACallOnTime simulates")
 				timing.Flush = time.Second
 			}

@@ -99,7 +99,7 @@ func TestAnUnsupportedSettingIsAnError(t *testing.T) {
 		{"a ProxyCommand", "Host bms2\n\tProxyCommand nc %h %p\n", "ProxyCommand"},
 		{"a sign that stands for nothing", "Host bms2\n\tIdentityFile ~/%C\n", "%C"},
 		{"a jump to nowhere", "Host bms2\n\tProxyJump a,,b\n", "ProxyJump"},
-		{"Include in a circle", "Include HOME/.ssh/config\n", "depth"},
+		{"Include in a circle", "Include HOME/.ssh/config\n", "files deep"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, config, err := configOf(t, c.config)

@@ -287,7 +287,7 @@ func TestKeysOfTheUser(t *testing.T) {
 		{"a certificate that is over", func(h *sshtest.Home) {
 			h.AddKey("id_rsa", other)
 			h.AddCert("id_rsa", ca.Sign(t, cryptossh.UserCert, other, expired, sshtest.User))
-		}, nil, []string{"no usable key", "id_rsa-cert.pub ended at"}},
+		}, nil, []string{"no usable key", "id_rsa-cert.pub expired at"}},
 		{"a certificate for another user", func(h *sshtest.Home) {
 			h.AddKey("id_rsa", other)
 			h.AddCert("id_rsa", ca.Sign(t, cryptossh.UserCert, other, nil, "root"))
