@@ -72,7 +72,8 @@ func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 			names := []string{"help"}
 			for _, f := range flagsOf(c) {
 				names = append(names, f.Names()[0])
-				groups := slices.DeleteFunc(slices.Clone(optionGroups), func(g group) bool { return !g.has(c.name, f) })
+				groups := slices.DeleteFunc(slices.Clone(optionGroups),
+					func(g group) bool { return !g.has(c.name, f) })
 				require.LessOrEqual(t, len(groups), 1, f.Names())
 			}
 			_, help, _ := runHere(t, c.name, "--help")

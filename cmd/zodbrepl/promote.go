@@ -103,7 +103,8 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 
 // startBackups returns the next step on a node that has become the master.
 func (c *common) startBackups() string {
-	return "start the backups on this host (cron, zodbrepl-backup.timer or zodbrepl-live@" + cmp.Or(c.storage, "NAME") +
+	return "start the backups on this host (cron, zodbrepl-backup.timer or zodbrepl-live@" +
+		cmp.Or(c.storage, "NAME") +
 		"); until they run, new commits have no copy"
 }
 
