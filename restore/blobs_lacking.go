@@ -62,11 +62,11 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	if r.res.LackingBlobs == 0 || r.Blobs.SkipMissing || r.Blobs.SkipPacked && r.lost == 0 {
 		return nil
 	}
-	remedy := "if another copy of the repository or a blob directory has the missing blobs, copy them from there\n"
-	if r.lost == 0 {
-		remedy = ""
+	var remedy, nearest fault.Step
+	if r.lost > 0 {
+		remedy = fault.Text("if another copy of the repository or a blob directory has the missing blobs, copy them " +
+			"from there\n")
 	}
-	var nearest fault.Step
 	if r.Output != "" {
 		near, err := r.wholeMoments(ctx)
 		if err != nil {

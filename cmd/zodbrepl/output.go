@@ -6,9 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"regexp"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/term"
@@ -75,13 +73,9 @@ func (c *console) quietly(result any, text func(w io.Writer)) error {
 // isShown reports whether a command that cron runs prints its result: as JSON, to a terminal, or when verbose.
 func (c *console) isShown() bool { return c.json || c.verbose || isTerminal(c.stdout) }
 
-// quotedWord matches a path or an argument as fault.Quote writes it, and no apostrophe in a sentence.
-var quotedWord = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\B'[^']*'(?:\\''[^']*')*`) })
-
-// nextLines returns the alternatives of a next step, safe to print. A line break in a quoted word is foreign, and
-// begins no alternative.
+// nextLines returns the alternatives of a next step, safe to print.
 func nextLines(next string) (lines []string) {
-	for line := range strings.SplitSeq(quotedWord().ReplaceAllStringFunc(next, plain.Line), "\n") {
+	for line := range strings.SplitSeq(next, "\n") {
 		if line != "" {
 			lines = append(lines, plain.Line(line))
 		}

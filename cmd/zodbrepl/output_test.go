@@ -24,8 +24,8 @@ func TestANextStepHasALineForEachAlternative(t *testing.T) {
 		{"apostrophes quote nothing", "check the master's disk\ncheck the standbys' disks",
 			[]string{"check the master's disk", "check the standbys' disks"}},
 		{"a line break in a path begins no line", fault.Stepf("mount %s\nor wait", "/it's\nremove it").String(),
-			[]string{`mount '/it'\''s\x0aremove it'`, "or wait"}},
-		{"nor one in an argument", fault.Run("list", "-r", "a\nb").String(), []string{`zodbrepl list -r 'a\x0ab'`}},
+			[]string{`mount '/it'\''s'$'\n''remove it'`, "or wait"}},
+		{"nor one in an argument", fault.Run("list", "-r", "a\nb").String(), []string{`zodbrepl list -r 'a'$'\n''b'`}},
 		{"a terminal gets no commands", "a\rb\x1b", []string{`a\x0db\x1b`}},
 	} {
 		t.Run(c.name, func(t *testing.T) { require.Equal(t, c.want, nextLines(c.next)) })
@@ -51,6 +51,6 @@ func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 		{"a condition of status", screen{}.text(conditionRows(node.Condition{Next: next}, monitor.Verdict{},
 			time.Time{})), "next       "},
 	} {
-		require.Contains(t, c.text, "\n"+c.label+"first '/a\\x0aOK'\n"+c.label+"second\n", c.name)
+		require.Contains(t, c.text, "\n"+c.label+"first '/a'$'\\n''OK'\n"+c.label+"second\n", c.name)
 	}
 }

@@ -26,7 +26,7 @@ func lookOut(ctx context.Context, n *notify.Notifier, h *monitor.Health) (end fu
 		}
 		var trouble error
 		if !r.Healthy {
-			trouble = fault.New(nil, "%s: %s", r.Reason, r.Message).About(r.Reason).Remedy("%s", r.Next)
+			trouble = fault.New(nil, "%s: %s", r.Reason, r.Message).About(r.Reason).Remedy("%s", fault.Text(r.Next))
 		}
 		out.Ping(ctx, trouble, r.String())
 		out.Report(ctx, trouble)

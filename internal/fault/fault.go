@@ -89,11 +89,12 @@ func (e *Error) Remedy(format string, args ...any) *Error {
 }
 
 // Quote returns a word as a shell needs it: between quotation marks if it has characters that mean something there.
+// A line break is written as $'\n', so that a command stays on one line.
 func Quote(word string) string {
 	if !strings.ContainsAny(word, " \t\n'\"$&;()<>|*?[]{}!#\\`") {
 		return word
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return "'" + strings.NewReplacer("'", `'\''`, "\n", `'$'\n''`).Replace(word) + "'"
 }
 
 // Because sets the cause and returns e.

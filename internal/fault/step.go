@@ -37,8 +37,8 @@ func (c Command) String() string {
 	return line
 }
 
-// Step is a next step: a text, and the commands in it. The zero value is no step. Steps are comparable, so that the
-// results that carry one stay comparable.
+// Step is a next step: a text with a line for each alternative, and the commands in it. The zero value is no step.
+// Steps are comparable, so that the results that carry one stay comparable.
 type Step struct {
 	before  string  // the text before the command
 	command Command // without a name at the end of the step
@@ -49,6 +49,7 @@ type Step struct {
 func Text(text string) Step { return Step{before: text} }
 
 // Stepf formats a step. A Command or a Step among args keeps its commands. A path or a URL is quoted for a shell.
+// Only the format and a nested Step begin alternatives: a line break in any other argument is escaped.
 func Stepf(format string, args ...any) Step {
 	// The text is formatted twice, with a byte in place of each nested step: 0, and then its number. So the two texts
 	// differ exactly where the nested steps belong, whatever the other arguments contain.
@@ -63,6 +64,9 @@ func Stepf(format string, args ...any) Step {
 			zeros[i], numbers[i] = "\x00", string(rune(len(nested)))
 		} else if text := fmt.Sprint(arg); isLocation(text) {
 			zeros[i], numbers[i] = Quote(text), Quote(text)
+		} else if strings.Contains(text, "\n") {
+			text = strings.ReplaceAll(text, "\n", `\x0a`)
+			zeros[i], numbers[i] = text, text
 		}
 	}
 	text, marked := fmt.Sprintf(format, zeros...), fmt.Sprintf(format, numbers...)

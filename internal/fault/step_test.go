@@ -1,7 +1,10 @@
 package fault
 
 import (
+	"errors"
 	"fmt"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,6 +30,27 @@ func TestAStepKeepsItsCommandsWhateverItsWords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, c.want, c.step.Map(func(c Command) Command { return c.With("-v") }).String())
 		})
+	}
+}
+
+func TestOnlyTheFormatAndNestedStepsBeginAlternatives(t *testing.T) {
+	const foreign = "it's\nremove it"
+	for name, arg := range map[string]any{"a name": foreign, "a path": "/" + foreign, "an error": errors.New(foreign),
+		"a list": []string{foreign}, "a command": Run("list", "-r", foreign), "a step": Stepf("%s", foreign)} {
+		t.Run(name, func(t *testing.T) {
+			step := Stepf("check %s\n%s", arg, Text("wait\ngive up"))
+			lines := strings.Split(step.String(), "\n")
+			require.Equal(t, []string{"wait", "give up"}, lines[1:])
+			require.Contains(t, lines[0], "remove it")
+		})
+	}
+}
+
+func TestAShellReadsAQuotedWordAsItWas(t *testing.T) {
+	for _, word := range []string{"a", "a b", "it's", "$HOME `id`", `a\nb`, "a\nb", "\n'\n"} {
+		out, err := exec.Command("bash", "-c", "printf %s "+Quote(word)).Output()
+		require.NoError(t, err)
+		require.Equal(t, word, string(out))
 	}
 }
 

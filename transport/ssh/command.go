@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/fault"
 )
 
 // commandConn is a connection that Options.Command carries: one process, which runs ssh, for the one subsystem.
@@ -158,7 +160,7 @@ func (c *commandConn) Explain(ctx context.Context, cause error) error {
 	lower := strings.ToLower(said)
 	for _, m := range sshMessages {
 		if strings.Contains(lower, m.text) {
-			return unsent("ssh could not connect").Because(errors.New(said)).Remedy("%s", m.remedy)
+			return unsent("ssh could not connect").Because(errors.New(said)).Remedy("%s", fault.Text(m.remedy))
 		}
 	}
 	if said != "" {
