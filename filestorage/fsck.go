@@ -151,11 +151,11 @@ func (f *File) TailRemedy(e Extent) string {
 		}
 		return fmt.Sprintf("do not restart the server: it would discard this transaction. Only the transaction's "+
 			"length field is damaged. Keep a copy of the file, then repair it: printf '%s' | dd of=%s bs=1 seek=%d "+
-			"conv=notrunc", &b, f.name, e.End+8)
+			"conv=notrunc", &b, fault.Quote(f.name), e.End+8)
 	}
 	return fmt.Sprintf("FileStorage does not open such a file, or reads damaged data: stop the server, keep a copy "+
 		"of the file, then truncate it after the last complete transaction, which discards the damaged one: "+
-		"truncate -s %d %s", e.End, f.name)
+		"truncate -s %d %s", e.End, fault.Quote(f.name))
 }
 
 // stream checks the bytes from End up to the position to.

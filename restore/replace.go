@@ -58,7 +58,8 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 		return e.Remedy("to keep this Data.fs, rename it before you recover again: mv %s %s\n"+
 			"if the backed-up transactions that this Data.fs does not have came from a clone of this host, stop the "+
 			"clone's jobs and back up this Data.fs: %s\n"+
-			"to lose the transactions that only this Data.fs has: %s", r.Output, r.Output+".replaced",
+			"to lose the transactions that only this Data.fs has: %s",
+			fault.Quote(r.Output), fault.Quote(r.Output+".replaced"),
 			fault.Run("backup", "--replaced"), fault.Run("recover", "--discard"))
 	}
 	return e.Remedy("to keep these transactions, back them up first: %s\n"+

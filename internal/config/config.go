@@ -63,7 +63,8 @@ func Read(path string, known []string) (File, error) {
 		return File{}, err
 	}
 	if fi.Mode()&0o002 != 0 {
-		return File{}, fault.New(fault.Usage, "%s is writable by all users", path).Remedy("chmod o-w %s", path)
+		return File{}, fault.New(fault.Usage, "%s is writable by all users", path).
+			Remedy("chmod o-w %s", fault.Quote(path))
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {

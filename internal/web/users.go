@@ -58,7 +58,7 @@ func readUsers(file string) (map[string][]byte, error) {
 		name, hash, _ := strings.Cut(line, ":")
 		if cost, err := bcrypt.Cost([]byte(hash)); err != nil || cost > maxCost {
 			return nil, fault.New(fault.Usage, "%s:%d: the password of %q is not a bcrypt hash with a cost up to %d",
-				file, n, name, maxCost).Remedy("htpasswd -B %s %s", file, fault.Quote(name))
+				file, n, name, maxCost).Remedy("htpasswd -B %s %s", fault.Quote(file), fault.Quote(name))
 		}
 		hashes[name] = []byte(hash)
 	}
@@ -66,7 +66,7 @@ func readUsers(file string) (map[string][]byte, error) {
 		return nil, err
 	}
 	if len(hashes) == 0 {
-		return nil, fault.New(fault.Usage, "%s has no user", file).Remedy("htpasswd -B %s NAME", file)
+		return nil, fault.New(fault.Usage, "%s has no user", file).Remedy("htpasswd -B %s NAME", fault.Quote(file))
 	}
 	return hashes, nil
 }

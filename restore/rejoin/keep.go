@@ -60,7 +60,7 @@ func (r *rejoin) listing(ctx context.Context, w io.Writer) error {
 		fmt.Fprintln(w, "Some of them may have been common: the new master was packed, and a pack removes "+
 			"transactions.")
 	}
-	fmt.Fprintf(w, "Read them with: zodbrepl inspect --from %s %s\n\n", (res.Common.LastTID + 1), res.Saved)
+	fmt.Fprintf(w, "Read them with: zodbrepl inspect --from %s %s\n\n", res.Common.LastTID+1, fault.Quote(res.Saved))
 	for t, err := range r.transactions(ctx, res.Common.Position) {
 		if err != nil {
 			return err
