@@ -86,7 +86,7 @@ var errNoLog = errors.New("the repository has no log")
 // backupLocked is one attempt of Backup, under the lock of the repository.
 func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	started := time.Now()
-	b := &backup{BackupOptions: o, id: randomID(), log: repository.Log(o.Repository)}
+	b := &backup{BackupOptions: o, id: randomID(), log: repository.OpenLog(o.Repository)}
 	if err := b.prepare(); err != nil {
 		return BackupResult{}, err
 	}
@@ -133,7 +133,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 			ext.Reason).
 			Keeping("all earlier transactions are backed up").Remedy("%s", b.data.TailRemedy(ext))
 	case filestorage.TailTorn:
-		torn = fmt.Sprintf("%s at %d", ext.Reason, ext.End)
+		torn = fmt.Sprint(ext.End)
 	}
 	b.hint.Warn(b.Log, "tail", torn, "bytes after the last commit are not a transaction; FileStorage will truncate "+
 		"them when it opens the file for writing",

@@ -185,7 +185,7 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 		return nil, err
 	}
 	if err := check.Close(); err != nil {
-		return nil, inc.Corrupt(where, err)
+		return nil, inc.CorruptError(where, err)
 	}
 	ext := check.Extent()
 	d := &history.Data{

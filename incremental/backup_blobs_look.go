@@ -73,7 +73,7 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	b.hint.Look = look
 	b.hint.Warn(b.Log, aboutLook, why, "blobs that Data.fs refers to are missing from the blob directory or have a "+
 		"different size; the repository has them", "data", b.Data, "blobs", look.Lacking, "file", first,
-		"next", repository.BringBlobs(b.Repository.String(), look.Directory).String())
+		"next", repository.RestoreBlobsStep(b.Repository.String(), look.Directory).String())
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have

@@ -76,7 +76,7 @@ func (b *backup) weigh(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.hint.Chain = hints.ChainWeight{Chain: full.Name, Full: full.Created, Bytes: full.Data.StoredSize}
+		b.hint.Chain = hints.ChainSize{Chain: full.Name, Full: full.Created, Bytes: full.Data.StoredSize}
 	}
 	b.hint.Chain.Deltas = last.Data.ChainStored - b.hint.Chain.Bytes
 	return nil
@@ -87,12 +87,12 @@ func (b *backup) findDue(ctx context.Context) DueFull {
 	if b.Policy.Every == (retention.Age{}) && b.Policy.Above == 0 || b.damage != nil {
 		return DueFull{}
 	}
-	if err := b.weigh(ctx); err != nil {
-		b.hint.Warn(b.Log, "weight", err.Error(), "cannot determine whether a full backup is due; to make one, give "+
-			"--full", "repository", b.Repository, "err", err)
+	err := b.weigh(ctx)
+	b.hint.WarnOf(b.Log, "weight", err, "cannot determine whether a full backup is due; to make one, give --full",
+		"repository", b.Repository)
+	if err != nil {
 		return DueFull{}
 	}
-	b.hint.Warn(b.Log, "weight", "", "")
 	chain, now := &b.hint.Chain, b.now.UTC().Truncate(time.Second)
 	reason := b.Policy.reason(chain, b.now.Local())
 	if reason == "" || b.last.Kind == history.Full {
@@ -110,7 +110,7 @@ func (b *backup) findDue(ctx context.Context) DueFull {
 }
 
 // reason returns why a full is due after that chain, "" if none is.
-func (p FullPolicy) reason(chain *hints.ChainWeight, now time.Time) string {
+func (p FullPolicy) reason(chain *hints.ChainSize, now time.Time) string {
 	begun := chain.Full.Local()
 	if p.Every.Hours == 0 { // days are counted by the calendar: a nightly run may be some seconds early
 		year, month, day := begun.Date()

@@ -298,7 +298,7 @@ func (b *backup) completeOrphans(ctx context.Context) error {
 		if i < 0 {
 			return nil
 		}
-		more, gap, err := b.repo.InsertLine(ctx, lines, files[i])
+		more, gap, err := b.repo.DatWithFile(ctx, lines, files[i])
 		unfit := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
 		switch {
 		case unfit && gap: // it was there before; it is for people

@@ -157,7 +157,7 @@ func (b *backup) unwritable(err error) error {
 	if err == nil {
 		return nil
 	}
-	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.WriteError(err)).
+	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.ExplainWrite(err)).
 		Keeping("every earlier increment is unchanged; nothing new was published")
 	if fault.Next(e) == "" {
 		e.Remedy("fix the cause; the next backup tries again")

@@ -225,7 +225,7 @@ func TestARunThatDiesWhileItRemovesOldChainsLeavesACleanRepository(t *testing.T)
 		require.NoError(t, err)
 		require.Len(t, l.Chains, 1)
 		require.Empty(t, l.Problems)
-		listing, err := repository.Log(w.repo).Listing(t.Context())
+		listing, err := repository.OpenLog(w.repo).Listing(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, []history.Range{{First: history.Name{Epoch: 1, Number: 1},
 			Last: history.Name{Epoch: 1, Number: 6}}}, listing.Pruned)
@@ -290,7 +290,7 @@ func TestAnEmptyDatabaseMayMove(t *testing.T) {
 
 func headEntry(t testing.TB, dir backend.Dir) history.Record {
 	t.Helper()
-	r, err := repository.Log(dir).Read(t.Context(), headOf(t, dir).Head.Name)
+	r, err := repository.OpenLog(dir).Read(t.Context(), headOf(t, dir).Head.Name)
 	require.NoError(t, err)
 	return r
 }

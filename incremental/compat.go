@@ -267,7 +267,7 @@ func List(ctx context.Context, src backend.Source) (repository.Listing, error) {
 func LockRepository(dir backend.Dir) (*backend.Lock, error) { return repository.Lock(dir) }
 
 //go:fix inline
-func Log(p backend.Place) *history.Log { return repository.Log(p) }
+func Log(p backend.Place) *history.Log { return repository.OpenLog(p) }
 
 //go:fix inline
 func MarkHole(ctx context.Context, p backend.Place, behind history.Name) error {
@@ -527,14 +527,14 @@ func (r *Repository) Outlook(ctx context.Context, chains []repository.Chain, pro
 	return retention.Outlook(ctx, r.plain(), chains, problems, o)
 }
 
-// BringBlobs is repository.BringBlobs as text.
+// BringBlobs is repository.RestoreBlobsStep as text.
 //
 //go:fix inline
-func BringBlobs(repo, dir string) string { return repository.BringBlobs(repo, dir).String() }
+func BringBlobs(repo, dir string) string { return repository.RestoreBlobsStep(repo, dir).String() }
 
 // Recovery is repository.Recovery as text.
 //
 //go:fix inline
 func Recovery(repo, data, blobs string) string {
-	return repository.Recovery(repo, data, blobs).String()
+	return repository.RecoverCommand(repo, data, blobs).String()
 }

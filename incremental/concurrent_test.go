@@ -80,7 +80,7 @@ func TestTwoHostsThatWriteAtOnceNeverWriteTheSameEntry(t *testing.T) {
 					}
 					require.False(t, byNumber[res.Entry.Name])
 					byNumber[res.Entry.Name] = true
-					r, err := repository.Log(w.repo).Read(t.Context(), res.Entry.Name)
+					r, err := repository.OpenLog(w.repo).Read(t.Context(), res.Entry.Name)
 					require.NoError(t, err)
 					require.Equal(t, res.Entry, r.Ref())
 				}

@@ -31,7 +31,7 @@ func (w *world) promote(at repository.Increment) (*world, func(*BackupOptions)) 
 
 func (w *world) promoteTo(at repository.Increment, epoch int) (*world, func(*BackupOptions)) {
 	w.t.Helper()
-	zeros, err := repository.Log(w.repo).Zeros(w.t.Context(), at.Entry.Ref())
+	zeros, err := repository.OpenLog(w.repo).Zeros(w.t.Context(), at.Entry.Ref())
 	require.NoError(w.t, err)
 	next := w.withData(chainUpTo(w.t, w.repo, at))
 	return next, next.state(zeros, at.Boundary(), epoch)
@@ -94,7 +94,7 @@ func chainUpTo(t testing.TB, dir backend.Dir, last repository.Increment) []byte 
 
 func headOf(t testing.TB, dir backend.Dir) history.Epoch {
 	t.Helper()
-	s := repository.Log(dir).Sight(context.Background(), history.Line{}, history.Hint{})
+	s := repository.OpenLog(dir).Sight(context.Background(), history.Line{}, history.Hint{})
 	require.NoError(t, s.Err)
 	return s.Epochs[len(s.Epochs)-1]
 }
@@ -277,7 +277,7 @@ func TestTwoPromotionsToOneEpochAreTwoHistories(t *testing.T) {
 func (w *world) append(k history.Kind, change func(*history.Entry)) {
 	w.t.Helper()
 	head := headOf(w.t, w.repo)
-	log := repository.Log(w.repo)
+	log := repository.OpenLog(w.repo)
 	r, err := log.Read(w.t.Context(), head.Head.Name)
 	require.NoError(w.t, err)
 	e := *r.Entry

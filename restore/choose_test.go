@@ -210,7 +210,7 @@ func TestWhatAStaleMasterOnlyListedIsNotRecovered(t *testing.T) {
 // that of the node.
 func promote(t *testing.T, repo backend.Dir, fork history.Record) func(*incremental.BackupOptions) {
 	t.Helper()
-	log := repository.Log(repo)
+	log := repository.OpenLog(repo)
 	sight := log.Sight(t.Context(), history.Line{}, history.Hint{})
 	require.NoError(t, sight.Err)
 	head := sight.Epochs[0].Head

@@ -29,9 +29,9 @@ type DrillOptions struct {
 	Place   backend.Place // the repository, which also gets the evidence
 	Scratch string        // a directory with room for the database and its blobs
 	Python  string        // that also opens the Data.fs, with ZODB; "": none
-	// Complete adds the options that select the database to a command in the next step of the evidence. The evidence
-	// holds text, which its readers cannot complete. May be nil.
-	Complete func(fault.Command) fault.Command
+	// CompleteCommand adds the options that select the database to a command in the next step of the evidence. The
+	// evidence holds text, which its readers cannot complete. May be nil.
+	CompleteCommand func(fault.Command) fault.Command
 }
 
 // Drill recovers the newest moment, and a random earlier one, to a scratch directory, and checks what [Recover] does
@@ -87,8 +87,8 @@ type drill struct {
 
 // complete returns a command of the evidence as the operator can type it.
 func (d *drill) complete(c fault.Command) fault.Command {
-	if d.Complete != nil {
-		if complete := d.Complete(c); complete != c {
+	if d.CompleteCommand != nil {
+		if complete := d.CompleteCommand(c); complete != c {
 			return complete
 		}
 	}

@@ -236,7 +236,7 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 		"-r " + fault.Quote(s.Repo.String()) + " -o FILE": nil,
 	} {
 		res, err := restore.Drill(t.Context(),
-			restore.DrillOptions{Place: s.Repo, Scratch: t.TempDir(), Complete: complete})
+			restore.DrillOptions{Place: s.Repo, Scratch: t.TempDir(), CompleteCommand: complete})
 		require.ErrorIs(t, err, fault.Corrupt)
 		require.Equal(t, fault.NextStep(err).Map(func(c fault.Command) fault.Command {
 			return c.With("OPTIONS")

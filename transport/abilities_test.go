@@ -25,7 +25,9 @@ func wrappedWithout(dir string, missing backend.Abilities) backend.Place {
 func TestAPlaceWithoutAbilitiesPassesTheContractInsideWrappers(t *testing.T) {
 	placetest.Contract(t, func(t *testing.T) placetest.Place {
 		dir := t.TempDir()
-		open := func(name string) backend.Place { return wrappedWithout(filepath.Join(dir, name), backend.FileSystem) }
+		open := func(name string) backend.Place {
+			return wrappedWithout(filepath.Join(dir, name), backend.AllAbilities)
+		}
 		return placetest.Place{Place: open(""), Dir: dir, Sub: open}
 	})
 }

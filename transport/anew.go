@@ -79,7 +79,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 			crashpoint.At(ctx, "in quarantine")
 		}
 	}
-	s.log = repository.Log(s.target)
+	s.log = repository.OpenLog(s.target)
 	s.Log.Warn("starting a new history in the target; its previous history is in quarantine", "target", s.where,
 		"directory", dir)
 	return nil

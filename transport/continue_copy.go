@@ -35,7 +35,7 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 		return err
 	}
 	defer os.RemoveAll(string(temp))
-	log := repository.Log(temp)
+	log := repository.OpenLog(temp)
 	for i, e := range entries {
 		if i > 0 && e.Number > 0 && entries[i-1].Next() != e.Name {
 			if err := repository.MarkHole(ctx, temp, entries[i-1].Name); err != nil {

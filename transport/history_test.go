@@ -124,7 +124,7 @@ func TestARunThatDiesBetweenTheEndAndTheNextEpochIsCompleted(t *testing.T) {
 	other := m.twin()
 	promoted := other.promote()
 	other.ship(dir)
-	m.add(closing(repository.Log(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), promoted.Entry))
+	m.add(closing(repository.OpenLog(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), promoted.Entry))
 	m.refuses(dir, fault.Refused)
 	r, err := repository.ReadLog(m.repo).Read(t.Context(), promoted.Name)
 	require.NoError(t, err)
@@ -271,7 +271,7 @@ func TestAnOutcomeThatTheRepositoryContradictsEndsTheRun(t *testing.T) {
 	e := *offer.Entry
 	e.Promotion = &history.Promotion{ID: uuid.NewString()}
 	e.Offer = nil
-	m.add(closing(repository.Log(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), &e))
+	m.add(closing(repository.OpenLog(m.repo).Sight(t.Context(), history.Line{}, history.Hint{}), &e))
 	_, err := Ship(t.Context(), m.to(dir))
 	require.ErrorIs(t, err, fault.Busy)
 	require.NotEmpty(t, fault.Next(err))

@@ -96,7 +96,7 @@ func (m *master) twin() *master {
 // the newest entry.
 func (m *master) promote() history.Record {
 	m.t.Helper()
-	log := repository.Log(m.repo)
+	log := repository.OpenLog(m.repo)
 	at := log.Sight(m.t.Context(), history.Line{}, history.Hint{}).Line().At
 	last, err := log.Read(m.t.Context(), at.Name)
 	require.NoError(m.t, err)
@@ -118,7 +118,7 @@ func (m *master) promote() history.Record {
 // add appends an entry to the log of the repository.
 func (m *master) add(e *history.Entry) history.Record {
 	m.t.Helper()
-	r, won, err := repository.Log(m.repo).Append(m.t.Context(), e)
+	r, won, err := repository.OpenLog(m.repo).Append(m.t.Context(), e)
 	require.NoError(m.t, err)
 	require.True(m.t, won)
 	return r
@@ -127,7 +127,7 @@ func (m *master) add(e *history.Entry) history.Record {
 // writtenBy rewrites the log of the repository as if another host had written it from an epoch on.
 func (m *master) writtenBy(host string, epoch int) {
 	m.t.Helper()
-	log := repository.Log(m.repo)
+	log := repository.OpenLog(m.repo)
 	listing, err := log.Listing(m.t.Context())
 	require.NoError(m.t, err)
 	var entries []*history.Entry

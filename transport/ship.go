@@ -101,7 +101,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	for i, where := range o.Targets {
 		wg.Go(func() {
 			s := &shipment{ShipOptions: o, where: where, host: history.Printable(host), mine: &mine, from: from,
-				own: repository.Log(o.Repository),
+				own: repository.OpenLog(o.Repository),
 				res: TargetResult{Target: where, Increments: []string{}, Standbys: []repository.StandbyStatus{}}}
 			if errs[i] = s.ship(ctx); errs[i] != nil {
 				s.res.Error = errs[i].Error()

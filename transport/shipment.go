@@ -70,7 +70,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	if err := mustBeMounted(ctx, s.target, s.where, s.Connect); err != nil {
 		return err
 	}
-	s.log = repository.Log(s.target)
+	s.log = repository.OpenLog(s.target)
 	recalled := hints.Read(ctx, s.Repository, "target-"+id)
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hint.Unswept = recalled.Unswept || lock.Died()

@@ -70,7 +70,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 	}
 	tell, tellBlobs, done := out.siteProgress("drill")
 	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python}
-	drill.Complete = o.advisor().complete
+	drill.CompleteCommand = o.advisor().complete
 	drill.Jobs, drill.Log, drill.Progress = o.jobs, out.logger(), tell
 	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,
 		Progress: tellBlobs}

@@ -103,11 +103,11 @@ func (o observed) read(ctx context.Context) (checked, error) {
 		return result, err
 	}
 	if s, err := o.readStatus(ctx); err != nil {
-		result.err, result.Verdict = err, monitor.Unreadable(err)
+		result.err, result.Verdict = err, monitor.UnreadableVerdict(err)
 	} else {
 		result.status, result.Verdict = &s, s.Check(limits, at)
 	}
-	result.Complete(o.advisor().complete)
+	result.MapCommands(o.advisor().complete)
 	return result, nil
 }
 

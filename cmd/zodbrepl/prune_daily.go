@@ -75,7 +75,7 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 }
 
 func (d dailyPrune) onceADay(ctx context.Context, where string, prune func() error) error {
-	return retention.Daily(ctx, d.repo, transport.TargetName(where), d.out.logger(), prune)
+	return retention.OncePerDay(ctx, d.repo, transport.TargetName(where), d.out.logger(), prune)
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.

@@ -46,7 +46,7 @@ func readSite(ctx context.Context, n observed) monitor.Site {
 	begun := time.Now().UTC()
 	r, err := n.read(ctx)
 	if err != nil {
-		r.Verdict = monitor.Unreadable(err)
+		r.Verdict = monitor.UnreadableVerdict(err)
 	}
 	site := monitor.Site{Storage: r.label, Read: begun, Verdict: r.Verdict, Status: r.status}
 	return strictjson.WithLists(site).(monitor.Site)

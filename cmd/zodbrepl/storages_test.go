@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -63,6 +64,20 @@ func allocations(t *testing.T, args ...string) float64 {
 		code := run(append([]string{"zodbrepl"}, args...), &out, &out)
 		require.True(t, code == 0 || args[0] == "check" && code < 3, out.String())
 	})
+}
+
+// A backup from cron that finds nothing new is hardly more than the start of the program.
+func TestOnlyTheCommandThatRunsIsBuilt(t *testing.T) {
+	all := testing.AllocsPerRun(1, func() {
+		for _, c := range allCommands() {
+			c.flagsOf(c.options())
+		}
+	})
+	one := testing.AllocsPerRun(1, func() {
+		_, err := newRequest([]string{"zodbrepl", "list", "-r", "x"}, io.Discard, io.Discard)
+		require.NoError(t, err)
+	})
+	require.Less(t, one, all)
 }
 
 func TestTheCostOfSeveralDatabasesIsLinear(t *testing.T) {

@@ -73,7 +73,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	tell, done := out.progress("verify")
 	res, err := verify.Repository(ctx, source,
 		verify.Options{Quick: o.quick, Blobs: o.blobs, Jobs: o.jobs,
-			Local: local, MaxTime: limit, Progress: tell, Complete: o.advisor().complete})
+			Local: local, MaxTime: limit, Progress: tell, CompleteCommand: o.advisor().complete})
 	done()
 	if res.Repository == "" {
 		return err

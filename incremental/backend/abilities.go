@@ -16,8 +16,8 @@ const (
 	CanRename                                  // Rename; every place has Publish and Replace
 	CanCreateExclusively                       // Create
 
-	// FileSystem is the set of a directory, and of every place that does not state its abilities.
-	FileSystem = CanAppend | CanRename | CanCreateExclusively
+	// AllAbilities is the set of a directory, and of every place that does not state its abilities.
+	AllAbilities = CanAppend | CanRename | CanCreateExclusively
 )
 
 // Has reports whether the set contains every ability of need.
@@ -46,7 +46,7 @@ func AbilitiesOf(p Place) Abilities {
 	if stating, ok := p.(interface{ Abilities() Abilities }); ok {
 		return stating.Abilities()
 	}
-	return FileSystem
+	return AllAbilities
 }
 
 // Require returns an error unless the place has all abilities of need. Call it before the first write of the

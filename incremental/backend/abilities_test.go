@@ -28,7 +28,7 @@ func (s stating) String() string       { return "vault://top" }
 
 func TestAPlaceThatStatesNothingHasTheAbilitiesOfADirectory(t *testing.T) {
 	require.Equal(t, CanAppend|CanRename|CanCreateExclusively, AbilitiesOf(struct{ Place }{}))
-	require.Equal(t, FileSystem, AbilitiesOf(Dir("/missing")))
+	require.Equal(t, AllAbilities, AbilitiesOf(Dir("/missing")))
 }
 
 func TestRequireNamesWhatIsMissing(t *testing.T) {
@@ -36,11 +36,11 @@ func TestRequireNamesWhatIsMissing(t *testing.T) {
 		can, need Abilities
 		missing   string
 	}{
-		{FileSystem, FileSystem, ""},
+		{AllAbilities, AllAbilities, ""},
 		{CanRename, CanRename, ""},
 		{CanRename, CanAppend | CanRename, "append to files"},
-		{CanCreateExclusively, FileSystem, "append to files or rename files"},
-		{CanAppend, FileSystem, "rename files or create a name exclusively"},
+		{CanCreateExclusively, AllAbilities, "append to files or rename files"},
+		{CanAppend, AllAbilities, "rename files or create a name exclusively"},
 	} {
 		err := Require(Answering(stating{can: c.can}, Limits{}), c.need, "a test")
 		if c.missing == "" {

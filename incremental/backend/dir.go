@@ -70,7 +70,7 @@ func (d Dir) explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fault.New(nil, "repository %s does not exist", d).Keeping("nothing was created").
 			Remedy("if the repository should exist, check the path and whether its file system is mounted\n"+
-				"if this is a new repository: mkdir -p %s", d)
+				"if this is a new repository: mkdir -p %s", fault.Quote(string(d)))
 	case errors.Is(err, unix.ENOTDIR):
 		return fault.New(nil, "repository %s is a file, not a directory", d).Keeping("nothing was written").
 			Remedy("give the directory that holds the backups")
@@ -238,7 +238,7 @@ func (d Dir) removeIn(ctx context.Context, sub string, names []string) error {
 func (d Dir) Durable() bool { return true }
 
 // Abilities states what a directory can do: see AbilitiesOf.
-func (d Dir) Abilities() Abilities { return FileSystem }
+func (d Dir) Abilities() Abilities { return AllAbilities }
 
 // Close implements Place.
 func (d Dir) Close() error { return nil }

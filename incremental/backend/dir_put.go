@@ -212,9 +212,9 @@ func extend(ctx context.Context, f *os.File, at int64, content []byte) error {
 	return err
 }
 
-// WriteError adds the repository and a next step to the error of a write to a file in d, such as one of CreateTemp.
+// ExplainWrite adds the repository and a next step to the error of a write to a file in d, such as one of CreateTemp.
 // The errors of d's own methods have both already.
-func (d Dir) WriteError(err error) error { return d.explainWrite(err) }
+func (d Dir) ExplainWrite(err error) error { return d.explainWrite(err) }
 
 // explainWrite names the place in the error of an operation that changes it, and the remedy.
 func (d Dir) explainWrite(err error) error {

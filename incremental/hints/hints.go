@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"maps"
 	"os"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 	"zodbrepl/internal/strictjson"
 )
 
@@ -45,7 +45,7 @@ type Hint struct {
 	// Sample has a few of the blobs that the repository should have.
 	Sample BlobSample `json:"blob_sample,omitzero"`
 	// Chain is the newest chain, as the policy for full backups sees it.
-	Chain ChainWeight `json:"chain,omitzero"`
+	Chain ChainSize `json:"chain,omitzero"`
 	// Seen is when the standbys of a target were last looked at.
 	Seen time.Time `json:"seen_at,omitzero"`
 	// Unswept is true while a run that died may have left temporary files on a target.
@@ -69,27 +69,31 @@ type Hint struct {
 }
 
 // Warn logs a warning once, however many runs find the same reason: cron mails each warning. The next runs log it as
-// information. An empty reason means that it does not hold any more.
+// information. The reason is a value, such as a position, and never a message. "" means that it does not hold any
+// more.
 func (h *Hint) Warn(log *slog.Logger, about, reason, msg string, args ...any) {
-	level := slog.LevelWarn
-	if reason == h.Told[about] {
-		level = slog.LevelInfo
+	if isNew := (*problem.Tracker)(&h.Told).IsNewReason(about, reason); reason != "" {
+		log.Log(context.Background(), levelOf(isNew), msg, args...)
 	}
-	if h.SetReason(about, reason); reason != "" {
-		log.Log(context.Background(), level, msg, args...)
+}
+
+// WarnOf is Warn for an error, which it logs under "err". nil means that the warning does not hold any more.
+func (h *Hint) WarnOf(log *slog.Logger, about string, err error, msg string, args ...any) {
+	if isNew := (*problem.Tracker)(&h.Told).IsNew(about, problem.Of(err)); err != nil {
+		log.Log(context.Background(), levelOf(isNew), msg, append(args, "err", err)...)
 	}
+}
+
+func levelOf(isNew bool) slog.Level {
+	if isNew {
+		return slog.LevelWarn
+	}
+	return slog.LevelInfo
 }
 
 // SetReason records that a warning holds for a reason, or with "" that it does not.
 func (h *Hint) SetReason(about, reason string) {
-	if h.Told = maps.Clone(h.Told); reason == "" {
-		delete(h.Told, about)
-		return
-	}
-	if h.Told == nil {
-		h.Told = make(map[string]string)
-	}
-	h.Told[about] = reason
+	(*problem.Tracker)(&h.Told).IsNewReason(about, reason)
 }
 
 // LeavesBlobsOut reports whether the last backup of this host into the repository has left out blobs that Data.fs
@@ -186,12 +190,13 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 		Remedy("if a target has this history, restore the log from the target: %s\n"+
 			"if you have a copy of %s, restore it\n"+
 			"only if there is no copy, begin a new history, which no existing standby follows: rm -r %s, then back "+
-			"up again", again.With("--ship", "TARGET"), where+"/"+history.Dir, where+"/"+layout.HintsDir)
+			"up again", again.With("--ship", "TARGET"), where+"/"+history.Dir,
+			fault.Quote(where+"/"+layout.HintsDir))
 }
 
-// ChainWeight is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup
+// ChainSize is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup
 // reads no entry for that.
-type ChainWeight struct {
+type ChainSize struct {
 	Chain  history.Name `json:"full,omitzero"`
 	Full   time.Time    `json:"full_at,omitzero"` // when it was made; after a wrong clock the stamps stay ahead
 	Bytes  int64        `json:"full_stored_bytes,omitempty"`

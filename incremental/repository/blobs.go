@@ -159,8 +159,8 @@ func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.
 	return n.ids.Described(known)
 }
 
-// BringBlobs returns the next step when a blob directory lacks blobs that a repository has.
-func BringBlobs(repo, dir string) fault.Step {
+// RestoreBlobsStep returns the next step when a blob directory lacks blobs that a repository has.
+func RestoreBlobsStep(repo, dir string) fault.Step {
 	return fault.Stepf("if %s is not mounted, mount it\n"+
 		"if that blob directory belongs to this database and no other, restore the blobs from the repository: %s",
 		fault.Text(fault.Quote(dir)), fault.Run("recover", "-r", repo, "--blobs", dir, "--skip-missing-blobs"))

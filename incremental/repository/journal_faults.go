@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 )
 
 // journalSettles is the time after which a write that was read half has arrived.
@@ -30,7 +31,9 @@ func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 	}
 	again, err := journalProblems(ctx, src, head)
 	return slices.DeleteFunc(again, func(p Problem) bool {
-		return !slices.ContainsFunc(found, func(f Problem) bool { return f.Error() == p.Error() })
+		return !slices.ContainsFunc(found, func(f Problem) bool {
+			return f.File == p.File && problem.Of(f.Err) == problem.Of(p.Err)
+		})
 	}), err
 }
 

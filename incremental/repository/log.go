@@ -16,8 +16,8 @@ import (
 	"zodbrepl/internal/durable"
 )
 
-// Log returns the log of the repository in p. It does no I/O.
-func Log(p backend.Place) *history.Log { return history.Open(logPlace{Source: p, create: p.Create}) }
+// OpenLog returns the log of the repository in p. It does no I/O.
+func OpenLog(p backend.Place) *history.Log { return history.Open(logPlace{Source: p, create: p.Create}) }
 
 // ReadLog returns the log of the repository in src for reading. It does no I/O.
 func ReadLog(src backend.Source) *history.Log {
@@ -139,7 +139,7 @@ func QuarantineFiles(ctx context.Context, p backend.Place, files []string) (rena
 	}
 	files = slices.DeleteFunc(slices.Clone(files), func(f string) bool { return !repo.Has(f) })
 	slices.Sort(files)
-	if err := repo.Unlist(ctx, p, files); err != nil {
+	if err := repo.RemoveDatLines(ctx, p, files); err != nil {
 		return nil, err
 	}
 	for _, file := range slices.Backward(files) {
@@ -167,8 +167,8 @@ func QuarantineFiles(ctx context.Context, p backend.Place, files []string) (rena
 	return renamed, nil
 }
 
-// Unlist removes the lines of deltas from the .dat of their chains, in p, the place of r.
-func (r *Repository) Unlist(ctx context.Context, p backend.Place, files []string) error {
+// RemoveDatLines removes the lines of deltas from the .dat of their chains, in p, the place of r.
+func (r *Repository) RemoveDatLines(ctx context.Context, p backend.Place, files []string) error {
 	gone := make(map[string]bool, len(files))
 	for _, file := range files {
 		gone[file] = true

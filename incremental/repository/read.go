@@ -121,9 +121,9 @@ func (i Increment) maxStored() int64 {
 	return math.MaxInt64 - 1 // a codec ends by itself; or the end is what is to be found out
 }
 
-// Corrupt returns an error of kind fault.Corrupt about the stored increment in the repository where, with its
+// CorruptError returns an error of kind fault.Corrupt about the stored increment in the repository where, with its
 // NextStep.
-func (i Increment) Corrupt(where string, err error) error {
+func (i Increment) CorruptError(where string, err error) error {
 	return fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
 		Remedy("%s", i.NextStep(where))
 }
@@ -157,9 +157,9 @@ func (i Increment) decode(
 	case err != nil:
 		return i.readError(where, in, err)
 	case n > size:
-		return i.Corrupt(where, fmt.Errorf("holds more than the expected %d raw bytes", size))
+		return i.CorruptError(where, fmt.Errorf("holds more than the expected %d raw bytes", size))
 	case n < size:
-		return i.Corrupt(where, fmt.Errorf("holds %d raw bytes, should be %d", n, size))
+		return i.CorruptError(where, fmt.Errorf("holds %d raw bytes, should be %d", n, size))
 	}
 	if i.Entry != nil { // its size and hash cover the whole file: read any bytes that the codec left unread
 		if _, err := io.Copy(io.Discard, in); err != nil {
@@ -167,7 +167,7 @@ func (i Increment) decode(
 		}
 	}
 	if err := check(); err != nil {
-		return i.Corrupt(where, err)
+		return i.CorruptError(where, err)
 	}
 	return i.checkStored(where, in.N, in.Sum)
 }
@@ -223,16 +223,16 @@ func (i Increment) checkStored(where string, n int64, sum hash.Hash) error {
 	}
 	d := i.Entry.Data
 	if n > d.StoredSize {
-		return i.Corrupt(where, fmt.Errorf("is longer than the %d bytes that its entry records", d.StoredSize))
+		return i.CorruptError(where, fmt.Errorf("is longer than the %d bytes that its entry records", d.StoredSize))
 	}
 	if n != d.StoredSize {
-		return i.Corrupt(where, fmt.Errorf("is %d bytes long, its entry records %d", n, d.StoredSize))
+		return i.CorruptError(where, fmt.Errorf("is %d bytes long, its entry records %d", n, d.StoredSize))
 	}
 	if sum == nil {
 		return nil
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != d.StoredSHA256.String() {
-		return i.Corrupt(where, fmt.Errorf("has SHA-256 %s, its entry records %s", got, d.StoredSHA256))
+		return i.CorruptError(where, fmt.Errorf("has SHA-256 %s, its entry records %s", got, d.StoredSHA256))
 	}
 	return nil
 }
@@ -248,7 +248,7 @@ func (i Increment) readError(where string, in *streams.Meter, err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		err = fmt.Errorf("truncated: the %s stream ends after %d stored bytes", i.codec.Name(), in.N)
 	}
-	return i.Corrupt(where, err)
+	return i.CorruptError(where, err)
 }
 
 // VerifyStored checks the stored size and the SHA-256 of an increment with an entry, without decoding. Errors have the

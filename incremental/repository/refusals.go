@@ -20,12 +20,12 @@ func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
 			"if the transactions were lost by accident, stop the server and recover them: %s\n"+
 			"if a clone of this host backed up the transactions, stop the clone's jobs, then: %s\n"+
 			"to continue without the transactions: %s",
-			Recovery(repo, data, blobs), replaced, replaced)
+			RecoverCommand(repo, data, blobs), replaced, replaced)
 }
 
-// Recovery returns the command that recovers the newest moment of a repository, with the blobs if their directory is
-// known.
-func Recovery(repo, data, blobs string) fault.Command {
+// RecoverCommand returns the command that recovers the newest moment of a repository, with the blobs if their
+// directory is known.
+func RecoverCommand(repo, data, blobs string) fault.Command {
 	command := fault.Run("recover", "-r", repo, "-o", data)
 	if blobs != "" {
 		command = command.With("--blobs", blobs)

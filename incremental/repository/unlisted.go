@@ -61,7 +61,7 @@ func (r *Repository) measured(ctx context.Context, full Stamp, names []string) (
 		if lines.Lists(name) { // a .dat without its full
 			continue
 		}
-		more, _, err := r.InsertLine(ctx, lines, name)
+		more, _, err := r.DatWithFile(ctx, lines, name)
 		switch {
 		case ctx.Err() != nil:
 			return Chain{}, ctx.Err()
@@ -81,9 +81,9 @@ func (r *Repository) measured(ctx context.Context, full Stamp, names []string) (
 // after this one has its transactions too.
 var errNothingOwn = errors.New("the increment has no transactions, or another increment has them")
 
-// InsertLine returns the lines of a .dat with one more, of a file that they lack. It reads the file whole, which must
+// DatWithFile returns the lines of a .dat with one more, of a file that they lack. It reads the file whole, which must
 // fit between its neighbours in the order of the stamps. gap reports whether the lines have a gap there.
-func (r *Repository) InsertLine(ctx context.Context, lines Dat, file string) (more Dat, gap bool, err error) {
+func (r *Repository) DatWithFile(ctx context.Context, lines Dat, file string) (more Dat, gap bool, err error) {
 	inc, _ := ParseFileName(file)
 	at, next := 0, int64(-1) // where its line goes, and where the increment behind it starts
 	for at < len(lines) && lines[at].File < file {
@@ -101,9 +101,9 @@ func (r *Repository) InsertLine(ctx context.Context, lines Dat, file string) (mo
 	case err != nil:
 		return nil, gap, err
 	case inc.End <= inc.Start:
-		return nil, gap, inc.Corrupt(r.src.String(), errNothingOwn)
+		return nil, gap, inc.CorruptError(r.src.String(), errNothingOwn)
 	case gap && inc.End != next:
-		return nil, gap, inc.Corrupt(r.src.String(),
+		return nil, gap, inc.CorruptError(r.src.String(),
 			fmt.Errorf("ends at %d, but the next increment starts at %d", inc.End, next))
 	}
 	return slices.Insert(slices.Clone(lines), at, inc.DatLine()), gap, nil

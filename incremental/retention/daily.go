@@ -17,13 +17,13 @@ const (
 	dailyLock = "zodbrepl.prune.lock" // cron starts more runs while a prune takes long
 )
 
-// Daily calls prune unless that was done for the place today, in local time, and returns its error. place is the name
-// of the local repository repo or of one of its targets; the hints of repo keep the days. While another Daily of repo
-// runs, the error is of the kind fault.Busy.
+// OncePerDay calls prune unless that was done for the place today, in local time, and returns its error. place is the
+// name of the local repository repo or of one of its targets; the hints of repo keep the days. While another Daily of
+// repo runs, the error is of the kind fault.Busy.
 //
 // A prune that fails counts as done too, so that it does not delay every backup of the day. It does not count if ctx
 // has ended, or if its error is of the kind fault.Busy or fault.Unreachable: then the next call tries again.
-func Daily(ctx context.Context, repo backend.Dir, place string, log *slog.Logger, prune func() error) error {
+func OncePerDay(ctx context.Context, repo backend.Dir, place string, log *slog.Logger, prune func() error) error {
 	now, err := clock.Now()
 	if err != nil {
 		return err

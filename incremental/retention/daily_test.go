@@ -16,7 +16,7 @@ var noLog = slog.New(slog.DiscardHandler)
 // prunes reports whether Daily calls its function for a place.
 func prunes(t *testing.T, repo backend.Dir, place string) (called bool) {
 	t.Helper()
-	require.NoError(t, Daily(t.Context(), repo, place, noLog, func() error {
+	require.NoError(t, OncePerDay(t.Context(), repo, place, noLog, func() error {
 		called = true
 		return nil
 	}))
@@ -58,7 +58,7 @@ func TestWhichDailyPruneIsRepeated(t *testing.T) {
 			repo := backend.Dir(t.TempDir())
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			require.ErrorIs(t, Daily(ctx, repo, "a", noLog, func() error {
+			require.ErrorIs(t, OncePerDay(ctx, repo, "a", noLog, func() error {
 				if c.stopped {
 					stop()
 				}
@@ -73,8 +73,8 @@ func TestOneDailyPruneRunsAtATime(t *testing.T) {
 	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
 	repo := backend.Dir(t.TempDir())
 	require.True(t, prunes(t, repo, "done"))
-	require.NoError(t, Daily(t.Context(), repo, "a", noLog, func() error {
-		require.ErrorIs(t, Daily(t.Context(), repo, "b", noLog, func() error { return nil }), fault.Busy)
+	require.NoError(t, OncePerDay(t.Context(), repo, "a", noLog, func() error {
+		require.ErrorIs(t, OncePerDay(t.Context(), repo, "b", noLog, func() error { return nil }), fault.Busy)
 		require.False(t, prunes(t, repo, "done"), "it needs no lock")
 		return nil
 	}))

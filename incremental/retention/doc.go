@@ -10,5 +10,5 @@
 //   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run
 //     continues.
 //
-// [Outlook] shows the decision without a change. [Daily] limits the prunes that follow backups to one a day.
+// [Outlook] shows the decision without a change. [OncePerDay] limits the prunes that follow backups to one a day.
 package retention

@@ -223,7 +223,7 @@ func (r *removal) run(ctx context.Context) error {
 	}
 	crashpoint.At(ctx, "marked")
 	data, lists := r.files()
-	unlisted := r.repo.Unlist(ctx, r.place, data)
+	unlisted := r.repo.RemoveDatLines(ctx, r.place, data)
 	if unlisted != nil && !isFull(unlisted) {
 		return unlisted
 	}
@@ -232,7 +232,7 @@ func (r *removal) run(ctx context.Context) error {
 		return err
 	}
 	if unlisted != nil { // now there is room
-		if err := r.repo.Unlist(ctx, r.place, data); err != nil {
+		if err := r.repo.RemoveDatLines(ctx, r.place, data); err != nil {
 			return err
 		}
 	}

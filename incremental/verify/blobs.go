@@ -242,7 +242,7 @@ func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chai
 		err := fault.New(fault.Gap, "%s is missing %s that the newest chain refers to, or the files have a "+
 			"different size or are unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
 			Remedy("if Data.fs was packed since the last backup, make a backup first\n%s",
-				repository.BringBlobs(c.repo.Source().String(), c.Blobs))
+				repository.RestoreBlobsStep(c.repo.Source().String(), c.Blobs))
 		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
 	}
 	return nil

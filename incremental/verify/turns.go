@@ -30,8 +30,8 @@ func (v *verifier) recordDamage(ctx context.Context) {
 	switch {
 	case errors.Is(v.first, fault.Corrupt) || errors.Is(v.first, fault.Gap):
 		next := fault.NextStep(v.first)
-		if v.Complete != nil {
-			next = next.Map(v.Complete)
+		if v.CompleteCommand != nil {
+			next = next.Map(v.CompleteCommand)
 		}
 		h.Damage = hints.Damage{Problem: v.first.Error(), Next: next.String(), Quick: v.Quick}
 		if v.MaxTime == 0 { // a round that has read a part before proves nothing

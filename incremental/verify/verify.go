@@ -41,9 +41,9 @@ type Options struct {
 	Local    backend.Dir
 	Jobs     int              // pieces decoded in parallel, at most 8; 0: the number of cores
 	Progress backend.Progress // raw bytes, when Quick of whole increments; nil: none
-	// Complete adds the options that select the database to a command in the next step for damage. Local remembers
-	// that step as text, which its readers cannot complete. May be nil.
-	Complete func(fault.Command) fault.Command
+	// CompleteCommand adds the options that select the database to a command in the next step for damage. Local
+	// remembers that step as text, which its readers cannot complete. May be nil.
+	CompleteCommand func(fault.Command) fault.Command
 }
 
 // Result is the result of Repository, which checks every chain.
@@ -288,10 +288,10 @@ func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 	var corrupt *filestorage.CorruptError
 	switch {
 	case errors.As(r.err, &corrupt), errors.Is(r.err, filestorage.ErrNotFileStorage):
-		r.err = r.Corrupt(v.repo.Source().String(), r.err)
+		r.err = r.CorruptError(v.repo.Source().String(), r.err)
 	case r.err == nil:
 		if err := r.Describes(r.check); err != nil {
-			r.err = r.Corrupt(v.repo.Source().String(), err)
+			r.err = r.CorruptError(v.repo.Source().String(), err)
 		}
 	}
 }
@@ -361,7 +361,7 @@ func (j *judge) continues(r *visit) error {
 	}
 	if j.proven = r.End; j.tail.EndHash() != r.Entry.Data.EndHash {
 		j.tail, j.from, j.last = &repository.EndHasher{}, r.End, ext.Last
-		return r.Corrupt(j.repo.Source().String(),
+		return r.CorruptError(j.repo.Source().String(),
 			errors.New("the end hash in its entry does not match the bytes before its end position"))
 	}
 	return nil

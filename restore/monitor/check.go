@@ -124,17 +124,17 @@ type Verdict struct {
 	Measures []Measure `json:"measures"`
 }
 
-// Unreadable returns the verdict on a database whose status cannot be read.
-func Unreadable(err error) Verdict {
+// UnreadableVerdict returns the verdict on a database whose status cannot be read.
+func UnreadableVerdict(err error) Verdict {
 	var v Verdict
 	v.advise(Unknown, fault.Advice(err), "%s", err)
 	v.conclude()
 	return v
 }
 
-// Complete replaces each command in the next steps of the findings by the result of change, which adds the options
+// MapCommands replaces each command in the next steps of the findings by the result of change, which adds the options
 // that select the database.
-func (v *Verdict) Complete(change func(fault.Command) fault.Command) {
+func (v *Verdict) MapCommands(change func(fault.Command) fault.Command) {
 	for i := range v.Findings {
 		f := &v.Findings[i]
 		f.step = f.nextStep().Map(change)
@@ -307,8 +307,9 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	}
 	if len(s.Copies) > 0 && s.Copies[0].look.Lacking > 0 {
 		c := s.Copies[0]
-		v.advise(Critical, repository.BringBlobs(c.Where, c.look.Directory), "the blob directory %s is missing %s "+
-			"that Data.fs refers to, or has the wrong size for them", c.look.Directory,
+		v.advise(Critical, repository.RestoreBlobsStep(c.Where, c.look.Directory),
+			"the blob directory %s is missing %s "+
+				"that Data.fs refers to, or has the wrong size for them", c.look.Directory,
 			fault.Count(c.look.Lacking, "blob"))
 	}
 	standbys := 0
@@ -348,7 +349,7 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 	switch {
 	case c.Unknown:
 		v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
-	case c.Problem != "" && c.Problem != s.Condition.Message: // else it is told
+	case c.Problem != "" && !s.isCondition(c):
 		v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
 	}
 	if c.isCounted() {

@@ -18,7 +18,7 @@ import (
 
 // completed returns the next steps of a verdict, with --storage after each command, each on a line.
 func completed(v monitor.Verdict) string {
-	v.Complete(func(c fault.Command) fault.Command { return c.With("--storage", "main") })
+	v.MapCommands(func(c fault.Command) fault.Command { return c.With("--storage", "main") })
 	var steps []string
 	for _, f := range v.Findings {
 		steps = append(steps, f.Next)
@@ -28,24 +28,24 @@ func completed(v monitor.Verdict) string {
 
 func TestRewordingDoesNotChangeWhatIsCompleted(t *testing.T) {
 	for _, wording := range []string{"run %s", "stop the server on this host, then: %s", "run %s again tonight"} {
-		command := monitor.Unreadable(fault.New(nil, "x").Remedy(wording, fault.Run("backup", "--full")))
+		command := monitor.UnreadableVerdict(fault.New(nil, "x").Remedy(wording, fault.Run("backup", "--full")))
 		require.Equal(t, fmt.Sprintf(wording, "zodbrepl backup --full --storage main"), completed(command))
 
-		mention := monitor.Unreadable(fault.New(nil, "x").Remedy(wording, "zodbrepl backup --full"))
+		mention := monitor.UnreadableVerdict(fault.New(nil, "x").Remedy(wording, "zodbrepl backup --full"))
 		require.Equal(t, fmt.Sprintf(wording, "zodbrepl backup --full"), completed(mention))
 	}
 }
 
 func TestAStatusThatCannotBeReadIsUnknown(t *testing.T) {
 	err := &fs.PathError{Op: "open", Path: "/srv/Data.fs", Err: fs.ErrPermission}
-	v := monitor.Unreadable(err)
+	v := monitor.UnreadableVerdict(err)
 	require.Equal(t, monitor.Unknown, v.Level)
 	require.Equal(t, err.Error(), v.Summary)
 	require.Contains(t, completed(v), "check the owner and the permissions of /srv/Data.fs")
 }
 
 func TestANextStepThatTheCallerHasSetIsKept(t *testing.T) {
-	v := monitor.Unreadable(fault.New(nil, "x").Remedy("run %s", fault.Run("backup")))
+	v := monitor.UnreadableVerdict(fault.New(nil, "x").Remedy("run %s", fault.Run("backup")))
 	v.Findings[0].Next = "call the operator"
 	require.Equal(t, "call the operator", completed(v))
 }
@@ -84,4 +84,22 @@ func TestThePageGivesACopyTheLevelOfItsOwnFindings(t *testing.T) {
 	require.NoError(t, err)
 	_, copies, _ := strings.Cut(string(page), `<ul class="copies">`)
 	require.Regexp(t, `(?s)^\s*<li class="OK">.*/mnt/a<.*<li class="CRITICAL">.*/mnt/a b<`, copies)
+}
+
+func TestARecordedConditionIsOneFindingWhateverItsWords(t *testing.T) {
+	p := restoretest.Following(t)
+	former := p.PromoteAnother("former")
+	former.MustBackupInto(p.Shipped)
+	p.Node("later", p.Shipped).PromoteAnother("successor")
+	st := former.State()
+	st.Condition = node.Condition{Name: node.ConditionSuperseded, Message: "as another release has worded it",
+		Next: "rejoin"}
+	require.NoError(t, st.Write(former.Data))
+
+	s, err := readStatus(t, monitor.StatusOptions{Data: former.Data, Places: []monitor.Place{{Source: p.Shipped}}})
+	require.NoError(t, err)
+	require.Contains(t, s.Copies[0].Problem, "was promoted")
+	_, texts := found(t, s.Check(monitor.Limits{}, s.LastTime))
+	require.Contains(t, texts[0], st.Condition.Message)
+	require.NotContains(t, strings.Join(texts, "\n"), s.Copies[0].Problem)
 }

@@ -64,6 +64,7 @@ type Copy struct {
 	damage   hints.Damage        // that this host has found in a local repository
 	lost     filestorage.TID     // without which the last backup there has refused Data.fs
 	step     fault.Step          // Next with its commands
+	shownAs  string              // the name of the Status.Condition that reports the Problem; "": none does
 	unlogged unlogged            // the Problem, if it is that the repository has no log
 }
 
@@ -77,7 +78,17 @@ const (
 
 // setProblem replaces the problem of a copy.
 func (c *Copy) setProblem(problem string, next fault.Step) {
-	c.Problem, c.Next, c.step, c.unlogged = problem, next.String(), next, 0
+	c.Problem, c.Next, c.step, c.unlogged, c.shownAs = problem, next.String(), next, 0, ""
+}
+
+// isCondition reports whether the problem of a copy is the condition of the node, which is reported by itself.
+func (s Status) isCondition(c Copy) bool { return c.shownAs != "" && c.shownAs == s.Condition.Name }
+
+// showNoCopy records that the condition is about to be replaced by one that reports the problem of no copy so far.
+func (s *Status) showNoCopy() {
+	for i := range s.Copies {
+		s.Copies[i].shownAs = ""
+	}
 }
 
 // fail makes an error the problem of a copy.
@@ -136,6 +147,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		}
 		if own.Next == "" && concernsMaster(s.Condition.Name, i == 0) {
 			own = s.condition()
+			s.showNoCopy()
 		}
 		if s.Condition.Name == conditionUndelivered { // that keeps nothing from arriving
 			s.Condition = node.Condition{}
@@ -144,6 +156,8 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		c.setProblem(s.Condition.Message, s.condition().step)
 		if i > 0 && c.Unknown && sight.Err != nil { // whether it is this host's is no question
 			c.setUnreadable(sight.Err, c.step)
+		} else if s.Condition.Name == own.Name && !slices.ContainsFunc(s.Copies, s.isCondition) {
+			c.shownAs = own.Name
 		}
 		if c.Problem == "" {
 			if err := s.measure(ctx, &c, p, sight); err != nil {
@@ -333,7 +347,7 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 	for i := range s.Copies {
 		c := &s.Copies[i]
-		refused := s.Condition.Name == node.ConditionRefused && s.Condition.Message == c.Problem
+		refused := s.Condition.Name == node.ConditionRefused && s.isCondition(*c)
 		if c.place == nil || !c.apart && !refused {
 			continue
 		}
@@ -353,10 +367,12 @@ func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 			continue
 		}
 		another := conditionOf(repository.AnotherDatabase(s.Data, c.Where))
-		if s.Condition.Message == c.Problem {
+		shown := s.isCondition(*c)
+		if c.setProblem(another.Message, another.step); shown {
+			s.showNoCopy()
 			s.replace(another)
+			c.shownAs = another.Name
 		}
-		c.setProblem(another.Message, another.step)
 	}
 	return nil
 }
@@ -385,6 +401,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		}
 		if superseded { // the successor has written there, and may lack commits of this host
 			c.setProblem(s.Condition.Message, s.condition().step)
+			c.shownAs = s.Condition.Name
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
@@ -396,6 +413,8 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
 			c.setProblem(fmt.Sprintf("the standby has transaction %s, which is missing from %s and was not removed "+
 				"by a pack", c.LastTID, s.Data), fault.Text("run zodbrepl status on the standby"))
+		} else if s.found == wentBack {
+			c.shownAs = wentBack.Name
 		}
 	}
 	return s.findForeign(ctx, f)

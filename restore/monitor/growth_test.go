@@ -36,7 +36,7 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 	t.Helper()
 	first := p.Clock.Truncate(time.Second).Add(every)
 	t.Setenv("ZODBREPL_NOW", first.Add(time.Duration(count-1)*every).Format(time.RFC3339))
-	log := repository.Log(p.Repo)
+	log := repository.OpenLog(p.Repo)
 	head := log.Sight(t.Context(), history.Line{}, history.Hint{}).Line().At
 	r, _, err := log.NewestIncrement(t.Context(), head)
 	require.NoError(t, err)

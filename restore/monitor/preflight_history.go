@@ -48,7 +48,7 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 		}
 		if shares, err := p.Shares(ctx, c.Where); err == nil && !shares {
 			another[c.Where] = true
-			if s.Condition.Message == c.Problem {
+			if s.isCondition(c) {
 				s.Condition = node.Condition{}
 			}
 		}
@@ -62,7 +62,7 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 			v.find(OK, "", "%s has repozo backups, which the next backup continues", c.Where)
 		case c.unlogged == noBackupYet:
 			v.find(OK, "", "%s is empty, and will get a full backup", c.Where)
-		case c.Problem != "" && c.Problem == s.Condition.Message: // checkRole has found it
+		case c.Problem != "" && s.isCondition(c): // checkRole has found it
 		case c.Problem != "" && c.Unknown:
 			v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
 		case c.Problem != "":

@@ -199,7 +199,7 @@ func TestAStatusNamesWhoIsTheMasterInstead(t *testing.T) {
 
 // reply creates an entry of the master behind the newest one of its repository.
 func reply(p *restoretest.Pair, kind history.Kind, change func(*history.Entry)) {
-	log := repository.Log(p.Repo)
+	log := repository.OpenLog(p.Repo)
 	at := log.Sight(context.Background(), history.Line{}, history.Hint{}).Line().At
 	r, err := log.Read(context.Background(), at.Name)
 	require.NoError(p.T, err)

@@ -72,5 +72,5 @@ func (p *PromotionReport) When() string {
 	return fault.Time(p.Time.Truncate(time.Second))
 }
 
-// Pause waits. It returns the error of ctx when that ends first.
+// Pause waits. It returns the error of ctx when that ends first. It is kept for other programs.
 func Pause(ctx context.Context, d time.Duration) error { return clock.Sleep(ctx, d) }

@@ -152,7 +152,7 @@ func closeEpoch(t *testing.T, repo backend.Dir) {
 // create appends an entry of the host bms3 to the newest epoch of a log. set gives it its kind.
 func create(t *testing.T, repo backend.Dir, set func(*history.Entry)) {
 	t.Helper()
-	log := repository.Log(repo)
+	log := repository.OpenLog(repo)
 	sight := log.Sight(t.Context(), history.Line{}, history.Hint{})
 	require.NoError(t, sight.Err)
 	head := sight.Epochs[len(sight.Epochs)-1].Head

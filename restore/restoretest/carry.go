@@ -19,7 +19,7 @@ import (
 // step by step. The error is that of the verdict with which it ends.
 func Carry(from, to backend.Dir) error {
 	ctx := context.Background()
-	own, there := repository.Log(from), repository.Log(to)
+	own, there := repository.OpenLog(from), repository.OpenLog(to)
 	for {
 		origin := own.Sight(ctx, history.Line{}, history.Hint{})
 		if origin.Err != nil || len(origin.Epochs) == 0 {
@@ -52,7 +52,7 @@ func Carry(from, to backend.Dir) error {
 
 // carry does one step.
 func carry(ctx context.Context, d history.Verdict, seen, origin history.Sight, from, to backend.Dir) error {
-	own, there := repository.Log(from), repository.Log(to)
+	own, there := repository.OpenLog(from), repository.OpenLog(to)
 	switch d.Step {
 	case history.CreateClosed:
 		return appendTo(ctx, there, closing(seen, d.Promotion))

@@ -78,7 +78,7 @@ func (s *follower) adopt(ctx context.Context) error {
 	same := &streams.Comparer{With: s.file, End: ext.End}
 	if len(held) > 0 {
 		last := held[len(held)-1]
-		s.log = repository.Log(s.src)
+		s.log = repository.OpenLog(s.src)
 		if st.Zeros, err = s.zeros(ctx, *last.Entry); err != nil {
 			return err
 		}

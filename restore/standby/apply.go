@@ -32,7 +32,7 @@ const listEvery = 10 * time.Minute
 // look reads what is new in the log of the source.
 func (s *follower) look(ctx context.Context) history.Sight {
 	s.o.Polling()
-	s.log = repository.Log(s.src)
+	s.log = repository.OpenLog(s.src)
 	if now := s.now(); now.Sub(s.listed).Abs() >= listEvery {
 		s.hint, s.listed = history.Hint{}, now
 	}

@@ -60,7 +60,7 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	}
 	switch {
 	case c.Lacking > 0 || err != nil && c.Found == 0:
-		c.Next = repository.BringBlobs(from, dir).String()
+		c.Next = repository.RestoreBlobsStep(from, dir).String()
 	case err != nil:
 		c.Next = fault.Run("verify", "--quick", "-r", from, "--blobs", dir).String()
 	}

@@ -29,10 +29,10 @@ func (w *watcher) record(ctx context.Context, err error) error {
 		}
 	}
 	st := s.state
-	if c.Name != st.Condition.Name || c.Message != st.Condition.Message {
+	if c.Since = st.Condition.Since; c.Name != st.Condition.Name {
 		c.Since = w.Now().UTC()
-		st.Condition = c
 	}
+	st.Condition = c
 	st.Source = w.Source.String()
 	changed := st.Condition != s.state.Condition || st.Source != s.state.Source || s.renewed
 	// A Data.fs that is there and was not adopted may be a master's.
@@ -50,8 +50,8 @@ func (w *watcher) record(ctx context.Context, err error) error {
 
 // isNew reports whether the condition c, which is that of err, is to be logged.
 func (w *watcher) isNew(c node.Condition, err error) bool {
-	if w.Once { // the state file is all that remains of the run before, and it holds no identity
-		return c.Name != w.found.Name || c.Message != w.found.Message
+	if w.Once { // the state file is all that remains of the run before
+		return c.Name != w.found.Name
 	}
 	name, cause := w.problems.IsNewReason("condition", c.Name), w.problems.IsNew("cause", problem.Of(err))
 	return name || cause

@@ -252,3 +252,18 @@ func TestAProblemIsLoggedOnceThoughItsNumbersChange(t *testing.T) {
 		require.NoError(t, w.Stop(t))
 	})(t)
 }
+
+func TestAConditionLastsThroughARewordedMessage(t *testing.T) {
+	p := restoretest.Following(t)
+	require.NoError(t, os.RemoveAll(string(p.Shipped)))
+	_, err := p.Watch()
+	require.Error(t, err)
+	st := p.State()
+	first := st.Condition
+	st.Condition.Message = "as another release has worded it"
+	require.NoError(t, st.Write(p.Data))
+
+	_, err = p.Watch(func(o *standby.WatchOptions) { o.Now = func() time.Time { return first.Since.Add(time.Hour) } })
+	require.Error(t, err)
+	require.Equal(t, first, p.State().Condition)
+}

@@ -78,7 +78,7 @@ func TestTheMasterIsPromotedWhenThePromotionOfAnotherNeverEnded(t *testing.T) {
 
 func TestTheMasterIsPromotedWhenThePlaceOfItsOfferIsGone(t *testing.T) {
 	p := restoretest.Following(t)
-	log := repository.Log(p.Repo)
+	log := repository.OpenLog(p.Repo)
 	head := log.Sight(t.Context(), history.Line{}, history.Hint{}).Line().At
 	r, err := log.Read(t.Context(), head.Name)
 	require.NoError(t, err)

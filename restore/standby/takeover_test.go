@@ -18,7 +18,7 @@ import (
 
 // reply creates an entry of the master behind the newest one of the shared directory, and reports whether it won.
 func reply(p *restoretest.Pair, kind history.Kind, offer *history.Offer) (history.Record, bool) {
-	log := repository.Log(p.Shipped)
+	log := repository.OpenLog(p.Shipped)
 	s := log.Sight(context.Background(), history.Line{}, history.Hint{})
 	require.NoError(p.T, s.Err)
 	head := s.Epochs[len(s.Epochs)-1].Head

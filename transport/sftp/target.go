@@ -253,7 +253,7 @@ func (t *Target) Durable() bool { return !t.undurable.Load() }
 
 // Abilities states what SFTP can do: see [backend.AbilitiesOf]. Whether a particular server creates exclusively is
 // left to [backend.ProveExclusive].
-func (t *Target) Abilities() backend.Abilities { return backend.FileSystem }
+func (t *Target) Abilities() backend.Abilities { return backend.AllAbilities }
 
 // Close implements backend.Place.
 func (t *Target) Close() error {

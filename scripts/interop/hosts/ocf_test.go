@@ -252,7 +252,7 @@ func TestPacemakerDrivesAPair(t *testing.T) {
 
 	// The watch of b is killed: Pacemaker finds out, and recovers it.
 	b.kill()
-	require.Contains(t, b.call(ocfGeneric, "monitor"), "has exited")
+	require.Contains(t, b.call(ocfGeneric, "monitor"), "has exited: it was killed")
 	b.call(ocfSuccess, "stop")
 	b.call(ocfNotRunning, "monitor")
 	b.call(ocfSuccess, "start")
