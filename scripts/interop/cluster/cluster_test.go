@@ -219,21 +219,19 @@ func setUp(t *testing.T, own bool) *site {
 	s.ok(s.hosts[0], `setpriv --reuid zope --regid zope --init-groups /opt/zope/bin/python -c '
 import ZODB.FileStorage
 ZODB.DB(ZODB.FileStorage.FileStorage("/srv/zeo/Data.fs")).close()'`)
-	var repository []string
 	if own {
 		s.follow("Without a shared directory")
-		repository = []string{"/mnt/zodb", "/srv/zodbship/increments"}
 		s.ok(s.hosts[0], "systemctl start zodbrepl-backup")
 	} else {
 		s.follow("A cluster of three")
 	}
 	s.follow("The cluster")
-	s.follow("The first backup", repository...)
+	s.follow("The first backup")
 	s.until("all nodes are online", func() bool {
 		out, _ := s.hosts[0].sh("crm_mon -1 | grep Online:")
 		return strings.Contains(out, "bms1 bms2 bms3")
 	})
-	s.follow("The resources", repository...)
+	s.follow("The resources")
 	s.write()
 	s.settled()
 	t.Logf("%s the cluster is up", now())

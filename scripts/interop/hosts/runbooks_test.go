@@ -14,7 +14,7 @@ import (
 func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1", "bms2")
-	s.configured("/mnt/zodb", "http: :8001")
+	s.configuredAsInTheREADME("http: :8001", "before-promote: touch /srv/zeo/fenced")
 	s.create("bms1")
 	s.ok("bms1", "zope", "systemctl start zeo")
 	s.try("The master")
@@ -28,7 +28,7 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
 	s.try("The repository is damaged")
 	before := s.bytes("bms1")
-	s.try("Disaster recovery: a moment")
+	s.try("Without blobs")
 	require.True(t, before == s.bytes("bms1"), "everything was backed up")
 	s.commits("bms1")
 	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
@@ -43,9 +43,24 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	s.commits("bms1") // which are lost
 	s.kill("bms1")
 	s.try("Failover: the master is lost")
+	require.FileExists(t, s.path("bms2", "srv/zeo/fenced"), "the hook of the configuration has run")
 	s.commits("bms2")
-	s.ok("bms2", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /mnt/zodb")
 	s.try("The former master comes back")
+	s.follows("bms1", "bms2")
+}
+
+const acceptsHandover, startsZEO = "accept-handover: true", "exec: systemctl start zeo"
+
+// The planned exchange through a directory that both hosts see, while a live backup runs.
+func TestTheRunbookOfTheExchangeInASharedDirectory(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "bms1", "bms2")
+	s.configuredAsInTheREADME(acceptsHandover, startsZEO)
+	s.create("bms1")
+	s.ok("bms1", "zope", "zodbrepl backup && systemctl start zeo zodbrepl-live@main")
+	s.commits("bms1")
+	s.try("Planned exchange (handover)")
+	s.commits("bms2")
 	s.follows("bms1", "bms2")
 }
 
@@ -54,7 +69,9 @@ func TestTheRunbookOfTheExchange(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1", "bms2")
 	s.trusted()
-	s.configured("/var/backups/zodb")
+	s.configured("/var/backups/zodb", acceptsHandover, startsZEO)
+	s.set("bms1", "targets", "[sftp://zope@bms2/var/backups/zodb]")
+	s.set("bms2", "targets", "[sftp://zope@bms1/var/backups/zodb]")
 	s.create("bms1")
 	s.ok("bms1", "zope", "systemctl start zeo")
 	for _, host := range []string{"bms1", "bms2"} {
@@ -72,7 +89,8 @@ func TestTheRunbookOfTheExchange(t *testing.T) {
 func TestTheRunbookOfASplitBrain(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1", "bms2")
-	s.configured("/mnt/zodb")
+	s.configured("/mnt/zodb", "blobs: /srv/zeo/blobs")
+	s.blobDirectories()
 	commit(t, s.path("bms1", "srv/former.fs"), 5)
 	s.ok("bms1", "zope", "zodbrepl backup -f /srv/former.fs -r /mnt/zodb")
 	for _, host := range []string{"bms1", "bms2"} {
@@ -145,6 +163,9 @@ func TestTheRunbooksOfSFTP(t *testing.T) {
 func TestTheRunbooksOfPulling(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1", "bms2")
+	s.configured("/var/backups/zodb")
+	s.set("bms1", "from", "sftp://zodbread@bms2/zodb")
+	s.set("bms2", "from", "sftp://zodbread@bms1/zodb")
 	s.create("bms1")
 	s.ok("bms1", "zope", "systemctl start zeo")
 	s.try("The master")
@@ -196,6 +217,7 @@ func TestTheRunbooksOfACascade(t *testing.T) {
 func TestTheRunbookOfALostRepository(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1")
+	s.configuredAsInTheREADME()
 	s.create("bms1")
 	s.try("The master")
 	const backup = "zodbrepl backup -v -f /srv/zeo/Data.fs -r /var/backups/zodb"
@@ -218,6 +240,8 @@ func TestTheRunbookOfALostRepository(t *testing.T) {
 func TestTheRunbookOfACopiedHost(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1", "bms2")
+	s.configured("/mnt/zodb")
+	s.blobDirectories()
 	commit(t, s.path("bms1", "srv/former.fs"), 5)
 	const backup = "zodbrepl backup -f /srv/zeo/Data.fs -r /mnt/zodb"
 	s.ok("bms1", "zope", "zodbrepl backup -f /srv/former.fs -r /mnt/zodb")

@@ -32,6 +32,7 @@ shift
 case $verb in
 daemon-reload) exit 0 ;;
 reload) exec kill -HUP "$(cat $run/$1.pid)" ;;
+restart) "$0" stop "$@"; verb=start ;;
 esac
 now=
 [ "$1" != --now ] || { now=yes; shift; }
@@ -67,7 +68,7 @@ for unit; do
 			sleep 0.05
 		done
 		;;
-	start:zodbrepl-watch@*)
+	start:zodbrepl-watch@* | start:zodbrepl-live@*)
 		(as_zope setsid sh -c "$(exec_start $unit)") >>$run/log 2>&1 </dev/null &
 		echo $! >$run/$unit.pid
 		;;
@@ -232,6 +233,32 @@ func (s *site) configured(repository string, more ...string) {
 		s.ok(host, "root", "install -m 644 scripts/systemd/zodbrepl-* /etc/systemd/system/ && umask 022 && "+
 			"mkdir /etc/zodbrepl && cat >/etc/zodbrepl/zodbrepl.yaml <<'END'\nstorages:\n  main:\n    "+
 			strings.Join(lines, "\n    ")+"\nEND\n")
+	}
+}
+
+// set changes or adds a setting in the configuration of a host.
+func (s *site) set(host, name, value string) {
+	s.t.Helper()
+	s.ok(host, "root", fmt.Sprintf("cd /etc/zodbrepl && sed -i '/^    %[1]s:/d' zodbrepl.yaml && "+
+		"echo '    %[1]s: %[2]s' >>zodbrepl.yaml", name, value))
+}
+
+// configuredAsInTheREADME gives each host a blob directory and a repository, and /mnt/zodb as target and source.
+func (s *site) configuredAsInTheREADME(more ...string) {
+	s.t.Helper()
+	s.configured("/var/backups/zodb", append(more, "blobs: /srv/zeo/blobs", "targets: [/mnt/zodb]", "min-free: 1")...)
+	for host := range s.hosts {
+		s.set(host, "from", "/mnt/zodb")
+		s.ok(host, "root", "install -d -o zope -g zope /var/backups/zodb")
+	}
+	s.blobDirectories()
+}
+
+// blobDirectories makes an empty blob directory on each host, as ZODB does.
+func (s *site) blobDirectories() {
+	s.t.Helper()
+	for host := range s.hosts {
+		s.ok(host, "zope", "mkdir /srv/zeo/blobs && printf bushy >/srv/zeo/blobs/.layout")
 	}
 }
 

@@ -51,6 +51,7 @@ func stepsOfPage(t testing.TB, page, heading string) (steps []Step) {
 	b, err := os.ReadFile(page)
 	require.NoError(t, err)
 	in, file, now, before := false, "", Step{}, ""
+	indent := "" // of the block, which is deeper in a numbered step
 	for i, line := range strings.Split(string(b), "\n") {
 		text := strings.TrimSpace(line)
 		if file == "" {
@@ -62,7 +63,7 @@ func stepsOfPage(t testing.TB, page, heading string) (steps []Step) {
 			in, now = strings.TrimLeft(line, "# ") == heading, Step{}
 		case !in || text == "":
 		case m != nil:
-			file, now = m[1], Step{Host: m[3], User: "zope"}
+			file, now, indent = m[1], Step{Host: m[3], User: "zope"}, ""
 			if m[2] != "" {
 				now.User = "root"
 			}
@@ -76,8 +77,11 @@ func stepsOfPage(t testing.TB, page, heading string) (steps []Step) {
 			before = strings.TrimSuffix(text, "\\")
 		default:
 			now.Command, now.Page, now.Line = text, page, i+1
+			if indent == "" {
+				indent = strings.TrimSuffix(line, strings.TrimLeft(line, " "))
+			}
 			if file != "" {
-				now.Command = fmt.Sprintf("cat >>%s <<'END'\n%s\nEND", file, strings.TrimPrefix(line, "    "))
+				now.Command = fmt.Sprintf("cat >>%s <<'END'\n%s\nEND", file, strings.TrimPrefix(line, indent))
 			}
 			steps = append(steps, now)
 		}
