@@ -14,7 +14,6 @@ import (
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
-	"zodbrepl/transport/ssh"
 )
 
 // A watch that pulls says that it cannot read while the line is down, goes on when it is up, and needs no more than
@@ -24,7 +23,7 @@ func TestAWatchThatPullsSurvivesTheLine(t *testing.T) {
 	p := newPair(t, sshtest.Options{Dir: served, ReadOnly: true})
 	publish := func() { require.NoError(t, os.CopyFS(served, newer{os.DirFS("repo"), served})) }
 	publish()
-	source, err := transport.Open(p.url(), ssh.Options{Patience: time.Millisecond})
+	source, err := transport.OpenWith(p.url(), transport.Options{Timeout: time.Millisecond})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

@@ -20,7 +20,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/scripts/interop/userspace"
 	"zodbrepl/transport"
-	"zodbrepl/transport/ssh"
 )
 
 const (
@@ -56,7 +55,7 @@ func (r racer) outcomes(shared []byte) []byte {
 
 // open opens a place. A server is reached without SSH: what starts it ignores the words that are meant for ssh.
 func open(where, server string) (backend.Place, error) {
-	return transport.Open(where, ssh.Options{Command: server})
+	return transport.OpenWith(where, transport.Options{SSH: transport.SSHOptions{Command: server}})
 }
 
 func entryName(round int) string   { return fmt.Sprintf("log/00001-%010d", round) }

@@ -16,7 +16,6 @@ import (
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/transport"
 	"zodbrepl/transport/placetest"
-	"zodbrepl/transport/ssh"
 )
 
 // places makes empty targets, each a new directory of one server.
@@ -37,13 +36,13 @@ func (s *sshd) places(t *testing.T) func(t *testing.T) placetest.Place {
 // place opens a directory below the server's.
 func (s *sshd) place(t *testing.T, name string) placetest.Place {
 	t.Helper()
-	return s.placeBy(t, name, ssh.Options{})
+	return s.placeBy(t, name, transport.SSHOptions{})
 }
 
-func (s *sshd) placeBy(t *testing.T, name string, o ssh.Options) placetest.Place {
+func (s *sshd) placeBy(t *testing.T, name string, o transport.SSHOptions) placetest.Place {
 	t.Helper()
 	open := func(sub string) backend.Place {
-		place, err := transport.Open(s.URL(filepath.Join(name, sub)), o)
+		place, err := transport.OpenWith(s.URL(filepath.Join(name, sub)), transport.Options{SSH: o})
 		require.NoError(t, err)
 		t.Cleanup(func() { place.Close() })
 		return place
@@ -73,7 +72,7 @@ func TestContractThroughTheCommand(t *testing.T) {
 	command := "ssh -F none -oUserKnownHostsFile=" + h.Path("known_hosts") + " -i " + h.Path("id_ed25519")
 	placetest.Contract(t, func(t *testing.T) placetest.Place {
 		p := fresh(t)
-		return s.placeBy(t, filepath.Base(p.Dir), ssh.Options{Command: command})
+		return s.placeBy(t, filepath.Base(p.Dir), transport.SSHOptions{Command: command})
 	})
 }
 
