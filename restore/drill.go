@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 )
 
@@ -192,7 +193,8 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	if free >= need {
 		return nil
 	}
-	return fault.New(nil, "%s has %d MiB free, but the drill needs %d MiB", d.Scratch, free>>20, need>>20+1).
+	has, needs := units.CompareBytes(free, need)
+	return fault.New(nil, "%s has %s free, but the drill needs %s", d.Scratch, has, needs).
 		Because(unix.ENOSPC).Remedy("give a directory with more free space: --scratch DIR")
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -85,7 +84,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 func printDrill(w io.Writer, d repository.Drill) {
 	for _, m := range d.Moments {
 		fmt.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %d transactions, %d objects, %s (%s)\n", m.LastTID,
-			tidTimeText(m.LastTID), secondsText(m.Seconds), units.Bytes(m.Position), m.Transactions, m.Objects,
+			tidTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position), m.Transactions, m.Objects,
 			fault.Count(m.Blobs, "blob"), units.Bytes(m.BlobBytes))
 		if m.LackingBlobs > 0 {
 			fmt.Fprintf(w, "  missing from the repository: %s\n", fault.Count(m.LackingBlobs, "blob"))
@@ -100,8 +99,4 @@ func printDrill(w io.Writer, d repository.Drill) {
 	if d.OK {
 		fmt.Fprintln(w, "all good")
 	}
-}
-
-func secondsText(seconds float64) string {
-	return time.Duration(seconds * float64(time.Second)).Round(time.Second / 10).String()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/standby"
 )
 
@@ -119,8 +120,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	switch {
 	case r.Newest != nil:
 		fmt.Fprintf(w, "the old master, %s: its last known backup is %s, made %s, %s before the promotion\n",
-			r.Replaced, r.Newest.Increment, timeText(r.Newest.Created),
-			time.Duration(r.Newest.Age*float64(time.Second)))
+			r.Replaced, r.Newest.Increment, timeText(r.Newest.Created), units.Seconds(r.Newest.Age))
 	case r.Replaced != "":
 		fmt.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
 	}
@@ -184,8 +184,7 @@ func printMissing(w io.Writer, r standby.PromoteResult) {
 		fmt.Fprint(w, "it is not known whether increments are missing")
 	}
 	if r.Lag > 0 {
-		fmt.Fprintf(w, "; the last transaction here is %s older than the last known transaction",
-			time.Duration(r.Lag*float64(time.Second)).Round(time.Millisecond))
+		fmt.Fprintf(w, "; the last transaction here is %s older than the last known transaction", units.Seconds(r.Lag))
 	}
 	fmt.Fprintln(w)
 	for _, m := range r.Missing {

@@ -260,7 +260,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 	}
 	if d := s.Drill; d != nil && d.OK {
 		add("drill", "%s, of %s: recovered in %s", moment(d.Started, now), d.Repository,
-			secondsText(d.Moments[0].Seconds))
+			units.Seconds(d.Moments[0].Seconds))
 	} else if d != nil {
 		add("drill", "%s, of %s: failed", moment(d.Started, now), d.Repository)
 	}

@@ -34,3 +34,35 @@ func Duration(d time.Duration) string {
 	}
 	return fmt.Sprintf("%d years", int(d/(365*day)))
 }
+
+// Elapsed returns a measured length of time, for which one unit is too coarse: "35ms", "2.5s", "5m1s".
+func Elapsed(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return d.Round(time.Millisecond).String()
+	case d < 10*time.Second:
+		return d.Round(time.Second / 10).String()
+	}
+	return d.Round(time.Second).String()
+}
+
+// Seconds returns a number of seconds, as the JSON documents have it, like Elapsed.
+func Seconds(s float64) string { return Elapsed(fromSeconds(s)) }
+
+func fromSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// CompareBytes returns two sizes that a message compares: like Bytes, but exact if rounding would hide the difference.
+func CompareBytes(a, b int64) (string, string) {
+	if a != b && Bytes(a) == Bytes(b) {
+		return fmt.Sprintf("%d B", a), fmt.Sprintf("%d B", b)
+	}
+	return Bytes(a), Bytes(b)
+}
+
+// CompareSeconds is CompareBytes for two numbers of seconds.
+func CompareSeconds(a, b float64) (string, string) {
+	if a != b && Seconds(a) == Seconds(b) {
+		return fromSeconds(a).String(), fromSeconds(b).String()
+	}
+	return Seconds(a), Seconds(b)
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 )
 
@@ -86,7 +87,7 @@ func (b *Board) old(s Site, now time.Time) string {
 	case s.Read.IsZero():
 		return "the status is being read for the first time"
 	case age > b.MaxAge:
-		return fmt.Sprintf("the status could not be refreshed for %s", age.Round(time.Second))
+		return fmt.Sprintf("the status could not be refreshed for %s", units.Elapsed(age))
 	}
 	return ""
 }

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 )
 
@@ -175,9 +176,9 @@ func (v *Verdict) late(label string, since, now time.Time, limit time.Duration, 
 	v.Measures = append(v.Measures, Measure{label, age.Seconds(), limit.Seconds() / 2, limit.Seconds()})
 	switch {
 	case age > limit:
-		v.advise(Critical, next, "%s for %s", what, age)
+		v.advise(Critical, next, "%s for %s", what, units.Elapsed(age))
 	case age > limit/2:
-		v.advise(Warning, next, "%s for %s", what, age)
+		v.advise(Warning, next, "%s for %s", what, units.Elapsed(age))
 	}
 }
 
@@ -271,13 +272,13 @@ func (v *Verdict) room(c Copy, l Limits, now time.Time) {
 	switch {
 	case c.Free == nil:
 	case *c.Free < l.Free:
-		v.advise(Critical, next, "%s: %d MiB are free", c.Where, *c.Free>>20)
+		v.advise(Critical, next, "%s: %s are free", c.Where, units.Bytes(*c.Free))
 	case *c.Free < c.Full:
-		v.advise(Warning, next, "%s: %d MiB are free, but a full backup needs %d MiB", c.Where, *c.Free>>20,
-			c.Full>>20)
+		free, full := units.CompareBytes(*c.Free, c.Full)
+		v.advise(Warning, next, "%s: %s are free, but a full backup needs %s", c.Where, free, full)
 	case !c.FullAt.IsZero() && c.FullAt.Sub(now) < l.Full:
-		v.advise(Warning, next, "%s: %d MiB are free, and the repository grows by %d MiB a day", c.Where,
-			*c.Free>>20, *c.Daily>>20)
+		v.advise(Warning, next, "%s: %s are free, and the repository grows by %s a day", c.Where,
+			units.Bytes(*c.Free), units.Bytes(*c.Daily))
 	}
 }
 

@@ -323,7 +323,7 @@ func TestADiskThatWillBeFullSoon(t *testing.T) {
 			Daily: &daily, FullAt: now.AddDate(0, 0, 4)}}}
 		level, texts := found(t, s.Check(monitor.Limits{Full: 7 * 24 * time.Hour}, now))
 		require.Equal(t, monitor.Warning, level)
-		require.Equal(t, []string{"repo: 20480 MiB are free, and the repository grows by 5120 MiB a day"}, texts)
+		require.Equal(t, []string{"repo: 20.00 GiB are free, and the repository grows by 5.00 GiB a day"}, texts)
 		require.Equal(t, monitor.OK, s.Check(monitor.Limits{Full: 3 * 24 * time.Hour}, now).Level)
 	}
 }

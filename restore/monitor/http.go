@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 )
 
@@ -117,11 +118,12 @@ func (r Report) String() string {
 	} else {
 		fmt.Fprintf(&b, "not healthy: %s", plain.Line(r.Reason))
 	}
-	lag := "never current since watch began"
+	lag, limit := "never current since watch began", units.Seconds(r.MaxLag)
 	if r.Lag != nil {
-		lag = "lag " + seconds(*r.Lag)
+		lag, limit = units.CompareSeconds(*r.Lag, r.MaxLag)
+		lag = "lag " + lag
 	}
-	fmt.Fprintf(&b, ", %s (at most %s), position %d, transaction %s", lag, seconds(r.MaxLag), r.Position, r.LastTID)
+	fmt.Fprintf(&b, ", %s (at most %s), position %d, transaction %s", lag, limit, r.Position, r.LastTID)
 	if r.Message != "" {
 		fmt.Fprintf(&b, "\n%s", plain.Line(r.Message))
 	}
@@ -129,8 +131,4 @@ func (r Report) String() string {
 		fmt.Fprintf(&b, "\nnext: %s", plain.Line(step))
 	}
 	return b.String()
-}
-
-func seconds(s float64) string {
-	return time.Duration(s * float64(time.Second)).Round(time.Second).String()
 }

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 )
 
 // Live is the observer of a live backup (live.Observer). It finds what keeps commits from their places. Like the
@@ -159,7 +160,7 @@ func (l *Live) Findings() []Finding {
 	}
 	if !l.moved.IsZero() && now.Sub(l.moved) > max(limit, stillAtMost) {
 		v.find(Critical, "check whether a disk or mount of this host is unresponsive",
-			"the live backup has made no progress for %s", now.Sub(l.moved).Round(time.Second))
+			"the live backup has made no progress for %s", units.Elapsed(now.Sub(l.moved)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.places)) {
 		switch p := l.places[name]; {
@@ -169,7 +170,7 @@ func (l *Live) Findings() []Finding {
 		case !p.lacks.IsZero() && now.Sub(p.lacks) > limit:
 			v.about(name, func() {
 				v.find(Critical, "check whether the disk or connection is slow, or a large increment is being copied",
-					"%s has been missing commits for %s", name, now.Sub(p.lacks).Round(time.Second))
+					"%s has been missing commits for %s", name, units.Elapsed(now.Sub(p.lacks)))
 			})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
@@ -154,8 +155,8 @@ func (p *preflight) checkRoom(ctx context.Context, v *Verdict, log *history.Log,
 	if err != nil {
 		v.fail(err)
 	} else if facts.Free < newest.Data.Position {
+		free, full := units.CompareBytes(facts.Free, newest.Data.Position)
 		v.find(Critical, "free some space on that disk",
-			"the disk of %s has %d MiB free, but a full backup needs %d MiB", p.Data, facts.Free>>20,
-			newest.Data.Position>>20)
+			"the disk of %s has %s free, but a full backup needs %s", p.Data, free, full)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 )
 
 // maxSkew is how far the clocks of two hosts may be apart.
@@ -58,7 +59,7 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 			side = "behind"
 		}
 		v.find(Warning, "synchronize the clocks of both hosts with NTP, for example with chrony",
-			"%s: its clock is %s %s that of this host", place, ahead.Abs().Round(time.Second), side)
+			"%s: its clock is %s %s that of this host", place, units.Elapsed(ahead.Abs()), side)
 	}
 	if facts.Apart {
 		v.find(Warning, "make new files inherit the group of the directory: chmod g+s",
@@ -87,10 +88,10 @@ func (p *preflight) checkFree(v *Verdict, place backend.Place, facts backend.Fac
 	switch {
 	case facts.Free < 0: // the server does not tell
 	case facts.Free < p.Free:
-		v.advise(Critical, room, "%s: %d MiB are free", place, facts.Free>>20)
+		v.advise(Critical, room, "%s: %s are free", place, units.Bytes(facts.Free))
 	case facts.Free < need:
-		v.advise(Critical, room, "%s: %d MiB are free, but the next full backup may need %d MiB", place,
-			facts.Free>>20, need>>20)
+		free, full := units.CompareBytes(facts.Free, need)
+		v.advise(Critical, room, "%s: %s are free, but the next full backup may need %s", place, free, full)
 	}
 }
 

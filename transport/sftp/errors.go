@@ -9,6 +9,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 	"zodbrepl/transport/ssh"
 )
 
@@ -101,7 +102,8 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 	case v.Bavail*v.Frsize < 16*packet || v.Files > 0 && v.Favail == 0:
 		return t.full(cause)
 	}
-	return e.Remedy("the disk there has %d MiB free; check the quota and the log of the server", v.Bavail*v.Frsize>>20)
+	return e.Remedy("the disk there has %s free; check the quota and the log of the server",
+		units.Bytes(int64(v.Bavail*v.Frsize)))
 }
 
 // statVFS returns the room on the server's disk. A server without statvfs@openssh.com is an error.
