@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// withOwnHelp returns all commands but repozo, which has the help of repozo.
+// withOwnHelp returns all commands but repozo, whose full help is not made from flags.
 func withOwnHelp() []*command { return append(commands(), checkCommand()) }
 
 // matches returns the first group of each match.
@@ -38,10 +38,14 @@ func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
 }
 
 func TestTheShortHelpFitsAScreen(t *testing.T) {
-	for _, c := range withOwnHelp() {
+	for _, c := range allCommands() {
 		t.Run(c.name, func(t *testing.T) {
 			for name := range strings.FieldsSeq(c.usual) {
-				require.NotNil(t, findFlag(flagsOf(c), name), "there is no --%s", name)
+				if c.name == "repozo" { // it has its own parser
+					require.NotNil(t, repozoFlags(&repozoOptions{}).Lookup(name), "there is no --%s", name)
+				} else {
+					require.NotNil(t, findFlag(flagsOf(c), name), "there is no --%s", name)
+				}
 			}
 			code, stdout, stderr := runHere(t, c.name, "-h")
 			require.Zero(t, code)

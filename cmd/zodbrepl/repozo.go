@@ -26,7 +26,8 @@ import (
 // repozoCommand is repozo's entry in the list of commands. run passes its command line to runRepozo before cli sees
 // it, because getopt has other rules than cli.
 func repozoCommand() *command {
-	return &command{name: "repozo", usage: "act as ZODB's repozo, with its options and exit codes",
+	return &command{name: "repozo", usage: repozoPurpose,
+		usual:     "backup recover verify repository file full quick gzip date output blobs",
 		arguments: []string{"-B|-R|-V"}, text: repozoHelp, example: repozoExample, ownCodes: repozoExits,
 		options: func() options { return &common{} }}
 }
@@ -35,7 +36,9 @@ func repozoCommand() *command {
 func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	stderr = journald.Wrap(stderr, func(w io.Writer) io.Writer { return &plain.Writer{W: w} })
 	o, err := parseRepozo(args)
-	if err == nil && o.help {
+	if err == nil && o.help && !o.fullHelp {
+		_, err = io.WriteString(stdout, repozoShortHelp)
+	} else if err == nil && o.help {
 		_, err = fmt.Fprintf(stdout, "%s\n\nExample:\n   %s\n\n%s\n", repozoHelp, repozoExample, repozoExits)
 	} else if err == nil {
 		level := slog.LevelWarn

@@ -17,6 +17,7 @@ import (
 type repozoOptions struct {
 	backup, recover, verify    bool // the mode
 	help, verbose              bool
+	fullHelp                   bool // --help, and not only -h
 	repository, file           string
 	full, quick, gzip, killOld bool
 	date                       string // "" is now
@@ -92,6 +93,9 @@ func parseRepozo(args []string) (o repozoOptions, err error) {
 		return o, repozoUsage("%s", err)
 	}
 	if o.help {
+		o.fullHelp = slices.ContainsFunc(args, func(arg string) bool {
+			return len(arg) > len("--") && strings.HasPrefix("--help", arg)
+		})
 		return o, nil
 	}
 	paths := map[*string]func(string) (string, error){&o.file: cleanFile, &o.output: cleanFile, &o.blobs: cleanPath}

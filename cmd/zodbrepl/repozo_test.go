@@ -373,10 +373,10 @@ func TestRepozoVerifyQuickDoesNotUnpackWhatHasAnEntry(t *testing.T) {
 func TestRepozoHelp(t *testing.T) {
 	for name, args := range map[string][]string{
 		"of the link":                {"/usr/bin/repozo", "--help"},
-		"of the command":             {"zodbrepl", "repozo", "-h"},
+		"of the command":             {"zodbrepl", "repozo", "--help"},
 		"in the list of all":         {"zodbrepl", "help", "repozo"},
 		"of the command, shortened":  {"zodbrepl", "repozo", "--he"},
-		"of the link, with a bundle": {"repozo", "-Bh"},
+		"of the link, with a bundle": {"repozo", "-Bh", "--help"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out, errs bytes.Buffer
@@ -392,6 +392,15 @@ func TestRepozoHelp(t *testing.T) {
 				require.Contains(t, out.String(), short+"--"+o.Name)
 			})
 		})
+	}
+}
+
+func TestRepozoShortHelp(t *testing.T) {
+	for _, args := range [][]string{{"zodbrepl", "repozo", "-h"}, {"/usr/bin/repozo", "-h"}, {"repozo", "-Bh", "--"}} {
+		var out, errs bytes.Buffer
+		require.Zero(t, run(args, &out, &errs), errs.String())
+		require.Empty(t, errs.String())
+		require.Equal(t, repozoShortHelp, out.String(), args)
 	}
 }
 
