@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -163,9 +164,18 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 				"transactions: --at %s (%s)", whole.last, node.TimeText(whole.last))
 		}
 		return e.Remedy(restore+"otherwise recover the last backup before the gap, without the later transactions: "+
-			"zodbrepl repozo -R -D %s", c.Last().Stamp)
+			"%s", r.repozoUntil(c.Last().Stamp))
 	}
 	return nil
+}
+
+// repozoUntil returns the command that makes this recovery from the whole increments up to a stamp.
+func (r *recovery) repozoUntil(stamp repository.Stamp) fault.Command {
+	command := fault.Run("repozo", "-R", "-D", stamp, "-r", r.Source, "-o", cmp.Or(r.Output, "FILE"))
+	if r.Blobs.Directory != "" {
+		command = command.With("--blobs", r.Blobs.Directory)
+	}
+	return command
 }
 
 // isBehind reports whether a file belongs to the history behind an increment. An entry that cannot be read has no

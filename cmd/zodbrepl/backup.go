@@ -113,7 +113,7 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 		return nil, asService(ctx, err)
 	case o.live && o.waitFor > 0:
 		return nil, fault.New(fault.Usage, "--wait-for cannot be used with --live, which runs until it is stopped").
-			Keeping("nothing was backed up").Remedy("use zodbrepl wait while the live backup runs")
+			Keeping("nothing was backed up").Remedy("while the live backup runs, use %s", fault.Run("wait"))
 	case o.live && turn != nil:
 		return nil, fault.New(fault.Usage,
 			"backup --live works on one database only").Keeping("nothing was backed up").

@@ -191,7 +191,7 @@ func (l *Log) follows(before, r Record) error {
 	}
 	return fault.New(fault.Corrupt, "%s/%s: it does not follow the entry %s of this log", l.place, r.Name.Path(),
 		before.Name).
-		Remedy("zodbrepl verify lists the entries that do not belong together")
+		Remedy("to list the entries that do not belong together: %s", fault.Run("verify", "-r", l.place))
 }
 
 // moveTo makes another entry the head of the epoch.

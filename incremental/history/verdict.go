@@ -126,6 +126,8 @@ type advice struct {
 
 func advise(format string, commands ...fault.Command) advice { return advice{format, commands} }
 
+const rejoinHere = "rejoin, which saves and lists the transactions that only this node has: %s"
+
 var sentences = map[Rule]sentence{
 	MayBegin:    {what: "a new history begins in {place}"},
 	MayPublish:  {what: "{entry} is the next entry in {place}"},
@@ -148,12 +150,12 @@ var sentences = map[Rule]sentence{
 			"the promotion")},
 	MayOffer: {what: "{host} accepts the role and has everything"},
 	HandedOver: {what: "{host} has taken over as master with {entry} in {place}",
-		next: advise("start zodbrepl watch on this host\n"+
+		next: advise("on this host, start %s\n"+
 			"if {host} is lost before it begins the next epoch: %s",
-			fault.Run("promote"))},
+			fault.Run("watch"), fault.Run("promote"))},
 	MustRejoin: {what: "Data.fs is truncated to the part that it has in common with {place}"},
 	NothingToDo: {what: "Data.fs has nothing that is missing from {place}",
-		next: advise("start zodbrepl watch on this host")},
+		next: advise("on this host, start %s", fault.Run("watch"))},
 	Unreadable: {fails: true, what: "the log of {place} cannot be read: it is not known who the master is",
 		kept: "nothing was written there",
 		next: advise("check the mount, the connection and the permissions of {place}")},
@@ -179,9 +181,10 @@ var sentences = map[Rule]sentence{
 		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
 			"if only the repository went back, refill it from the target: %s\n"+
 			"if this host went back, to keep the target's history: zodbrepl promote on a standby that has that "+
-			"history, then zodbrepl rejoin here\n"+
+			"history, then on this host: %s\n"+
 			"to keep this host's history instead, and quarantine the target's: %s",
-			fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"), fault.Run("ship", "--anew"))},
+			fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"), fault.Run("rejoin"),
+			fault.Run("ship", "--anew"))},
 	Outdated: {kind: fault.Diverged,
 		what: "{place} holds a stale history: its {entry} is not the one that led to the last promotion",
 		kept: "nothing was written there, and nothing was applied",
@@ -199,8 +202,7 @@ var sentences = map[Rule]sentence{
 		what: "{place} holds another history: its {entry} is not the one that this node has applied; the master " +
 			"went back to an older state, or the history there was started anew",
 		kept: "nothing was applied",
-		next: advise("run zodbrepl rejoin, which saves and lists the transactions that only this node has (to " +
-			"compare the histories first: zodbrepl diff)")},
+		next: advise(rejoinHere+"\nto compare the histories first: zodbrepl diff", fault.Run("rejoin"))},
 	OtherWriter: {kind: fault.Refused,
 		what: "{host} writes epoch {epoch} in {place}, and this node has another host name or Data.fs path",
 		kept: "nothing was written",
@@ -223,12 +225,13 @@ var sentences = map[Rule]sentence{
 			"if {place} is permanently lost: %s", fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
 	IsStandby: {kind: fault.Refused, what: "this host is a standby: only a master is backed up or hands over",
 		kept: "nothing was written",
-		next: advise("run this command on the master\n" +
-			"if the master is lost: zodbrepl promote on this host")},
+		next: advise("run this command on the master\n"+
+			"if the master is lost, promote this host: %s", fault.Run("promote"))},
 	IsMaster: {kind: fault.Refused, what: "this host is the master of epoch {epoch} already",
 		kept: "nothing was changed",
-		next: advise("zodbrepl status shows the roles of the hosts\n" +
-			"if another host was promoted, specify a repository that has the promotion: --from REPOSITORY")},
+		next: advise("to see the roles of the hosts: %s\n"+
+			"if another host was promoted, specify a repository that has the promotion: --from REPOSITORY",
+			fault.Run("status"))},
 	StaleSource: {kind: fault.Gap, what: "{place} ends at {entry}, but this node has later entries",
 		kept: "Data.fs is unchanged",
 		next: advise("if another repository has the later entries, ship from it to {place}, or use it as the source\n"+
@@ -253,11 +256,11 @@ var sentences = map[Rule]sentence{
 	Diverged: {kind: fault.Diverged,
 		what: "this node has entries beyond {entry}, where epoch {epoch} ended in {place}: they are stale",
 		kept: "Data.fs is unchanged",
-		next: advise("run zodbrepl rejoin, which saves and lists the transactions that only this node has")},
+		next: advise(rejoinHere, fault.Run("rejoin"))},
 	LostRace: {kind: fault.Refused, what: "{host} was promoted first: epoch {epoch} has begun in {place}",
-		kept: "this node is a standby", next: advise("start zodbrepl watch, which follows the new master")},
+		kept: "this node is a standby", next: advise("to follow the new master, start %s", fault.Run("watch"))},
 	OfferGone: {what: "the offer was withdrawn, or decided otherwise",
-		next: advise("start zodbrepl watch, which follows {place}")},
+		next: advise("to follow {place}, start %s", fault.Run("watch"))},
 	NoSuccessor: {kind: fault.Refused, what: "no standby of {place} accepts the role and has everything",
 		kept: "this host is the master", next: advise("start zodbrepl watch --accept-handover on the successor")},
 	NotShipped: {kind: fault.Refused, what: "{place} ends at {entry}, which is not the last entry of this host",

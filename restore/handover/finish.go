@@ -29,8 +29,8 @@ func (h *handover) demote(ctx context.Context) error {
 		return fault.New(fault.Diverged, "%s has transactions up to %s, after the position %d at which it was handed "+
 			"over to %s: a ZEO server was started on it", h.Data, ext.Last, h.master.Applied.Position, successor).
 			Keeping("these transactions are unchanged; nothing was truncated").
-			Remedy("stop the ZEO server here, then run zodbrepl rejoin, which saves these transactions to a file " +
-				"and makes this host a standby")
+			Remedy("stop the ZEO server here, then rejoin, which saves these transactions to a file and makes "+
+				"this host a standby: %s", fault.Run("rejoin", "--data", h.Data, "--from", h.Place))
 	}
 	if err := cutTail(h.Data, ext.End); err != nil {
 		return err

@@ -325,7 +325,8 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 		own := s.Copies[0]
 		v.about(own.Where, func() {
 			v.proven(verifyLabel, own.Verified, now, l.Verified,
-				fault.Text("run zodbrepl verify --max-time 30m each night"), own.Where+" was not verified")
+				fault.Stepf("run each night: %s", fault.Run("verify", "--max-time", "30m")),
+				own.Where+" was not verified")
 		})
 	}
 	role := "master"

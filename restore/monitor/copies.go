@@ -288,7 +288,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 // and also if its mount or that of its blobs is missing: then nothing is written there.
 func (s *Status) measure(ctx context.Context, c *Copy, p Place, sight history.Sight) error {
 	if err := c.measure(ctx, p, sight); err != nil {
-		c.setUnreadable(err, fault.Text("run zodbrepl verify for details"))
+		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
 	}
 	if p.Local != "" {
 		if err := durable.MustBeMounted(filepath.Join(p.Local, "blobs")); err != nil {

@@ -264,7 +264,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		s.set(conditionOf(err))
 	case st.Promoting != nil:
 		s.set(newCondition(conditionPromoting, "a promotion is running or was interrupted: "+v.Text(),
-			fault.Text("if no promotion is running, start zodbrepl promote or watch to finish it")))
+			fault.Stepf("if no promotion is running, finish the interrupted one: %s", fault.Run("promote"))))
 	case (s.Pending > 0 || !s.BehindSince.IsZero()) && slices.Contains([]string{"", node.ConditionCurrent},
 		s.Condition.Name):
 		// A full disk does not take the state of a watch that fails. The source does.

@@ -55,9 +55,10 @@ func LockRefusal(data string, err error) error {
 func Diverged(data string, st State, how string) error {
 	return fault.New(fault.Diverged, "%s does not match its state file: %s", data, how).
 		Keeping("Data.fs is unchanged").
-		Remedy("to see the transactions that were written: zodbrepl inspect %s\n"+
+		Remedy("to see the transactions that were written: %s\n"+
 			"to save the transactions that only this host has, and make it a standby again: %s\n"+
-			"if the master and its repositories are lost, promote this host with these transactions: %s", data,
+			"if the master and its repositories are lost, promote this host with these transactions: %s",
+			fault.Run("inspect", data),
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "DIR")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }

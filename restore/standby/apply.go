@@ -196,7 +196,7 @@ func (s *follower) take(ctx context.Context, st *step, e history.Reading, delta 
 	if at := st.end(s.state.Applied).Entry; *r.Previous != at {
 		return false, unusable(fault.New(fault.Corrupt, "%s: %s does not follow %s, which was applied last", s.src,
 			e.Name, at.Name).
-			Remedy("zodbrepl verify lists the entries that do not belong together"))
+			Remedy("to list the entries that do not belong together: %s", fault.Run("verify", "-r", s.src)))
 	}
 	if r.Kind == history.Delta {
 		if delta.err != nil {

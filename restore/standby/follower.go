@@ -165,8 +165,9 @@ func (s *follower) readState(ctx context.Context) (err error) {
 	return fault.New(fault.Refused, "%s was promoted (epoch %d, %s): this node is a master", s.data, s.state.Epoch(),
 		s.state.Promotion.When()).
 		Keeping("nothing was applied").
-		Remedy("if this host is still the master, run zodbrepl backup and ship here instead\n"+
-			"if another host has been promoted since, make this host its standby: %s", s.rejoin("DIR"))
+		Remedy("if this host is still the master, back it up and ship instead: %s\n"+
+			"if another host has been promoted since, make this host its standby: %s", fault.Run("backup"),
+			s.rejoin("DIR"))
 }
 
 // rejoin returns the command that makes this node a standby of a repository.
