@@ -58,7 +58,8 @@ func (e *LockedError) Find() string {
 // Unwrap makes a LockedError match fault.Busy, with a remedy.
 func (e *LockedError) Unwrap() error {
 	return (&fault.Error{Kind: fault.Busy}).Keeping("nothing was changed").
-		Remedy("stop the process that has the Data.fs open for writing, or wait for it; do not remove the lock file")
+		Remedy("wait for the process that has the Data.fs open for writing to exit\n" +
+			"otherwise stop that process; do not remove the lock file")
 }
 
 const lockExt = ".lock"

@@ -67,9 +67,11 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *id
 			lost.Add(1)
 		}
 		if has && differs(from, bl) && different.Add(1) <= namedLacking {
-			b.Log.Warn("a blob and its backup differ in size, so one of them is damaged; if the backup is correct, "+
-				"copy it to the blob directory; otherwise move the repository away and repeat this backup: the new "+
-				"full backup has the blobs as they are now", "file", from.Path(bl.ID), "repository", store.Path(bl.ID))
+			b.Log.Warn("a blob and its backup differ in size, so one of them is damaged",
+				"file", from.Path(bl.ID), "repository", store.Path(bl.ID),
+				"next", "if the backup is correct, copy it to the blob directory\n"+
+					"otherwise move the repository away and repeat this backup: the new full backup has the blobs "+
+					"as they are now")
 		}
 		return has, err
 	}}

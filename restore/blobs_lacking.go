@@ -70,10 +70,11 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	if r.Output != "" {
 		near, err := r.wholeMoments(ctx)
 		if err != nil {
-			r.Log.Info("cannot determine which moments have all their blobs", "repository", r.Source, "err", err)
+			r.Log.Info("cannot determine which recovery points have all their blobs", "repository", r.Source,
+				"err", err)
 		} else if near != (fault.Step{}) {
-			nearest = fault.Stepf("if another moment is acceptable, recover the nearest one with all blobs: %s\n",
-				near)
+			nearest = fault.Stepf(
+				"if another recovery point is acceptable, recover the nearest one with all blobs: %s\n", near)
 		}
 	}
 	which := ""

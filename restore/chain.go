@@ -160,7 +160,7 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 			if err != nil {
 				return err
 			}
-			return e.Remedy(restore+"otherwise recover the last moment before the gap, without the later "+
+			return e.Remedy(restore+"otherwise use the last recovery point before the gap, without the later "+
 				"transactions: --at %s (%s)", whole.last, node.TimeText(whole.last))
 		}
 		return e.Remedy(restore+"otherwise recover the last backup before the gap, without the later transactions: "+
@@ -286,7 +286,7 @@ func (r *recovery) notThere(spans []span) error {
 	return fault.New(fault.Gap, "%s is in no chain: it was removed by a pack before it was backed up, or by "+
 		"prune", r.At).
 		Keeping("nothing was written").
-		Remedy("recover one of the nearest available moments with --at: %s", had)
+		Remedy("give one of the nearest recovery points with --at: %s", had)
 }
 
 // span is the part of the history that a chain holds. The zero span is empty.

@@ -111,7 +111,7 @@ func parseTime(s string) (start time.Time, length time.Duration, err error) {
 func MomentAt(tid filestorage.TID) Moment { return Moment{TID: tid, Time: tid.Time()} }
 
 func badMoment(s string, err error) error {
-	return fault.New(fault.Usage, "moment %q", s).Because(err).
+	return fault.New(fault.Usage, "recovery point %q", s).Because(err).
 		Keeping("nothing was written").
 		Remedy("give a tid (16 hexadecimal digits), or a time in UTC such as 2024-03-01 or \"2024-03-01 10:30\", or " +
 			"with a zone such as 2024-03-01T10:30:00+01:00")
@@ -119,7 +119,7 @@ func badMoment(s string, err error) error {
 
 func (m Moment) String() string {
 	if m.TID == 0 {
-		return "the newest moment"
+		return "the newest recovery point"
 	}
 	return fmt.Sprintf("transaction %s (%s)", m.TID, fault.Time(m.Time))
 }

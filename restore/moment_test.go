@@ -86,7 +86,7 @@ func TestMomentsThatAreTids(t *testing.T) {
 	m, err := restore.ParseMoment("")
 	require.NoError(t, err)
 	require.Equal(t, restore.Moment{}, m)
-	require.Equal(t, "the newest moment", m.String())
+	require.Equal(t, "the newest recovery point", m.String())
 	m, err = restore.ParseMoment("latest")
 	require.NoError(t, err)
 	require.Equal(t, restore.Moment{}, m)

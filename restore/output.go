@@ -81,8 +81,8 @@ func (e *replacedError) Error() string {
 // warnOfLeftOut logs the transactions that the moment has by their tids, and not by their places in Data.fs. Those
 // behind the position end are known only if their increments have entries, by which they were chosen.
 func (r *recovery) warnOfLeftOut(check *filestorage.Checker, end int64) {
-	const why = "transactions from before the moment are left out: a clock went back, so they follow later " +
-		"transactions in Data.fs; to include them, give a later tid with --at"
+	const why = "transactions from before the recovery point are left out: a clock went back, so they follow " +
+		"later transactions in Data.fs; to include them, give a later tid with --at"
 	if n, reach := check.LeftOut(); n > 0 {
 		r.Log.Warn(why, "transactions", n, "tid", reach)
 	}

@@ -80,7 +80,8 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	if !errors.As(err, &before) {
 		return r.res, err
 	}
-	r.Log.Warn("Data.fs was replaced or packed after that moment: it is recovered as it was before", "tid", before.had,
+	r.Log.Warn("Data.fs was replaced or packed after that recovery point: it is recovered as it was before",
+		"tid", before.had,
 		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s",
 			before.has))
 	o.At = MomentAt(before.had)

@@ -18,7 +18,7 @@ import (
 func MakeScratch(parent, command string) (dir string, remove func() error, err error) {
 	dir = filepath.Join(parent, fmt.Sprintf("zodbrepl-%s-%d", command, os.Geteuid()))
 	busy := fault.New(fault.Busy, "another zodbrepl %s is running in %s", command, dir).
-		Remedy("wait until it has finished, or give another directory: --scratch DIR")
+		Remedy("wait until that run has finished\notherwise give another directory: --scratch DIR")
 	unusable := func(err error) error {
 		return fault.New(nil, "the scratch directory %s", dir).Because(err).
 			Remedy("give a directory that has free space and that this user may write to: --scratch DIR")

@@ -53,7 +53,7 @@ func (o *nodeOptions) mustNameNode() error {
 		return nil
 	}
 	return fault.New(fault.Usage, "%s: --data is required", o.command).
-		Remedy("give --data, or only --repository for the status of a repository")
+		Remedy("give --data\nfor the status of a repository, give only --repository")
 }
 
 func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {

@@ -41,7 +41,7 @@ func (c *common) connect(log *slog.Logger) (o transport.Options, err error) {
 	o.Log, o.SSH.AcceptNew, o.SSH.Command = log, c.acceptNewHostKey, strings.TrimSpace(c.sshCommand.text)
 	if c.sshCommand.given && o.SSH.Command == "" {
 		return o, fault.New(fault.Usage, "%s: --ssh-command is empty", c.command).
-			Remedy("omit --ssh-command, or give a command: --ssh-command ssh")
+			Remedy("to use the built-in SSH, omit --ssh-command\notherwise give a command: --ssh-command ssh")
 	}
 	if c.limitRate.given {
 		if o.LimitRate, err = transport.ParseRate(c.limitRate.text); err != nil {

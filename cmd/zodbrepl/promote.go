@@ -136,7 +136,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			"not known here")
 	}
 	if r.Undelivered != "" {
-		fmt.Fprintf(w, "no repository has the promotion yet: %s\n  it is not known whether transactions are missing; "+
+		fmt.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are missing; "+
 			"make sure that no other host is the master; the next backup or ship from here delivers the promotion\n",
 			r.Undelivered)
 	}
@@ -181,7 +181,7 @@ func printMissing(w io.Writer, r standby.PromoteResult) {
 	if r.Unapplied > 0 {
 		fmt.Fprintf(w, "known to be missing: %d increments, which were not applied", r.Unapplied)
 	} else {
-		fmt.Fprint(w, "it is not known whether increments are missing")
+		fmt.Fprint(w, "cannot determine whether increments are missing")
 	}
 	if r.Lag > 0 {
 		fmt.Fprintf(w, "; the last transaction here is %s older than the last known transaction", units.Seconds(r.Lag))

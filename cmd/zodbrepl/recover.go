@@ -107,7 +107,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 			Remedy("omit --json: the result is printed on standard error")
 	case toStdout && !dry && isTerminal(out.stdout):
 		return nil, fault.New(fault.Usage, "recover: standard output is a terminal").
-			Remedy("redirect it, or use --output")
+			Remedy("to write a file, use --output\notherwise redirect standard output")
 	}
 	at, err := restore.ParseMoment(o.at)
 	if err != nil {

@@ -62,7 +62,7 @@ func (o *serveOptions) flags() []cli.Flag {
 func (o *serveOptions) validate() error {
 	if o.data == "" && o.repository == "" {
 		return fault.New(fault.Usage, "serve: --data is required").
-			Remedy("give --data, or only --repository for the status of a repository")
+			Remedy("give --data\nfor the status of a repository, give only --repository")
 	}
 	if _, err := o.limits(time.Now()); err != nil {
 		return err
@@ -127,7 +127,8 @@ func mustAgree(databases []served) error {
 		} {
 			if !s.agree {
 				return fault.New(fault.Usage, "serve: the databases differ in %s, but share one server", s.setting).
-					Remedy("write %s above storages in the configuration file, or give --%s", s.setting, s.option)
+					Remedy("write %s above storages in the configuration file\notherwise give --%s",
+						s.setting, s.option)
 			}
 		}
 	}

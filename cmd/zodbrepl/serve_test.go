@@ -94,7 +94,7 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	require.Equal(t, 400, code, "of which database?")
 	code, body = httpGet(t, url+"/")
 	require.Equal(t, 200, code)
-	require.Contains(t, body, "<h1>It is not known whether all is well</h1>")
+	require.Contains(t, body, "<h1>Cannot determine whether all is well</h1>")
 	until(t, "what a repository has", func() bool {
 		_, body = httpGet(t, url+"/")
 		return strings.Contains(body, "1 increment since") && strings.Contains(body, "; the next prune removes none<")

@@ -26,7 +26,8 @@ func runServeZEO(ctx context.Context, o *zeoOptions, databases []served, out *co
 		name := d.zeoStorage
 		if server.Storages[name] != nil {
 			return fault.New(fault.Usage, "serve: two databases have the storage name %s", name).
-				Remedy("give each its own zeo-storage in the configuration, or choose one with --storage")
+				Remedy("give each database its own zeo-storage in the configuration\n" +
+					"to serve only one, choose it with --storage")
 		}
 		data, blobs := d.data, d.blobs
 		if d.at != "" || data == "" {

@@ -228,7 +228,8 @@ func (d Dir) explainWrite(err error) error {
 	case errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS):
 		return fault.New(nil, "repository %s cannot be written", d).Because(err).
 			Keeping("the published increments are unchanged").
-			Remedy("give this user write permission for the repository, or mount its file system read-write")
+			Remedy("give this user write permission for the repository\n" +
+				"if its file system is read-only, mount it read-write")
 	}
 	return fmt.Errorf("repository %s: %w", d, err)
 }

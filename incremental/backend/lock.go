@@ -108,7 +108,7 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 			holder = "process " + pid
 		}
 		return nil, fault.New(fault.Busy, "%s: in use by %s, which holds the lock %s", what, holder, path).
-			Keeping("nothing was changed").Remedy("wait for that run to end")
+			Keeping("nothing was changed").Remedy("wait for that run to finish")
 	}
 	if err := rights(f); err != nil {
 		f.Close()

@@ -179,7 +179,7 @@ func (l *Log) Append(ctx context.Context, e *Entry) (there Record, won bool, err
 		there, err = l.Read(ctx, e.Name)
 		return there, err == nil && bytes.Equal(there.Bytes, b), err
 	}
-	return Record{}, false, fault.New(nil, "%s/%s: it is not known whether the entry exists", l.place, e.Name.Path()).
+	return Record{}, false, fault.New(nil, "%s/%s: cannot determine whether the entry exists", l.place, e.Name.Path()).
 		Because(err).Remedy("try again (a service retries by itself): the next attempt checks whether the " +
 		"entry was created")
 }

@@ -156,10 +156,10 @@ var sentences = map[Rule]sentence{
 	MustRejoin: {what: "Data.fs is truncated to the part that it has in common with {place}"},
 	NothingToDo: {what: "Data.fs has nothing that is missing from {place}",
 		next: advise("on this host, start %s", fault.Run("watch"))},
-	Unreadable: {fails: true, what: "the log of {place} cannot be read: it is not known who the master is",
+	Unreadable: {fails: true, what: "the log of {place} cannot be read: cannot determine the master",
 		kept: "nothing was written there",
 		next: advise("check the mount, the connection and the permissions of {place}")},
-	StateUnknown: {fails: true, what: "the state of this node cannot be read: its role is not known",
+	StateUnknown: {fails: true, what: "the state of this node cannot be read: cannot determine its role",
 		kept: "nothing was written", next: advise("if you have a copy of the state file, restore it\n"+
 			"otherwise let the node rejoin: %s",
 			fault.Run("rejoin"))},
@@ -234,13 +234,14 @@ var sentences = map[Rule]sentence{
 			fault.Run("status"))},
 	StaleSource: {kind: fault.Gap, what: "{place} ends at {entry}, but this node has later entries",
 		kept: "Data.fs is unchanged",
-		next: advise("if another repository has the later entries, ship from it to {place}, or use it as the source\n"+
+		next: advise("if another repository has the later entries, ship from it to {place}\n"+
+			"if that is not possible, use that repository as the source\n"+
 			"if the history in {place} was started anew: %s", fault.Run("rejoin"))},
 	Emptied: {kind: fault.Gap, what: "{place} has no entry, but this node already has a history",
 		kept: "Data.fs is unchanged",
 		next: advise("check that {place} is mounted\n" +
 			"if the repository is lost, run zodbrepl backup on the master")},
-	NotBegun: {kind: fault.Gap, what: "{place} has no entry: it is not known who the master is",
+	NotBegun: {kind: fault.Gap, what: "{place} has no entry: cannot determine the master",
 		kept: "Data.fs is unchanged",
 		next: advise("check that {place} is mounted\n" +
 			"if there was no backup yet, make the first one on the master: zodbrepl backup")},
@@ -266,7 +267,7 @@ var sentences = map[Rule]sentence{
 	NotShipped: {kind: fault.Refused, what: "{place} ends at {entry}, which is not the last entry of this host",
 		kept: "this host is the master", next: advise("%s, then hand over again", fault.Run("ship"))},
 	NothingApplied: {kind: fault.Refused, what: "this node has applied nothing", kept: "nothing was changed",
-		next: advise("let watch catch up first, or recover a Data.fs")},
+		next: advise("let watch catch up first\notherwise recover a Data.fs")},
 	Incomparable: {kind: fault.Gap,
 		what: "{place} ends at {entry}, which this repository cannot continue: the target may hold another history",
 		kept: "nothing was sent there",

@@ -167,7 +167,8 @@ func (v *verifier) endTurn(ctx context.Context, took time.Duration) error {
 	if err := hints.Write(ctx, v.Local, layout.VerifiedHint, h); err != nil && v.MaxTime > 0 {
 		return fault.New(nil, "cannot record the progress, so the next run would begin with the same increments").
 			Because(err).
-			Remedy("give this user write permission for %s, or omit --max-time", v.Local.Path(layout.HintsDir))
+			Remedy("give this user write permission for %s\notherwise omit --max-time",
+				v.Local.Path(layout.HintsDir))
 	}
 	if now, err := clock.Now(); err == nil && v.first == nil {
 		hints.Verifications.Succeeded(ctx, v.Local, now.Add(-took), took, true)

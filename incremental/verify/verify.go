@@ -176,8 +176,8 @@ func (v *verifier) logged(p *repository.Past) {
 	for _, name := range v.repo.Names() {
 		if strings.HasSuffix(name, durable.QuarantineSuffix) {
 			v.res.Warnings = append(v.res.Warnings,
-				name+": in quarantine, because it is not part of the history; remove it when you are sure that "+
-					"nobody needs it, or let zodbrepl prune --quarantine-age do so")
+				name+": in quarantine, because it is not part of the history; remove the file when it is no "+
+					"longer needed (zodbrepl prune --quarantine-age does that by age)")
 		}
 	}
 }

@@ -184,12 +184,12 @@ func usual(err error) string {
 		{fs.ErrPermission, "check the owner and the permissions of %s and its directory; run zodbrepl as that owner"},
 		{syscall.EROFS, "mount the file system of %s read-write"},
 		{syscall.ENOSPC, "free some space on the disk of %s"},
-		{syscall.EDQUOT, "free some space within the disk quota for %s, or raise the quota"},
+		{syscall.EDQUOT, "free some space within the disk quota for %s\notherwise raise the quota"},
 		{syscall.EIO, "check the disk of %s"},
 		{fs.ErrNotExist, "check the path %s, and whether its file system is mounted"},
 	} {
 		if errors.Is(err, e.is) {
-			return fmt.Sprintf(e.next, file)
+			return fmt.Sprintf(e.next, strings.ReplaceAll(file, "\n", `\x0a`)) // a line is an alternative
 		}
 	}
 	return ""

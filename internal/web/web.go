@@ -44,7 +44,7 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 	l, err := lc.Listen(ctx, "tcp", o.Address)
 	if err != nil {
 		return nil, fault.New(nil, "--http %s", o.Address).Because(err).
-			Remedy("find the process that uses the port (ss -ltnp), or give another port")
+			Remedy("find the process that uses the port (ss -ltnp)\notherwise give another port")
 	}
 	o.Log.Info("listening for HTTP requests", "address", l.Addr())
 	if a, ok := l.Addr().(*net.TCPAddr); o.Cert == "" && !(ok && a.IP.IsLoopback()) {

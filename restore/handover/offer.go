@@ -220,7 +220,8 @@ func (h *handover) pending(err error) error {
 		Because(err).
 		Keeping("Data.fs is unchanged; nothing is backed up until the handover is finished or withdrawn").
 		Remedy("do NOT start ZEO here\n"+
-			"when %s is reachable, run zodbrepl handover again to continue, or with --cancel to withdraw the offer\n"+
+			"to continue when %s is reachable, run zodbrepl handover again with the same options\n"+
+			"to withdraw the offer when that target is reachable, add --cancel\n"+
 			"if that target is permanently lost: %s", h.Place,
 			fault.Run("promote", "--data", h.Data, "-r", h.Repository))
 }

@@ -361,7 +361,7 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 	if c.BlobsOut {
 		v.find(Warning, "to back up the blobs, give backup the blob directory with --blobs\n"+
 			"if the blobs are backed up in another way, give backup --no-blobs",
-			"%s: the last backup has left out the blobs", c.Where)
+			"%s: the last backup did not include the blobs", c.Where)
 	}
 	v.room(c, l, now)
 }

@@ -145,6 +145,8 @@ func (s Status) onlyHere() string {
 		return ""
 	case s.Others[i].OnlyHere == nil:
 		return "; zodbrepl rejoin --dry-run counts the transactions that only this host has"
+	case *s.Others[i].OnlyHere == 0:
+		return "; this host has no later transaction"
 	}
 	return fmt.Sprintf("; only this host has %s after that", fault.Count(*s.Others[i].OnlyHere, "transaction"))
 }

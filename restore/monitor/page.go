@@ -120,15 +120,15 @@ func headline(all Sites, problems []problem) string {
 	case all.Level == OK:
 		return "All is well"
 	case all.Level == Unknown:
-		return "It is not known whether all is well"
+		return "Cannot determine whether all is well"
 	case all.Level == Critical && urgent == 1:
 		return "One thing to do now"
 	case all.Level == Critical:
 		return fmt.Sprintf("%d things to do now", urgent)
 	case urgent == 1:
-		return "One thing to look at"
+		return "One problem to check"
 	}
-	return fmt.Sprintf("%d things to look at", urgent)
+	return fmt.Sprintf("%d problems to check", urgent)
 }
 
 // sign returns the path of the sign for a level: nobody has to tell colours apart.

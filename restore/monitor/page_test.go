@@ -188,7 +188,7 @@ func TestThePageShowsWhatTheNextPruneRemoves(t *testing.T) {
 		next.DryRun, next.Now = true, p.Now
 		past := monitor.ReadPast(t.Context(), p.G.Path(), p.Repo, next, p.Now())
 		require.Empty(t, past.Problem)
-		want := "What can be recovered"
+		want := "Recovery points"
 		if past.Prunes {
 			planned, err := retention.Prune(t.Context(), p.Repo, next)
 			require.NoError(t, err)
@@ -231,11 +231,11 @@ func TestAPlaceThatHangsKeepsNobodyFromThePage(t *testing.T) {
 func TestAWatchThatHasJustBegunIsNoEmergency(t *testing.T) {
 	h := &monitor.Health{}
 	_, page, header := get(t, h, "GET", "/", "")
-	require.Contains(t, page, "<h1>It is not known whether all is well</h1>")
+	require.Contains(t, page, "<h1>Cannot determine whether all is well</h1>")
 	require.Equal(t, monitor.PagePolicy(), header.Get("Content-Security-Policy"))
 	h.Began(node.State{})
 	_, page, _ = get(t, h, "GET", "/", "")
-	require.Contains(t, page, "<h1>One thing to look at</h1>", "it has much to apply")
+	require.Contains(t, page, "<h1>One problem to check</h1>", "it has much to apply")
 	require.NotContains(t, page, "ZEO clients")
 	h.Clients = func() node.Clients {
 		return node.Clients{Connected: []node.Client{{Label: "<reports>", Address: "10.0.0.7:1234"}}, Requests: 17}

@@ -84,10 +84,10 @@ func lookUp(ctx context.Context, given []string) ([]address, error) {
 				return nil, ctx.Err()
 			}
 			return nil, &conditionError{conditionName, fault.New(nil,
-				"the name %s cannot be resolved, so it is not known whether this host has its address", g).
+				"the name %s cannot be resolved: cannot determine whether this host has its address", g).
 				Because(cmp.Or(err, errors.New("it has no address"))).
 				Keeping("nothing was done, to be safe").
-				Remedy("check the name server or /etc/hosts, or give the IP address instead")}
+				Remedy("check the name server or /etc/hosts\notherwise give the IP address instead")}
 		}
 		if i := slices.IndexFunc(a.ips, func(ip netip.Addr) bool { return mine[plain(ip)] }); i >= 0 {
 			a.own = a.ips[i]

@@ -129,7 +129,7 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 		err = fault.New(fault.Refused, "%s: this node is the master", v.Text()).Keeping("nothing was changed").
 			Remedy("complete the promotion: %s", fault.Run("promote", "--data", r.Data, "--from", r.Source))
 	case v.Rule == history.StaleSource && n.Role == history.Master:
-		err = fault.New(fault.Gap, "the promotion of this host is not yet recorded in %s, so it is not known "+
+		err = fault.New(fault.Gap, "the promotion of this host is not yet recorded in %s: cannot determine "+
 			"whether another host was promoted too", r.Source).Keeping("nothing was changed").
 			Remedy("if no other host was promoted, deliver the promotion by a backup into that repository, or by a "+
 				"backup that you ship there: %s",

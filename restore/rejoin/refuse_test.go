@@ -76,7 +76,7 @@ func TestRejoinRefuses(t *testing.T) {
 		}, fault.Gap, "has no entry"},
 		{"a newest entry that cannot be read", func(t *testing.T, f *restoretest.Failover) {
 			require.NoError(t, os.WriteFile(f.EntryFileOf(f.Newest()), []byte("{"), 0o644))
-		}, fault.Corrupt, "it is not known who the master is"},
+		}, fault.Corrupt, "cannot determine the master"},
 		{"a directory that is not there", func(t *testing.T, f *restoretest.Failover) {
 			require.NoError(t, os.RemoveAll(string(f.Shipped)))
 		}, nil, "does not exist"},

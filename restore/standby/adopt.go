@@ -106,7 +106,7 @@ func (s *follower) adopt(ctx context.Context) error {
 		}
 	}
 	return s.refuse(fmt.Sprintf("it has transactions up to %s, but the chain %s ends at %s: "+
-		"it is ahead of the repository", ext.Last, chain.Stamp, st.Applied.LastTID),
+		"Data.fs is ahead of the repository", ext.Last, chain.Stamp, st.Applied.LastTID),
 		fault.Stepf("if this is a copy of the master's Data.fs, back up and ship on the master, then start watch "+
 			"again\n"+
 			"if this host was the master: %s", s.rejoin("DIR")))

@@ -114,7 +114,7 @@ func (l *blobLook) compare(ctx context.Context, tree *blob.Tree, named iter.Seq2
 	l.mu.Lock()
 	l.BlobCheck = BlobCheck{}
 	l.mu.Unlock()
-	lacks := errors.New("it is not there")
+	lacks := errors.New("the blob is missing")
 	look := func(_ context.Context, b blob.Blob) error {
 		if has, err := tree.Has(b); err != nil || !has {
 			return lacks

@@ -82,7 +82,8 @@ func (o Options) awaitHandover(ctx context.Context) {
 			state, next = "running", "wait for the handover to finish"
 		case isOffered(ctx, o.Repository):
 			state = "offered"
-			next = "to finish the handover, run zodbrepl handover again; to withdraw the offer, add --cancel"
+			next = "to finish the handover, run zodbrepl handover again\n" +
+				"to withdraw the offer, run zodbrepl handover --cancel"
 		default:
 			return
 		}

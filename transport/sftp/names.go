@@ -179,7 +179,7 @@ func (t *Target) Rename(ctx context.Context, from, to string) error {
 		err := s.replace(ctx, t.at(from), t.at(to))
 		var line *ssh.LineError
 		if errors.As(err, &line) {
-			return fmt.Errorf("it is not known whether %s was renamed to %s: %w", t.url(from), to, line.Err)
+			return fmt.Errorf("cannot determine whether %s was renamed to %s: %w", t.url(from), to, line.Err)
 		}
 		if err != nil {
 			return err

@@ -52,7 +52,7 @@ func loadConfig(home, system string, log *slog.Logger) (*config, error) {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil && name == own:
 			return nil, unconnected("%s cannot be parsed", name).Because(err).
-				Remedy("Match supports host and all only: use Host, or connect with --ssh-command ssh")
+				Remedy("Match supports host and all only: use Host\notherwise connect with --ssh-command ssh")
 		case err != nil:
 			log.Warn("a file of ssh's configuration is ignored: it cannot be parsed; use --ssh-command ssh",
 				"file", name, "err", err)
@@ -99,7 +99,7 @@ func (c *config) host(h Host) (*hostConfig, error) {
 	r.hashKnownHosts = strings.EqualFold(get("HashKnownHosts"), "yes")
 	if v := get("ProxyCommand"); get("ProxyJump") == "" && v != "" && v != "none" {
 		return nil, unconnected("%s is reached by a ProxyCommand, which is not supported", h.Name).
-			Remedy("use ProxyJump, or connect with --ssh-command ssh")
+			Remedy("use ProxyJump\notherwise connect with --ssh-command ssh")
 	}
 	return r, errors.Join(c.paths(h, r), c.jumps(h, r))
 }
@@ -115,7 +115,7 @@ func (c *config) paths(h Host, r *hostConfig) error {
 			p, err := c.expand(n, h, r, key != "GlobalKnownHostsFile")
 			if err != nil {
 				errs = append(errs, unconnected("%s of %s in ssh's configuration", key, h.Name).Because(err).
-					Remedy("write the path without variables, or use --ssh-command ssh"))
+					Remedy("write the path without variables\notherwise use --ssh-command ssh"))
 				continue
 			}
 			if !slices.Contains(paths, p) {
@@ -183,7 +183,7 @@ func (c *config) expand(s string, h Host, r *hostConfig, variables bool) (string
 			name, _, closed := strings.Cut(s[i+2:], "}")
 			value, set := os.LookupEnv(name)
 			if !closed || !set {
-				return "", fmt.Errorf("%q names an environment variable that is not set", s)
+				return "", fmt.Errorf("%q refers to an environment variable that is not set", s)
 			}
 			b.WriteString(value)
 			i += len("${}") + len(name) - 1

@@ -251,7 +251,7 @@ func (d *dialer) tcp(ctx context.Context, below *link, addr string) (net.Conn, e
 		return nil, ctx.Err()
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return nil, unsent("host %s is not known", dns.Name).Because(dns).
-			Remedy("check the name, or give it a HostName in ~/.ssh/config")
+			Remedy("check the host name\nif it is an alias, give it a HostName in ~/.ssh/config")
 	case errors.As(err, &refused) && refused.Reason != ssh.ConnectionFailed:
 		return nil, unsent("the jump host refuses to forward the connection to %s", addr).Because(err).
 			Remedy("allow forwarding on the jump host: see AllowTcpForwarding and PermitOpen in sshd_config; " +
@@ -274,7 +274,7 @@ func explainHandshake(err error, host *hostConfig, addr string, id *identity) er
 				"otherwise: read the log of sshd on that host", host.user)
 	case errors.As(err, &kinds):
 		return unsent("%s has no SSH algorithm in common with zodbrepl", addr).Because(err).
-			Remedy("update the SSH server there, or use --ssh-command ssh")
+			Remedy("update the SSH server there\notherwise use --ssh-command ssh")
 	}
 	return &LineError{Err: fmt.Errorf("%s: SSH handshake: %w", addr, Plain(err))}
 }

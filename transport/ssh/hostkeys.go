@@ -121,7 +121,7 @@ func (k *hostKeys) verdict(key ssh.PublicKey) error {
 	}
 	if err := k.add(key); err != nil {
 		return unsent("host key of %s cannot be written into %s", k.host.keyName, k.file()).Because(err).
-			Remedy("give this user permission to write that file, or set another one with UserKnownHostsFile")
+			Remedy("give this user permission to write that file\notherwise set another file with UserKnownHostsFile")
 	}
 	k.log.Warn("a host key that was not known is accepted from now on", "host", k.host.keyName,
 		"key", fingerprint(key), "file", k.file())
