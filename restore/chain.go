@@ -93,7 +93,8 @@ func (r *recovery) choose(ctx context.Context) error {
 		r.res.Size = inc.End
 	}
 	if len(r.increments) == 0 {
-		return fault.New(fault.Gap, "%s has no increment for %s", r.Source, r.At).Keeping("nothing was written")
+		return fault.New(fault.Gap, "%s has no increment for %s", r.Source, r.At.asGiven()).
+			Keeping("nothing was written")
 	}
 	missing := chain.Problems
 	if r.Until == "" && chain.Stamp == chains[len(chains)-1].Stamp {
@@ -234,7 +235,7 @@ func (r *recovery) chooseMoment(ctx context.Context, chains []repository.Chain) 
 		}
 	}
 	if unreadable != nil {
-		return newest, fault.New(nil, "looking for %s", r.At).
+		return newest, fault.New(nil, "looking for %s", r.At.asGiven()).
 			Because(unreadable).
 			Keeping("nothing was written")
 	}
@@ -276,15 +277,15 @@ func (r *recovery) notThere(spans []span) error {
 	had := fmt.Sprintf("%s (%s)", after, node.TimeText(after))
 	packed := slices.ContainsFunc(spans, func(s span) bool { return s.packed != 0 })
 	if before == 0 && !packed {
-		return fault.New(fault.Gap, "%s is before the first transaction that is backed up, %s", r.At, had).
+		return fault.New(fault.Gap, "%s is before the first transaction that is backed up, %s", r.At.asGiven(), had).
 			Keeping("nothing was written").
 			Remedy("list the backups: %s", fault.Run("list", "-r", r.Source))
 	}
 	if before != 0 {
 		had = fmt.Sprintf("%s (%s) and %s", before, node.TimeText(before), had)
 	}
-	return fault.New(fault.Gap, "%s is in no chain: it was removed by a pack before it was backed up, or by "+
-		"prune", r.At).
+	return fault.New(fault.Gap, "%s is in no chain: that recovery point was removed by a pack before it was "+
+		"backed up, or by prune", r.At.asGiven()).
 		Keeping("nothing was written").
 		Remedy("give one of the nearest recovery points with --at: %s", had)
 }

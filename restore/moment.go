@@ -123,3 +123,15 @@ func (m Moment) String() string {
 	}
 	return fmt.Sprintf("transaction %s (%s)", m.TID, fault.Time(m.Time))
 }
+
+// asGiven returns the moment as the operator gave it: for a time, no transaction need have the tid.
+func (m Moment) asGiven() string {
+	if m.TID == 0 || m.Named {
+		return m.String()
+	}
+	t := m.Time
+	if time.Duration(t.Nanosecond()) >= time.Second-time.Microsecond { // the last tid of a second, minute, hour or day
+		t = t.Truncate(time.Second)
+	}
+	return "the time " + fault.Time(t)
+}

@@ -113,3 +113,17 @@ func TestACommandThatRunsPreparesNoHelp(t *testing.T) {
 		require.Empty(t, c.forParser(&commandLine{}, askedHelp(args)).CustomHelpTemplate)
 	}
 }
+
+func TestAnUnknownOptionIsReportedWithTheClosestOne(t *testing.T) {
+	for line, want := range map[string][2]string{
+		"backup --blob x": {"--blob", "did you mean --blobs?"},
+		"backup --xyz=1":  {"--xyz", "zodbrepl backup --help shows the options"},
+		"backup -b":       {"-b", "zodbrepl backup --help shows the options"},
+		"--xyz":           {"--xyz", "zodbrepl --help lists the commands"},
+	} {
+		code, _, stderr := runHere(t, strings.Fields(line)...)
+		require.Equal(t, 2, code, line)
+		require.Contains(t, stderr, "unknown option "+want[0]+"\n")
+		require.Contains(t, stderr, "\n  next: "+want[1]+"\n")
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 )
@@ -46,6 +47,9 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 		HideVersion:    true,
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
+			if name, ok := strings.CutPrefix(err.Error(), undefinedFlag); ok {
+				err = errors.New("unknown option " + dashed(name))
+			}
 			return fault.New(fault.Usage, "command line").Because(err).Remedy("zodbrepl --help lists the commands")
 		},
 		Action: noCommand,
@@ -84,6 +88,9 @@ func (c *command) forParser(line *commandLine, help helpKind) *cli.Command {
 	flags := c.flagsOf(c.options())
 	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: flags,
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
+			if name, ok := strings.CutPrefix(err.Error(), undefinedFlag); ok {
+				return c.unknownOption(name, flags)
+			}
 			text := strings.TrimSuffix(err.Error(), ": parse error")
 			option := strings.Trim(text[strings.LastIndex(text, " -")+1:], "-")
 			return fault.New(fault.Usage, "command line").Because(explained(findFlag(flags, option), err))
@@ -101,6 +108,30 @@ func (c *command) forParser(line *commandLine, help helpKind) *cli.Command {
 		parsed.Before = cli.BeforeFunc(parsed.Action)
 	}
 	return parsed
+}
+
+// undefinedFlag begins the error of package flag about an unknown option, which has no type of its own.
+const undefinedFlag = "flag provided but not defined: -"
+
+// dashed returns the name of an option as the help writes it.
+func dashed(name string) string {
+	if len(name) == 1 {
+		return "-" + name
+	}
+	return "--" + name
+}
+
+// unknownOption returns the error about an option that is none of flags, with the closest one that is.
+func (c *command) unknownOption(name string, flags []cli.Flag) error {
+	names := make([]string, len(flags))
+	for i, f := range flags {
+		names[i], _ = namesOf(f)
+	}
+	e := fault.New(fault.Usage, "command line: unknown option %s", dashed(name))
+	if like := config.Closest(name, names); like != "" && len(name) > 1 {
+		return e.Remedy("did you mean --%s?\notherwise zodbrepl %s --help shows the options", like, c.name)
+	}
+	return e
 }
 
 func givenOptions(c *cli.Context, flags []cli.Flag) (given []givenOption) {

@@ -132,8 +132,8 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	case len(r.Missing) > 0:
 		printMissing(w, r)
 	case r.Undelivered == "":
-		fmt.Fprintln(w, "known to be missing: no transaction; commits after the last backup of the old master are "+
-			"not known here")
+		fmt.Fprintln(w, "no shipped transaction is known to be missing; later commits on the old master, if any, "+
+			"are missing")
 	}
 	if r.Undelivered != "" {
 		fmt.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are missing; "+

@@ -334,7 +334,7 @@ func promotionRows(p *node.PromotionReport, now time.Time) []row {
 	rows := []row{{label: "promoted", text: fmt.Sprintf("%s on %s, after transaction %s (%s)", moment(p.Time, now),
 		p.Host, p.LastTID, tidClock(p.LastTID))}}
 	if p.Replaced != "" {
-		rows = append(rows, row{label: "replaced", text: p.Replaced})
+		rows = append(rows, row{label: "replaced", text: "the former master, " + p.Replaced})
 	}
 	for _, m := range p.Missing {
 		text := "because: " + m.Why

@@ -170,7 +170,7 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	}
 	if !slices.Contains(r.known, name) {
 		err := r.wrong(key, "there is no setting %s", name)
-		if like := r.like(name); like != "" {
+		if like := Closest(name, append(r.known, storages)); like != "" {
 			err = err.Remedy("did you mean %s?", like)
 		}
 		return err
@@ -193,10 +193,10 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	return nil
 }
 
-// like returns the known setting whose name is most like a wrong one, "" if none is.
-func (r reader) like(name string) (best string) {
+// Closest returns the name of a setting or an option that is most like a mistyped one, "" if none is like it.
+func Closest(name string, names []string) (best string) {
 	most := 0.8
-	for _, known := range append(r.known, storages) {
+	for _, known := range names {
 		if d := smetrics.JaroWinkler(name, known, 0.7, 4); d > most {
 			best, most = known, d
 		}

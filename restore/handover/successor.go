@@ -31,28 +31,27 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 		case a.Lineage != h.master.Lineage:
 			why = "follows another database"
 		case a.Role != string(node.Standby):
-			why = "role " + a.Role
+			why = "is not a standby (role " + a.Role + ")"
 		case a.Condition != node.ConditionCurrent:
-			why = "condition " + a.Condition
+			why = "is not current (condition " + a.Condition + ")"
 		case a.Acceptance == "":
-			why = "its watch was not started with --accept-handover"
+			why = "does not accept a handover (its watch was not started with --accept-handover)"
 		case h.Standby != "" && a.Host != h.Standby:
-			why = "not the host given with --standby"
+			why = "is not the host given with --standby"
 		default:
 			willing = append(willing, a)
 			continue
 		}
-		others = append(others, fmt.Sprintf("%s (%s): %s", a.Host, a.Data, why))
+		others = append(others, fmt.Sprintf("%s on %s %s", a.Data, a.Host, why))
 	}
 	if len(willing) == 1 {
 		return willing[0], nil
 	}
-	e := fault.New(fault.Gap, "%d standbys at %s are ready to take over; exactly one is required",
-		len(willing), h.Place).
-		Keeping("nothing was handed over")
 	if len(willing) > 1 {
-		return repository.StandbyStatus{}, e.Remedy("choose one with --standby HOST")
+		return repository.StandbyStatus{}, fault.New(fault.Gap, "%d standbys at %s are ready to take over",
+			len(willing), h.Place).Keeping("nothing was handed over").Remedy("choose one with --standby HOST")
 	}
+	e := fault.New(fault.Gap, "no standby at %s is ready to take over", h.Place).Keeping("nothing was handed over")
 	if len(others) > 0 {
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}

@@ -113,7 +113,8 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	} else if !ok {
 		return s, cmp.Or(unmounted, error(fault.New(nil, "neither a Data.fs nor a state file").
 			Because(err).
-			Remedy("check the path given with --data")))
+			Remedy("check the path of Data.fs (--data, or data in the configuration)\n"+
+				"on a new standby, start %s", fault.Run("watch"))))
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
 		return s, err
 	}

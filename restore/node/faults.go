@@ -47,7 +47,9 @@ func LockRefusal(data string, err error) error {
 	return fault.New(fault.Refused, "%s is in use by %s: a ZEO server, a watch or another run", data,
 		locked.Holder()).
 		Because(err).Keeping("nothing was changed").
-		Remedy("stop the ZEO server first, unless it is the master's (to identify the process: %s)", locked.Find())
+		Remedy("if this host is a standby or a former master, stop the ZEO server or watch on this host (to "+
+			"identify the process: %s)\n"+
+			"if this host is the current master, leave its ZEO server running", locked.Find())
 }
 
 // Diverged returns the divergence of the Data.fs at the path data from its state. how completes the sentence
