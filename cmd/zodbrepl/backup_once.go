@@ -104,8 +104,9 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 		fmt.Fprintf(w, "nothing was committed since the last backup; %s\n", also)
 		return
 	}
-	fmt.Fprintf(w, "%s %s: %d transactions up to %s (%s), %s of Data.fs in %s\n", r.Action, r.File, r.Transactions,
-		r.LastTID, timeText(r.LastTID.Time()), units.Bytes(r.Position-r.Start), units.Bytes(r.StoredSize))
+	fmt.Fprintf(w, "%s %s: %s up to %s (%s), %s of Data.fs in %s\n", r.Action, r.File,
+		fault.Count(r.Transactions, "transaction"), r.LastTID, timeText(r.LastTID.Time()),
+		units.Bytes(r.Position-r.Start), units.Bytes(r.StoredSize))
 	if r.BlobBytes > 0 {
 		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}

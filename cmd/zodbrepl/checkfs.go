@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 )
 
@@ -75,8 +76,9 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 	}
 	fmt.Fprintf(w, "%s: %s, magic %s, %s; checked up to position %d\n", h.File, good, h.Magic, units.Bytes(h.Size),
 		h.End)
-	fmt.Fprintf(w, "%d transactions (%d packed), %d records (%d back pointers, %d deletions), %d objects\n",
-		h.Transactions, h.Packed, h.Records, h.BackPointers, h.Deletions, h.Objects)
+	fmt.Fprintf(w, "%s (%d packed), %s (%s, %s), %s\n", fault.Count(h.Transactions, "transaction"), h.Packed,
+		fault.Count(h.Records, "record"), fault.Count(h.BackPointers, "back pointer"),
+		fault.Count(h.Deletions, "deletion"), fault.Count(h.Objects, "object"))
 	if h.Transactions > 0 {
 		fmt.Fprintf(w, "from %s (%s)\nto   %s (%s)\n", h.FirstTID, timeText(h.FirstTID.Time()), h.LastTID,
 			timeText(h.LastTID.Time()))
@@ -86,12 +88,12 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 		fmt.Fprintln(w, "warning: written by Python 2; ZODB 6 and later do not open it")
 	}
 	if h.Reversed > 0 {
-		fmt.Fprintf(w, "fault: %d transactions have a tid that is not greater than the one before; such a file "+
-			"cannot be packed\n", h.Reversed)
+		fmt.Fprintf(w, "fault: %s with a tid that is not greater than the one before; such a file "+
+			"cannot be packed\n", fault.Count(h.Reversed, "transaction"))
 	}
 	if h.PrevMismatches > 0 {
-		fmt.Fprintf(w, "warning: %d records point to a previous record that is not the object's latest; packs leave "+
-			"such records, and undo may fail on them\n", h.PrevMismatches)
+		fmt.Fprintf(w, "warning: %s whose previous record is not the object's latest; packs leave "+
+			"such records, and undo may fail on them\n", fault.Count(h.PrevMismatches, "record"))
 	}
 	for i, p := range h.PackChanges {
 		if i == shownChanges {

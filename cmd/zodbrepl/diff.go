@@ -233,7 +233,8 @@ func (d *comparison) end(r diff.Result) error {
 	default:
 		fmt.Fprintln(w, "common: no transaction")
 	}
-	fmt.Fprintf(w, "only in A: %s; only in B: %s; changed in both: %d objects\n", onlyText(r.A), onlyText(r.B), r.Both)
+	fmt.Fprintf(w, "only in A: %s; only in B: %s; changed in both: %s\n", onlyText(r.A), onlyText(r.B),
+		fault.Count(r.Both, "object"))
 	if r.Altered > 0 {
 		fmt.Fprintf(w, "%d TRANSACTIONS WITH THE SAME TID HAVE DIFFERENT RECORDS, and no pack explains it: see "+
 			"zodbrepl check-fs\n", r.Altered)
@@ -247,7 +248,7 @@ func (d *comparison) end(r diff.Result) error {
 }
 
 func onlyText(s diff.SideResult) string {
-	text := fmt.Sprintf("%d transactions, %d objects changed", s.Transactions, s.Objects)
+	text := fmt.Sprintf("%s, %s changed", fault.Count(s.Transactions, "transaction"), fault.Count(s.Objects, "object"))
 	if s.Blobs > 0 {
 		text += ", " + fault.Count(s.Blobs, "blob")
 	}

@@ -83,8 +83,9 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 
 func printDrill(w io.Writer, d repository.Drill) {
 	for _, m := range d.Moments {
-		fmt.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %d transactions, %d objects, %s (%s)\n", m.LastTID,
-			tidTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position), m.Transactions, m.Objects,
+		fmt.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %s, %s, %s (%s)\n", m.LastTID,
+			tidTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position),
+			fault.Count(m.Transactions, "transaction"), fault.Count(m.Objects, "object"),
 			fault.Count(m.Blobs, "blob"), units.Bytes(m.BlobBytes))
 		if m.LackingBlobs > 0 {
 			fmt.Fprintf(w, "  missing from the repository: %s\n", fault.Count(m.LackingBlobs, "blob"))

@@ -50,7 +50,8 @@ func runIndex(ctx context.Context, o *indexOptions, out *console) error {
 		return unreadable(fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
 	}
 	return out.report(r, func(w io.Writer) {
-		fmt.Fprintf(w, "%s.index: %d objects, up to position %d (transaction %s)\n", path, r.Objects, r.End, r.LastTID)
+		fmt.Fprintf(w, "%s.index: %s, up to position %d (transaction %s)\n", path, fault.Count(r.Objects, "object"),
+			r.End, r.LastTID)
 		printTail(w, r.End, r.InFlight, r.Tail, r.TailReason)
 		if r.Magic == "FS21" {
 			fmt.Fprintln(w, "note: Python 2 does not read this index, and scans Data.fs to make its own")

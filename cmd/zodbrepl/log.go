@@ -169,7 +169,8 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 		e := doc.Entries[i]
 		text := e.text()
 		if deltas > 1 {
-			text = fmt.Sprintf("%d deltas from %s on, %d transactions", deltas, first.Entry.Name, transactions)
+			text = fmt.Sprintf("%d deltas from %s on, %s", deltas, first.Entry.Name,
+				fault.Count(transactions, "transaction"))
 		}
 		if e.Adopted {
 			text += " (adopted by " + e.Data + ")"
@@ -197,7 +198,7 @@ func (e loggedEntry) joins(last, next loggedEntry) bool {
 func (e loggedEntry) text() string {
 	switch e.Kind {
 	case history.Full, history.Delta:
-		return fmt.Sprintf("%s, %d transactions: %s", e.Kind, e.Transactions, e.File)
+		return fmt.Sprintf("%s, %s: %s", e.Kind, fault.Count(e.Transactions, "transaction"), e.File)
 	case history.Offered:
 		return "offer to hand over to " + e.Successor
 	case history.Withdrawn:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/standby"
 )
@@ -115,8 +116,8 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 		how = "was promoted before"
 	}
 	fmt.Fprintf(w, "%s %s: master of lineage %s in epoch %d\n", r.Data, how, r.Lineage, r.Epoch)
-	fmt.Fprintf(w, "last transaction: %s (%s), position %d; %d increments applied just now\n", r.LastTID,
-		timeText(r.LastTime), r.Position, r.Applied)
+	fmt.Fprintf(w, "last transaction: %s (%s), position %d; %s applied just now\n", r.LastTID,
+		timeText(r.LastTime), r.Position, fault.Count(r.Applied, "increment"))
 	switch {
 	case r.Newest != nil:
 		fmt.Fprintf(w, "the old master, %s: its last known backup is %s, made %s, %s before the promotion\n",
@@ -179,7 +180,7 @@ const shownTIDs = 20
 
 func printMissing(w io.Writer, r standby.PromoteResult) {
 	if r.Unapplied > 0 {
-		fmt.Fprintf(w, "known to be missing: %d increments, which were not applied", r.Unapplied)
+		fmt.Fprintf(w, "known to be missing: %s, not applied", fault.Count(r.Unapplied, "increment"))
 	} else {
 		fmt.Fprint(w, "cannot determine whether increments are missing")
 	}
@@ -192,7 +193,8 @@ func printMissing(w io.Writer, r standby.PromoteResult) {
 			fmt.Fprintf(w, "  because: %s\n", m.Why)
 			continue
 		}
-		fmt.Fprintf(w, "  %s up to %s, %d transactions: %s\n", m.Increment, m.LastTID, m.Transactions, m.Why)
+		fmt.Fprintf(w, "  %s up to %s, %s: %s\n", m.Increment, m.LastTID, fault.Count(m.Transactions, "transaction"),
+			m.Why)
 		for i, tid := range m.TIDs {
 			if i == shownTIDs {
 				fmt.Fprintf(w, "    and %d more: zodbrepl status --json\n", len(m.TIDs)-i)

@@ -149,7 +149,7 @@ func printOnly(w io.Writer, r rejoin.Result) {
 		fmt.Fprintln(w, "only here: nothing")
 		return
 	}
-	fmt.Fprintf(w, "only here: %d transactions, %s", o.Transactions, units.Bytes(o.Bytes))
+	fmt.Fprintf(w, "only here: %s, %s", fault.Count(o.Transactions, "transaction"), units.Bytes(o.Bytes))
 	if o.Blobs > 0 {
 		fmt.Fprintf(w, ", %s", fault.Count(o.Blobs, "blob"))
 	}

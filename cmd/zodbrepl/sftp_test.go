@@ -84,12 +84,12 @@ func TestAStandbyFollowsWhatIsPushedAndItsPromotionEndsTheMaster(t *testing.T) {
 
 	p.backup()
 	stdout, _ := p.run(0, "ship", "-v", "-r", "repo", "--to", p.url())
-	require.Contains(t, stdout, "1 increments")
+	require.Contains(t, stdout, "1 increment")
 	require.Contains(t, stdout, "standby on ")
 	require.NotContains(t, stdout, "behind")
 	p.backup()
 	stdout, stderr := p.run(0, "ship", "-v", "-r", "repo", "--to", p.url())
-	require.Contains(t, stdout, "1 increments behind, the oldest made at ", "it has not looked since")
+	require.Contains(t, stdout, "1 increment behind, the oldest made at ", "it has not looked since")
 	require.Contains(t, stderr, "a standby lags") // the clock of the test stands in the past
 
 	p.run(0, "promote", "--data", "bms2/Data.fs", "--from", p.server.Dir)

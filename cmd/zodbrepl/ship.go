@@ -133,11 +133,11 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 	for _, r := range results {
 		switch {
 		case r.Error != "":
-			fmt.Fprintf(w, "%s: failed after %d increments\n", r.Target, len(r.Increments))
+			fmt.Fprintf(w, "%s: failed after %s\n", r.Target, fault.Count(len(r.Increments), "increment"))
 		case len(r.Increments) == 0:
 			fmt.Fprintf(w, "%s: up to date\n", r.Target)
 		default:
-			fmt.Fprintf(w, "%s: %d increments, %s sent\n", r.Target, len(r.Increments), units.Bytes(r.Sent))
+			fmt.Fprintf(w, "%s: %s, %s sent\n", r.Target, fault.Count(len(r.Increments), "increment"), units.Bytes(r.Sent))
 		}
 		for _, a := range r.Standbys {
 			fmt.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,
@@ -150,7 +150,8 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 func lagText(lags []transport.Lag, a repository.StandbyStatus) string {
 	for _, l := range lags {
 		if l.Host == a.Host && l.Data == a.Data {
-			return fmt.Sprintf("; %d increments behind, the oldest made at %s", l.Increments, timeText(l.Since))
+			return fmt.Sprintf("; %s behind, the oldest made at %s", fault.Count(l.Increments, "increment"),
+				timeText(l.Since))
 		}
 	}
 	return ""

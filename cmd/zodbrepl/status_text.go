@@ -144,7 +144,7 @@ func appliedText(s monitor.Status, repo monitor.Copy, now time.Time) string {
 	case repo.Problem != "":
 		return repo.Problem
 	case s.Pending > 0:
-		text := fmt.Sprintf("%d entries, %s, are not applied", s.Pending, units.Bytes(s.PendingBytes))
+		text := fmt.Sprintf("%s, %s, not applied", fault.Count(s.Pending, "entry"), units.Bytes(s.PendingBytes))
 		if !s.BehindSince.IsZero() {
 			text += " for " + units.Duration(now.Sub(s.BehindSince))
 		}
@@ -238,7 +238,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("lock", "free: nothing has this Data.fs open for writing")
 	}
 	if s.Pending > 0 {
-		add("pending", "%d entries, %s; newest transaction %s", s.Pending, units.Bytes(s.PendingBytes),
+		add("pending", "%s, %s; newest transaction %s", fault.Count(s.Pending, "entry"), units.Bytes(s.PendingBytes),
 			s.Newest.LastTID)
 	}
 	for _, c := range s.Copies {

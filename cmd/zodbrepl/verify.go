@@ -105,8 +105,8 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 		fmt.Fprintf(w, "not published: %s (a run died or is still writing; it is ignored)\n", p)
 	}
 	if stale := len(r.Stale); verbose && stale > 0 {
-		fmt.Fprintf(w, "stale: %d increments from %s on, which are not part of the history since a promotion: see "+
-			"zodbrepl log\n", stale, r.Stale[0])
+		fmt.Fprintf(w, "stale: %s from %s on, not part of the history since a promotion: see "+
+			"zodbrepl log\n", fault.Count(stale, "increment"), r.Stale[0])
 	}
 	if verbose && r.OK {
 		how := ""
@@ -120,6 +120,7 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 		if r.Partial {
 			how = ", the rest is left to the next run"
 		}
-		fmt.Fprintf(w, "all good: %d chains, %d increments%s%s\n", len(r.Chains), n, blobs, how)
+		fmt.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"), fault.Count(n, "increment"),
+			blobs, how)
 	}
 }

@@ -178,8 +178,8 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 
 func printWatch(w io.Writer, r standby.WatchResult) {
 	at := r.State.Applied
-	fmt.Fprintf(w, "%d increments applied; at position %d, transaction %s (%s)\n", r.Increments, at.Position,
-		at.LastTID, timeText(at.LastTID.Time()))
+	fmt.Fprintf(w, "%s applied; at position %d, transaction %s (%s)\n", fault.Count(r.Increments, "increment"),
+		at.Position, at.LastTID, timeText(at.LastTID.Time()))
 	if r.TookOver {
 		fmt.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n", r.State.Epoch())
 	}

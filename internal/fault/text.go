@@ -2,6 +2,7 @@ package fault
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -22,9 +23,11 @@ func LocalTime(t time.Time) string {
 	return local.Format(layout)
 }
 
-// Count returns a number of things as messages have it: "1 blob", "2 blobs".
+// Count returns a number of things as messages have it: "1 blob", "2 blobs", "2 entries".
 func Count[N int | int64](n N, thing string) string {
-	if n != 1 {
+	if stem, ok := strings.CutSuffix(thing, "ry"); ok && n != 1 {
+		thing = stem + "ries"
+	} else if n != 1 {
 		thing += "s"
 	}
 	return fmt.Sprintf("%d %s", n, thing)

@@ -27,3 +27,9 @@ func TestATimeIsShownInTheZoneOfThisHostToo(t *testing.T) {
 func TestThingsAreCounted(t *testing.T) {
 	require.Equal(t, "0 blobs, 1 blob, 2 blobs", Count(0, "blob")+", "+Count(1, "blob")+", "+Count(int64(2), "blob"))
 }
+
+func TestCountKnowsThePluralOfEntryAndOfStandby(t *testing.T) {
+	require.Equal(t, "1 entry", Count(1, "entry"))
+	require.Equal(t, "2 entries", Count(2, "entry"))
+	require.Equal(t, "2 standbys", Count(2, "standby"))
+}

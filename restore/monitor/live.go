@@ -207,7 +207,7 @@ func (l *Live) String() string {
 	if len(l.places) == 1 {
 		return "ok: commits are copied immediately to 1 repository"
 	}
-	return fmt.Sprintf("ok: commits are copied immediately to %d repositories", len(l.places))
+	return "ok: commits are copied immediately to " + fault.Count(len(l.places), "repository")
 }
 
 // SetLive sets what a live backup measures.

@@ -151,9 +151,7 @@ func standbyFacts(s Status, at func(time.Time) moment) []fact {
 	waiting := fact{Name: "Still to be applied", Value: "nothing", Detail: "last applied " + at(s.Applied).Ago()}
 	if s.Pending > 0 {
 		waiting.Value = units.Bytes(max(s.PendingBytes, 0))
-		if waiting.Detail = fmt.Sprintf("%d entries", s.Pending); s.Pending == 1 {
-			waiting.Detail = "1 entry"
-		}
+		waiting.Detail = fault.Count(s.Pending, "entry")
 		if !s.BehindSince.IsZero() {
 			waiting.Detail += ", since " + at(s.BehindSince).String()
 		}
