@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"iter"
 	"log/slog"
@@ -78,23 +77,18 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 				"if another recovery point is acceptable, recover the nearest one with all blobs: %s\n", near)
 		}
 	}
-	return fault.New(fault.Corrupt, "%s", r.lackingText()).About(r.Source.String()).Because(r.lackErr).
+	old, example := " (an old revision)", ""
+	if r.res.LackingBlobs > 1 {
+		old, example = ", all of them old revisions", "; for example"
+	}
+	if !r.lacksOldOnly() {
+		old = ""
+	}
+	return fault.New(fault.Corrupt, "%s is missing %s of this recovery point%s%s", r.Source,
+		fault.Count(r.res.LackingBlobs, "blob"), old, example).Because(r.lackErr).
 		Keeping("the output is unchanged, and %s", kept).
 		Remedy("%s%sif you can do without the missing blobs, recover all transactions without them: %s", remedy,
 			nearest, fault.Run("recover", "--skip-missing-blobs"))
-}
-
-// lackingText counts the missing blobs. It is followed by lackErr, which is about the oldest one.
-func (r *recovery) lackingText() string {
-	text, old, example := "1 blob of this recovery point is missing", " (an old revision)", ""
-	if n := r.res.LackingBlobs; n > 1 {
-		text = fmt.Sprintf("%d blobs of this recovery point are missing", n)
-		old, example = ", all of them old revisions", "; for example"
-	}
-	if r.lacksOldOnly() {
-		text += old
-	}
-	return text + example
 }
 
 // lacksOldOnly reports whether the last revision of each blob is there.

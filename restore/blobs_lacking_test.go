@@ -73,11 +73,11 @@ func TestAMomentWhoseBlobsWerePackedAwayNamesThoseBesideIt(t *testing.T) {
 	tids = append(tids, s.commit(5002))
 	s.backup()
 	_, err = s.recover(at(tids[2]))
-	require.ErrorContains(t, err, "2 blobs of this recovery point are missing; for example",
+	require.ErrorContains(t, err, "is missing 2 blobs of this recovery point; for example",
 		"one is the current revision")
 	_, err = s.recover(at(tids[3]))
 	require.ErrorIs(t, err, fault.Corrupt)
-	require.ErrorContains(t, err, "2 blobs of this recovery point are missing, all of them old revisions; for example")
+	require.ErrorContains(t, err, "is missing 2 blobs of this recovery point, all of them old revisions; for example")
 	require.ErrorContains(t, err, "no repository has it")
 	require.NotContains(t, fault.Next(err), "copy them from there")
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")

@@ -19,6 +19,7 @@ type command struct {
 	usual         string // the options that most people need, which -h shows
 	codes         []int  // its exit codes besides 0, 1 and 2
 	ownCodes      string // the help on its exit codes, if they are not those of zodbrepl
+	ownShortHelp  string // the text of -h, for a command that has its own parser
 	// options returns new options. Flags are built only for the command that runs.
 	options func() options
 	run     func(context.Context, *request) error

@@ -67,6 +67,9 @@ func (c *command) synopsis() string {
 
 // shortHelp returns the help text of a command that fits a screen.
 func (c *command) shortHelp() string {
+	if c.ownShortHelp != "" {
+		return c.ownShortHelp
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "zodbrepl %s - %s\n\nUsage:\n   %s\n\nExample:\n%s\n\nCommon options:\n", c.name, c.usage,
 		c.synopsis(), indent(c.example, 3))

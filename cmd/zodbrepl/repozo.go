@@ -29,7 +29,8 @@ func repozoCommand() *command {
 	return &command{name: "repozo", usage: repozoPurpose,
 		usual:     "backup recover verify repository file full quick gzip date output blobs",
 		arguments: []string{"-B|-R|-V"}, text: repozoHelp, example: repozoExample, ownCodes: repozoExits,
-		options: func() options { return &common{} }}
+		ownShortHelp: repozoShortHelp,
+		options:      func() options { return &common{} }}
 }
 
 // runRepozo runs repozo. It returns 0, or 1 with the message on stderr; repozo has no other exit code.

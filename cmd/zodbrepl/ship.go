@@ -137,7 +137,8 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 		case len(r.Increments) == 0:
 			fmt.Fprintf(w, "%s: up to date\n", r.Target)
 		default:
-			fmt.Fprintf(w, "%s: %s, %s sent\n", r.Target, fault.Count(len(r.Increments), "increment"), units.Bytes(r.Sent))
+			fmt.Fprintf(w, "%s: %s, %s sent\n", r.Target, fault.Count(len(r.Increments), "increment"),
+				units.Bytes(r.Sent))
 		}
 		for _, a := range r.Standbys {
 			fmt.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,

@@ -285,7 +285,7 @@ func TestAppendTellsWhoWon(t *testing.T) {
 	w.place.cut = true
 	_, won, err := w.log.Append(ctx, mine)
 	require.ErrorIs(t, err, errGone)
-	require.ErrorContains(t, err, "not known whether the entry exists")
+	require.ErrorContains(t, err, "cannot determine whether the entry exists")
 	require.False(t, won)
 	require.NotContains(t, w.place.entries, mine.Name)
 

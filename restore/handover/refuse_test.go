@@ -38,7 +38,7 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 		}, 1, "cannot be read", "check the path"},
 		{"when no standby has answered", func(t *testing.T, w *twin, _ *handover.Options) {
 			require.NoError(t, os.RemoveAll(w.standby().Shipped.Path("standby")))
-		}, 6, "0 standbys", "--accept-handover"},
+		}, 6, "no standby at", "--accept-handover"},
 		{"when the standby was not told to accept", func(_ *testing.T, w *twin, _ *handover.Options) {
 			w.reports(func(a *repository.StandbyStatus) { a.Acceptance = "" })
 		}, 6, "was not started with --accept-handover", "--accept-handover"},

@@ -265,7 +265,8 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		s.set(conditionOf(err))
 	case st.Promoting != nil:
 		s.set(newCondition(conditionPromoting, "a promotion is running or was interrupted: "+v.Text(),
-			fault.Stepf("if no promotion is running, finish the interrupted one: %s", fault.Run("promote"))))
+			fault.Stepf("if no promotion is running, finish the interrupted one: %s\n"+
+				"to let watch finish it instead, start %s", fault.Run("promote"), fault.Run("watch"))))
 	case (s.Pending > 0 || !s.BehindSince.IsZero()) && slices.Contains([]string{"", node.ConditionCurrent},
 		s.Condition.Name):
 		// A full disk does not take the state of a watch that fails. The source does.

@@ -165,7 +165,7 @@ func (s *follower) readState(ctx context.Context) (err error) {
 	return fault.New(fault.Refused, "%s was promoted (epoch %d, %s): this node is a master", s.data, s.state.Epoch(),
 		s.state.Promotion.When()).
 		Keeping("nothing was applied").
-		Remedy("if this host is still the master, back it up and ship instead: %s\n"+
+		Remedy("if this host is still the master, run %s and ship here instead\n"+
 			"if another host has been promoted since, make this host its standby: %s", fault.Run("backup"),
 			s.rejoin("DIR"))
 }
