@@ -137,9 +137,9 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			"are missing")
 	}
 	if r.Undelivered != "" {
-		fmt.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are missing; "+
-			"make sure that no other host is the master; the next backup or ship from here delivers the promotion\n",
-			r.Undelivered)
+		fmt.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are "+
+			"missing; make sure that no other host is the master; the next backup or ship from here delivers the "+
+			"promotion\n", r.Undelivered)
 	}
 	fmt.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps showing "+
 		"the lost data; before they connect to this host, stop the clients of the old master and remove their "+

@@ -30,8 +30,8 @@ zodbrepl acts as repozo.
                            older backups
        --blobs BLOBS       also back up the blobs in the directory BLOBS. ZODB's
                            repozo has no such option
-       --no-blobs          do not warn that blobs are not backed up: another tool
-                           backs them up
+       --no-blobs          do not warn that blobs are not backed up: another
+                           tool backs them up
  with -R:
    -D, --date DATE         yyyy-mm-dd[-hh[-mm[-ss]]] in UTC: use the backups
                            whose name is at most DATE, compared as text, so that
