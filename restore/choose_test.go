@@ -315,7 +315,7 @@ func TestADamagedIncrementThatNoDatListsIsNamed(t *testing.T) {
 	require.ErrorIs(t, err, fault.Gap)
 	require.ErrorContains(t, err, "2024-12-31-23-59-59.deltafs")
 	require.Zero(t, n)
-	require.Contains(t, fault.Next(err), "2024-03-02-02-00-00")
+	require.Contains(t, fault.Next(err), "zodbrepl repozo -R -D 2024-03-02-02-00-00 -r "+repo.String()+" -o FILE")
 	n, err = recovered("2024-03-02-02-00-00")
 	require.NoError(t, err)
 	require.Equal(t, 843, n)

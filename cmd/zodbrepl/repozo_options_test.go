@@ -48,7 +48,7 @@ func TestRepozoOptions(t *testing.T) {
 			repozoOptions{recover: true, repository: "repo", date: "2024-02-31"}},
 		"help before what is wrong": {"-h -B -R what",
 			repozoOptions{backup: true, recover: true, help: true}},
-		"help after what is not missing yet": {"-B --help", repozoOptions{backup: true, help: true}},
+		"help after what is not missing yet": {"-B --help", repozoOptions{backup: true, help: true, fullHelp: true}},
 		"a date that does not matter in a backup": {"-B -r repo -f Data.fs -D never -o out -w",
 			repozoOptions{backup: true, repository: "repo", file: "Data.fs", date: "never", output: "out",
 				ignored: []string{"--date has no meaning together with -B and is ignored",
