@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +27,7 @@ type advisor struct {
 // advisor returns that of a run. Only an option that is a setting of the command selects its database.
 func (c *common) advisor() advisor {
 	if c.storage != "" {
-		return advisor{storage: c.storage}
+		return advisor{storage: c.storage, data: c.data}
 	}
 	a := advisor{blobs: c.blobs}
 	for _, s := range settingsOf(c.command) {
@@ -76,7 +77,11 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	if a.storage == "" {
 		return suggested.With(a.missing(c.name, flags, given)...)
 	}
-	if given["data"] || given["repository"] || given["from"] || given["storage"] || !isConfigurable(c.name) {
+	// Without --storage, a path turns the configuration off, with its blobs and its fencing hook. A backup with
+	// paths is meant to: it must not ship to the configured targets.
+	isOwn := c.name != "backup" && given["data"] && slices.Contains(suggested.Args(), a.data)
+	hasPath := given["data"] || given["repository"] || given["from"]
+	if hasPath && !isOwn || given["storage"] || !isConfigurable(c.name) {
 		return suggested
 	}
 	return suggested.With("--storage", a.storage)

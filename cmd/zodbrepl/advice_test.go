@@ -40,6 +40,12 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		"a copy is no place": {recovery, fault.Run("backup", "--full"), "backup --full"},
 		"a configuration": {advisor{storage: "main"}, fault.Run("backup", "--full"),
 			"backup --full --storage main"},
+		"the configured Data.fs, with its hooks": {advisor{storage: "main", data: "/a.fs"},
+			fault.Run("promote", "--data", "/a.fs"), "promote --data /a.fs --storage main"},
+		"a backup apart": {advisor{storage: "main", data: "/a.fs"}, fault.Run("backup", "-f", "/a.fs", "-r", "DIR"),
+			"backup -f /a.fs -r DIR"},
+		"another Data.fs": {advisor{storage: "main", data: "/a.fs"}, fault.Run("promote", "--data", "/b.fs"),
+			"promote --data /b.fs"},
 		"another database": {advisor{storage: "main"}, fault.Run("log", "-r", "/x"), "log -r /x"},
 	} {
 		t.Run(name, func(t *testing.T) { require.Equal(t, "zodbrepl "+c.want, c.of.complete(c.command).String()) })
