@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -282,6 +283,11 @@ func TestAMasterWhoseSuccessorIsLostIsPromotedAgain(t *testing.T) {
 	handover := start(t, "handover", "--data", "Data.fs", "-r", "repo", "--to", "share")
 	until(t, "the offer", func() bool { return holds("share/log/*", `"kind": "offer"`) })
 	handover.stop(t, syscall.SIGKILL)
+	// On a host with a network file system, a child does the work, and dies a moment after its parent.
+	until(t, "the locks are free", func() bool {
+		locks, err := filepath.Glob("repo/*.lock")
+		return err == nil && !slices.ContainsFunc(locks, backend.IsLocked)
+	})
 	require.NoError(t, os.RemoveAll("share"))
 
 	command := func(code int, args ...string) string {
