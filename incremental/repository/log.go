@@ -17,7 +17,9 @@ import (
 )
 
 // OpenLog returns the log of the repository in p. It does no I/O.
-func OpenLog(p backend.Place) *history.Log { return history.Open(logPlace{Source: p, create: p.Create}) }
+func OpenLog(p backend.Place) *history.Log {
+	return history.Open(logPlace{Source: p, create: p.Create})
+}
 
 // ReadLog returns the log of the repository in src for reading. It does no I/O.
 func ReadLog(src backend.Source) *history.Log {
