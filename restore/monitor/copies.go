@@ -65,15 +65,16 @@ type Copy struct {
 	lost     filestorage.TID     // without which the last backup there has refused Data.fs
 	step     fault.Step          // Next with its commands
 	shownAs  string              // the name of the Status.Condition that reports the Problem; "": none does
-	unlogged unlogged            // the Problem, if it is that the repository has no log
+	unlogged unlogged            // the Problem, if it is that the repository has no logged increment
 }
 
-// unlogged tells what a repository without a log holds. The zero value: it has a log, or another problem.
+// unlogged is the content of a repository without a logged increment. The zero value: it has one, or another problem.
 type unlogged int
 
 const (
 	noBackupYet unlogged = iota + 1
 	onlyRepozo           // its chains have no entry: it is not known how much of Data.fs they have
+	noIncrement          // its log has other entries only
 )
 
 // setProblem replaces the problem of a copy.
@@ -323,6 +324,7 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 	}
 	if !ok {
 		c.setProblem("the log of the repository has no increment", runBackup())
+		c.unlogged = noIncrement
 		return nil
 	}
 	c.LastTID = newest.Data.LastTID

@@ -250,6 +250,9 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		if err := s.measure(ctx, &c, p, sight); err != nil {
 			return err
 		}
+		if c.unlogged == noIncrement { // a standby cannot back up; its condition shows whether it can follow
+			c.setProblem("", fault.Step{})
+		}
 		s.Copies = append(s.Copies, c)
 	}
 	s.Newest = st.Applied.Boundary

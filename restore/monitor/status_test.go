@@ -345,3 +345,19 @@ func TestTheZEOClientsOfAStandbyAreShownWhileItsWatchRuns(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, &c, res.Clients)
 }
+
+// A promotion that dies early leaves such a log in the standby's own repository.
+func TestAStandbyIsNotAskedToBackUpIntoALogWithoutIncrements(t *testing.T) {
+	p := restoretest.Following(t)
+	source := backend.Dir(t.TempDir())
+	first := p.Shipped.Path(history.Name{Epoch: 1}.Path())
+	require.NoError(t, os.Mkdir(source.Path(history.Dir), 0o755))
+	entry, err := os.ReadFile(first)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(source.Path(history.Name{Epoch: 1}.Path()), entry, 0o644))
+
+	s := statusOf(t, p.Data, source)
+	require.False(t, s.Follows())
+	require.Empty(t, s.Copies[0].Next)
+	require.Equal(t, monitor.Critical, s.Check(monitor.Limits{}, p.Clock).Level)
+}
