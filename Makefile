@@ -165,7 +165,7 @@ bench-zeo: ## only the table of clients that read from zodbrepl's ZEO server, an
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables zeo $(BENCHFLAGS)'
 
 .PHONY: bench-sftp
-bench-sftp: ## compare ship with sftp, on loopback and with 50 ms of delay; needs root and sshd; 3 minutes
+bench-sftp: ## compare ship with sftp, on loopback and with 50 ms of delay; needs root and sshd; over 10 minutes
 	scripts/debian.sh sshd:openssh-server sftp:openssh-client rsync:rsync
 	CGO_ENABLED=0 $(GO) test -tags interop -timeout 30m -run '^$$' -bench Ship -benchtime 3x $(GOTESTFLAGS) \
 		./scripts/interop/sftp
