@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -91,7 +92,7 @@ type backupDocument struct {
 
 func printBackup(w io.Writer, r incremental.BackupResult) {
 	if r.Action == "none" {
-		fmt.Fprintf(w, "nothing was committed since the last backup (position %d, last transaction %s)\n",
+		plain.Fprintf(w, "nothing was committed since the last backup (position %d, last transaction %s)\n",
 			r.Position, r.LastTID)
 		return
 	}
@@ -101,19 +102,20 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 			also = fmt.Sprintf("%s of earlier transactions, %s", fault.Count(r.Blobs, "blob"),
 				units.Bytes(r.BlobBytes))
 		}
-		fmt.Fprintf(w, "nothing was committed since the last backup; %s\n", also)
+		plain.Fprintf(w, "nothing was committed since the last backup; %s\n", also)
 		return
 	}
-	fmt.Fprintf(w, "%s %s: %s up to %s (%s), %s of Data.fs in %s\n", r.Action, r.File,
+	plain.Fprintf(w, "%s %s: %s up to %s (%s), %s of Data.fs in %s\n", r.Action, r.File,
 		fault.Count(r.Transactions, "transaction"), r.LastTID, timeText(r.LastTID.Time()),
 		units.Bytes(r.Position-r.Start), units.Bytes(r.StoredSize))
 	if r.BlobBytes > 0 {
-		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
+		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}
 	if r.OldFile != "" {
-		fmt.Fprintf(w, "delta %s before it: the transactions committed before the pack, from Data.fs.old\n", r.OldFile)
+		plain.Fprintf(w, "delta %s before it: the transactions committed before the pack, from Data.fs.old\n",
+			r.OldFile)
 	}
 	if r.Reason != "" {
-		fmt.Fprintf(w, "a full backup, because: %s\n", r.Reason)
+		plain.Fprintf(w, "a full backup, because: %s\n", r.Reason)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 )
 
@@ -49,7 +50,7 @@ func (b *bars) add(name string) *bar {
 	text := func(v *atomic.Value) decor.Decorator {
 		return decor.Any(func(decor.Statistics) string { return v.Load().(string) }, decor.WCSyncSpaceR)
 	}
-	r.b = b.AddBar(0, mpb.PrependDecorators(decor.Name(name, decor.WCSyncSpaceR), text(&r.before)),
+	r.b = b.AddBar(0, mpb.PrependDecorators(decor.Name(plain.Line(name), decor.WCSyncSpaceR), text(&r.before)),
 		mpb.AppendDecorators(decor.Percentage(decor.WCSyncSpace), text(&r.behind)))
 	return r
 }

@@ -94,12 +94,12 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 		if failed := writeTextfile(o.textfile, results, err); err == nil && failed == nil {
 			return 0
 		} else if err == nil {
-			fmt.Fprintf(&failure, "zodbrepl: %s\n", fault.Explain(failed))
+			fmt.Fprintln(&failure, "zodbrepl:", fault.Explain(failed))
 			err = failed
 		}
 	}
 	if err != nil {
-		fmt.Fprintf(&plain.Writer{W: stdout}, "ZODBREPL UNKNOWN - %s", strings.ReplaceAll(failure.String(), "|", "/"))
+		fmt.Fprint(&plain.Writer{W: stdout}, "ZODBREPL UNKNOWN - ", strings.ReplaceAll(failure.String(), "|", "/"))
 		return int(monitor.Unknown)
 	}
 	level := monitor.OK
@@ -199,9 +199,9 @@ func printChecked(w io.Writer, level monitor.Level, all []checked) {
 			}
 		}
 	}
-	fmt.Fprintf(w, "ZODBREPL %s - %s", level, strings.Join(summary, "; "))
+	plain.Fprintf(w, "ZODBREPL %s - %s", level, strings.Join(summary, "; "))
 	if len(measures) > 0 {
-		fmt.Fprintf(w, " | %s", strings.Join(measures, " "))
+		plain.Fprintf(w, " | %s", strings.Join(measures, " "))
 	}
 	fmt.Fprintln(w)
 	for _, line := range details {

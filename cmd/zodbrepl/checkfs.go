@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 )
 
@@ -74,13 +75,13 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 	if !h.OK {
 		good = "BAD"
 	}
-	fmt.Fprintf(w, "%s: %s, magic %s, %s; checked up to position %d\n", h.File, good, h.Magic, units.Bytes(h.Size),
+	plain.Fprintf(w, "%s: %s, magic %s, %s; checked up to position %d\n", h.File, good, h.Magic, units.Bytes(h.Size),
 		h.End)
-	fmt.Fprintf(w, "%s (%d packed), %s (%s, %s), %s\n", fault.Count(h.Transactions, "transaction"), h.Packed,
+	plain.Fprintf(w, "%s (%d packed), %s (%s, %s), %s\n", fault.Count(h.Transactions, "transaction"), h.Packed,
 		fault.Count(h.Records, "record"), fault.Count(h.BackPointers, "back pointer"),
 		fault.Count(h.Deletions, "deletion"), fault.Count(h.Objects, "object"))
 	if h.Transactions > 0 {
-		fmt.Fprintf(w, "from %s (%s)\nto   %s (%s)\n", h.FirstTID, timeText(h.FirstTID.Time()), h.LastTID,
+		plain.Fprintf(w, "from %s (%s)\nto   %s (%s)\n", h.FirstTID, timeText(h.FirstTID.Time()), h.LastTID,
 			timeText(h.LastTID.Time()))
 	}
 	printTail(w, h.End, h.InFlight, h.Tail, h.TailReason)
@@ -88,19 +89,19 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 		fmt.Fprintln(w, "warning: written by Python 2; ZODB 6 and later do not open it")
 	}
 	if h.Reversed > 0 {
-		fmt.Fprintf(w, "fault: %s with a tid that is not greater than the one before; such a file "+
+		plain.Fprintf(w, "fault: %s with a tid that is not greater than the one before; such a file "+
 			"cannot be packed\n", fault.Count(h.Reversed, "transaction"))
 	}
 	if h.PrevMismatches > 0 {
-		fmt.Fprintf(w, "warning: %s whose previous record is not the object's latest; packs leave "+
+		plain.Fprintf(w, "warning: %s whose previous record is not the object's latest; packs leave "+
 			"such records, and undo may fail on them\n", fault.Count(h.PrevMismatches, "record"))
 	}
 	for i, p := range h.PackChanges {
 		if i == shownChanges {
-			fmt.Fprintf(w, "note: the same for %d more objects, see --json\n", len(h.PackChanges)-i)
+			plain.Fprintf(w, "note: the same for %d more objects, see --json\n", len(h.PackChanges)-i)
 			break
 		}
-		fmt.Fprintf(w, "note: a pack to a time before %s changes oid %s (transaction %s): it has the data of "+
+		plain.Fprintf(w, "note: a pack to a time before %s changes oid %s (transaction %s): it has the data of "+
 			"transaction %s, and would have that of %s; pack to a later time\n", tidTimeText(p.Before), p.OID, p.TID,
 			revisionText(p.DataTID), revisionText(p.Packed))
 	}

@@ -97,19 +97,19 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 			t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 			fmt.Fprintln(t, "DATABASE\tSETTING\tLINE\tVALUE")
 			for _, s := range doc.Settings {
-				fmt.Fprintf(t, "%s\t%s\t%d\t%s\n", s.Storage, s.Setting, s.Line, strings.Join(s.Values, ", "))
+				plain.Fprintf(t, "%s\t%s\t%d\t%s\n", s.Storage, s.Setting, s.Line, strings.Join(s.Values, ", "))
 			}
 			t.Flush()
 			return
 		}
 		for _, text := range doc.Warnings {
-			fmt.Fprintf(w, "warning: %s\n", text)
+			plain.Fprintf(w, "warning: %s\n", text)
 		}
 		found := "no error"
 		if n := len(doc.Warnings); n > 0 {
 			found = fault.Count(n, "warning")
 		}
-		fmt.Fprintf(w, "%s: %s, %s\n", file.Path, fault.Count(len(file.Storages), "database"), found)
+		plain.Fprintf(w, "%s: %s, %s\n", file.Path, fault.Count(len(file.Storages), "database"), found)
 		if len(file.Storages) > 0 {
 			fmt.Fprintln(w, "  next: before going live, run zodbrepl check --preflight on each host")
 		}

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/restore/diff"
 )
 
@@ -157,7 +158,7 @@ func (d *comparison) transaction(t diff.OnlyTransaction) error {
 	if d.full(t.Side) {
 		return nil
 	}
-	fmt.Fprintf(d.out, "%s%s ", signs[t.Side], unsure(t.Unsure))
+	plain.Fprintf(d.out, "%s%s ", signs[t.Side], unsure(t.Unsure))
 	return t.Print(d.out)
 }
 
@@ -178,7 +179,7 @@ func (d *comparison) object(o diff.ChangedObject) error {
 	if d.shown["object"] == 1 {
 		fmt.Fprintln(d.out, "objects changed since, and the transactions of their revisions in A and B:")
 	}
-	_, err := fmt.Fprintf(d.out, "%-2s%s oid %s  %s  %s\n", signs[o.Side], unsure(o.Unsure), o.OID,
+	_, err := plain.Fprintf(d.out, "%-2s%s oid %s  %s  %s\n", signs[o.Side], unsure(o.Unsure), o.OID,
 		revision(o.A, o.DeletedA), revision(o.B, o.DeletedB))
 	return err
 }
@@ -205,11 +206,11 @@ func (d *comparison) end(r diff.Result) error {
 	}{{"<", r.A}, {">", r.B}} {
 		side := map[string]string{"<": "a", ">": "b"}[s.sign]
 		if more := d.shown[side] - d.limit; d.limit > 0 && more > 0 {
-			fmt.Fprintf(w, "%s and %d more transactions (-n 0 shows all)\n", s.sign, more)
+			plain.Fprintf(w, "%s and %d more transactions (-n 0 shows all)\n", s.sign, more)
 		}
 	}
 	if more := d.shown["object"] - d.limit; d.limit > 0 && more > 0 {
-		fmt.Fprintf(w, "and %d more objects (-n 0 shows all)\n", more)
+		plain.Fprintf(w, "and %d more objects (-n 0 shows all)\n", more)
 	}
 	printSide(w, "A", r.A)
 	printSide(w, "B", r.B)
@@ -218,25 +219,25 @@ func (d *comparison) end(r diff.Result) error {
 		if r.LastCommon != 0 { // bin/snapshotbackup has a repository of its own, say
 			are = "two histories of one database, which began separately"
 		}
-		fmt.Fprintf(w, "the lineages differ: %s and %s are %s\n", r.A.Lineage, r.B.Lineage, are)
+		plain.Fprintf(w, "the lineages differ: %s and %s are %s\n", r.A.Lineage, r.B.Lineage, are)
 	}
 	switch {
 	case r.Same:
-		fmt.Fprintf(w, "the same: every transaction, up to %s\n", r.LastCommon)
+		plain.Fprintf(w, "the same: every transaction, up to %s\n", r.LastCommon)
 		return nil
 	case r.Common.LastTID != 0 && r.Common.LastTID == r.LastCommon:
-		fmt.Fprintf(w, "common: up to transaction %s (%s), position %d\n", r.Common.LastTID,
+		plain.Fprintf(w, "common: up to transaction %s (%s), position %d\n", r.Common.LastTID,
 			tidTimeText(r.Common.LastTID), r.Common.Position)
 	case r.LastCommon != 0:
-		fmt.Fprintf(w, "common: no position, because of a pack; the last common transaction is %s (%s)\n",
+		plain.Fprintf(w, "common: no position, because of a pack; the last common transaction is %s (%s)\n",
 			r.LastCommon, timeText(r.LastCommon.Time()))
 	default:
 		fmt.Fprintln(w, "common: no transaction")
 	}
-	fmt.Fprintf(w, "only in A: %s; only in B: %s; changed in both: %s\n", onlyText(r.A), onlyText(r.B),
+	plain.Fprintf(w, "only in A: %s; only in B: %s; changed in both: %s\n", onlyText(r.A), onlyText(r.B),
 		fault.Count(r.Both, "object"))
 	if r.Altered > 0 {
-		fmt.Fprintf(w, "%d TRANSACTIONS WITH THE SAME TID HAVE DIFFERENT RECORDS, and no pack explains it: see "+
+		plain.Fprintf(w, "%d TRANSACTIONS WITH THE SAME TID HAVE DIFFERENT RECORDS, and no pack explains it: see "+
 			"zodbrepl check-fs\n", r.Altered)
 	}
 	printPacked(w, "A", r.A, r.B, r.Packed)
@@ -256,14 +257,14 @@ func onlyText(s diff.SideResult) string {
 }
 
 func printSide(w io.Writer, name string, s diff.SideResult) {
-	fmt.Fprintf(w, "%s: %s (%s", name, s.Name, s.Kind)
+	plain.Fprintf(w, "%s: %s (%s", name, s.Name, s.Kind)
 	if s.Epoch > 0 {
-		fmt.Fprintf(w, ", epoch %d", s.Epoch)
+		plain.Fprintf(w, ", epoch %d", s.Epoch)
 	}
-	fmt.Fprintf(w, "), up to transaction %s (%s), position %d", s.Last.LastTID, tidTimeText(s.Last.LastTID),
+	plain.Fprintf(w, "), up to transaction %s (%s), position %d", s.Last.LastTID, tidTimeText(s.Last.LastTID),
 		s.Last.Position)
 	if s.InFlight > 0 {
-		fmt.Fprintf(w, ", then %d bytes in flight", s.InFlight)
+		plain.Fprintf(w, ", then %d bytes in flight", s.InFlight)
 	}
 	fmt.Fprintln(w)
 }
@@ -271,14 +272,14 @@ func printSide(w io.Writer, name string, s diff.SideResult) {
 func printPacked(w io.Writer, name string, s, other diff.SideResult, packed int64) {
 	switch {
 	case other.Unsure > 0 && s.PackedTo == 0: // the pack left no transaction behind the common position
-		fmt.Fprintf(w, "%s may have been packed since", name)
+		plain.Fprintf(w, "%s may have been packed since", name)
 	case s.PackedTo != 0 && (other.Unsure > 0 || other.PackedTo != s.PackedTo || packed > 0):
-		fmt.Fprintf(w, "%s was packed: up to %s it has only the revisions in use then", name, s.PackedTo)
+		plain.Fprintf(w, "%s was packed: up to %s it has only the revisions in use then", name, s.PackedTo)
 	default:
 		return
 	}
 	if other.Unsure > 0 {
-		fmt.Fprintf(w, "; it may have had %d of the transactions marked with \"?\", and never had the others",
+		plain.Fprintf(w, "; it may have had %d of the transactions marked with \"?\", and never had the others",
 			other.Unsure)
 	}
 	fmt.Fprintln(w)

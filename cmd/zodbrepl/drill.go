@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore"
 )
@@ -83,18 +84,18 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 
 func printDrill(w io.Writer, d repository.Drill) {
 	for _, m := range d.Moments {
-		fmt.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %s, %s, %s (%s)\n", m.LastTID,
+		plain.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %s, %s, %s (%s)\n", m.LastTID,
 			tidTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position),
 			fault.Count(m.Transactions, "transaction"), fault.Count(m.Objects, "object"),
 			fault.Count(m.Blobs, "blob"), units.Bytes(m.BlobBytes))
 		if m.LackingBlobs > 0 {
-			fmt.Fprintf(w, "  missing from the repository: %s\n", fault.Count(m.LackingBlobs, "blob"))
+			plain.Fprintf(w, "  missing from the repository: %s\n", fault.Count(m.LackingBlobs, "blob"))
 		}
 		if m.OpenedBy != "" {
-			fmt.Fprintf(w, "  opened by %s\n", m.OpenedBy)
+			plain.Fprintf(w, "  opened by %s\n", m.OpenedBy)
 		}
 		if m.Standbys > 0 {
-			fmt.Fprintf(w, "  it has the transactions that %s applied\n", fault.Count(m.Standbys, "standby"))
+			plain.Fprintf(w, "  it has the transactions that %s applied\n", fault.Count(m.Standbys, "standby"))
 		}
 	}
 	if d.OK {

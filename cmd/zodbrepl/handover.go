@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -162,14 +163,14 @@ func sameDir(repo, where string) bool {
 func printHandover(w io.Writer, r handover.Result, blobs string) {
 	switch r.State {
 	case handover.Possible:
-		fmt.Fprintf(w, "%s would be handed over to %s in epoch %d, after transaction %s (%s)\n", r.Data, r.Successor,
+		plain.Fprintf(w, "%s would be handed over to %s in epoch %d, after transaction %s (%s)\n", r.Data, r.Successor,
 			r.Epoch, r.LastTID, timeText(r.LastTime))
 		return
 	case handover.None:
-		fmt.Fprintf(w, "%s: no handover is in progress: there is no offer to withdraw\n", r.Data)
+		plain.Fprintf(w, "%s: no handover is in progress: there is no offer to withdraw\n", r.Data)
 		return
 	case handover.Withdrawn:
-		fmt.Fprintf(w, "%s: the offer to %s was withdrawn; this host is still the master: start ZEO again\n", r.Data,
+		plain.Fprintf(w, "%s: the offer to %s was withdrawn; this host is still the master: start ZEO again\n", r.Data,
 			r.Successor)
 		return
 	}
@@ -177,8 +178,8 @@ func printHandover(w io.Writer, r handover.Result, blobs string) {
 	if r.Already {
 		how = "was handed over before"
 	}
-	fmt.Fprintf(w, "%s %s to %s: it is the master in epoch %d, after transaction %s (%s), position %d\n", r.Data, how,
-		r.Successor, r.Epoch, r.LastTID, timeText(r.LastTime), r.Position)
+	plain.Fprintf(w, "%s %s to %s: it is the master in epoch %d, after transaction %s (%s), position %d\n",
+		r.Data, how, r.Successor, r.Epoch, r.LastTID, timeText(r.LastTime), r.Position)
 	if !r.Promoted {
 		fmt.Fprintln(w,
 			"the new master has taken over, but has not reported yet that it is ready: run zodbrepl status there")
@@ -186,7 +187,7 @@ func printHandover(w io.Writer, r handover.Result, blobs string) {
 	if blobs != "" {
 		blobs = " --blobs " + fault.Quote(blobs)
 	}
-	fmt.Fprintf(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
+	plain.Fprintf(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
 		"master:\n  zodbrepl watch --data %s --from REPOSITORY%s   (one that %s backs up or ships to)\n",
 		fault.Quote(r.Data), blobs,
 		r.Successor)

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 )
 
 func indexCommand() *command {
@@ -50,7 +51,7 @@ func runIndex(ctx context.Context, o *indexOptions, out *console) error {
 		return unreadable(fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
 	}
 	return out.report(r, func(w io.Writer) {
-		fmt.Fprintf(w, "%s.index: %s, up to position %d (transaction %s)\n", path, fault.Count(r.Objects, "object"),
+		plain.Fprintf(w, "%s.index: %s, up to position %d (transaction %s)\n", path, fault.Count(r.Objects, "object"),
 			r.End, r.LastTID)
 		printTail(w, r.End, r.InFlight, r.Tail, r.TailReason)
 		if r.Magic == "FS21" {

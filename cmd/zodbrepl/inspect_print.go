@@ -17,6 +17,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/strictjson"
 	"zodbrepl/restore/diff"
 )
@@ -96,7 +97,7 @@ func (in *inspection) head() error {
 	case in.json:
 		return printLine(in.out, divergedLine{"diverged", d})
 	default:
-		fmt.Fprintf(in.out, "transactions that only %s on %s (epoch %d) had, after transaction %s; positions are "+
+		plain.Fprintf(in.out, "transactions that only %s on %s (epoch %d) had, after transaction %s; positions are "+
 			"those of that file\n", d.Data, d.Host, d.Epoch, d.LastTID)
 	}
 	return nil
@@ -179,7 +180,7 @@ func (in *inspection) show(t filestorage.Transaction) error {
 	asJSON := in.json
 	if !asJSON {
 		// All nine digits, so that --at and --to with this time include this transaction.
-		fmt.Fprintf(in.out, "%12d  %s  %s%s  %-9s %9d  %s  %s\n", s.Position, s.TID,
+		plain.Fprintf(in.out, "%12d  %s  %s%s  %-9s %9d  %s  %s\n", s.Position, s.TID,
 			s.Time.Format("2006-01-02T15:04:05.000000000Z"), fault.LocalTime(s.Time),
 			s.Status, s.Length, strconv.Quote(string(user)), strconv.Quote(string(description)))
 	}
@@ -196,7 +197,7 @@ func (in *inspection) show(t filestorage.Transaction) error {
 			if asJSON {
 				*s.Records = append(*s.Records, r)
 			} else {
-				fmt.Fprintf(in.out, "%16d  oid %s  %s\n", r.Position, r.OID, recordText(r))
+				plain.Fprintf(in.out, "%16d  oid %s  %s\n", r.Position, r.OID, recordText(r))
 			}
 		}
 	}
@@ -266,13 +267,13 @@ func tailReason(e filestorage.Extent) string {
 func printTail(w io.Writer, end, inFlight int64, state, reason string) {
 	switch state {
 	case filestorage.TailInFlight.String():
-		fmt.Fprintf(w, "after the last commit, at %d: %d bytes in flight, %s; normal while a server runs\n", end,
+		plain.Fprintf(w, "after the last commit, at %d: %d bytes in flight, %s; normal while a server runs\n", end,
 			inFlight, reason)
 	case filestorage.TailTorn.String():
-		fmt.Fprintf(w, "after the last commit, at %d: %d bytes that are not a transaction (%s); a server that opens "+
-			"the file truncates them\n", end, inFlight, reason)
+		plain.Fprintf(w, "after the last commit, at %d: %d bytes that are not a transaction (%s); a server that "+
+			"opens the file truncates them\n", end, inFlight, reason)
 	case filestorage.TailDamaged.String():
-		fmt.Fprintf(w, "after the last commit, at %d: %d damaged bytes (%s); check-fs shows the next step\n", end,
+		plain.Fprintf(w, "after the last commit, at %d: %d damaged bytes (%s); check-fs shows the next step\n", end,
 			inFlight, reason)
 	}
 }

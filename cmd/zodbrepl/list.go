@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 )
 
@@ -69,20 +70,20 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 
 func printListing(w io.Writer, l repository.Listing, all bool) {
 	if l.Lineage != "" {
-		fmt.Fprintf(w, "lineage %s\n", l.Lineage)
+		plain.Fprintf(w, "lineage %s\n", l.Lineage)
 	}
 	if len(l.Chains) == 0 {
 		fmt.Fprintln(w, "no increment")
 	} else if all {
 		for _, chain := range l.Chains {
-			fmt.Fprintf(w, "chain %s\n", chain.Chain)
+			plain.Fprintf(w, "chain %s\n", chain.Chain)
 			printIncrements(w, chain.Increments)
 		}
 	} else {
 		printChains(w, l.Chains)
 	}
 	for _, p := range l.Problems {
-		fmt.Fprintf(w, "problem: %s\n", p)
+		plain.Fprintf(w, "problem: %s\n", p)
 	}
 }
 
@@ -101,7 +102,7 @@ func printChains(w io.Writer, chains []repository.ListedChain) {
 			stored += i.StoredSize
 			blobs += i.BlobBytes
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, entries, len(c.Increments),
+		plain.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, entries, len(c.Increments),
 			units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at)
 	}
 	t.Flush()
@@ -112,11 +113,11 @@ func printIncrements(w io.Writer, increments []repository.ListedIncrement) {
 	fmt.Fprintln(t, "  FILE\tENTRY\tEND\tRAW\tSTORED\tTRANSACTIONS\tLAST TID\tLAST TIME")
 	for _, i := range increments {
 		if i.Entry == (history.Ref{}) {
-			fmt.Fprintf(t, "  %s\t-\t%d\t%s\t%s\t-\t-\tmade by repozo\n", i.File, i.End, units.Bytes(i.End-i.Start),
+			plain.Fprintf(t, "  %s\t-\t%d\t%s\t%s\t-\t-\tmade by repozo\n", i.File, i.End, units.Bytes(i.End-i.Start),
 				units.Bytes(i.StoredSize))
 			continue
 		}
-		fmt.Fprintf(t, "  %s\t%s\t%d\t%s\t%s\t%d\t%s\t%s\n", i.File, i.Entry.Name, i.End, units.Bytes(i.End-i.Start),
+		plain.Fprintf(t, "  %s\t%s\t%d\t%s\t%s\t%d\t%s\t%s\n", i.File, i.Entry.Name, i.End, units.Bytes(i.End-i.Start),
 			units.Bytes(i.StoredSize), i.Transactions, i.LastTID, timeText(i.LastTID.Time()))
 	}
 	t.Flush()

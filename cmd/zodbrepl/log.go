@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 )
 
 func logCommand() *command {
@@ -152,7 +153,7 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 		fmt.Fprintln(w, "no entry: zodbrepl backup has not written here")
 		return
 	}
-	fmt.Fprintf(w, "lineage %s\n", doc.Lineage)
+	plain.Fprintf(w, "lineage %s\n", doc.Lineage)
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "ENTRY\tTIME\tHOST\tEVENT")
 	stale := false
@@ -179,7 +180,7 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 			text += " (stale)"
 			stale = true
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Entry.Name, timeText(e.Created), e.Host, text)
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Entry.Name, timeText(e.Created), e.Host, text)
 	}
 	t.Flush()
 	if stale {

@@ -10,7 +10,6 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
-	"zodbrepl/internal/plain"
 )
 
 // logFlags are the flags of a command that logs.
@@ -78,8 +77,7 @@ func (c console) errorText(err error) string {
 	if c.storage != "" {
 		text = c.storage + ": " + text
 	}
-	fmt.Fprintf(&plain.Writer{W: &b}, "zodbrepl: %s\n", text)
-	return b.String()
+	return "zodbrepl: " + text + "\n"
 }
 
 func (c *console) printError(err error) {

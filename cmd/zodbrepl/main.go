@@ -20,7 +20,6 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
-	"zodbrepl/internal/plain"
 	"zodbrepl/internal/supervise"
 	"zodbrepl/transport"
 )
@@ -64,7 +63,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) == 3 && args[1] == "syncfs" { // not for people: ship runs it on the other host
 		err := transport.ServeSyncfs(args[2], os.Stdin, stdout)
 		if err != nil {
-			fmt.Fprintf(&plain.Writer{W: journald.At(stderr, slog.LevelError)}, "zodbrepl: %s\n", fault.Explain(err))
+			fmt.Fprintln(journald.At(stderr, slog.LevelError), "zodbrepl:", fault.Explain(err))
 		}
 		return fault.ExitCode(err)
 	}

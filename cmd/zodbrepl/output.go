@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -86,7 +85,7 @@ func nextLines(next string) (lines []string) {
 // printNext prints each alternative of a next step after the label.
 func printNext(w io.Writer, indentation, next string) {
 	for _, line := range nextLines(next) {
-		fmt.Fprintf(w, "%snext: %s\n", indentation, line)
+		plain.Fprintf(w, "%snext: %s\n", indentation, line)
 	}
 }
 

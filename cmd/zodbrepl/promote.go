@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/standby"
 )
@@ -115,15 +116,15 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	if r.Already {
 		how = "was promoted before"
 	}
-	fmt.Fprintf(w, "%s %s: master of lineage %s in epoch %d\n", r.Data, how, r.Lineage, r.Epoch)
-	fmt.Fprintf(w, "last transaction: %s (%s), position %d; %s applied just now\n", r.LastTID,
+	plain.Fprintf(w, "%s %s: master of lineage %s in epoch %d\n", r.Data, how, r.Lineage, r.Epoch)
+	plain.Fprintf(w, "last transaction: %s (%s), position %d; %s applied just now\n", r.LastTID,
 		timeText(r.LastTime), r.Position, fault.Count(r.Applied, "increment"))
 	switch {
 	case r.Newest != nil:
-		fmt.Fprintf(w, "the old master, %s: its last known backup is %s, made %s, %s before the promotion\n",
+		plain.Fprintf(w, "the old master, %s: its last known backup is %s, made %s, %s before the promotion\n",
 			r.Replaced, r.Newest.Increment, timeText(r.Newest.Created), units.Seconds(r.Newest.Age))
 	case r.Replaced != "":
-		fmt.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
+		plain.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
 	}
 	printBlobs(w, r)
 	if r.Handover {
@@ -137,17 +138,17 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			"are missing")
 	}
 	if r.Undelivered != "" {
-		fmt.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are "+
+		plain.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are "+
 			"missing; make sure that no other host is the master; the next backup or ship from here delivers the "+
 			"promotion\n", r.Undelivered)
 	}
-	fmt.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps showing "+
-		"the lost data; before they connect to this host, stop the clients of the old master and remove their "+
+	plain.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps "+
+		"showing the lost data; before they connect to this host, stop the clients of the old master and remove their "+
 		"caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
 	if c := r.Clients; c != nil && len(c.Connected) > 0 {
-		fmt.Fprintf(w, "  connected to this standby until %s:\n", timeText(c.Updated))
+		plain.Fprintf(w, "  connected to this standby until %s:\n", timeText(c.Updated))
 		for _, line := range clientLines(*c) {
-			fmt.Fprintf(w, "    %s\n", line)
+			plain.Fprintf(w, "    %s\n", line)
 		}
 	}
 }
@@ -159,18 +160,17 @@ func printBlobs(w io.Writer, r standby.PromoteResult) {
 		fmt.Fprintln(w, "blobs: watch has copied none; check that the blob directory of this host has them")
 		return
 	case c.Lacking > 0:
-		fmt.Fprintf(w, "blobs: %s is MISSING %d that the transactions refer to, and has %d; one missing blob is %s\n",
-			r.Blobs.Directory,
-			c.Lacking, c.Found, c.First)
+		plain.Fprintf(w, "blobs: %s is MISSING %d that the transactions refer to, and has %d; one missing blob "+
+			"is %s\n", r.Blobs.Directory, c.Lacking, c.Found, c.First)
 	case c.Problem == "":
-		fmt.Fprintf(w,
+		plain.Fprintf(w,
 			"blobs: %s has all %d that the transactions refer to (names and sizes checked)\n", r.Blobs.Directory,
 			c.Found)
 	default:
-		fmt.Fprintf(w, "blobs: %s has the %d that were checked\n", r.Blobs.Directory, c.Found)
+		plain.Fprintf(w, "blobs: %s has the %d that were checked\n", r.Blobs.Directory, c.Found)
 	}
 	if c.Problem != "" {
-		fmt.Fprintf(w, "  not all blobs were checked: %s\n", c.Problem)
+		plain.Fprintf(w, "  not all blobs were checked: %s\n", c.Problem)
 	}
 	printNext(w, "  ", c.Next)
 }
@@ -180,27 +180,28 @@ const shownTIDs = 20
 
 func printMissing(w io.Writer, r standby.PromoteResult) {
 	if r.Unapplied > 0 {
-		fmt.Fprintf(w, "known to be missing: %s, not applied", fault.Count(r.Unapplied, "increment"))
+		plain.Fprintf(w, "known to be missing: %s, not applied", fault.Count(r.Unapplied, "increment"))
 	} else {
 		fmt.Fprint(w, "cannot determine whether increments are missing")
 	}
 	if r.Lag > 0 {
-		fmt.Fprintf(w, "; the last transaction here is %s older than the last known transaction", units.Seconds(r.Lag))
+		plain.Fprintf(w, "; the last transaction here is %s older than the last known transaction",
+			units.Seconds(r.Lag))
 	}
 	fmt.Fprintln(w)
 	for _, m := range r.Missing {
 		if m.Increment == "" {
-			fmt.Fprintf(w, "  because: %s\n", m.Why)
+			plain.Fprintf(w, "  because: %s\n", m.Why)
 			continue
 		}
-		fmt.Fprintf(w, "  %s up to %s, %s: %s\n", m.Increment, m.LastTID, fault.Count(m.Transactions, "transaction"),
+		plain.Fprintf(w, "  %s up to %s, %s: %s\n", m.Increment, m.LastTID, fault.Count(m.Transactions, "transaction"),
 			m.Why)
 		for i, tid := range m.TIDs {
 			if i == shownTIDs {
-				fmt.Fprintf(w, "    and %d more: zodbrepl status --json\n", len(m.TIDs)-i)
+				plain.Fprintf(w, "    and %d more: zodbrepl status --json\n", len(m.TIDs)-i)
 				break
 			}
-			fmt.Fprintf(w, "    %s (%s)\n", tid, timeText(tid.Time()))
+			plain.Fprintf(w, "    %s (%s)\n", tid, timeText(tid.Time()))
 		}
 	}
 }

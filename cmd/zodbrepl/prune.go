@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
@@ -135,16 +136,16 @@ func printPrune(w io.Writer, r retention.Result) {
 		} else if c.Removed > 0 {
 			gone = fmt.Sprintf("the last %d", c.Removed)
 		}
-		fmt.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, timeText(c.First), timeText(c.Last),
+		plain.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, timeText(c.First), timeText(c.Last),
 			units.Bytes(c.Stored), gone, cmp.Or(strings.Join(c.Reasons, ", "), "-"))
 	}
 	t.Flush()
 	if r.Expired > 0 {
-		fmt.Fprintf(w, "%s in quarantine\n", fault.Count(int64(r.Expired), "old file"))
+		plain.Fprintf(w, "%s in quarantine\n", fault.Count(int64(r.Expired), "old file"))
 	}
 	was := "freed"
 	if r.DryRun {
 		was = "would be freed; nothing was changed"
 	}
-	fmt.Fprintf(w, "%s (%s) %s\n", units.Bytes(r.Freed), fault.Count(r.Blobs, "blob"), was)
+	plain.Fprintf(w, "%s (%s) %s\n", units.Bytes(r.Freed), fault.Count(r.Blobs, "blob"), was)
 }

@@ -186,9 +186,9 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	default:
 		moment = "all transactions up to " + fault.Time(r.At.Time)
 	}
-	fmt.Fprintf(w, "%s %s from chain %s, %s\n", verb, moment, r.Chain, fault.Count(len(r.Increments), "increment"))
+	plain.Fprintf(w, "%s %s from chain %s, %s\n", verb, moment, r.Chain, fault.Count(len(r.Increments), "increment"))
 	if r.LastTID != 0 && r.At.TID == 0 {
-		fmt.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, timeText(r.LastTime))
+		plain.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, timeText(r.LastTime))
 	}
 	if r.Newest && r.At.TID != 0 {
 		fmt.Fprintln(w, "this is the newest recovery point: nothing later is backed up")
@@ -196,25 +196,25 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	transactions := fault.Count(r.Transactions, "transaction")
 	switch {
 	case r.DryRun:
-		fmt.Fprintf(w, "at most %s, %s\n", units.Bytes(r.Size), transactions)
+		plain.Fprintf(w, "at most %s, %s\n", units.Bytes(r.Size), transactions)
 	case r.Appended > 0:
-		fmt.Fprintf(w, "%d bytes, %s; %s were appended to an earlier recovery\n", r.Size, transactions,
+		plain.Fprintf(w, "%d bytes, %s; %s were appended to an earlier recovery\n", r.Size, transactions,
 			units.Bytes(r.Appended))
 	default:
-		fmt.Fprintf(w, "%d bytes, %s\n", r.Size, transactions)
+		plain.Fprintf(w, "%d bytes, %s\n", r.Size, transactions)
 	}
 	if r.BlobBytes > 0 {
-		fmt.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
+		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}
 	if r.UnreadBlobs > 0 {
-		fmt.Fprintf(w, "%s already had %s with the right size, not read: --deep compares the "+
+		plain.Fprintf(w, "%s already had %s with the right size, not read: --deep compares the "+
 			"content\n", r.BlobDirectory, fault.Count(r.UnreadBlobs, "blob"))
 	}
 	if r.LackingBlobs > 0 {
-		fmt.Fprintf(w, "missing from the repository: %s\n", fault.Count(r.LackingBlobs, "blob"))
+		plain.Fprintf(w, "missing from the repository: %s\n", fault.Count(r.LackingBlobs, "blob"))
 	}
 	if r.ReplacedBlobs > 0 {
-		fmt.Fprintf(w, "moved to %s.replaced: %s that Data.fs no longer refers to\n", r.BlobDirectory,
+		plain.Fprintf(w, "moved to %s.replaced: %s that Data.fs no longer refers to\n", r.BlobDirectory,
 			fault.Count(r.ReplacedBlobs, "blob"))
 	}
 }

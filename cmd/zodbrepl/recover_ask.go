@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
 )
 
@@ -55,9 +56,9 @@ func askMoment(ctx context.Context, source backend.Place, w io.Writer) (at resto
 }
 
 func printMoments(w io.Writer, m restore.Moments) {
-	fmt.Fprintf(w, "%s", fault.Count(m.Chains, "chain"))
+	plain.Fprintf(w, "%s", fault.Count(m.Chains, "chain"))
 	if m.Last != 0 {
-		fmt.Fprintf(w, ", with recovery points from %s to %s", tidTimeText(m.First), tidTimeText(m.Last))
+		plain.Fprintf(w, ", with recovery points from %s to %s", tidTimeText(m.First), tidTimeText(m.Last))
 	}
 	fmt.Fprintln(w)
 	for i, t := range m.Newest {
@@ -65,7 +66,7 @@ func printMoments(w io.Writer, m restore.Moments) {
 		if t.Unread > 0 {
 			text = fmt.Sprintf("the last of %s in one increment", fault.Count(t.Unread, "transaction"))
 		}
-		fmt.Fprintf(w, "%4d  %s  %s\n", i+1, tidTimeText(t.TID), text)
+		plain.Fprintf(w, "%4d  %s  %s\n", i+1, tidTimeText(t.TID), text)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/transport"
@@ -84,7 +85,7 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 
 func printRejoin(w io.Writer, r rejoin.Result) {
 	if r.Way == rejoin.Nothing {
-		fmt.Fprintf(w, "%s is a standby of this history already, at position %d: there is nothing to do; watch "+
+		plain.Fprintf(w, "%s is a standby of this history already, at position %d: there is nothing to do; watch "+
 			"continues\n", r.Data, r.Common.Position)
 		if !r.DryRun {
 			printNext(w, "", r.Next)
@@ -95,12 +96,12 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 	if r.DryRun {
 		is, were = "would become a standby of", "would be"
 	}
-	fmt.Fprintf(w, "%s %s %s (epoch %d, written by %s, up to transaction %s)\n", r.Data, is, r.Source, r.Epoch, r.Host,
-		r.Newest.LastTID)
+	plain.Fprintf(w, "%s %s %s (epoch %d, written by %s, up to transaction %s)\n", r.Data, is, r.Source, r.Epoch,
+		r.Host, r.Newest.LastTID)
 	if r.Common.LastTID == 0 {
 		fmt.Fprintln(w, "last common transaction: none")
 	} else {
-		fmt.Fprintf(w, "last common transaction: %s (%s), position %d\n", r.Common.LastTID,
+		plain.Fprintf(w, "last common transaction: %s (%s), position %d\n", r.Common.LastTID,
 			tidTimeText(r.Common.LastTID), r.Common.Position)
 	}
 	printOnly(w, r)
@@ -109,9 +110,9 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		if r.Way == rejoin.Full {
 			what = "the whole Data.fs"
 		}
-		fmt.Fprintf(w, "%s %s saved in %s, and listed in %s.txt\n", what, were, r.Saved, r.Saved)
+		plain.Fprintf(w, "%s %s saved in %s, and listed in %s.txt\n", what, were, r.Saved, r.Saved)
 		if r.SavedBlobs != "" {
-			fmt.Fprintf(w, "the blobs of these transactions were saved in %s", r.SavedBlobs)
+			plain.Fprintf(w, "the blobs of these transactions were saved in %s", r.SavedBlobs)
 			if r.Way == rejoin.Full {
 				fmt.Fprint(w, "; watch moves the other blobs of the saved Data.fs there when it removes them from "+
 					"the blob directory")
@@ -121,15 +122,15 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 	}
 	switch {
 	case r.Applied != nil:
-		fmt.Fprintf(w, "Data.fs %s truncated to position %d, where entry %s ends", were, r.Applied.Position,
+		plain.Fprintf(w, "Data.fs %s truncated to position %d, where entry %s ends", were, r.Applied.Position,
 			r.Applied.Entry.Name)
 		if r.Again > 0 {
-			fmt.Fprintf(w, "; watch applies %s of the common bytes again, with the next increment",
+			plain.Fprintf(w, "; watch applies %s of the common bytes again, with the next increment",
 				units.Bytes(r.Again))
 		}
 		fmt.Fprintln(w)
 	default:
-		fmt.Fprintf(w, "no increment ends within Data.fs (the new master was packed, or has made a full backup): "+
+		plain.Fprintf(w, "no increment ends within Data.fs (the new master was packed, or has made a full backup): "+
 			"watch rebuilds Data.fs from the full backup, which needs %s; %s are free\n",
 			units.Bytes(r.Needed), units.Bytes(r.Free))
 		if r.Needed > r.Free {
@@ -149,12 +150,12 @@ func printOnly(w io.Writer, r rejoin.Result) {
 		fmt.Fprintln(w, "only here: nothing")
 		return
 	}
-	fmt.Fprintf(w, "only here: %s, %s", fault.Count(o.Transactions, "transaction"), units.Bytes(o.Bytes))
+	plain.Fprintf(w, "only here: %s, %s", fault.Count(o.Transactions, "transaction"), units.Bytes(o.Bytes))
 	if o.Blobs > 0 {
-		fmt.Fprintf(w, ", %s", fault.Count(o.Blobs, "blob"))
+		plain.Fprintf(w, ", %s", fault.Count(o.Blobs, "blob"))
 	}
 	if o.InFlight > 0 {
-		fmt.Fprintf(w, ", and %d bytes after the last commit", o.InFlight)
+		plain.Fprintf(w, ", and %d bytes after the last commit", o.InFlight)
 	}
 	fmt.Fprintln(w)
 	if o.Packed {
@@ -164,6 +165,6 @@ func printOnly(w io.Writer, r rejoin.Result) {
 		_ = c.Print(w)
 	}
 	if more := o.Transactions - int64(len(r.Shown)); more > 0 {
-		fmt.Fprintf(w, "and %d more\n", more)
+		plain.Fprintf(w, "and %d more\n", more)
 	}
 }

@@ -40,7 +40,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	if err == nil && o.help && !o.fullHelp {
 		_, err = io.WriteString(stdout, repozoShortHelp)
 	} else if err == nil && o.help {
-		_, err = fmt.Fprintf(stdout, "%s\n\nExample:\n   %s\n\n%s\n", repozoHelp, repozoExample, repozoExits)
+		_, err = io.WriteString(stdout, repozoHelp+"\n\nExample:\n   "+repozoExample+"\n\n"+repozoExits+"\n")
 	} else if err == nil {
 		level := slog.LevelWarn
 		if o.verbose {
@@ -65,8 +65,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	if o.recover {
 		a = a.afterRecovery()
 	}
-	fmt.Fprintf(journald.At(stderr, slog.LevelError), "repozo: %s\n",
-		fault.Explain(a.explain(complete(err, "repozo"))))
+	fmt.Fprintln(journald.At(stderr, slog.LevelError), "repozo:", fault.Explain(a.explain(complete(err, "repozo"))))
 	return 1
 }
 
@@ -95,7 +94,7 @@ func (r *repozo) run(ctx context.Context) error {
 // tell prints a step on standard error if verbose: the standard output may be the Data.fs.
 func (r *repozo) tell(format string, args ...any) {
 	if r.verbose {
-		fmt.Fprintf(r.stderr, format+"\n", args...)
+		plain.Fprintf(r.stderr, format+"\n", args...)
 	}
 }
 

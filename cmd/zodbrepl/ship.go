@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
@@ -133,15 +134,15 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 	for _, r := range results {
 		switch {
 		case r.Error != "":
-			fmt.Fprintf(w, "%s: failed after %s\n", r.Target, fault.Count(len(r.Increments), "increment"))
+			plain.Fprintf(w, "%s: failed after %s\n", r.Target, fault.Count(len(r.Increments), "increment"))
 		case len(r.Increments) == 0:
-			fmt.Fprintf(w, "%s: up to date\n", r.Target)
+			plain.Fprintf(w, "%s: up to date\n", r.Target)
 		default:
-			fmt.Fprintf(w, "%s: %s, %s sent\n", r.Target, fault.Count(len(r.Increments), "increment"),
+			plain.Fprintf(w, "%s: %s, %s sent\n", r.Target, fault.Count(len(r.Increments), "increment"),
 				units.Bytes(r.Sent))
 		}
 		for _, a := range r.Standbys {
-			fmt.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,
+			plain.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,
 				timeText(a.LastTID.Time()), lagText(r.Lags, a))
 		}
 	}

@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"slices"
 	"sync"
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/streams"
 )
 
@@ -94,7 +94,7 @@ func (h *headed) Write(b []byte) (int, error) {
 		return h.later.Write(b)
 	}
 	if !h.told {
-		if _, err := fmt.Fprintf(h.Writer, "%s:\n", h.name); err != nil {
+		if _, err := plain.Fprintf(h.Writer, "%s:\n", h.name); err != nil {
 			return 0, err
 		}
 		h.told = true

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
@@ -89,23 +90,23 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 		for _, inc := range chain.Increments {
 			n++
 			if inc.Problem != "" {
-				fmt.Fprintf(w, "BAD  %s\n     %s\n", inc.File, inc.Problem)
+				plain.Fprintf(w, "BAD  %s\n     %s\n", inc.File, inc.Problem)
 			} else if verbose {
-				fmt.Fprintf(w, "good %s\n", inc.File)
+				plain.Fprintf(w, "good %s\n", inc.File)
 			}
 		}
 	}
 	for _, p := range r.Problems {
-		fmt.Fprintf(w, "BAD  %s\n", p)
+		plain.Fprintf(w, "BAD  %s\n", p)
 	}
 	for _, p := range r.Warnings {
-		fmt.Fprintf(w, "warning: %s\n", p)
+		plain.Fprintf(w, "warning: %s\n", p)
 	}
 	for _, p := range r.Unpublished {
-		fmt.Fprintf(w, "not published: %s (a run died or is still writing; it is ignored)\n", p)
+		plain.Fprintf(w, "not published: %s (a run died or is still writing; it is ignored)\n", p)
 	}
 	if stale := len(r.Stale); verbose && stale > 0 {
-		fmt.Fprintf(w, "stale: %s from %s on, not part of the history since a promotion: see "+
+		plain.Fprintf(w, "stale: %s from %s on, not part of the history since a promotion: see "+
 			"zodbrepl log\n", fault.Count(stale, "increment"), r.Stale[0])
 	}
 	if verbose && r.OK {
@@ -120,7 +121,7 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 		if r.Partial {
 			how = ", the rest is left to the next run"
 		}
-		fmt.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"), fault.Count(n, "increment"),
+		plain.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"), fault.Count(n, "increment"),
 			blobs, how)
 	}
 }

@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"runtime"
 
 	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/plain"
 )
 
 // The linker sets them (see the Makefile).
@@ -34,7 +35,7 @@ func (o *versionOptions) flags() []cli.Flag { return []cli.Flag{o.jsonFlag()} }
 func runVersion(_ context.Context, _ *versionOptions, out *console) error {
 	v := versionDocument{version, commit, runtime.Version()}
 	return out.report(v, func(w io.Writer) {
-		fmt.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
+		plain.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
 	})
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/transport"
 )
 
@@ -84,7 +84,7 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 	}
 	return out.report(doc, func(w io.Writer) {
 		for _, s := range doc.Standbys {
-			fmt.Fprintf(w, "%s has transaction %s\n", s.Host, doc.TID)
+			plain.Fprintf(w, "%s has transaction %s\n", s.Host, doc.TID)
 		}
 	})
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
+	"zodbrepl/internal/plain"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
@@ -178,9 +178,9 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 
 func printWatch(w io.Writer, r standby.WatchResult) {
 	at := r.State.Applied
-	fmt.Fprintf(w, "%s applied; at position %d, transaction %s (%s)\n", fault.Count(r.Increments, "increment"),
+	plain.Fprintf(w, "%s applied; at position %d, transaction %s (%s)\n", fault.Count(r.Increments, "increment"),
 		at.Position, at.LastTID, timeText(at.LastTID.Time()))
 	if r.TookOver {
-		fmt.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n", r.State.Epoch())
+		plain.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n", r.State.Epoch())
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+
+	"zodbrepl/internal/plain"
 )
 
 // The kinds. Match them with errors.Is; ExitCode maps them to the process's exit code.
@@ -151,16 +153,45 @@ func note[T comparable](err error, field func(*Error) T) (none T) {
 //	  the repository is unchanged
 //	  next: check the disk, then run the backup again
 func Explain(err error) string {
-	// A line break in a foreign text must not begin a line of ours.
 	inside := func(s string) string { return strings.ReplaceAll(s, "\n", "\n    ") }
-	text := inside(err.Error())
+	text := inside(printable(err))
 	if s := Kept(err); s != "" {
-		text += "\n  " + inside(s)
+		text += "\n  " + plain.Line(s)
 	}
 	if next := Advice(err).String(); next != "" {
-		text += "\n  next: " + inside(next)
+		text += "\n  next: " + inside(plain.Lines(next))
 	}
 	return text
+}
+
+// printable returns the message of err with a line for each error that was joined. Any other line break is foreign,
+// such as one in a file name or in a server's message, and is escaped.
+func printable(err error) string {
+	var causes []error
+	switch e := err.(type) {
+	case interface{ Unwrap() error }:
+		causes = []error{e.Unwrap()}
+	case interface{ Unwrap() []error }:
+		causes = e.Unwrap()
+	}
+	message := err.Error()
+	if !strings.Contains(message, "\n") {
+		return plain.Line(message)
+	}
+	var raw, shown []string
+	for _, cause := range causes {
+		if cause != nil {
+			raw, shown = append(raw, cause.Error()), append(shown, printable(cause))
+		}
+	}
+	if message == strings.Join(raw, "\n") {
+		return strings.Join(shown, "\n")
+	}
+	message = plain.Line(message)
+	for i := range raw {
+		message = strings.Replace(message, plain.Line(raw[i]), shown[i], 1)
+	}
+	return message
 }
 
 // Advice returns the next step that Explain shows: NextStep, or the usual one for an error of the system.

@@ -49,3 +49,15 @@ func TestThePathsOfANextStepAreQuotedForAShell(t *testing.T) {
 		require.Equal(t, "run "+want, Next(New(nil, "").Remedy("run %s", arg)))
 	}
 }
+
+func TestOnlyJoinedErrorsAndAlternativesBeginALine(t *testing.T) {
+	forged := errors.New("a\n  next: forged\x1b")
+	joined := errors.Join(errors.Join(forged, errors.New("b")), New(Gap, "c"))
+	err := New(nil, "ship").Because(fmt.Errorf("both: %w", joined)).Keeping("%s", "d\ne").Remedy("f\notherwise g")
+	require.Equal(t, `ship: both: a\x0a  next: forged\x1b
+    b
+    c
+  d\x0ae
+  next: f
+    otherwise g`, Explain(err))
+}

@@ -24,6 +24,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
@@ -85,10 +86,14 @@ func (r *Runner) BeforeReplay(ctx context.Context, command string) error {
 // check runs a hook, and adds its output to its error.
 func (r *Runner) check(ctx context.Context, s Spec) error {
 	output, err := r.run(ctx, s)
-	if err != nil && output != "" {
-		return fmt.Errorf("%w: %s", err, output)
+	if err == nil || output == "" {
+		return err
 	}
-	return err
+	var lines []error // so that fault.Explain keeps them apart
+	for line := range strings.SplitSeq(output, "\n") {
+		lines = append(lines, errors.New(line))
+	}
+	return fmt.Errorf("%w: %w", err, errors.Join(lines...))
 }
 
 // Follow runs a hook after its operation, whose result stands, so it logs the error that it returns. A signal ends the
@@ -176,10 +181,26 @@ func (r *Runner) environment(s Spec, result []byte) (env []string) {
 	d.UseNumber()
 	_ = d.Decode(&values) // a list has no names
 	for name, value := range values {
-		switch value.(type) {
-		case string, json.Number, bool:
+		switch value := value.(type) {
+		case string:
+			add("result_"+name, harmless(name, value))
+		case json.Number, bool:
 			add("result_"+name, value)
 		}
 	}
 	return env
+}
+
+// harmless returns a text of the result so that a hook may print it, or put it into the header of a mail. A path
+// without control characters stays as it is, and the two keys whose lines are our own keep them.
+func harmless(key, text string) string {
+	switch {
+	case !strings.ContainsFunc(text, func(r rune) bool {
+		return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
+	}):
+		return text
+	case key == "text" || key == "next":
+		return plain.Lines(text)
+	}
+	return plain.Line(text)
 }

@@ -108,3 +108,15 @@ func TestATrailRunsOnlyTheLastOfTheHooksThatWait(t *testing.T) {
 	trail.End()
 	require.Equal(t, "1\n3\n", read(t, "order"))
 }
+
+func TestForeignTextBeginsNoLineOfAVariable(t *testing.T) {
+	r, _ := newRunner(t)
+	const forged = "x\nBcc: forged\x1b[2J"
+	result := map[string]string{"summary": forged, "text": "two\nlines\x1b", "file": "/srv/a\u00a0b"}
+	require.NoError(t, r.Follow(t.Context(), Spec{Name: "after", Operation: "backup", Result: result,
+		Command: "env >env", Err: fault.New(nil, "%s", forged)}))
+	for _, variable := range []string{`ERROR=x\x0aBcc: forged\x1b[2J`, `RESULT_SUMMARY=x\x0aBcc: forged\x1b[2J`,
+		"RESULT_TEXT=two\nlines" + `\x1b`, "RESULT_FILE=/srv/a\u00a0b"} {
+		require.Contains(t, read(t, "env"), "ZODBREPL_"+variable+"\n")
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/problem"
 )
 
@@ -66,9 +67,9 @@ func (n *Notifier) End(ctx context.Context, err error, stderr io.Writer, format 
 		recovered = err == nil && r.settle(byCron, n.Operation, seen)
 	})
 	if recovered {
-		fmt.Fprintf(stderr, "zodbrepl: %s works again\n", n.subject(n.Operation))
+		plain.Fprintf(stderr, "zodbrepl: %s works again\n", n.subject(n.Operation))
 	}
 	if failed != nil {
-		fmt.Fprintf(stderr, "zodbrepl: cannot record the problems, so each run reports them again: %s\n", failed)
+		plain.Fprintf(stderr, "zodbrepl: cannot record the problems, so each run reports them again: %s\n", failed)
 	}
 }

@@ -2,6 +2,7 @@ package plain
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 	"unicode"
@@ -47,4 +48,11 @@ func FuzzText(f *testing.F) {
 		}
 		require.Equal(t, strings.Join(lines, "\n")+"\n", out.String())
 	})
+}
+
+func TestOnlyTheFormatBreaksLines(t *testing.T) {
+	var out bytes.Buffer
+	_, err := Fprintf(&out, "%s|%v|%q|%-3s|%*d|%v\n", "a\nb", errors.New("c\td"), "e\n", "é", 3, 7, []string{"f\n"})
+	require.NoError(t, err)
+	require.Equal(t, `a\x0ab|c\x09d|"e\n"|é  |  7|[f\x0a]`+"\n", out.String())
 }

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 )
 
@@ -197,7 +198,7 @@ func (l *Live) Trouble() (err error, isOver bool) {
 // String returns the state in a line, for the manager of the service.
 func (l *Live) String() string {
 	if all := l.Findings(); len(all) > 0 {
-		return fmt.Sprintf("%s: %s", all[0].Level, all[0].Text)
+		return fmt.Sprintf("%s: %s", all[0].Level, plain.Line(all[0].Text))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

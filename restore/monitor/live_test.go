@@ -78,3 +78,11 @@ func TestALiveBackupThatDoesNothingHangs(t *testing.T) {
 		require.Contains(t, l.String(), "CRITICAL: the live backup has made no progress for 11m0s")
 	})
 }
+
+// systemd takes each line of a status for an order.
+func TestTheStatusOfALiveBackupIsOneLine(t *testing.T) {
+	l := &monitor.Live{MaxLag: time.Hour, Places: 1}
+	l.Moved()
+	l.Arrives("target", errors.New("the server says\nMAINPID=1"))
+	require.Contains(t, l.String(), `the server says\x0aMAINPID=1`)
+}

@@ -81,7 +81,7 @@ func viewOf(s Site, now time.Time) siteView {
 		shown := copyOf(c, s.Verdict, at)
 		if st.Role == string(node.Standby) && c.Problem == "" {
 			if shown.Has = "this standby follows it"; !st.Follows() {
-				shown.Has, shown.Level = "this standby cannot follow it: "+st.Condition.Name, s.Level
+				shown.Has, shown.Level = "this standby cannot follow it: "+clip(st.Condition.Name), s.Level
 			}
 		}
 		v.Copies = append(v.Copies, shown)

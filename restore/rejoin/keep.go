@@ -13,6 +13,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/restore/diff"
 )
 
@@ -51,16 +52,16 @@ func (r *rejoin) list(ctx context.Context) error {
 func (r *rejoin) listing(ctx context.Context, w io.Writer) error {
 	res := &r.res
 	if r.file == nil {
-		_, err := fmt.Fprintf(w, "%s was not a Data.fs when this node was made a standby.\n", r.Data)
+		_, err := plain.Fprintf(w, "%s was not a Data.fs when this node was made a standby.\n", r.Data)
 		return err
 	}
-	fmt.Fprintf(w, "Transactions that only %s of lineage %s, epoch %d, had, after transaction %s, at position %d.\n",
+	plain.Fprintf(w, "Transactions that only %s of lineage %s, epoch %d, had, after transaction %s, at position %d.\n",
 		r.Data, res.Lineage, r.epoch(), res.Common.LastTID, res.Common.Position)
 	if res.Only.Packed {
 		fmt.Fprintln(w, "Some of them may have been common: the new master was packed, and a pack removes "+
 			"transactions.")
 	}
-	fmt.Fprintf(w, "Read them with: zodbrepl inspect --from %s %s\n\n", res.Common.LastTID+1, fault.Quote(res.Saved))
+	plain.Fprintf(w, "Read them with: zodbrepl inspect --from %s %s\n\n", res.Common.LastTID+1, fault.Quote(res.Saved))
 	for t, err := range r.transactions(ctx, res.Common.Position) {
 		if err != nil {
 			return err
@@ -75,9 +76,9 @@ func (r *rejoin) listing(ctx context.Context, w io.Writer) error {
 	}
 	switch {
 	case r.damage != nil:
-		fmt.Fprintf(w, "\nthe rest is damaged: %v\n", r.damage)
+		plain.Fprintf(w, "\nthe rest is damaged: %v\n", r.damage)
 	case res.Only.InFlight > 0:
-		fmt.Fprintf(w, "\n%d bytes in flight, at %d: a transaction that was never committed\n", res.Only.InFlight,
+		plain.Fprintf(w, "\n%d bytes in flight, at %d: a transaction that was never committed\n", res.Only.InFlight,
 			r.ext.End)
 	}
 	return nil

@@ -21,6 +21,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/durable", "internal/fault internal/kernel internal/streams"},
 	{"internal/gentle", "internal/kernel"},
 	{"internal/nice", "internal/kernel"},
+	{"internal/fault", "internal/plain"},
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
 	{"internal/timeout", "internal/fault"},

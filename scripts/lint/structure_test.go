@@ -74,3 +74,13 @@ func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
 	})
 	require.Equal(t, 1, parsers)
 }
+
+// A result is full of foreign text: paths, host names, labels and the messages of servers.
+func TestCommandsEscapeWhatTheyPrint(t *testing.T) {
+	qualifiedNames(t, func(file, name string) {
+		ownText := file == "cmd/zodbrepl/help.go" || file == "cmd/zodbrepl/screen.go" // which escapes its rows
+		if name == "fmt.Fprintf" && strings.HasPrefix(file, "cmd/") && !ownText {
+			t.Errorf("%s: use plain.Fprintf, so that no argument can begin a line", file)
+		}
+	})
+}
