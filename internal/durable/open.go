@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -61,6 +62,11 @@ func open(path string, flags int, perm os.FileMode) (*os.File, error) {
 	if os.Geteuid() != 0 {
 		return os.OpenFile(path, flags|unix.O_NONBLOCK, perm)
 	}
+	if flags == os.O_RDONLY { // without a link on the way there is nothing to check
+		if fd, err := Unlinked(path, flags); err == nil {
+			return kernel.NewFile(fd, filepath.Clean(path)), nil
+		}
+	}
 	in, name := filepath.Split(path)
 	dir, err := OpenDir(in)
 	if err != nil {
@@ -100,7 +106,7 @@ func follow(dir *os.File, name string, flags int, perm os.FileMode, links int) (
 // OpenAt opens a name in an open directory. It does not follow a symbolic link there, and does not block.
 func OpenAt(dir *os.File, name string, flags int, perm os.FileMode) (*os.File, error) {
 	path, fd := filepath.Join(dir.Name(), name), -1
-	flags |= unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
+	flags = withoutBlocking(flags) | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	err := Uninterrupted(func() (err error) {
 		fd, err = unix.Openat(int(dir.Fd()), name, flags, uint32(perm.Perm()))
 		return err
@@ -145,10 +151,19 @@ func Unlinked(path string, flags int) (fd int, err error) {
 
 func openWithoutLinks(dir int, name string, flags int, beneath bool) (fd int, err error) {
 	err = Uninterrupted(func() (err error) {
-		fd, err = kernel.OpenUnlinked(dir, name, flags|unix.O_NONBLOCK|unix.O_CLOEXEC, beneath)
+		fd, err = kernel.OpenUnlinked(dir, name, withoutBlocking(flags)|unix.O_CLOEXEC, beneath)
 		return err
 	})
 	return fd, err
+}
+
+// withoutBlocking returns flags with which a pipe does not block the call. O_DIRECTORY is enough for that, and
+// O_NONBLOCK costs package os three more system calls.
+func withoutBlocking(flags int) int {
+	if flags&unix.O_DIRECTORY != 0 {
+		return flags
+	}
+	return flags | unix.O_NONBLOCK
 }
 
 // stepDown is OpenBeneath with a call for each directory.
@@ -191,6 +206,9 @@ func OpenDir(path string) (*os.File, error) {
 	if os.Geteuid() != 0 {
 		return os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	}
+	if fd, err := Unlinked(cmp.Or(path, "."), os.O_RDONLY|unix.O_DIRECTORY); err == nil {
+		return os.NewFile(uintptr(fd), filepath.Clean(path)), nil
+	}
 	wd, err := os.OpenFile(".", kernel.PathOnly|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, err
@@ -204,24 +222,30 @@ func OpenDir(path string) (*os.File, error) {
 	return OpenAt(d, ".", os.O_RDONLY|unix.O_DIRECTORY, 0)
 }
 
-// descend opens the directory at path, one name after another.
+// descend opens the directory at path: in one call as far as there is no symbolic link, and from there one name after
+// another.
 func descend(from *os.File, path string, links int) (*os.File, error) {
-	at, err := OpenAt(from, ".", kernel.PathOnly|unix.O_DIRECTORY, 0)
-	if filepath.IsAbs(path) && err == nil {
-		at.Close()
-		at, err = os.OpenFile("/", kernel.PathOnly|unix.O_DIRECTORY, 0)
+	const flags = kernel.PathOnly | unix.O_DIRECTORY
+	names := strings.TrimRight(path, "/")
+	switch {
+	case path == "":
+		return OpenAt(from, ".", flags, 0)
+	case names == "":
+		return os.OpenFile("/", flags, 0)
 	}
-	for name := range strings.SplitSeq(path, "/") {
-		if err != nil {
-			return nil, err
+	if fd, err := openWithoutLinks(int(from.Fd()), path, flags, false); err == nil {
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(from.Name(), path)
 		}
-		if name != "" && name != "." {
-			dir := at
-			at, err = enter(dir, name, links)
-			dir.Close()
-		}
+		return os.NewFile(uintptr(fd), filepath.Clean(path)), nil
 	}
-	return at, err
+	above, name := filepath.Split(names)
+	dir, err := descend(from, above, links)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	return enter(dir, name, links)
 }
 
 // enter opens a directory in another one.
