@@ -71,7 +71,7 @@ func NamedBlobs(ctx context.Context, data *filestorage.File, from, to int64) (it
 	check := filestorage.NewChecker(data.Name(), from)
 	check.OnRecord = named.add
 	in := &streams.Meter{Ctx: ctx, R: data.Section(from, to)}
-	if _, err := io.CopyBuffer(check, in, make([]byte, 1<<20)); err != nil {
+	if _, err := io.CopyBuffer(check, in, make([]byte, min(max(to-from, 1), 1<<20))); err != nil {
 		return nil, err
 	}
 	sort.Sort(&named.ids)

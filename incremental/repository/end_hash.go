@@ -30,7 +30,7 @@ type EndHasher struct{ buf []byte }
 // position.
 func (h *EndHasher) Seed(r io.ReaderAt, position int64) error {
 	n := min(position, EndHashSpan)
-	h.buf = make([]byte, n, 2*EndHashSpan)
+	h.buf = make([]byte, n)
 	_, err := io.ReadFull(io.NewSectionReader(r, position-n, n), h.buf)
 	if err == io.EOF {
 		err = io.ErrUnexpectedEOF
