@@ -148,6 +148,7 @@ func (s *site) requireOneMaster() {
 				continue // it follows, or has been promoted since
 			}
 			_, err := s.backup(from)
+			clear(s.listed)
 			require.Equal(s.t, 3, fault.ExitCode(err), "%s has handed over to %s, and is backed up all the same: %v",
 				from.name, h.name, err)
 		}

@@ -57,13 +57,9 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 			actions[name] = func(t *rapid.T) {
 				do(t)
 				steps++
-				s.requirePromises()
-				for _, h := range s.hosts {
-					changed := append(s.repositoryOf(h), h.data, node.StatePath(h.data))
-					reread(s, h, "faces", func() bool { s.requireFaces(h); return true }, changed...)
-				}
 			}
 		}
+		actions[""] = func(*rapid.T) { s.requireAll() } // rapid calls it first, and after each step
 		t.Repeat(actions)
 		s.settle()
 		s.requirePromises()
@@ -72,6 +68,17 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 	for _, what := range slices.Sorted(maps.Keys(outcomes)) {
 		t.Logf("%6d %s", outcomes[what], what)
 	}
+}
+
+// requireAll makes the checks that follow each step.
+func (s *site) requireAll() {
+	s.atRest(func() {
+		s.requirePromises()
+		for _, h := range s.hosts {
+			changed := append(s.repositoryOf(h), h.data, node.StatePath(h.data))
+			reread(s, h, "faces", func() bool { s.requireFaces(h); return true }, changed...)
+		}
+	})
 }
 
 // begin makes a master and two standbys that follow it.
@@ -200,7 +207,6 @@ func (s *site) actions() map[string]func(*rapid.T) {
 		"a clock goes wrong": func(t *rapid.T) {
 			s.some(t, "host").skew = time.Duration(rapid.IntRange(-5, 5).Draw(t, "hours")) * time.Hour
 		},
-		"": func(*rapid.T) {},
 	}
 }
 

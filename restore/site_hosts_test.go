@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -46,6 +44,8 @@ type site struct {
 	// histories has the hash of the bytes before the end of each increment that was ever made.
 	histories map[history.Boundary]map[[32]byte]bool
 	outcomes  map[string]int // how often what ended how
+	// listed has the listings that were made since the last change, by path; nil unless atRest runs.
+	listed map[string]string
 }
 
 // siteHost is a host. Its ZEO server is the Grower, which holds ZODB's lock.
@@ -93,40 +93,6 @@ func (h *siteHost) ran(of hints.Operation, after, before time.Time, isNews bool)
 		r.news++
 	}
 	h.runs[of] = r
-}
-
-// remembered is what was read of files that were in that state.
-type remembered struct {
-	files string
-	value any
-}
-
-// reread returns what read returns, and reads again only when a file at the paths, or in a directory there, is another
-// one. Most steps of a history change one host, and all are looked at after each.
-func reread[T any](s *site, h *siteHost, what string, read func() T, paths ...string) T {
-	var files strings.Builder
-	for _, path := range paths {
-		infos := []os.DirEntry{}
-		fi, err := os.Stat(path)
-		if err == nil && fi.IsDir() {
-			infos, err = os.ReadDir(path)
-		} else if err == nil {
-			infos = append(infos, fs.FileInfoToDirEntry(fi))
-		}
-		require.True(s.t, err == nil || errors.Is(err, os.ErrNotExist), "%v", err)
-		for _, e := range infos {
-			if fi, err := e.Info(); err == nil {
-				inode := fi.Sys().(*syscall.Stat_t).Ino
-				fmt.Fprintln(&files, path, fi.Name(), inode, fi.Size(), fi.ModTime().UnixNano())
-			}
-		}
-	}
-	if was, ok := h.seen[what]; ok && was.files == files.String() {
-		return was.value.(T)
-	}
-	value := read()
-	h.seen[what] = remembered{files.String(), value}
-	return value
 }
 
 func newSite(t require.TestingT, dir string, seed uint64, names ...string) *site {
