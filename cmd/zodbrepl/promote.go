@@ -143,8 +143,8 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			"promotion\n", r.Undelivered)
 	}
 	plain.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps "+
-		"showing the lost data; before they connect to this host, stop the clients of the old master and remove their "+
-		"caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
+		"showing the lost data; before they connect to this host, stop the clients of the old master and remove "+
+		"their caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
 	if c := r.Clients; c != nil && len(c.Connected) > 0 {
 		plain.Fprintf(w, "  connected to this standby until %s:\n", timeText(c.Updated))
 		for _, line := range clientLines(*c) {
