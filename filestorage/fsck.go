@@ -127,23 +127,20 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 	if c.Size = e.End + e.InFlight; e.Tail == TailClean {
 		c.TailReason = ""
 	}
-	next := ""
-	switch e.Tail {
-	case TailTorn:
-		next = "keep a copy of the file: a server that opens it for writing truncates these bytes; all transactions " +
-			"before them are complete"
-	case TailDamaged:
-		next = c.file.TailRemedy(e)
-	default:
+	if e.Tail != TailTorn && e.Tail != TailDamaged {
 		return nil
 	}
-	c.fault(next, e.End, 0, "%d bytes after the last commit are not a transaction in progress: %s",
+	c.fault(c.file.TailRemedy(e), e.End, 0, "%d bytes after the last commit are not a transaction in progress: %s",
 		e.InFlight, e.Reason)
 	return nil
 }
 
-// TailRemedy returns the next step for a file with the damaged tail of e.
+// TailRemedy returns the next step for a file with the torn or damaged tail of e.
 func (f *File) TailRemedy(e Extent) string {
+	if e.Tail == TailTorn {
+		return "keep a copy of the file: a server that opens it for writing truncates these bytes; all transactions " +
+			"before them are complete"
+	}
 	if e.Length > 0 {
 		var b strings.Builder
 		for shift := 56; shift >= 0; shift -= 8 {

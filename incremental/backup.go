@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/dirstate"
@@ -34,6 +35,7 @@ type backup struct {
 
 	log      *history.Log
 	hint     hints.Hint
+	findings *finding.Record
 	recalled hints.Hint             // the hint as it was read
 	begin    *history.Entry         // of a log that has no entry yet
 	head     history.Ref            // the last entry of the log, which this host may continue
@@ -101,8 +103,10 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	}
 	defer b.file.Close()
 	b.recalled = hints.Read(ctx, b.Repository, layout.OwnHint)
+	b.openFindings(ctx)
 	b.hint = b.recalled
 	res, err := b.run(ctx)
+	b.recordDamage(ctx, err)
 	if res.Damage = b.damage; err == nil && res.Damage == nil {
 		hints.Backups.Succeeded(ctx, b.Repository, b.now, time.Since(started), res.Action != "none")
 	}
@@ -117,7 +121,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 			return BackupResult{}, err
 		}
 	}
-	b.hint.SetReason(layout.AboutLost, "")
+	b.found(ctx, finding.LostTransactions, finding.Recent, b.live, nil)
 	start := int64(0)
 	if b.prev != nil {
 		start = b.prev.End
@@ -127,6 +131,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 		return BackupResult{}, b.unreadable(err)
 	}
 	torn := ""
+	var incomplete error
 	switch ext.Tail {
 	case filestorage.TailDamaged:
 		b.damage = fault.New(fault.Corrupt, "%s: the last transaction, at offset %d, is damaged: %s", b.Data, ext.End,
@@ -134,12 +139,15 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 			Keeping("all earlier transactions are backed up").Remedy("%s", b.data.TailRemedy(ext))
 	case filestorage.TailTorn:
 		torn = fmt.Sprint(ext.End)
+		incomplete = fault.New(nil, "%s: the bytes after the last commit, from offset %d, are not a transaction: %s",
+			b.Data, ext.End, ext.Reason).Remedy("%s", b.data.TailRemedy(ext))
 	}
+	b.found(ctx, finding.IncompleteEnd, finding.Recent, b.live, incomplete)
 	b.hint.Warn(b.Log, "tail", torn, "bytes after the last commit are not a transaction; FileStorage will truncate "+
 		"them when it opens the file for writing",
 		"data", b.Data, "position", ext.End, "bytes", ext.InFlight, "reason", ext.Reason)
 	if b.Blobs.Directory != "" || b.Blobs.None {
-		b.hint.SetReason(layout.AboutBlobs, "")
+		b.found(ctx, finding.BlobsLeftOut, finding.Recent, b.Repository.String(), nil)
 	}
 	res := BackupResult{Action: "none", Lineage: b.Node.Lineage, Epoch: b.head.Epoch, Start: start,
 		InFlight: ext.InFlight}
@@ -154,7 +162,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 		res.Due = b.findDue(ctx)
 		b.bringEarlier(ctx)
 		b.lookAtBlobs(ctx)
-		b.lookAtStore()
+		b.lookAtStore(ctx)
 		b.remember(ctx)
 		return res, nil
 	}
@@ -166,7 +174,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 	res.Due = b.findDue(ctx)
 	b.bringEarlier(ctx)
 	b.lookAtBlobs(ctx)
-	b.lookAtStore()
+	b.lookAtStore(ctx)
 	b.remember(ctx)
 	d := inc.Entry.Data
 	if b.KillOld && inc.Kind == history.Full {

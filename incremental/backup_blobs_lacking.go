@@ -15,9 +15,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
 
@@ -118,10 +117,6 @@ func (l *lackingBlobs) add(id blob.ID, err error) {
 // namedLacking is how many blobs that the directory lacks are logged one by one.
 const namedLacking = 100
 
-// aboutMissing is the error of a backup that was not made because blobs are missing on the master. The next one that
-// is made ends it.
-const aboutMissing = "missing blobs"
-
 // bringBack returns the next step for blobs that are missing on the master.
 func bringBack() fault.Step {
 	return fault.Stepf("if the blob directory is not mounted, mount it\n"+
@@ -188,11 +183,7 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 			b.Blobs.Directory, lacks, fault.Count(count, "blob"), first).
 			Keeping("nothing was published; the other blobs are in the repository already").
 			Remedy("%s", bringBack())
-		b.recalled.SetReason(aboutMissing, err.What)
-		if err := hints.Write(ctx, b.Repository, layout.OwnHint, b.recalled); err != nil {
-			b.Log.Info("cannot write the hint file: zodbrepl check will not report the missing blobs", "repository",
-				b.Repository, "err", err)
-		}
+		b.found(ctx, finding.UnsavedBlobs, finding.Recent, b.Blobs.Directory, err)
 		return nil, err
 	}
 	for i, is := range missing {

@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
@@ -58,10 +59,13 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 		b.nameEmptied(ctx, from)
 	}
 	isBack := last.Lacking > 0 && has(blob.Blob{ID: last.First, State: blob.Stored, Size: last.Size})
-	if last.Covers(look) && !isBack && !b.Blobs.Deep {
+	_, isFound := b.findings.Get(finding.DamagedBlobs)
+	isCleared := last.Lacking > 0 && !isFound // by another command, or by hand
+	if last.Covers(look) && !isBack && !isCleared && !b.Blobs.Deep {
 		return
 	}
-	if err := b.compareBlobs(ctx, has, &look); err != nil {
+	all, err := b.compareBlobs(ctx, has, &look)
+	if err != nil {
 		b.Log.Info("the blob directory could not be compared with the repository: the next run tries again",
 			"directory", b.Blobs.Directory, "err", err)
 		return
@@ -70,6 +74,10 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	if look.Lacking > 0 {
 		why, first = fmt.Sprint(look.Lacking), from.Path(look.First)
 	}
+	if all || look.Lacking > 0 {
+		b.found(ctx, finding.DamagedBlobs, finding.Broad, look.Directory, look.Err(b.Repository))
+	}
+	look.Recorded = look.Lacking > 0
 	b.hint.Look = look
 	b.hint.Warn(b.Log, aboutLook, why, "blobs that Data.fs refers to are missing from the blob directory or have a "+
 		"different size; the repository has them", "data", b.Data, "blobs", look.Lacking, "file", first,
@@ -99,11 +107,12 @@ func (b *backup) nameEmptied(ctx context.Context, from blobDirectory) {
 }
 
 // compareBlobs counts the blobs of the newest chain that the master does not have, the newest first, for at most
-// lookLimit.
-func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, look *hints.BlobLook) error {
+// lookLimit. all is false if that time was too short.
+func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, look *hints.BlobLook) (all bool,
+	err error) {
 	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
-		return errors.Join(err, errors.New(missing))
+		return false, errors.Join(err, errors.New(missing))
 	}
 	limited, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
@@ -127,21 +136,21 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 		for bl, err := range blob.Parallel(limited, some, blobstore.Jobs, find) {
 			switch {
 			case ctx.Err() != nil:
-				return ctx.Err()
+				return false, ctx.Err()
 			case limited.Err() != nil:
 				b.Log.Info("the check of the master's blobs timed out: zodbrepl verify --blobs checks all of them",
 					"directory", b.Blobs.Directory)
-				return b.mustBeUnpacked(look)
+				return false, b.mustBeUnpacked(look)
 			case err == lacks:
 				if look.Lacking++; look.Lacking == 1 {
 					look.First, look.Size = bl.ID, bl.Size
 				}
 			case err != nil:
-				return err
+				return false, err
 			}
 		}
 	}
-	return b.mustBeUnpacked(look)
+	return true, b.mustBeUnpacked(look)
 }
 
 // mustBeUnpacked returns an error when blobs are missing that a pack may have removed since Data.fs was opened: it

@@ -4,29 +4,29 @@ import (
 	"context"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
 
-// FindBlobProblem returns an error when the last backup of this host into the repository has failed because blobs are
-// missing on the master, or when the repository has lost blobs of its newest chain. It looks for a few of them. newest
-// is the last increment.
+// FindBlobProblem returns an error when the last backup into the repository has failed because blobs are missing on
+// the master, or when the repository has lost blobs of its newest chain. It looks for a few of them. newest is the
+// last increment.
 func FindBlobProblem(ctx context.Context, repo backend.Dir, newest history.Record) error {
-	hint := hints.Read(ctx, repo, layout.OwnHint)
-	if missing := hint.Told[aboutMissing]; missing != "" {
-		return fault.New(fault.Corrupt, "the last backup has failed: %s", missing).Remedy("%s", bringBack())
+	if f, ok := findingIn(ctx, repo, finding.UnsavedBlobs); ok {
+		return fault.New(fault.Corrupt, "the last backup has failed").Because(f.Err())
 	}
-	return hint.Sample.Check(repo, newest)
+	return hints.CheckSample(ctx, repo, newest)
 }
 
-// lookAtStore warns if the repository has lost blobs.
-func (b *backup) lookAtStore() {
-	b.hint.SetReason(aboutMissing, "")
+// lookAtStore ends a run that has succeeded. It warns if the repository has lost blobs.
+func (b *backup) lookAtStore(ctx context.Context) {
+	b.found(ctx, finding.UnsavedBlobs, finding.Recent, b.Blobs.Directory, nil)
 	var err error
-	if b.last != nil {
+	if b.last != nil && b.hint.Sample.Covers(*b.last.Entry) {
 		err = b.hint.Sample.Check(b.Repository, *b.last.Entry)
+		b.found(ctx, finding.DamagedRepository, finding.Recent, b.Repository.String(), err)
 	}
 	why := ""
 	if err != nil {

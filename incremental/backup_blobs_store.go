@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/idlist"
@@ -323,13 +324,14 @@ func (b *backup) addToList(ctx context.Context, file string, more iter.Seq2[blob
 }
 
 // tellBlobsOut warns when an increment was published without the blobs that it names, and when one before it was and
-// they are still not backed up. The hint keeps that for status and check.
-func (b *backup) tellBlobsOut(inc repository.Increment) {
-	named := inc.Entry.Data.Blobs != nil || b.hint.Told[layout.AboutBlobs] != ""
+// they are still not backed up. That is a finding.
+func (b *backup) tellBlobsOut(ctx context.Context, inc repository.Increment) {
+	_, before := b.findings.Get(finding.BlobsLeftOut)
+	named := inc.Entry.Data.Blobs != nil || before
 	if !named || b.Blobs.Directory != "" || b.Blobs.None {
 		return
 	}
-	b.hint.SetReason(layout.AboutBlobs, "left out")
+	b.findings.Keep(ctx, b.Log, finding.LeftOut(b.Repository.String()))
 	b.Blobs.Told.Do(func() {
 		b.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with --blobs, or "+
 			"--no-blobs if another tool backs them up", "data", b.Data)

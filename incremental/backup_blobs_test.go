@@ -21,7 +21,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
@@ -638,11 +637,11 @@ func TestBlobsThatAreLeftOutAreMentionedOnceInEachRun(t *testing.T) {
 				w.backup(leave)
 				w.backup(leave, full)
 				require.Equal(t, 1, strings.Count(log.String(), "they are not backed up"), "%s: %s", action, &log)
-				require.True(t, hints.LeavesBlobsOut(t.Context(), w.repo))
+				require.True(t, LeavesBlobsOut(t.Context(), w.repo))
 				w.grow(1)
 			}
 			require.Equal(t, "delta", w.backup(func(o *BackupOptions) { o.Blobs.None = true }).Action)
-			require.False(t, hints.LeavesBlobsOut(t.Context(), w.repo))
+			require.False(t, LeavesBlobsOut(t.Context(), w.repo))
 		})
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -19,8 +19,9 @@ import (
 func (b *backup) mustKeepHistory(ctx context.Context, newest filestorage.TID) error {
 	err := b.keepsHistory(ctx, newest)
 	if errors.Is(err, fault.Diverged) {
-		b.hint.SetReason(layout.AboutLost, newest.String())
-		b.remember(ctx)
+		f := finding.New(finding.LostTransactions, finding.Recent, b.live, err)
+		f.TID = newest
+		b.findings.Keep(ctx, b.Log, f)
 	}
 	return err
 }
@@ -43,7 +44,7 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 					"if this is the same database, start a new chain from this Data.fs: %s", fault.NextStep(err),
 					fault.Run("backup", "--replaced"))
 		}
-		if err != nil || newest != b.hint.Lost() {
+		if refused, _ := b.findings.Get(finding.LostTransactions); err != nil || newest != refused.TID {
 			return err
 		}
 	}

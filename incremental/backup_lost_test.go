@@ -9,7 +9,6 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 )
 
@@ -114,10 +113,10 @@ func TestAPackAfterARefusalExplainsNothing(t *testing.T) {
 	for range 2 {
 		_, err = w.try()
 		require.ErrorContains(t, err, "was replaced or rolled back")
-		require.NotZero(t, hints.LastLost(t.Context(), w.repo))
+		require.NotZero(t, LastLost(t.Context(), w.repo))
 	}
 	require.Equal(t, "full", w.backup(replaced).Action)
-	require.Zero(t, hints.LastLost(t.Context(), w.repo))
+	require.Zero(t, LastLost(t.Context(), w.repo))
 }
 
 func TestAPackedDataFsOfAnotherDatabaseIsNotBackedUp(t *testing.T) {

@@ -136,7 +136,7 @@ func (b *backup) publish(ctx context.Context, e *history.Entry) (inc repository.
 		}
 	}
 	b.last, b.journaled = &inc, repository.Increment{}
-	b.tellBlobsOut(inc)
+	b.tellBlobsOut(ctx, inc)
 	return inc, nil
 }
 

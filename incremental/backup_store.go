@@ -13,6 +13,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
@@ -72,7 +73,7 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	if err := into.Sync(); err != nil {
 		return b.unwritable(err)
 	}
-	if err := b.describe(d, check); err != nil {
+	if err := b.describe(ctx, d, check); err != nil {
 		return err
 	}
 	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum.Sum(nil)), tree.Sum()
@@ -95,7 +96,7 @@ func (b *backup) storeBlobsAlone(ctx context.Context, stamp repository.Stamp, d 
 }
 
 // describe takes over what the stream told about its transactions.
-func (b *backup) describe(d *history.Data, check *filestorage.Checker) error {
+func (b *backup) describe(ctx context.Context, d *history.Data, check *filestorage.Checker) error {
 	ext := check.Extent()
 	d.FirstTID, d.Transactions, d.PackedTo = ext.First, ext.Transactions, check.LastPacked()
 	if ext.Last != 0 {
@@ -107,6 +108,9 @@ func (b *backup) describe(d *history.Data, check *filestorage.Checker) error {
 	if n := check.Reversed(); n > 0 {
 		b.hint.Warn(b.Log, "tids", "reversed", "tids do not increase: FileStorage will not be able to pack this file",
 			"data", b.Data, "transactions", n)
+		b.findings.Keep(ctx, b.Log, finding.Unordered(b.live))
+	} else if b.prev == nil {
+		b.found(ctx, finding.UnorderedTIDs, finding.Broad, b.live, nil)
 	}
 	return nil
 }

@@ -386,27 +386,12 @@ func Delivered(ctx context.Context, repo backend.Dir, behind history.Name, place
 }
 
 //go:fix inline
-func FoundDamage(ctx context.Context, dir backend.Dir) hints.Damage {
-	return hints.FoundDamage(ctx, dir)
-}
-
-//go:fix inline
 func LastBlobLook(ctx context.Context, repo backend.Dir) hints.BlobLook {
 	return hints.LastBlobLook(ctx, repo)
 }
 
 //go:fix inline
-func LastLost(ctx context.Context, repo backend.Dir) filestorage.TID {
-	return hints.LastLost(ctx, repo)
-}
-
-//go:fix inline
 func LastRuns(repo backend.Dir, of ...Operation) []hints.Run { return hints.LastRuns(repo, of...) }
-
-//go:fix inline
-func LeavesBlobsOut(ctx context.Context, repo backend.Dir) bool {
-	return hints.LeavesBlobsOut(ctx, repo)
-}
 
 //go:fix inline
 func ReadHint(ctx context.Context, repo backend.Source, name string) hints.Hint {

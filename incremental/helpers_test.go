@@ -328,7 +328,7 @@ func snapshot(t testing.TB, dir backend.Dir) map[string]string {
 	all := make(map[string]string)
 	require.NoError(t, filepath.WalkDir(string(dir), func(path string, e fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(string(dir), path)
-		if name == layout.HintsDir && e.IsDir() {
+		if (name == layout.HintsDir || name == layout.FindingsDir) && e.IsDir() {
 			return fs.SkipDir
 		}
 		if err != nil {

@@ -122,7 +122,7 @@ func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 		t.Helper()
 		o.Local = w.repo
 		_, _ = verify.Repository(t.Context(), w.repo, o)
-		return hints.FoundDamage(t.Context(), w.repo)
+		return FoundDamage(t.Context(), w.repo)
 	}
 	whole, quick, limited := verify.Options{}, verify.Options{Quick: true}, verify.Options{MaxTime: 1}
 	require.Zero(t, check(whole))
@@ -149,7 +149,7 @@ func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	require.Equal(t, found, check(limited), "it has read one increment")
 	_, _, bad, _ := verifyTurns(t, w.repo)
 	require.Zero(t, bad)
-	require.Zero(t, hints.FoundDamage(t.Context(), w.repo))
+	require.Zero(t, FoundDamage(t.Context(), w.repo))
 
 	damage("")
 	require.True(t, check(quick).Quick)

@@ -199,7 +199,7 @@ func cmdSum(ts *testscript.TestScript, args []string, times bool) {
 			if ext := filepath.Ext(path); !times && (ext == ".lock" || ext == ".zodbrepl-promote") {
 				return nil
 			}
-			if !times && d.Name() == "hints" {
+			if !times && (d.Name() == "hints" || d.Name() == "findings") {
 				return fs.SkipDir
 			}
 			fi, err := d.Info()

@@ -77,7 +77,7 @@ func TestAShellCommandInANextStepTouchesOnlyTheFileThatItIsAbout(t *testing.T) {
 	})
 }
 
-// The record of a verification is text, which status cannot complete later.
+// A finding keeps the commands of its next step, so that check can complete them.
 func TestTheStoredNextStepOfAVerificationSelectsTheDatabase(t *testing.T) {
 	config := databases(t, "a", "b")
 	t.Setenv("ZODBREPL_CONFIG", config)
@@ -86,5 +86,5 @@ func TestTheStoredNextStepOfAVerificationSelectsTheDatabase(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(fulls[0]))
 	failure(t, "verify")
-	require.Regexp(t, `verif.*\n.*(\n.*)*zodbrepl backup --full --storage b`, failure(t, "check", "--storage", "b"))
+	require.Regexp(t, `is damaged.*(\n.*)+zodbrepl backup --full --storage b`, failure(t, "check", "--storage", "b"))
 }

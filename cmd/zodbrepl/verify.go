@@ -24,9 +24,8 @@ func verifyCommand() *command {
 		text: `Decompresses every increment of every chain and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
 every blob that the repository lists. It changes no backup, and works on any
-copy of a repository. If it finds damage in the repository that this host
-backs up into, or with --max-time, check is CRITICAL until a later verify
-finds none.
+copy of a repository. It records damage as a finding in the repository: check
+is CRITICAL until a later verify that reads as much finds none.
 
 With --max-time 30m, nightly runs verify a large repository part by part.
 Each run starts with the data that was verified longest ago. The repository
@@ -58,7 +57,7 @@ func (o *verifyOptions) flags() []cli.Flag {
 	)
 }
 
-// A verify that finds a fault changes nothing, except with --max-time, when it has to remember its turn.
+// Only a verify with --max-time writes hints into every repository.
 func (o *verifyOptions) mode() mode { return mode{uncounted: !o.given["max-time"]} }
 
 func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
@@ -74,7 +73,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	tell, done := out.progress("verify")
 	res, err := verify.Repository(ctx, source,
 		verify.Options{Quick: o.quick, Blobs: o.blobs, Jobs: o.jobs,
-			Local: local, MaxTime: limit, Progress: tell, CompleteCommand: o.advisor().complete})
+			Local: local, MaxTime: limit, Progress: tell, Record: true, Log: out.logger()})
 	done()
 	if res.Repository == "" {
 		return err

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
@@ -22,6 +23,18 @@ type BlobLook struct {
 	Lacking int64   `json:"lacking_blob_count,omitempty"`
 	First   blob.ID `json:"first_lacking_blob,omitzero"`
 	Size    int64   `json:"first_lacking_bytes,omitempty"`
+	// Recorded is true if the record of findings has the result. See Hint.MoveFindings.
+	Recorded bool `json:"recorded,omitempty"`
+}
+
+// Err returns the problem of a blob directory that is missing blobs of the repository, or nil.
+func (l BlobLook) Err(repo backend.Dir) error {
+	if l.Lacking == 0 {
+		return nil
+	}
+	return fault.New(fault.Gap, "the blob directory %s is missing %s that Data.fs refers to, or has the wrong size "+
+		"for them", l.Directory, fault.Count(l.Lacking, "blob")).
+		Remedy("%s", repository.RestoreBlobsStep(repo.String(), l.Directory))
 }
 
 // lookedAt is what a BlobLook is good for. When one of these is another, the next backup looks again.
@@ -66,6 +79,15 @@ func (s *BlobSample) Add(e history.Record, id blob.ID) {
 func (s *BlobSample) isOf(e history.Record) bool {
 	return s.Epoch == e.Name.Epoch && s.Chain == e.Data.Chain
 }
+
+// CheckSample is BlobSample.Check for the sample of the last backup of this host into the repository.
+func CheckSample(ctx context.Context, repo backend.Dir, newest history.Record) error {
+	sample := Read(ctx, repo, layout.OwnHint).Sample
+	return sample.Check(repo, newest)
+}
+
+// Covers reports whether the sample has a blob of the chain of newest, the last increment.
+func (s *BlobSample) Covers(newest history.Record) bool { return s.isOf(newest) && len(s.Blobs) > 0 }
 
 // Check returns an error when the repository has lost a blob of the sample. newest is its last increment.
 func (s *BlobSample) Check(repo backend.Dir, newest history.Record) error {

@@ -56,7 +56,7 @@ type Hint struct {
 	Missing map[string]time.Time `json:"missing_since,omitempty"`
 	// Verified is how far this host has verified the repository.
 	Verified Verified `json:"verified,omitzero"`
-	// Damage is what the last verification has found, in the same hint.
+	// Damage is what a verification by release 10db72c has found, in the same hint. See MoveFindings.
 	Damage Damage `json:"damage,omitzero"`
 	// Delivered has, by the name of a place, the last transaction that a live backup has brought it in the journal
 	// behind the entry Behind.
@@ -66,6 +66,12 @@ type Hint struct {
 	Tally Tally `json:"tally,omitzero"`
 	// Told has the reasons of the warnings that were given and may still hold, by what they are about. See Warn.
 	Told map[string]string `json:"told,omitempty"`
+}
+
+// Lost returns the transaction without which a backup by release 10db72c has refused Data.fs, 0 if none did.
+func (h Hint) Lost() filestorage.TID {
+	tid, _ := filestorage.ParseTID(h.Told[toldLost])
+	return tid
 }
 
 // Warn logs a warning once, however many runs find the same reason: cron mails each warning. The next runs log it as
@@ -94,24 +100,6 @@ func levelOf(isNew bool) slog.Level {
 // SetReason records that a warning holds for a reason, or with "" that it does not.
 func (h *Hint) SetReason(about, reason string) {
 	(*problem.Tracker)(&h.Told).IsNewReason(about, reason)
-}
-
-// LeavesBlobsOut reports whether the last backup of this host into the repository has left out blobs that Data.fs
-// names, and was not told that other means keep them.
-func LeavesBlobsOut(ctx context.Context, repo backend.Dir) bool {
-	return Read(ctx, repo, layout.OwnHint).Told[layout.AboutBlobs] != ""
-}
-
-// LastLost returns the transaction without which the last backup of this host into the repository has refused Data.fs,
-// 0 when it did not. A pack of Data.fs since then explains nothing.
-func LastLost(ctx context.Context, repo backend.Dir) filestorage.TID {
-	return Read(ctx, repo, layout.OwnHint).Lost()
-}
-
-// Lost is LastLost for a hint that was read.
-func (h Hint) Lost() filestorage.TID {
-	tid, _ := filestorage.ParseTID(h.Told[layout.AboutLost])
-	return tid
 }
 
 // liveHint is the hint of a live backup.

@@ -25,16 +25,11 @@ type Verified struct {
 	TID  filestorage.TID `json:"next_tid,omitzero"`
 }
 
-// Damage is the first fault of a verification. It stays until a later one, which reads as much, finds none.
+// Damage is the first fault of a verification, as release 10db72c recorded it.
 type Damage struct {
 	Problem string `json:"problem"`
 	Next    string `json:"remedy,omitempty"`
 	Quick   bool   `json:"quick,omitempty"` // a quick verification has found it
-}
-
-// FoundDamage returns the damage that this host has found in a repository; the zero Damage is none.
-func FoundDamage(ctx context.Context, dir backend.Dir) Damage {
-	return Read(ctx, dir, layout.VerifiedHint).Damage
 }
 
 // ReadVerified returns what this host remembers of its verifications of a repository. Rounds that began while the

@@ -186,7 +186,7 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 				case err == nil && ours && fi.Mode().IsRegular() && (isPassing || fi.ModTime().Before(until)):
 					files, size = append(files, path.Join(dir, name)), size+fi.Size()
 				case i == 0 && e.IsDir() && slices.Contains(append(repository.HistoryDirs(), layout.StandbyDir,
-					layout.DrillsDir), name):
+					layout.DrillsDir, layout.FindingsDir), name):
 					dirs = append(dirs, name)
 				default:
 					others++
@@ -205,7 +205,7 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 }
 
 // origin reports whether zodbrepl or repozo gives a file of a repository such a name, and whether a command that only
-// reads the repository may have made it: a lock, a hint, or the evidence of a drill.
+// reads the repository may have made it: a lock, a hint, a finding, or the evidence of a drill.
 func origin(name string) (ours, isPassing bool) {
 	dir, file := path.Split(name)
 	switch strings.TrimSuffix(dir, "/") {
@@ -214,7 +214,7 @@ func origin(name string) (ours, isPassing bool) {
 		return isLock || repository.StampOf(file) != "", isLock
 	case layout.DrillsDir:
 		return repository.StampOf(file) != "", true
-	case layout.HintsDir:
+	case layout.HintsDir, layout.FindingsDir:
 		return true, true
 	}
 	return true, false

@@ -191,7 +191,8 @@ func (c *blobCheck) read(ctx context.Context) error {
 			"repository's blob list", c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
 			Remedy("restore the blobs from the repository (the server may keep running): %s",
 				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
-		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
+		c.found.blobContent = err
+		c.failBlobs(err)
 	}
 	return nil
 }
@@ -243,7 +244,9 @@ func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chai
 			"different size or are unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
 			Remedy("if Data.fs was packed since the last backup, make a backup first\n%s",
 				repository.RestoreBlobsStep(c.repo.Source().String(), c.Blobs))
-		c.problems([]repository.Problem{{File: c.Blobs, Err: err}})
+		c.found.blobSizes = err
+		c.failBlobs(err)
 	}
+	c.found.compared = true
 	return nil
 }

@@ -3,7 +3,6 @@ package verify
 import (
 	"cmp"
 	"context"
-	"errors"
 	"iter"
 	"slices"
 	"time"
@@ -16,35 +15,6 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// recordDamage remembers what was found for status and check. If that fails, they do not know of it: whoever can read
-// a repository can verify it.
-func (v *verifier) recordDamage(ctx context.Context) {
-	if v.Local == "" {
-		return
-	}
-	h := hints.Read(ctx, v.Local, layout.VerifiedHint)
-	if !v.writes() && h.Damage == (hints.Damage{}) {
-		return
-	}
-	readAll := !v.turn.cut && !v.turn.Fault && (!v.Quick || h.Damage.Quick)
-	switch {
-	case errors.Is(v.first, fault.Corrupt) || errors.Is(v.first, fault.Gap):
-		next := fault.NextStep(v.first)
-		if v.CompleteCommand != nil {
-			next = next.Map(v.CompleteCommand)
-		}
-		h.Damage = hints.Damage{Problem: v.first.Error(), Next: next.String(), Quick: v.Quick}
-		if v.MaxTime == 0 { // a round that has read a part before proves nothing
-			h.Verified = hints.Verified{Since: h.Verified.Since}
-		}
-	case v.first == nil && readAll && h.Damage != hints.Damage{}:
-		h.Damage = hints.Damage{}
-	default:
-		return
-	}
-	_ = hints.Write(ctx, v.Local, layout.VerifiedHint, h)
-}
-
 // turn is the part of a round that a run reads.
 type turn struct {
 	hints.Verified           // what the next run will know
@@ -53,11 +23,12 @@ type turn struct {
 	onlyThem       bool      // the increments were read
 	until          time.Time // nothing more is begun then; zero: everything is read
 	begun          bool      // something was
+	continued      bool      // an earlier run began the round
 	cut            bool      // something is left for the next run
 }
 
 // writes reports whether the host may remember something there: if the time is limited, and if it backs up there. In
-// the repositories of others it writes nothing unasked.
+// the repositories of others it writes no hints.
 func (v *verifier) writes() bool {
 	_, own := hints.Backups.LastSuccess(v.Local)
 	return v.Local != "" && (v.MaxTime > 0 || own)
@@ -90,7 +61,7 @@ func (v *verifier) takeTurn(ctx context.Context, chains []repository.Chain) erro
 	if old.Began.IsZero() || old.Next != "" && !slices.ContainsFunc(chains, isThere) {
 		return nil
 	}
-	v.turn.Began, v.turn.Fault = old.Began, old.Fault
+	v.turn.Began, v.turn.Fault, v.turn.continued = old.Began, old.Fault, true
 	v.turn.first, v.turn.blobs, v.turn.onlyThem = old.Next, blob.ID{OID: old.OID, TID: old.TID}, old.Next == ""
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -41,9 +42,11 @@ type Options struct {
 	Local    backend.Dir
 	Jobs     int              // pieces decoded in parallel, at most 8; 0: the number of cores
 	Progress backend.Progress // raw bytes, when Quick of whole increments; nil: none
-	// CompleteCommand adds the options that select the database to a command in the next step for damage. Local
-	// remembers that step as text, which its readers cannot complete. May be nil.
-	CompleteCommand func(fault.Command) fault.Command
+	// Record adds damage to the findings of the repository, and clears those that the verification disproves. The
+	// source must then be a backend.Place. A repository that remembers verifications (see Local) always has them
+	// recorded.
+	Record bool
+	Log    *slog.Logger // for a finding that cannot be recorded; nil: discarded
 }
 
 // Result is the result of Repository, which checks every chain.
@@ -81,7 +84,7 @@ type IncrementResult struct {
 	Problem string           `json:"problem,omitempty"`
 }
 
-// Repository checks a repository, and changes nothing but what this host remembers of that. The error is nil only when
+// Repository checks a repository, and changes nothing but its findings and hints. The error is nil only when
 // Repository found no fault; its kind is that of the first fault. The result is complete in both cases. It is zero
 // when the repository cannot be listed, and partial when ctx is done.
 func Repository(ctx context.Context, src backend.Source, o Options) (Result, error) {
@@ -101,10 +104,16 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err != nil {
 		return res, err
 	}
-	v := newVerifier(repo, past, o, &res)
+	v, completed := newVerifier(repo, past, o, &res), false
 	for _, c := range chains {
 		v.total += c.End()
 	}
+	record := v.openFindings(ctx)
+	defer func() { // damage stays known if the verification cannot be completed
+		v.found.incomplete = v.found.incomplete || !completed
+		v.found.compared = v.found.compared && (completed || v.found.blobSizes != nil)
+		v.recordFindings(ctx, record)
+	}()
 	if err := v.takeTurn(ctx, chains); err != nil {
 		return res, err
 	}
@@ -129,7 +138,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 				"repozo ignores the zstd increments, and backup refuses to add increments",
 				found[codec.ZstdFamily], found[codec.RepozoFamily]))
 	}
-	v.recordDamage(ctx)
+	completed = true
 	unremembered := v.endTurn(ctx, time.Since(started))
 	v.logged(past)
 	res.Unpublished = append(res.Unpublished, repo.Unpublished(ctx, chains)...)
@@ -188,6 +197,7 @@ type verifier struct {
 	past  *repository.Past // of repo
 	res   *Result
 	turn  turn
+	found found
 	first error
 	count int
 	jobs  int                 // number of jobs that the increments share
@@ -204,7 +214,22 @@ func newVerifier(repo *repository.Repository, past *repository.Past, o Options, 
 		free: semaphore.NewWeighted(int64(jobs))}
 }
 
+// fail counts a fault of the repository.
 func (v *verifier) fail(err error) {
+	if v.found.incomplete = true; v.found.repository == nil && isDamage(err) {
+		v.found.repository = err
+	}
+	v.note(err)
+}
+
+// failBlobs counts a fault of the blob directory.
+func (v *verifier) failBlobs(err error) {
+	p := repository.Problem{File: v.Blobs, Err: err}
+	v.note(p)
+	v.res.Problems = append(v.res.Problems, p.Error())
+}
+
+func (v *verifier) note(err error) {
 	if v.first == nil {
 		v.first = err
 	}

@@ -114,3 +114,29 @@ func (s Step) String() string {
 	}
 	return s.before
 }
+
+// Parts returns the form in which a step is stored with its commands. Texts and commands alternate, and a text comes
+// first and last. A text is a list of one string; a command is its name and its arguments.
+func (s Step) Parts() [][]string {
+	if rest, ok := s.rest.(Step); ok {
+		command := append([]string{s.command.Name}, s.command.Args()...)
+		return append([][]string{{s.before}, command}, rest.Parts()...)
+	}
+	return [][]string{{s.before}}
+}
+
+// FromParts is the reverse of Parts.
+func FromParts(parts [][]string) (s Step) {
+	for i, part := range parts {
+		if i%2 == 0 || len(part) == 0 {
+			s = s.then(Text(strings.Join(part, "")))
+			continue
+		}
+		command := Command{Name: part[0]}
+		for _, arg := range part[1:] {
+			command = command.With(arg)
+		}
+		s = s.then(command.Step())
+	}
+	return s
+}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
@@ -196,15 +195,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 				d.Repository, d.Problem)
 		})
 	}
-	for _, c := range s.Copies {
-		if d := c.damage; d != (hints.Damage{}) {
-			next := fault.Stepf("%s\nafter the repair, verify again to clear this finding: %s",
-				fault.Text(cmp.Or(d.Next, "repair the repository")), fault.Run("verify", "-r", c.Where))
-			v.about(c.Where, func() {
-				v.advise(Critical, next, "%s: the last verification has found damage: %s", c.Where, d.Problem)
-			})
-		}
-	}
+	s.checkFindings(&v)
 	v.conclude()
 	return v
 }
@@ -306,13 +297,6 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 		v.find(Unknown, "give the repository with --repository, or in the configuration", "no copy of %s is known",
 			cmp.Or(s.Data, "the database"))
 	}
-	if len(s.Copies) > 0 && s.Copies[0].look.Lacking > 0 {
-		c := s.Copies[0]
-		v.advise(Critical, repository.RestoreBlobsStep(c.Where, c.look.Directory),
-			"the blob directory %s is missing %s "+
-				"that Data.fs refers to, or has the wrong size for them", c.look.Directory,
-			fault.Count(c.look.Lacking, "blob"))
-	}
 	standbys := 0
 	for _, c := range s.Copies {
 		if c.Standby {
@@ -357,11 +341,6 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 	if c.isCounted() {
 		v.late(c.Where, c.Since, now, limit, fault.Text(next), fmt.Sprintf("%s has been missing %s", c.Where,
 			fault.Count(c.Missing, "transaction")))
-	}
-	if c.BlobsOut {
-		v.find(Warning, "to back up the blobs, give backup the blob directory with --blobs\n"+
-			"if the blobs are backed up in another way, give backup --no-blobs",
-			"%s: the last backup did not include the blobs", c.Where)
 	}
 	v.room(c, l, now)
 }

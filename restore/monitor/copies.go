@@ -14,6 +14,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -60,9 +61,6 @@ type Copy struct {
 	follows  string              // the repository that a standby follows
 	over     string              // what to do if a standby is no more
 	newest   repository.Boundary // that it has
-	look     hints.BlobLook      // at the blob directory of the master
-	damage   hints.Damage        // that this host has found in a local repository
-	lost     filestorage.TID     // without which the last backup there has refused Data.fs
 	step     fault.Step          // Next with its commands
 	shownAs  string              // the name of the Status.Condition that reports the Problem; "": none does
 	unlogged unlogged            // the Problem, if it is that the repository has no logged increment
@@ -173,7 +171,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			}
 		}
 		if s.Copies = append(s.Copies, c); !c.Unknown {
-			s.readDrills(ctx, p.Source)
+			s.readEvidence(ctx, p, i == 0)
 			s.readStandbys(ctx, p.Source, host)
 		}
 	}
@@ -308,10 +306,6 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		}
 		c.Free = &facts.Free
 		c.Verified = hints.ReadVerified(ctx, backend.Dir(p.Local)).Since
-		c.BlobsOut = hints.LeavesBlobsOut(ctx, backend.Dir(p.Local))
-		c.look = hints.LastBlobLook(ctx, backend.Dir(p.Local))
-		c.damage = hints.FoundDamage(ctx, backend.Dir(p.Local))
-		c.lost = hints.LastLost(ctx, backend.Dir(p.Local))
 	}
 	if len(sight.Epochs) == 0 {
 		c.setUnlogged(noBackupYet, runBackup())
@@ -387,7 +381,8 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		end = last.End()
 	}
 	var wentBack condition
-	for i := range s.Copies { // a repository comes before the standbys that follow it
+	refused := s.recorded(finding.LostTransactions).TID // a pack since then explains nothing
+	for i := range s.Copies {                           // a repository comes before the standbys that follow it
 		c := &s.Copies[i]
 		if c.LastTID == 0 {
 			continue
@@ -397,7 +392,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			return err
 		}
 		superseded := s.Condition.Name == node.ConditionSuperseded
-		c.apart = !has && (!packed || c.LastTID == s.Copies[0].lost) || superseded && c.newest.Entry.Epoch > s.Epoch
+		c.apart = !has && (!packed || c.LastTID == refused) || superseded && c.newest.Entry.Epoch > s.Epoch
 		if !c.apart || c.Problem != "" {
 			continue
 		}

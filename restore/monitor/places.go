@@ -31,7 +31,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 			s.readRuns(ctx, p, hints.Remembered...)
 		}
 		if s.Copies = append(s.Copies, c); !c.Unknown {
-			s.readDrills(ctx, p.Source)
+			s.readEvidence(ctx, p, i == 0)
 			s.readStandbys(ctx, p.Source, "")
 		}
 	}

@@ -122,7 +122,7 @@ func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
 			v.advise(Warning, fault.NextStep(err), "%s", err)
 		}
 	}
-	for _, name := range []string{"log", "hints", "blobs", "standby", "pruned", "drills"} {
+	for _, name := range []string{"log", "hints", "blobs", "standby", "pruned", "drills", "findings"} {
 		checkWritable(v, filepath.Join(dir, name))
 	}
 	fi, err := os.Stat(dir)

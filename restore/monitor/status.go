@@ -67,7 +67,11 @@ type Status struct {
 	// Runs are the last runs that have succeeded, as far as they are known: for the first repository of a master, or
 	// the one that a standby follows, if it is on this host. A standby has none of backup and ship.
 	Runs []hints.Run `json:"last_runs,omitempty"`
+	// Findings are the faults that commands have recorded. Unread has the reasons why the list may be incomplete.
+	Findings []RecordedFinding `json:"recorded_findings,omitempty"`
+	Unread   []string          `json:"record_problems,omitempty"`
 
+	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations
 	growth  growth
 	blobs   string    // StatusOptions.Blobs
@@ -119,6 +123,7 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		return s, err
 	}
 	unreadable := err
+	s.readDataFindings(ctx)
 	if s.LockedBy, _, err = filestorage.LockHolder(o.Data); err != nil {
 		return s, err
 	}
@@ -242,7 +247,6 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 	src := p.Source
 	v, sight := standby.Look(ctx, src, st)
 	if sight.Known {
-		s.readDrills(ctx, src)
 		if p.Local != "" {
 			s.readRuns(ctx, p, hints.Remembered[2:]...)
 		}
@@ -254,6 +258,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 			c.setProblem("", fault.Step{})
 		}
 		s.Copies = append(s.Copies, c)
+		s.readEvidence(ctx, p, false)
 	}
 	s.Newest = st.Applied.Boundary
 	err := standby.Refusal(v, st)
@@ -346,10 +351,13 @@ func (s Status) Run(of hints.Operation) hints.Run {
 	return hints.Run{}
 }
 
-// readDrills adds the evidence of a repository. If it cannot be read, there is none. A fault in one repository is not
-// over because another one was recovered since.
+// readDrills adds the evidence of a repository. A fault in one repository is not over because another one was
+// recovered since.
 func (s *Status) readDrills(ctx context.Context, src backend.Source) {
-	last, proven, _ := repository.ReadDrills(ctx, src)
+	last, proven, err := repository.ReadDrills(ctx, src)
+	if err != nil {
+		s.addUnread(src.String(), fault.New(nil, "cannot read the results of the drills in %s", src).Because(err))
+	}
 	if last != nil && (s.Drill == nil || s.Drill.OK && (!last.OK || last.Started.After(s.Drill.Started))) {
 		s.Drill = last
 	}

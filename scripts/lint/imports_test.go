@@ -34,13 +34,14 @@ var allowed = []struct{ from, to string }{
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
 		"incremental/backend incremental/repository incremental/hints incremental/verify " +
-		"incremental/retention incremental/internal/..."},
+		"incremental/retention incremental/finding incremental/internal/..."},
 	{"incremental/retention", "internal/... incremental/backend incremental/repository incremental/hints " +
 		"incremental/verify incremental/history incremental/blob incremental/internal/..."},
 	{"incremental/verify", "internal/... filestorage incremental/backend incremental/repository incremental/hints " +
-		"incremental/codec incremental/history incremental/blob incremental/internal/..."},
+		"incremental/codec incremental/history incremental/blob incremental/finding incremental/internal/..."},
 	{"incremental/hints", "internal/... filestorage incremental/backend incremental/repository " +
-		"incremental/history incremental/blob incremental/internal/..."},
+		"incremental/history incremental/blob incremental/finding incremental/internal/..."},
+	{"incremental/finding", "internal/... filestorage incremental/backend incremental/internal/layout"},
 	{"incremental/repository", "internal/... filestorage incremental/backend incremental/codec " +
 		"incremental/history incremental/blob incremental/journal incremental/internal/..."},
 	{"incremental/internal/blobstore", "internal/... filestorage incremental/backend incremental/blob"},
@@ -75,7 +76,8 @@ var allowed = []struct{ from, to string }{
 	{"restore/rejoin", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
-		"incremental/history incremental/repository incremental/retention restore/node restore/standby"},
+		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
+		"restore/standby"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +

@@ -14,6 +14,7 @@ package layout
 //	pruned/<first>_<last>      the entries that retention has removed
 //	standby/<node id>          a standby status
 //	drills/<stamp>.json        the evidence of a recovery on trial
+//	findings/                  the faults that commands have found; see package finding
 //	hints/                     what this host remembers; see package hints
 //	zodbrepl.lock              flock'ed by the run that changes the repository
 //	*.tmp                      left by a run that died; the next run removes it
@@ -30,6 +31,7 @@ const (
 	PrunedDir        = "pruned"
 	StandbyDir       = "standby"
 	DrillsDir        = "drills"
+	FindingsDir      = "findings"
 	HintsDir         = "hints"
 )
 
@@ -37,10 +39,4 @@ const (
 const (
 	OwnHint      = "own"      // of the backup, about the repository itself
 	VerifiedHint = "verified" // of verifications
-)
-
-// Keys of the warnings in OwnHint that status and check read.
-const (
-	AboutBlobs = "blobs" // blobs are not backed up
-	AboutLost  = "lost"  // a backup was refused; the reason is the last transaction that Data.fs lacked
 )

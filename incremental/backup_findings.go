@@ -1,0 +1,47 @@
+package incremental
+
+import (
+	"context"
+	"errors"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/internal/layout"
+)
+
+// openFindings reads the record of findings, before the run examines anything.
+func (b *backup) openFindings(ctx context.Context) {
+	b.findings = finding.Open(ctx, b.live, b.Repository)
+	b.recalled.MoveFindings(ctx, b.Repository, layout.OwnHint, b.findings)
+}
+
+// found records the result of an examination: its problem, or nil.
+func (b *backup) found(ctx context.Context, kind finding.Kind, depth finding.Depth, subject string, problem error) {
+	b.findings.Settle(ctx, b.Log, kind, depth, subject, problem)
+}
+
+// depth returns how much of Data.fs the run examines. A deep comparison counts as much as a full backup: the bytes
+// whose hashes it compares had their structure checked when they were backed up.
+func (b *backup) depth() finding.Depth {
+	if b.prev == nil || b.Deep {
+		return finding.Broad
+	}
+	return finding.Recent
+}
+
+// recordDamage records what a run that has ended with err has found in the structure of Data.fs.
+func (b *backup) recordDamage(ctx context.Context, err error) {
+	corrupt, isCorrupt := errors.AsType[*filestorage.CorruptError](err)
+	switch {
+	case isCorrupt && corrupt.File == b.Data:
+		depth := finding.Broad
+		if b.prev != nil && corrupt.Pos >= b.prev.End { // every backup reads these bytes, until one succeeds
+			depth = finding.Recent
+		}
+		b.found(ctx, finding.DamagedData, depth, b.live, err)
+	case b.damage != nil:
+		b.found(ctx, finding.DamagedData, finding.Recent, b.live, b.damage)
+	case err == nil:
+		b.found(ctx, finding.DamagedData, b.depth(), b.live, nil)
+	}
+}

@@ -1,0 +1,138 @@
+package finding
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strconv"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+)
+
+const (
+	format     = 1
+	fileExt    = ".json"
+	readTries  = 3
+	maxFiles   = 200     // in a directory: there is one for each kind and depth
+	maxProblem = 4 << 10 // bytes; an escape in JSON takes 6
+)
+
+// document is the content of a file. A reader ignores keys that it does not know.
+type document struct {
+	Format int `json:"format"`
+	Finding
+	Steps [][]string `json:"remedy_parts,omitempty"` // see fault.Step.Parts
+}
+
+// directory holds findings, each in a file KIND.DEPTH.RANDOM.json.
+type directory struct {
+	place backend.Source
+	name  string
+}
+
+func (d directory) String() string { return strings.TrimSuffix(d.place.String(), "/") + "/" + d.name }
+
+// file is a stored finding. If it cannot be read, its name still gives the kind and the depth.
+type file struct {
+	Finding
+	in   directory // without a place: it is not stored in this record
+	name string
+	err  error
+}
+
+func (f file) path() string { return f.in.name + "/" + f.name }
+
+// read returns the files of a directory. If one is removed meanwhile, its replacement may be missing from the listing,
+// so the directory is listed again.
+func (d directory) read(ctx context.Context) (files []file, err error) {
+	for range readTries {
+		files, err = d.readOnce(ctx)
+		if !slices.ContainsFunc(files, func(f file) bool { return errors.Is(f.err, fs.ErrNotExist) }) {
+			break
+		}
+	}
+	return files, err
+}
+
+func (d directory) readOnce(ctx context.Context) (files []file, err error) {
+	entries, err := d.place.List(ctx, d.name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil && len(entries) > maxFiles {
+		err = fmt.Errorf("it has more than %d files", maxFiles)
+	}
+	if err != nil {
+		return nil, fault.New(nil, "cannot read the findings in %s", d).Because(err)
+	}
+	for _, e := range entries {
+		if f, ok := parseName(e.Name()); ok { // else a temporary file, or one of a file manager
+			f.in = d
+			f.err = f.read(ctx)
+			files = append(files, f)
+		}
+	}
+	return files, nil
+}
+
+func parseName(name string) (f file, ok bool) {
+	parts := strings.Split(name, ".")
+	if len(parts) != 4 || "."+parts[3] != fileExt || parts[0] == "" {
+		return file{}, false
+	}
+	depth, err := strconv.Atoi(parts[1])
+	return file{Finding: Finding{Kind: Kind(parts[0]), Depth: Depth(depth)}, name: name}, err == nil
+}
+
+func (f *file) read(ctx context.Context) error {
+	where := f.in.String() + "/" + f.name
+	b, err := backend.ReadSmall(ctx, f.in.place, f.path(), backend.MaxCreate)
+	if err != nil {
+		return fault.New(nil, "cannot read the finding %s", where).Because(err)
+	}
+	var doc document
+	err = json.Unmarshal(b, &doc)
+	switch {
+	case doc.Format > format:
+		return fault.New(nil, "the finding %s has format %d, but this release knows only format %d", where,
+			doc.Format, format).Remedy("upgrade zodbrepl on this host")
+	case err != nil || doc.Format != format || doc.Kind != f.Kind || doc.Depth != f.Depth:
+		return fault.New(nil, "the finding %s is damaged", where).Because(err).
+			Remedy("repeat the examination that clears this kind of finding; the manual lists them under " +
+				"\"Findings\"")
+	}
+	f.Finding, f.next = doc.Finding, fault.FromParts(doc.Steps)
+	return nil
+}
+
+// write stores a finding in a new file.
+func (d directory) write(ctx context.Context, found Finding) (file, error) {
+	place, ok := d.place.(backend.Place)
+	if !ok {
+		return file{}, fmt.Errorf("%s is open for reading only", d.place)
+	}
+	var id [8]byte
+	rand.Read(id[:]) // never fails
+	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, fileExt)}
+	b, err := json.MarshalIndent(document{format, found, found.next.Parts()}, "", "  ")
+	if err != nil {
+		return file{}, err
+	}
+	return f, place.Create(ctx, f.path(), append(b, '\n'))
+}
+
+func (f file) remove(ctx context.Context) error {
+	switch place := f.in.place.(type) {
+	case nil:
+		return nil
+	case backend.Place:
+		return place.Remove(ctx, f.path())
+	}
+	return fmt.Errorf("%s is open for reading only", f.in.place)
+}

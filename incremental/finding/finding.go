@@ -1,0 +1,84 @@
+package finding
+
+import (
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
+)
+
+// Kind is what an examination looks for. A record of a later release may have kinds that this one does not know.
+type Kind string
+
+// The kinds about Data.fs.
+const (
+	DamagedData   Kind = "damaged-data"
+	IncompleteEnd Kind = "incomplete-end" // bytes after the last commit are not a transaction
+	UnorderedTIDs Kind = "unordered-tids"
+)
+
+// The kinds about a repository, and about the database that is backed up into it.
+const (
+	DamagedRepository Kind = "damaged-repository"
+	LostTransactions  Kind = "lost-transactions" // that the repository has, and Data.fs had
+	DamagedBlobs      Kind = "damaged-blobs"     // in the blob directory; the repository has them
+	UnsavedBlobs      Kind = "unsaved-blobs"     // neither the blob directory nor the repository has them
+	BlobsLeftOut      Kind = "blobs-left-out"    // the backup was not given the blob directory
+)
+
+// IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
+func (k Kind) IsOfData() bool { return k == DamagedData || k == IncompleteEnd || k == UnorderedTIDs }
+
+// IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
+func (k Kind) IsOfNode() bool {
+	return k.IsOfData() || k == LostTransactions || k == DamagedBlobs || k == UnsavedBlobs || k == BlobsLeftOut
+}
+
+// IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.
+func (k Kind) IsWarning() bool { return k == IncompleteEnd || k == UnorderedTIDs || k == BlobsLeftOut }
+
+// Depth is how much of its subject an examination covers. Only depths of the same kind are compared.
+type Depth int
+
+// The depths.
+const (
+	Recent   Depth = 1 // what is new since the last backup, or a sample
+	Broad    Depth = 2 // all of it: the structure of Data.fs, the stored hashes of increments, the sizes of blobs
+	Thorough Depth = 3 // also the pointers in Data.fs, and the content of increments and blobs
+)
+
+// Finding is a fault that a command has found.
+type Finding struct {
+	Kind    Kind      `json:"finding_kind"`
+	Subject string    `json:"subject"` // the path or URL, as that command named it
+	Depth   Depth     `json:"depth"`
+	Found   time.Time `json:"found_at,omitzero"` // zero: not known
+	Host    string    `json:"host,omitempty"`
+	Problem string    `json:"problem"`
+	// TID is, for LostTransactions, the last transaction that the repository had.
+	TID filestorage.TID `json:"tid,omitzero"`
+
+	next fault.Step
+}
+
+// New returns the finding for an error, with its next step.
+func New(kind Kind, depth Depth, subject string, err error) Finding {
+	return Finding{Kind: kind, Subject: subject, Depth: depth, Problem: err.Error(), next: fault.NextStep(err)}
+}
+
+// Err returns the problem as an error with its next step.
+func (f Finding) Err() error { return fault.New(nil, "%s", f.Problem).Remedy("%s", f.next) }
+
+// LeftOut returns the finding of a backup into a repository that was not given the blob directory.
+func LeftOut(repo string) Finding {
+	return New(BlobsLeftOut, Recent, repo, fault.New(nil, "%s: the last backup did not include the blobs", repo).
+		Remedy("to back up the blobs, give backup the blob directory with --blobs\n"+
+			"if the blobs are backed up in another way, give backup --no-blobs"))
+}
+
+// Unordered returns the finding of a Data.fs whose tids do not increase.
+func Unordered(data string) Finding {
+	return New(UnorderedTIDs, Broad, data, fault.New(nil, "%s cannot be packed, because its tids do not increase",
+		data).Remedy("nothing is lost: a clock was set back. Copy the file to a new file with ZODB's "+
+		"copyTransactionsFrom"))
+}

@@ -1,0 +1,173 @@
+package finding
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/fault"
+)
+
+// dataExt makes the name of the directory of findings from that of a Data.fs.
+const dataExt = ".zodbrepl-findings"
+
+// Record is the findings about a Data.fs and a repository, as they were when it was opened, with its own changes
+// since. It is for one goroutine.
+type Record struct {
+	data, repo directory // without a place: there is none
+	files      []file
+	err        error // of a directory
+}
+
+// Open reads the findings about the Data.fs at the path data, and those in a repository. Either may be missing: "" and
+// nil. Findings can be added to the repository only if it is a backend.Place.
+func Open(ctx context.Context, data string, repo backend.Source) *Record {
+	r := &Record{repo: directory{repo, layout.FindingsDir}}
+	if data != "" {
+		r.data = directory{backend.Dir(filepath.Dir(data)), filepath.Base(data) + dataExt}
+	}
+	dirs := []directory{r.repo}
+	// The directory of Data.fs is not opened without need: an account may be able to search it, but not to read it.
+	if _, err := os.Lstat(data + dataExt); data != "" && !errors.Is(err, fs.ErrNotExist) {
+		dirs = []directory{r.data, r.repo}
+	}
+	for _, d := range dirs {
+		if d.place != nil {
+			files, err := d.read(ctx)
+			r.files, r.err = append(r.files, files...), cmp.Or(r.err, err)
+		}
+	}
+	return r
+}
+
+// Err returns the first reason why All may be incomplete, or nil.
+func (r *Record) Err() error {
+	err := r.err
+	for _, f := range r.files {
+		err = cmp.Or(err, f.err)
+	}
+	return err
+}
+
+// All returns the newest finding of each kind and depth, sorted by kind, the deepest first.
+func (r *Record) All() (all []Finding) {
+	for _, f := range r.files {
+		if f.err == nil {
+			all = append(all, f.Finding)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Finding) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Depth, a.Depth), b.Found.Compare(a.Found))
+	})
+	return slices.CompactFunc(all, func(a, b Finding) bool { return a.Kind == b.Kind && a.Depth == b.Depth })
+}
+
+// Get returns the deepest finding of a kind.
+func (r *Record) Get(kind Kind) (f Finding, ok bool) {
+	for _, f := range r.All() {
+		if f.Kind == kind {
+			return f, true
+		}
+	}
+	return Finding{}, false
+}
+
+// Include makes All return findings that are stored elsewhere, such as those of an earlier release. It stores nothing.
+func (r *Record) Include(found ...Finding) {
+	for _, f := range found {
+		r.files = append(r.files, file{Finding: f})
+	}
+}
+
+// Add stores a finding in place of the one of the same kind and depth. If that has the same problem, it stays, with
+// its time. Add completes its work after a signal too: the finding would be lost.
+func (r *Record) Add(ctx context.Context, found Finding) error {
+	ctx = context.WithoutCancel(ctx)
+	if found.Problem = strings.ToValidUTF8(found.Problem, "\uFFFD"); len(found.Problem) > maxProblem {
+		found.Problem = strings.ToValidUTF8(found.Problem[:maxProblem], "") + "..."
+	}
+	replaces := func(f file) bool { return f.Kind == found.Kind && f.Depth == found.Depth }
+	for _, f := range r.files {
+		if replaces(f) && f.in.place != nil && f.err == nil && f.Problem == found.Problem && f.TID == found.TID {
+			return nil
+		}
+	}
+	if now, err := clock.Now(); err == nil {
+		found.Found = now.UTC().Truncate(time.Second)
+	}
+	found.Host, _ = os.Hostname() // only for people
+	added, err := r.write(ctx, found)
+	if err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "finding added")
+	_ = r.remove(ctx, replaces) // All leaves out one that stays, and Clear removes it
+	r.files = append(r.files, added)
+	return nil
+}
+
+// write stores a finding with its subject. One about Data.fs goes into the repository if that fails. The reverse would
+// not do: a later run may examine another repository.
+func (r *Record) write(ctx context.Context, found Finding) (file, error) {
+	dirs := []directory{r.repo}
+	if found.Kind.IsOfData() {
+		dirs = []directory{r.data, r.repo}
+	}
+	var first error
+	for _, d := range dirs {
+		if d.place == nil {
+			continue
+		}
+		f, err := d.write(ctx, found)
+		if err == nil {
+			return f, nil
+		}
+		first = cmp.Or(first, error(fault.New(nil, "cannot write to %s", d).Because(err)))
+	}
+	return file{}, cmp.Or(first, errors.New("no repository is known"))
+}
+
+// Clear removes the findings of a kind, up to a depth, because an examination of that depth has found nothing.
+func (r *Record) Clear(ctx context.Context, kind Kind, depth Depth) error {
+	return r.remove(ctx, func(f file) bool { return f.Kind == kind && f.Depth <= depth })
+}
+
+func (r *Record) remove(ctx context.Context, which func(file) bool) (first error) {
+	r.files = slices.DeleteFunc(r.files, func(f file) bool {
+		if !which(f) {
+			return false
+		}
+		err := f.remove(ctx)
+		first = cmp.Or(first, err)
+		return err == nil
+	})
+	return first
+}
+
+// Settle records the result of an examination: it adds the problem, or with nil clears the kind. If that fails, it
+// logs a warning, and the result of the command stays what it is.
+func (r *Record) Settle(ctx context.Context, log *slog.Logger, kind Kind, depth Depth, subject string, problem error) {
+	if problem != nil {
+		r.Keep(ctx, log, New(kind, depth, subject, problem))
+	} else if err := r.Clear(ctx, kind, depth); err != nil {
+		log.Warn("cannot clear a finding, so check still reports it", "kind", kind, "err", err)
+	}
+}
+
+// Keep is Add, and logs a warning if that fails.
+func (r *Record) Keep(ctx context.Context, log *slog.Logger, f Finding) {
+	if err := r.Add(ctx, f); err != nil {
+		log.Warn("cannot record a finding, so check does not report it", "kind", f.Kind, "err", err)
+	}
+}

@@ -1,0 +1,99 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+)
+
+// found has the first damage that a verification has found in each of its subjects.
+type found struct {
+	repository  error
+	blobSizes   error // in the blob directory
+	blobContent error
+	compared    bool // the blob directory was
+	// incomplete is true if a part of the repository has a fault or could not be read.
+	incomplete bool
+}
+
+// isDamage reports whether an error shows damage, and not a cause that may pass, such as a lost connection.
+func isDamage(err error) bool {
+	return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, syscall.EIO)
+}
+
+// openFindings reads the record of findings before the verification begins. It returns nil if none is kept.
+func (v *verifier) openFindings(ctx context.Context) *finding.Record {
+	if !v.Record && !v.writes() {
+		return nil
+	}
+	if v.Local == "" {
+		return finding.Open(ctx, "", v.repo.Source())
+	}
+	record, h := finding.Open(ctx, "", v.Local), hints.Read(ctx, v.Local, layout.VerifiedHint)
+	h.MoveFindings(ctx, v.Local, layout.VerifiedHint, record)
+	return record
+}
+
+// recordFindings adds the damage to the record, and clears what the verification has examined without finding any.
+func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
+	if record == nil {
+		return
+	}
+	log, depth := v.Log, finding.Thorough
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	if v.Quick {
+		depth = finding.Broad
+	}
+	if v.found.repository != nil || v.readAllSince(record) {
+		record.Settle(ctx, log, finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
+	}
+	if v.found.repository != nil && v.MaxTime == 0 && v.writes() { // a round that has read a part proves nothing
+		h := hints.Read(ctx, v.Local, layout.VerifiedHint)
+		if !h.Verified.Began.IsZero() {
+			h.Verified = hints.Verified{Since: h.Verified.Since}
+			_ = hints.Write(ctx, v.Local, layout.VerifiedHint, h) // else readAllSince keeps the finding
+		}
+	}
+	dir, err := filepath.Abs(v.Blobs)
+	if !v.found.compared || err != nil || !v.isBackedUp(ctx, record) {
+		return
+	}
+	record.Settle(ctx, log, finding.DamagedBlobs, finding.Broad, dir, v.found.blobSizes)
+	readAll := !v.Quick && !v.turn.cut && !v.turn.continued && v.found.blobSizes == nil
+	if v.found.blobContent != nil || readAll {
+		record.Settle(ctx, log, finding.DamagedBlobs, finding.Thorough, dir, v.found.blobContent)
+	}
+}
+
+// readAllSince reports whether the whole repository was read without a fault since its damage was found.
+func (v *verifier) readAllSince(record *finding.Record) bool {
+	isNewer := func(f finding.Finding) bool {
+		return f.Kind == finding.DamagedRepository && f.Found.After(v.turn.Began)
+	}
+	return !v.found.incomplete && !v.turn.cut && !v.turn.Fault && v.total > 0 &&
+		!(v.turn.continued && slices.ContainsFunc(record.All(), isNewer))
+}
+
+// isBackedUp reports whether the blob directory of the options is the one that is backed up into the repository. Any
+// other, such as a recovered copy, is not a subject of this record.
+func (v *verifier) isBackedUp(ctx context.Context, record *finding.Record) bool {
+	earlier, _ := record.Get(finding.DamagedBlobs)
+	given, err := os.Stat(v.Blobs)
+	return err == nil && slices.ContainsFunc(
+		[]string{earlier.Subject, hints.Read(ctx, v.repo.Source(), layout.OwnHint).Look.Directory},
+		func(dir string) bool {
+			known, err := os.Stat(dir)
+			return err == nil && os.SameFile(given, known)
+		})
+}

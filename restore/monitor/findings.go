@@ -1,0 +1,121 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+)
+
+// RecordedFinding is a fault that a command has found, and that no examination has cleared since.
+type RecordedFinding struct {
+	finding.Finding
+	// Repository has the record of the finding; "": it is beside Data.fs.
+	Repository string `json:"repository,omitempty"`
+}
+
+// unreadRecord is a record of findings or drills that could not be read completely.
+type unreadRecord struct {
+	where string // the repository; "": it is beside Data.fs
+	err   error
+}
+
+// readEvidence adds the drills and the findings in the repository that is the last of the Copies. isOwn: this node
+// backs up into it. In any other repository, the findings about Data.fs and its blobs are those of another node.
+func (s *Status) readEvidence(ctx context.Context, p Place, isOwn bool) {
+	s.readDrills(ctx, p.Source)
+	record := finding.Open(ctx, "", p.Source)
+	if p.Local != "" {
+		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
+	}
+	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool { return isOwn || !f.Kind.IsOfNode() })
+	_, s.Copies[len(s.Copies)-1].BlobsOut = record.Get(finding.BlobsLeftOut)
+}
+
+// readDataFindings adds the findings that are stored beside Data.fs.
+func (s *Status) readDataFindings(ctx context.Context) {
+	s.addFindings(finding.Open(ctx, s.Data, nil), "", func(finding.Finding) bool { return true })
+}
+
+func (s *Status) addFindings(record *finding.Record, where string, concerns func(finding.Finding) bool) {
+	for _, f := range record.All() {
+		if concerns(f) {
+			s.Findings = append(s.Findings, RecordedFinding{f, where})
+		}
+	}
+	s.addUnread(where, record.Err())
+}
+
+func (s *Status) addUnread(where string, err error) {
+	if err != nil {
+		s.Unread = append(s.Unread, err.Error())
+		s.unread = append(s.unread, unreadRecord{where, err})
+	}
+}
+
+// recorded returns the deepest finding of a kind, the zero value if there is none.
+func (s Status) recorded(kind finding.Kind) RecordedFinding {
+	if i := slices.IndexFunc(s.Findings, func(f RecordedFinding) bool { return f.Kind == kind }); i >= 0 {
+		return s.Findings[i]
+	}
+	return RecordedFinding{}
+}
+
+// checkFindings reports the recorded findings, except those that the verdict has found again by itself.
+func (s Status) checkFindings(v *Verdict) {
+	for _, u := range s.unread {
+		v.about(u.where, func() { v.advise(Unknown, fault.Advice(u.err), "%s", u.err) })
+	}
+	for _, f := range s.Findings {
+		isShown := slices.ContainsFunc(v.Findings, func(o Finding) bool { return strings.Contains(o.Text, f.Problem) })
+		if isShown || f.Kind == finding.LostTransactions && s.Condition.Name == node.ConditionDiverged {
+			continue
+		}
+		level, text := Critical, f.Problem
+		if f.Kind.IsWarning() {
+			level = Warning
+		}
+		if f.Kind == finding.DamagedRepository {
+			text = fmt.Sprintf("%s is damaged: %s", f.Repository, f.Problem)
+		}
+		if f.Depth > finding.Recent && !f.Found.IsZero() {
+			text += fmt.Sprintf(" (found at %s)", fault.Time(f.Found))
+		}
+		v.about(f.about(), func() { v.advise(level, f.nextStep(s), "%s", text) })
+	}
+}
+
+// about returns the copy that a finding concerns, or "".
+func (f RecordedFinding) about() string {
+	if f.Kind == finding.DamagedRepository || f.Kind == finding.BlobsLeftOut {
+		return f.Repository
+	}
+	return ""
+}
+
+// nextStep returns the repair, and the examination that clears the finding unless every backup makes it.
+func (f RecordedFinding) nextStep(s Status) fault.Step {
+	repair := fault.NextStep(f.Err())
+	var clears fault.Command
+	switch isStandby := s.Role == string(node.Standby); {
+	case f.Kind == finding.DamagedRepository && f.Depth > finding.Recent:
+		clears = fault.Run("verify", "-r", f.Repository)
+	case f.Kind == finding.DamagedBlobs && f.Depth == finding.Thorough:
+		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject)
+	case f.Kind.IsOfData() && f.Repository == "" && (isStandby || f.Depth > finding.Recent):
+		clears = fault.Run("check-fs", "-f", s.Data)
+	case f.Kind == finding.DamagedData && f.Depth > finding.Recent:
+		clears = fault.Run("backup", "--deep")
+	default:
+		return repair
+	}
+	return fault.Stepf("%s\nafter the repair, clear this finding: %s",
+		cmp.Or(repair, fault.Stepf("repair %s", f.Subject)), clears)
+}
