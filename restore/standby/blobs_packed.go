@@ -43,8 +43,12 @@ func (s *follower) retireBlobs(ctx context.Context, full repository.Increment) e
 
 // Retire lets watch remove blobs when its grace period after a time has ended, except those that Data.fs names then.
 func Retire(data string, at time.Time, blobs iter.Seq2[blob.Blob, error]) error {
-	count, name := int64(0), fmt.Sprint(data, packedExt, at.Unix())
-	err := durable.Write(name, data, func(w io.Writer) error {
+	name, err := freeListName(data, at)
+	if err != nil {
+		return err
+	}
+	count := int64(0)
+	err = durable.Write(name, data, func(w io.Writer) error {
 		list := blob.NewWriter(w)
 		for b, err := range blobs {
 			if err == nil {
@@ -61,6 +65,18 @@ func Retire(data string, at time.Time, blobs iter.Seq2[blob.Blob, error]) error 
 		err = durable.Remove(name)
 	}
 	return err
+}
+
+// freeListName returns the name for the first second from at on that has no list. The caller holds the lock of Data.fs.
+func freeListName(data string, at time.Time) (string, error) {
+	for second := at.Unix(); ; second++ {
+		name := fmt.Sprint(data, packedExt, second)
+		if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
+			return name, nil
+		} else if err != nil {
+			return "", err
+		}
+	}
 }
 
 // removeRetired removes the blobs whose grace period has ended, except those that Data.fs names. Their list goes last,
@@ -124,7 +140,7 @@ func (s *follower) removeListed(ctx context.Context, path string) error {
 	}
 	staying := blob.Merge(stay...)
 	if len(stay) > 0 {
-		if err := Retire(s.data, s.now().Add(time.Second), staying); err != nil { // never in the place of this list
+		if err := Retire(s.data, s.now(), staying); err != nil {
 			return err
 		}
 	}
