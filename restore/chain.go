@@ -104,10 +104,16 @@ func (r *recovery) choose(ctx context.Context) error {
 		}
 		missing = append(slices.Clip(missing), lost...)
 	}
+	if chain.Stamp == chains[len(chains)-1].Stamp {
+		missing = append(slices.Clip(missing), past.Hidden(chains)...)
+	}
 	for _, p := range others {
 		if isBehind(p.File, chain.Last(), past) {
 			missing = append(missing, p)
 		}
+	}
+	if len(missing) > 0 {
+		r.end = 0 // it is not known
 	}
 	return r.reaches(ctx, chain, missing)
 }
@@ -140,7 +146,8 @@ func (r *recovery) withoutStale(incs []repository.Increment, epoch int) []reposi
 
 // reaches returns an error when increments before the moment are missing or unusable.
 func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []repository.Problem) error {
-	if len(r.increments) < len(c.Increments) {
+	// A date selects no journal, so one after the increments does not show that none is missing.
+	if n := len(r.increments); n < len(c.Increments) && (r.Until == "" || c.Increments[n].Stamp != "") {
 		return nil // the chain continues beyond the moment
 	}
 	for _, p := range missing {
@@ -155,17 +162,19 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 		e := fault.New(fault.Gap, "the chain %s is broken after position %d", c.Stamp, c.End()).
 			Because(p).
 			Keeping("nothing was written")
-		const restore = "if another copy of the repository has the file, copy it from there\n"
-		if last := c.Last(); last.Entry != nil || last.Stamp == "" {
+		restore := fault.UnlessLater(p, fault.Text("if another copy of the repository has the file, copy it from "+
+			"there"))
+		// No date ends before an entry or a journal, which have no stamp.
+		if last := c.Last(); last.Entry != nil || last.Stamp == "" || repository.StampOf(p.File) == "" {
 			whole, err := r.spanOf(ctx, last)
 			if err != nil {
 				return err
 			}
-			return e.Remedy(restore+"otherwise use the last recovery point before the gap, without the later "+
-				"transactions: --at %s (%s)", whole.last, node.TimeText(whole.last))
+			return e.Remedy("%s\notherwise use the last recovery point before the gap, without the later "+
+				"transactions: --at %s (%s)", restore, whole.last, node.TimeText(whole.last))
 		}
-		return e.Remedy(restore+"otherwise recover the last backup before the gap, without the later transactions: "+
-			"%s", r.repozoUntil(c.Last().Stamp))
+		return e.Remedy("%s\notherwise recover the last backup before the gap, without the later transactions: %s",
+			restore, r.repozoUntil(c.Last().Stamp))
 	}
 	return nil
 }

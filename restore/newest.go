@@ -21,6 +21,8 @@ type Moments struct {
 	First, Last filestorage.TID
 	// Newest are the last transactions, the newest first.
 	Newest []NewestTransaction
+	// Hidden is why the repository may have later transactions that cannot be read; nil: it has none.
+	Hidden error
 }
 
 // NewestTransaction is one of Moments.
@@ -47,9 +49,16 @@ func FindMoments(ctx context.Context, src backend.Source, n int) (m Moments, err
 	if r.repo, err = repository.Open(ctx, src); err != nil {
 		return m, err
 	}
-	chains, _, _, err := r.chains(ctx)
+	chains, _, past, err := r.chains(ctx)
 	if err != nil {
 		return m, err
+	}
+	lost, err := repository.JournalProblems(ctx, src, past.Head)
+	if err != nil {
+		return m, err
+	}
+	if hidden := slices.Concat(chains[len(chains)-1].Problems, past.Hidden(chains), lost); len(hidden) > 0 {
+		m.Hidden = hidden[0]
 	}
 	m.Chains = len(chains)
 	var all []repository.Increment

@@ -63,6 +63,19 @@ func TestWhatIsNotReadIsKnownByItsLastTransaction(t *testing.T) {
 	}
 }
 
+func TestTheNewestTransactionsComeWithWhatMayHideLaterOnes(t *testing.T) {
+	p := restoretest.Following(t)
+	p.Journal().Commit(3)
+	m, err := restore.FindMoments(t.Context(), p.Shipped, 1)
+	require.NoError(t, err)
+	require.NoError(t, m.Hidden)
+
+	require.NoError(t, os.Truncate(p.EntryFileOf(p.Newest()), 100))
+	m, err = restore.FindMoments(t.Context(), p.Shipped, 1)
+	require.NoError(t, err)
+	require.ErrorContains(t, m.Hidden, p.Newest().Entry.Path())
+}
+
 func TestAnEmptyRepositoryHasNoMoments(t *testing.T) {
 	v := restoretest.NewVault(t)
 	_, err := restore.FindMoments(t.Context(), v.Repo, 10)

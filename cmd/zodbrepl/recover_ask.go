@@ -61,6 +61,9 @@ func printMoments(w io.Writer, m restore.Moments) {
 		plain.Fprintf(w, ", with recovery points from %s to %s", tidTimeText(m.First), tidTimeText(m.Last))
 	}
 	fmt.Fprintln(w)
+	if m.Hidden != nil {
+		fmt.Fprintf(w, "later transactions may be missing from this list: %s\n", m.Hidden)
+	}
 	for i, t := range m.Newest {
 		text := fmt.Sprintf("%s  %s", shortened(t.User), shortened(t.Description))
 		if t.Unread > 0 {

@@ -279,12 +279,8 @@ func Decode(name Name, b []byte) (*Entry, error) {
 
 // refusal returns why bytes are not the entry of that name.
 func refusal(name Name, b []byte) error {
-	var version struct {
-		Format int `json:"format"`
-	}
-	if json.Unmarshal(b, &version) == nil && version.Format > Format {
-		return fault.New(fault.Corrupt, "%s: an entry of format %d, this program knows %d", name.Path(),
-			version.Format, Format).Remedy("use the version of zodbrepl that wrote the entry, or a newer one")
+	if format := strictjson.Format(b); format > Format {
+		return fault.Later(fault.Corrupt, name.Path()+": an entry", format, Format)
 	}
 	var e Entry
 	err := strictjson.Decode(b, &e)

@@ -11,10 +11,14 @@ import (
 	"github.com/google/uuid"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
 )
 
 // Validate checks that the entry is within its bounds and does not contradict itself.
 func (e *Entry) Validate() error {
+	if e.Format > Format {
+		return fault.Later(nil, "an entry", e.Format, Format)
+	}
 	if e.Format != Format {
 		return fmt.Errorf("format %d, this program knows %d", e.Format, Format)
 	}

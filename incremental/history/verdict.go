@@ -299,7 +299,7 @@ func (v Verdict) NextStep() fault.Step {
 	for i, value := range values { // they become part of a format
 		values[i] = strings.ReplaceAll(value, "%", "%%")
 	}
-	return fault.Stepf(strings.NewReplacer(values...).Replace(next.format), commands...)
+	return fault.UnlessLater(v.Err, fault.Stepf(strings.NewReplacer(values...).Replace(next.format), commands...))
 }
 
 func (v Verdict) fill(s string) string { return strings.NewReplacer(v.values()...).Replace(s) }

@@ -20,6 +20,7 @@ import (
 
 const (
 	magic      = "zrjrnl1\n"
+	anyMagic   = "zrjrnl%d\n"
 	headerSize = 512 // with magic
 	hashSize   = sha256.Size
 	checkAt    = 33 // offset of the check in the head of a frame
@@ -164,6 +165,11 @@ func (d *Decoder) Torn(b []byte) bool {
 
 func (d *Decoder) header(b []byte) (n int, err error) {
 	if got := b[:min(len(b), len(magic))]; string(got) != magic[:len(got)] {
+		var format int
+		if _, err := fmt.Sscanf(string(b[:min(len(b), 16)]), anyMagic, &format); err == nil && format > 1 &&
+			!isDamagedMagic(b) {
+			return 0, fault.Later(nil, "a file", format, 1)
+		}
 		return 0, fmt.Errorf("the journal begins with %q", got)
 	}
 	if len(b) < headerSize+hashSize {
@@ -175,6 +181,9 @@ func (d *Decoder) header(b []byte) (n int, err error) {
 	}
 	var h Header
 	if err := strictjson.Decode(b[len(magic):headerSize], &h); err != nil {
+		if strictjson.HasUnknownKey[Header](b[len(magic):headerSize]) { // the hash shows that it was written so
+			return 0, fmt.Errorf("%w: %w", err, fault.LaterFormat)
+		}
 		return 0, err
 	}
 	if err := h.Entry.Validate(); err != nil {
@@ -185,6 +194,12 @@ func (d *Decoder) header(b []byte) (n int, err error) {
 	}
 	d.Header, d.begun, d.sum, d.end = h, true, sum, h.Boundary.Position
 	return headerSize + hashSize, nil
+}
+
+// isDamagedMagic reports whether the hash of the header matches with the known magic in the place of the one there.
+func isDamagedMagic(b []byte) bool {
+	return len(b) >= headerSize+hashSize &&
+		sha256.Sum256(append([]byte(magic), b[len(magic):headerSize]...)) == [hashSize]byte(b[headerSize:])
 }
 
 func (d *Decoder) frame(b []byte) (f *Frame, n int, err error) {

@@ -146,9 +146,13 @@ func (i Increment) LastJournalTID() filestorage.TID {
 	return t.TID
 }
 
-// LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none.
+// LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none. It refuses a journal
+// of a later format, which may have any.
 func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
 	j, err := readFrames(ctx, src, behind)
+	if errors.Is(j.damage, fault.LaterFormat) {
+		return 0, laterJournal(src.String()+"/"+journal.Name(behind), j.damage).Keeping("the journal is unchanged")
+	}
 	if len(j.frames) > 0 {
 		last = j.frames[len(j.frames)-1].Last
 	}

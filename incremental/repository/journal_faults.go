@@ -3,6 +3,7 @@ package repository
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"time"
@@ -19,12 +20,15 @@ import (
 const journalSettles = time.Second
 
 // JournalProblems returns why nobody can use all that the journals behind head have, the last entry of the log:
-// damage, or a missing entry. While the master lives, its next increment has those transactions. A journal is read
-// while it is written, so only what is still there after a second counts.
+// damage, a later format, or an entry that is missing or unreadable. While the master lives, its next increment has
+// those transactions. A journal is read while it is written, so only what is still there after a second counts.
 func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) ([]Problem, error) {
 	found, err := journalProblems(ctx, src, head)
 	if err != nil || len(found) == 0 {
 		return nil, err
+	}
+	if !slices.ContainsFunc(found, mayPass) {
+		return found, nil
 	}
 	if err := clock.Sleep(ctx, journalSettles); err != nil {
 		return nil, err
@@ -35,6 +39,17 @@ func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 			return f.File == p.File && problem.Of(f.Err) == problem.Of(p.Err)
 		})
 	}), err
+}
+
+// mayPass reports whether a problem may be that of a write that is under way. An entry appears whole.
+func mayPass(p Problem) bool {
+	return !errors.Is(p, fault.LaterFormat) && !errors.Is(p, errUnreadableEntry)
+}
+
+var errUnreadableEntry = errors.New("it continues an entry that cannot be read")
+
+func laterJournal(file string, err error) *fault.Error {
+	return fault.New(nil, "%s cannot be read", file).Because(err).Remedy("%s", fault.UnlessLater(err, fault.Step{}))
 }
 
 func journalProblems(ctx context.Context, src backend.Source, head history.Ref) (found []Problem, err error) {
@@ -57,13 +72,19 @@ func journalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 		if err != nil {
 			return nil, err
 		}
-		if name.Compare(head.Name) > 0 && name != led {
-			if _, err := ReadLog(src).Read(ctx, name); errors.Is(err, fs.ErrNotExist) {
+		if name.Compare(head.Name) > 0 {
+			switch _, err := ReadLog(src).Read(ctx, name); {
+			case errors.Is(err, fs.ErrNotExist) && name != led:
 				found = append(found, Problem{file, fault.New(fault.Gap, "%s continues %s, which is missing", file,
 					name.Path())})
+			case errors.Is(err, fault.Corrupt) && len(j.frames) > 0:
+				found = append(found, Problem{file, fault.New(fault.Gap, "%s", file).
+					Because(fmt.Errorf("%w: %w", errUnreadableEntry, err))})
 			}
 		}
-		if j.damage != nil {
+		if errors.Is(j.damage, fault.LaterFormat) {
+			found = append(found, Problem{file, laterJournal(file, j.damage)})
+		} else if j.damage != nil {
 			found = append(found, Problem{file, fault.New(fault.Corrupt, "%s is damaged: its transactions after "+
 				"position %d of Data.fs cannot be used", file, j.end).Because(j.damage)})
 		}

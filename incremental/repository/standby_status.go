@@ -116,6 +116,9 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 	if err != nil {
 		return a, err
 	}
+	if format := strictjson.Format(b); format > 1 { // the first format has no such member
+		return a, fault.Later(fault.Corrupt, "a standby status", format, 1)
+	}
 	if err = strictjson.Decode(b, &a); err == nil {
 		err = a.validate()
 	}
@@ -123,8 +126,11 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 		err = fmt.Errorf("the file belongs to node %.40q", a.Node)
 	}
 	if err != nil {
-		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).
-			Remedy("remove the file: a running watch writes it again")
+		next := fault.Text("remove the file: a running watch writes it again")
+		if strictjson.HasUnknownKey[StandbyStatus](b) {
+			next = fault.PerhapsLater(next)
+		}
+		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).Remedy("%s", next)
 	}
 	return a, nil
 }

@@ -34,6 +34,24 @@ func Decode(doc []byte, v any) error {
 	return noKeyTwice(json.NewDecoder(bytes.NewReader(doc)))
 }
 
+// Format returns the member "format" of a JSON object, whatever else it has; 0 if it has none.
+func Format(doc []byte) int {
+	var version struct {
+		Format int `json:"format"`
+	}
+	if json.Unmarshal(doc, &version) != nil {
+		return 0
+	}
+	return version.Format
+}
+
+// HasUnknownKey reports whether doc would decode into a T, were it not for a key that T does not have.
+func HasUnknownKey[T any](doc []byte) bool {
+	dec := json.NewDecoder(bytes.NewReader(doc))
+	dec.DisallowUnknownFields()
+	return json.Unmarshal(doc, new(T)) == nil && dec.Decode(new(T)) != nil
+}
+
 // noKeyTwice reads one value, whose nesting is known to be bounded.
 func noKeyTwice(dec *json.Decoder) error {
 	t, err := dec.Token()

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -86,7 +87,8 @@ func openData(osf *os.File, path string) (*filestorage.File, *Diverged, error) {
 	if err != nil {
 		return nil, nil, fault.New(fault.Corrupt, "%s", path).
 			Because(err).
-			Remedy("copy the file again from the host on which rejoin saved it")
+			Remedy("%s", fault.UnlessLater(err, fault.Text("copy the file again from the host on which rejoin "+
+				"saved it")))
 	}
 	r := cutReader{r: io.NewSectionReader(osf, start, d.Before+d.Bytes), from: d.Position - d.Before}
 	return filestorage.NewPart(r, path, d.Position), d, nil
@@ -102,7 +104,10 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	doc, known := bytes.CutPrefix(head[:n], []byte(divergedLine))
 	if !known {
 		line, _, _ := bytes.Cut(head[:min(n, 80)], []byte("\n"))
-		return nil, 0, fmt.Errorf("begins with %q: written by a newer zodbrepl, or damaged", line)
+		if format, err := strconv.Atoi(string(line[len(divergedMagic):])); err == nil && format > 1 {
+			return nil, 0, fault.Later(nil, "diverged bytes", format, 1)
+		}
+		return nil, 0, fmt.Errorf("its header is damaged: it begins with %q", line)
 	}
 	doc, _, whole := bytes.Cut(doc, []byte("\n"))
 	d = &Diverged{}

@@ -88,13 +88,17 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 		}
 		return nil, e
 	}
-	for _, p := range s.chain.Problems {
+	hidden, err := hiddenAfter(ctx, repo, chains)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range slices.Concat(s.chain.Problems, hidden) {
 		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
 			return nil, fault.New(fault.Gap, "%s: the chain %s is broken after position %d", src, s.chain.Stamp,
 				s.chain.End()).
 				Because(p).
-				Remedy("restore the increment from another copy of the repository (to list every problem: zodbrepl "+
-					"verify -r %s)", src)
+				Remedy("%s", fault.UnlessLater(p, fault.Stepf("restore the increment from another copy of the "+
+					"repository (to list every problem: zodbrepl verify -r %s)", src)))
 		}
 	}
 	last := s.chain.Last()
@@ -103,6 +107,17 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 		s.last = last.Entry.Data.LastTID
 	}
 	return s, nil
+}
+
+// hiddenAfter returns why the repository may have transactions after its newest chain that cannot be read.
+func hiddenAfter(ctx context.Context, repo *repository.Repository, chains []repository.Chain) ([]repository.Problem,
+	error) {
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return nil, err
+	}
+	lost, err := repository.JournalProblems(ctx, repo.Source(), past.Head)
+	return append(past.Hidden(chains), lost...), err
 }
 
 // Close closes the file, or the source registered with AlsoClose.

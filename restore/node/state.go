@@ -131,16 +131,21 @@ func ReadState(data string) (s State, ok bool, err error) {
 	if err != nil {
 		return s, false, err
 	}
-	if err = strictjson.Decode(b, &s); err == nil {
+	if format := strictjson.Format(b); format > stateFormat {
+		err = fault.Later(nil, "a state", format, stateFormat)
+	} else if err = strictjson.Decode(b, &s); err == nil {
 		err = s.validate()
 	}
-	if err != nil {
-		return State{}, false, fault.New(nil, "state file %s", StatePath(data)).Because(err).
-			Keeping("Data.fs is unchanged").
-			Remedy("if this host should be a standby, move the state file away and start watch, " +
-				"which keeps Data.fs if it matches the beginning of the chain")
+	if err == nil {
+		return s, true, nil
 	}
-	return s, true, nil
+	next := fault.Text("if this host should be a standby, move the state file away and start watch, " +
+		"which keeps Data.fs if it matches the beginning of the chain")
+	if strictjson.HasUnknownKey[State](b) {
+		next = fault.PerhapsLater(next)
+	}
+	return State{}, false, fault.New(nil, "state file %s", StatePath(data)).Because(err).
+		Keeping("Data.fs is unchanged").Remedy("%s", fault.UnlessLater(err, next))
 }
 
 func (s State) validate() error {

@@ -199,8 +199,8 @@ func (s *follower) lostInJournal(ctx context.Context) error {
 	}
 	return fault.New(nil, "the master's latest commits may be missing").Because(why).
 		Keeping("Data.fs is complete up to %s", node.TimeText(s.state.Applied.LastTID)).
-		Remedy("if the master is running, wait for its next increment, which contains these commits\n" +
-			"if the master is lost, restore the file from another copy of the repository")
+		Remedy("%s", fault.UnlessLater(why, fault.Text("if the master is running, wait for its next increment, which "+
+			"contains these commits\nif the master is lost, restore the file from another copy of the repository")))
 }
 
 // applyRaw appends transactions of a journal to Data.fs.
