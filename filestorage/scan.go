@@ -118,6 +118,11 @@ const oneRead = 4 << 10
 // ReadRecord reads the data record at pos as RecordAt does, and its own data, which is empty when the record has a
 // back pointer. It uses buf if that is large enough.
 func (f *File) ReadRecord(pos int64, buf []byte) (rec Record, data []byte, err error) {
+	return f.ReadSmallRecord(pos, buf, maxLength)
+}
+
+// ReadSmallRecord is ReadRecord, but returns no data of more than limit bytes. Data reads those.
+func (f *File) ReadSmallRecord(pos int64, buf []byte, limit uint64) (rec Record, data []byte, err error) {
 	if cap(buf) < oneRead {
 		buf = make([]byte, oneRead)
 	}
@@ -125,7 +130,7 @@ func (f *File) ReadRecord(pos int64, buf []byte) (rec Record, data []byte, err e
 	if err != nil && err != io.ErrUnexpectedEOF {
 		return rec, nil, f.failed(pos, pos+int64(n), err)
 	}
-	if rec, err = f.recordAt(&window{r: f.r, off: pos, buf: buf[:n]}, pos); err != nil {
+	if rec, err = f.recordAt(&window{r: f.r, off: pos, buf: buf[:n]}, pos); err != nil || rec.DataLen > limit {
 		return rec, nil, err
 	}
 	end := DataHeaderSize + int64(rec.DataLen)

@@ -5,14 +5,16 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 )
 
 // ErrNotPlain is the error of Decode for opcodes that it does not run, or that do not fit the stack.
 var ErrNotPlain = errors.New("not a pickle of plain values")
 
 // Decode returns the value of the first pickle in b: plain values, the given classes, and their instances. A []byte
-// in it is a part of b. Decode knows the binary opcodes that Python writes for these values, but no integer of more
-// than 8 bytes, and a str of Python 2 only if it is ASCII.
+// in it is a part of b. Decode knows the opcodes that Python writes for these values from protocol 1 on, but no
+// integer of more than 8 bytes. A str of Python 2 is a string if it is ASCII, and else a []byte, as ZODB reads it.
 //
 // It takes no more memory than a small multiple of b, and the value is a tree: a container or an instance cannot be
 // fetched from the memo.
@@ -96,8 +98,13 @@ func (d *decoder) do(op byte, arg []byte) {
 	case OpShortBinBytes, OpBinBytes:
 		d.push(arg)
 	case OpShortBinString, OpBinString:
-		d.require(!slices.ContainsFunc(arg, func(c byte) bool { return c >= 0x80 }))
-		d.push(string(arg))
+		if slices.ContainsFunc(arg, func(c byte) bool { return c >= 0x80 }) {
+			d.push(arg)
+		} else {
+			d.push(string(arg))
+		}
+	case OpInt, OpLong:
+		d.decimal(op, string(arg))
 	case OpBinPut, OpLongBinPut:
 		d.put(uint32(Uint(arg)))
 	case OpMemoize:
@@ -109,6 +116,18 @@ func (d *decoder) do(op byte, arg []byte) {
 	default:
 		d.build(op)
 	}
+}
+
+// decimal pushes a number in digits: Python 2 writes so an int of more than 32 bits, and with protocol 1 also a long
+// and a bool.
+func (d *decoder) decimal(op byte, digits string) {
+	if op == OpInt && (digits == "00" || digits == "01") {
+		d.push(digits == "01")
+		return
+	}
+	n, err := strconv.ParseInt(strings.TrimSuffix(digits, "L"), 10, 64)
+	d.require(err == nil)
+	d.push(n)
 }
 
 // build runs the opcodes of containers and instances.

@@ -31,6 +31,7 @@ func (c *client) sendBlob(ctx context.Context, id any, args tuple) (any, error) 
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	id = pickled(appendValue(nil, id)) // so that the request is not kept
 	go func() {
 		err := c.readBlob(ctx, filestorage.OID(ids[0]), filestorage.TID(ids[1]))
 		<-c.blobs
@@ -60,14 +61,14 @@ func (c *client) readBlob(ctx context.Context, oid filestorage.OID, tid filestor
 	}
 	defer f.Close()
 	send := func(name string, args ...any) {
-		c.push(appendMessage(nil, 0, true, name, tuple(args)), false)
+		c.post(0, true, name, tuple(args))
 		c.flush()
 	}
 	send("receiveBlobStart", oid, tid)
 	for b := make([]byte, blobChunk); err == nil; {
 		var n int
 		if n, err = f.Read(b); n > 0 {
-			send("receiveBlobChunk", oid, tid, b[:n])
+			send("receiveBlobChunk", oid, tid, lent(b[:n]))
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()

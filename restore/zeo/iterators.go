@@ -3,7 +3,6 @@ package zeo
 import (
 	"context"
 	"fmt"
-	"iter"
 
 	"zodbrepl/filestorage"
 )
@@ -17,20 +16,20 @@ type iterators struct {
 	open map[int64]*iterator
 }
 
-// iterator is one over transactions or over the records of one of them.
+// iterator is one over transactions or over the records of one of them. It keeps a position, and no buffer.
 type iterator struct {
-	pull func() (any, error, bool)
-	stop func()
-	last filestorage.Transaction
-	file *filestorage.File
+	file     *filestorage.File
+	pos, end int64
+	upTo     filestorage.TID         // the last transaction that is asked for
+	last     filestorage.Transaction // the one that was returned last, or whose records are returned
+	// next returns the next value, nil at the end.
+	next func(*iterator) (any, error)
 }
 
-func (c *client) begin(i *iterator, all iter.Seq2[any, error]) (any, error) {
+func (c *client) begin(i *iterator) (any, error) {
 	if len(c.open) >= maxIterators {
-		i.stop()
 		return nil, &remoteError{"builtins.ValueError", tuple{"too many iterators are open"}}
 	}
-	i.pull, i.stop = iter.Pull2(all)
 	if c.open == nil {
 		c.open = make(map[int64]*iterator)
 	}
@@ -38,13 +37,6 @@ func (c *client) begin(i *iterator, all iter.Seq2[any, error]) (any, error) {
 	c.next++
 	c.open[id] = i
 	return id, nil
-}
-
-// end closes all iterators.
-func (i *iterators) end() {
-	for _, it := range i.open {
-		it.stop()
-	}
 }
 
 // step returns the next value of an iterator, nil at its end.
@@ -57,9 +49,8 @@ func (c *client) step(args tuple) (any, error) {
 	if i == nil {
 		return nil, &remoteError{"builtins.KeyError", tuple{id}}
 	}
-	v, err, ok := i.pull()
-	if !ok || err != nil {
-		i.stop()
+	v, err := i.next(i)
+	if v == nil || err != nil {
 		delete(c.open, id)
 	}
 	return v, err
@@ -91,32 +82,25 @@ func (c *client) iteratorStart(_ context.Context, _ any, args tuple) (any, error
 			from = t.Pos
 		}
 	}
-	i := &iterator{file: v.file}
-	return c.begin(i, func(yield func(any, error) bool) {
-		for t, err := range v.file.Transactions(from) {
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			if t.Pos >= v.end || t.TID > last {
-				return
-			}
-			if t.Status == filestorage.StatusUndone {
-				continue
-			}
-			i.last = t
-			user, description, ext, ok, err := extensionOf(t)
-			if err == nil && !ok {
-				err = fmt.Errorf("transaction %s has an extension that contains more than plain values", t.TID)
-			}
-			if ext == nil {
-				ext = dict{}
-			}
-			if !yield(tuple{t.TID, string(t.Status), user, description, ext}, err) {
-				return
-			}
+	return c.begin(&iterator{file: v.file, pos: from, end: v.end, upTo: last, next: (*iterator).nextTransaction})
+}
+
+func (i *iterator) nextTransaction() (any, error) {
+	for t, err := range i.file.Transactions(i.pos) {
+		if err != nil || t.Pos >= i.end || t.TID > i.upTo {
+			return nil, err
 		}
-	})
+		if t.Status == filestorage.StatusUndone {
+			continue
+		}
+		i.last, i.pos = t, t.End()
+		user, description, ext, ok, err := extensionOf(t)
+		if err == nil && !ok {
+			err = fmt.Errorf("transaction %s has an extension that contains more than plain values", t.TID)
+		}
+		return tuple{t.TID, string(t.Status), user, description, ext}, err
+	}
+	return nil, nil
 }
 
 func (c *client) iteratorNext(_ context.Context, _ any, args tuple) (any, error) { return c.step(args) }
@@ -138,39 +122,36 @@ func (c *client) iteratorRecordStart(_ context.Context, _ any, args tuple) (any,
 	case of.last.TID != filestorage.TID(tid):
 		return nil, &remoteError{"builtins.Exception", tuple{"Out-of-order request for record iterator"}}
 	}
-	t, file := of.last, of.file
-	return c.begin(&iterator{}, func(yield func(any, error) bool) {
-		for r, err := range t.Records() {
-			if err != nil || !yield(recordValue(file, r)) {
-				if err != nil {
-					yield(nil, err)
-				}
-				return
-			}
-		}
-	})
+	t := of.last
+	return c.begin(&iterator{file: of.file, pos: t.Pos + t.HeaderLen(), end: t.Pos + int64(t.Length), last: t,
+		next: (*iterator).nextRecord})
 }
 
-// recordValue returns a record as an iterator shows it: oid, tid, data, and the transaction whose data it has again.
-func recordValue(file *filestorage.File, r filestorage.Record) (any, error) {
-	var data, from any
+// nextRecord returns a record as an iterator shows it: oid, tid, data, and the transaction whose data it has again.
+func (i *iterator) nextRecord() (any, error) {
+	if i.pos >= i.end {
+		return nil, nil
+	}
+	r, data, err := i.file.ReadSmallRecord(i.pos, nil, maxHeld)
+	if err != nil {
+		return nil, err
+	}
+	if i.pos += r.RecordLen(); int64(r.TxnPos) != i.last.Pos || i.pos > i.end {
+		return nil, fmt.Errorf("%s: the record at %d is not within transaction %s", i.file.Name(), r.Pos, i.last.TID)
+	}
+	var from any
 	if r.DataLen == 0 && r.Back != 0 {
-		back, err := file.RecordAt(int64(r.Back))
+		back, err := i.file.RecordAt(int64(r.Back))
 		if err != nil {
 			return nil, err
 		}
 		from = back.TID
 	}
-	holder, ok, err := file.Resolve(r)
-	if err != nil {
-		return nil, err
+	if _, exists, err := i.file.Resolve(r); err != nil || !exists {
+		return tuple{r.OID, r.TID, nil, from}, err
 	}
-	if ok {
-		if _, data, err = file.ReadRecord(holder.Pos, nil); err != nil {
-			return nil, err
-		}
-	}
-	return tuple{r.OID, r.TID, data, from}, nil
+	content, err := resolve(i.file, r, data, nil)
+	return tuple{r.OID, r.TID, content.value(), from}, err
 }
 
 func (c *client) iteratorRecordNext(_ context.Context, _ any, args tuple) (any, error) {
@@ -189,8 +170,7 @@ func (c *client) iteratorGC(_ context.Context, _ any, args tuple) (any, error) {
 		all = ids
 	}
 	for _, id := range all {
-		if n, ok := id.(int64); ok && c.open[n] != nil {
-			c.open[n].stop()
+		if n, ok := id.(int64); ok {
 			delete(c.open, n)
 		}
 	}

@@ -13,21 +13,23 @@ import (
 // Its id is the arguments, oid and tid. They are read without the general decoder, and the data of an object is sent
 // from the buffer into which it was read from the file.
 const (
-	loadHead = "\x80\x03("
-	loadName = "\x89X\x0a\x00\x00\x00loadBefore"
-	idsSize  = 2*(2+8) + 1 // oid and tid, each with opcode and length, and the opcode of their tuple
-	loadSize = len(loadHead) + idsSize + len(loadName) + idsSize + 2
+	loadHead  = "\x80\x03("
+	loadName  = "\x89X\x0a\x00\x00\x00loadBefore"
+	loadName2 = "\x89U\x0aloadBefore" // from Python 2
+	idsSize   = 2*(2+8) + 1           // oid and tid, each with opcode and length, and the opcode of their tuple
 )
 
 // loadOf returns the id of a loadBefore in that form. ok is false for any other request.
 func loadOf(request []byte) (id []byte, ok bool) {
-	if len(request) != loadSize || string(request[:len(loadHead)]) != loadHead {
+	if len(request) < len(loadHead)+2*idsSize+2 || string(request[:len(loadHead)]) != loadHead {
 		return nil, false
 	}
 	id, rest := request[len(loadHead):][:idsSize], request[len(loadHead)+idsSize:]
-	ok = string(id[:2]) == "C\x08" && string(id[10:12]) == "C\x08" && id[idsSize-1] == pickle.OpTuple2 &&
-		string(rest[:len(loadName)]) == loadName && string(rest[len(loadName):][:idsSize]) == string(id) &&
-		string(rest[len(loadName)+idsSize:]) == "t."
+	name, args := rest[:len(rest)-idsSize-2], rest[len(rest)-idsSize-2:]
+	isID := func(b []byte) bool { return string(b[:2]) == "C\x08" || string(b[:2]) == "U\x08" }
+	ok = isID(id) && isID(id[10:]) && id[idsSize-1] == pickle.OpTuple2 &&
+		(string(name) == loadName || string(name) == loadName2) &&
+		string(args[:idsSize]) == string(id) && string(args[idsSize:]) == "t."
 	return id, ok
 }
 
@@ -56,11 +58,24 @@ func (c *client) load(id []byte, oid filestorage.OID, tid filestorage.TID) error
 		if err != nil || !ok {
 			return err
 		}
-		message := loaded(buf, id, r)
-		if mine, ok := c.storage.answer(c, oid, r, message); ok {
-			if mine {
-				c.send(message)
-				c.write()
+		var message []byte
+		if r.large == nil {
+			message = loaded(buf, id, r)
+		}
+		waits := c.more && len(message) < slabSize/2 // for the answers to the next requests
+		added := c.storage.unlessOld(oid, r, func() {
+			switch {
+			case r.large != nil:
+				c.reply(pickled(id), 0, tuple{r.large, r.from, r.end()})
+			case waits:
+				c.copy(message)
+			default:
+				c.lend(message)
+			}
+		})
+		if added {
+			if !waits {
+				c.flush()
 			}
 			return errAnswered
 		}
@@ -83,32 +98,21 @@ func loaded(buf *[bufferSize]byte, id []byte, r revision) []byte {
 		message = append(append(make([]byte, 0, len(head)+len(r.data)+room), head...), r.data...)
 	}
 	message = appendValue(message, r.from)
-	if r.to == 0 {
-		message = append(message, pickle.OpNone)
-	} else {
-		message = appendValue(message, r.to)
-	}
+	message = appendValue(message, r.end())
 	message = append(message, pickle.OpTuple3, pickle.OpTuple, pickle.OpStop)
 	binary.BigEndian.PutUint32(message, uint32(len(message)-4))
 	return message
 }
 
-// answer puts an answer with a revision of an object into the queue, unless it is no longer the current one. When
-// nothing waits there, mine is true, and the caller sends it.
-func (s *Storage) answer(c *client, oid filestorage.OID, r revision, message []byte) (mine, ok bool) {
+// unlessOld lets add put a revision of an object into a queue, unless it is no longer the current one.
+func (s *Storage) unlessOld(oid filestorage.OID, r revision, add func()) (added bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if r.to == 0 {
 		if pos, _ := s.index.Get(oid); s.file != r.file || pos != r.pos {
-			return false, false
+			return false
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.writing || len(c.out) > 0 || c.more || c.reason != "" {
-		c.out = append(c.out, message...)
-		return false, true
-	}
-	c.writing = true
-	return true, true
+	add()
+	return true
 }

@@ -86,10 +86,10 @@ func register(c *client, ctx context.Context, id any, args tuple) (any, error) {
 	if len(args) != 2 {
 		return nil, typeError("register needs a name and read_only")
 	}
-	name, _ := args[0].(string)
+	name, _ := textOf(args[0])
 	s := c.server.Storages[name]
 	if s == nil {
-		return nil, &remoteError{"builtins.ValueError", tuple{"unknown storage: " + fmt.Sprint(args[0])}}
+		return nil, &remoteError{"builtins.ValueError", tuple{"unknown storage: " + shortText(args[0])}}
 	}
 	if args[1] != true && args[1] != int64(1) {
 		return readOnly(c, ctx, id, args)
@@ -101,7 +101,7 @@ func register(c *client, ctx context.Context, id any, args tuple) (any, error) {
 		s.clients = make(map[*client]struct{})
 	}
 	s.clients[c] = struct{}{}
-	_ = c.SetReadDeadline(time.Time{}) // TCP notices a host that has gone
+	_ = c.conn.SetReadDeadline(time.Time{}) // TCP notices a host that has gone
 	c.reply(id, 0, s.last)
 	return nil, errAnswered
 }
@@ -135,24 +135,13 @@ func (c *client) lastTransaction(_ context.Context, id any, _ tuple) (any, error
 	return nil, errAnswered
 }
 
-func (c *client) getInvalidations(ctx context.Context, _ any, args tuple) (any, error) {
-	ids, err := idsIn(args, 1)
-	if err != nil {
-		return nil, err
-	}
-	last, oids, ok, err := c.storage.since(ctx, filestorage.TID(ids[0]))
-	if err != nil || !ok {
-		return nil, err
-	}
-	return tuple{last, oids}, nil
-}
-
 func (c *client) loadSerial(_ context.Context, _ any, args tuple) (any, error) {
 	ids, err := idsIn(args, 2)
 	if err != nil {
 		return nil, err
 	}
-	return c.storage.at(filestorage.OID(ids[0]), filestorage.TID(ids[1]))
+	data, err := c.storage.at(filestorage.OID(ids[0]), filestorage.TID(ids[1]))
+	return data.value(), err
 }
 
 func (c *client) getTid(_ context.Context, _ any, args tuple) (any, error) {
@@ -205,16 +194,12 @@ func (c *client) recordIternext(_ context.Context, _ any, args tuple) (any, erro
 	if err != nil || !ok {
 		return nil, err
 	}
-	return tuple{oid, r.from, r.data, next}, nil
+	return tuple{oid, r.from, r.value(), next}, nil
 }
-
-// maxLabel is how much of a client's label is kept: status shows it.
-const maxLabel = 200
 
 func (c *client) setLabel(_ context.Context, _ any, args tuple) (any, error) {
 	if len(args) > 0 {
-		label := fmt.Sprint(args[0])
-		label = strings.ToValidUTF8(label[:min(len(label), maxLabel)], "")
+		label := shortText(args[0])
 		c.label.Store(&label)
 	}
 	return nil, nil

@@ -1,10 +1,12 @@
 package zeo
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
-	"errors"
+	"iter"
 	"reflect"
+	"slices"
 	"strings"
 
 	"zodbrepl/filestorage"
@@ -24,7 +26,7 @@ func extensionOf(t filestorage.Transaction) (user, description []byte, extension
 }
 
 // history returns the newest revisions of an object (ZODB: history in FileStorage.py).
-func (c *client) history(_ context.Context, _ any, args tuple) (any, error) {
+func (c *client) history(ctx context.Context, _ any, args tuple) (any, error) {
 	ids, err := idsIn(args, 1)
 	if err != nil {
 		return nil, err
@@ -33,24 +35,34 @@ func (c *client) history(_ context.Context, _ any, args tuple) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, pos, err := c.storage.current(filestorage.OID(ids[0]))
-	all := list{}
-	for err == nil && pos != 0 && int64(len(all)) < size {
-		var r filestorage.Record
-		var t filestorage.Transaction
-		if r, err = file.RecordAt(pos); err != nil {
-			break
-		}
-		if t, err = file.TransactionAt(int64(r.TxnPos)); err != nil {
-			break
-		}
-		user, description, ext, _, merr := extensionOf(t)
-		err = merr
-		all = append(all, ext.With(item{"time", timeOf(r.TID)}, item{"user_name", user},
-			item{"description", description}, item{"tid", r.TID}, item{"size", int64(r.DataLen)}))
-		pos = int64(r.Prev)
+	file, newest, err := c.storage.current(filestorage.OID(ids[0]))
+	if err != nil {
+		return nil, err
 	}
-	return all, err
+	return listOf(func(yield func(any, error) bool) {
+		for n, pos := int64(0), newest; pos != 0 && n < size; n++ {
+			d, previous, err := historyAt(file, pos)
+			if err = cmp.Or(err, ctx.Err()); !yield(d, err) || err != nil {
+				return
+			}
+			pos = previous
+		}
+	})
+}
+
+// historyAt describes the record at a position, and returns the position of the object's previous one.
+func historyAt(file *filestorage.File, pos int64) (d dict, previous int64, err error) {
+	r, err := file.RecordAt(pos)
+	if err != nil {
+		return nil, 0, err
+	}
+	t, err := file.TransactionAt(int64(r.TxnPos))
+	if err != nil {
+		return nil, 0, err
+	}
+	user, description, ext, _, err := extensionOf(t)
+	return ext.With(item{"time", timeOf(r.TID)}, item{"user_name", user}, item{"description", description},
+		item{"tid", r.TID}, item{"size", int64(r.DataLen)}), int64(r.Prev), err
 }
 
 // timeOf returns the time of a transaction as Python has it, with the same rounding (persistent: timeTime in
@@ -80,39 +92,66 @@ func (c *client) undoLog(ctx context.Context, _ any, args tuple) (any, error) {
 	if len(args) > 2 {
 		filter, _ = args[2].(dict)
 	}
-	v, _ := c.storage.view()
-	all, i := list{}, int64(0)
 	if last <= 0 {
-		return all, nil
+		return list{}, nil
 	}
-	for t, err := range v.file.Backwards(v.end) {
-		if err != nil || ctx.Err() != nil {
-			return nil, errors.Join(err, ctx.Err())
+	compared := func(d dict) dict { return d }
+	if c.python2 {
+		compared = withBytes
+	}
+	filter = compared(filter)
+	v, _ := c.storage.view()
+	return listOf(func(yield func(any, error) bool) {
+		i := int64(0)
+		for d, err := range undoable(ctx, v) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !matches(compared(d), filter) {
+				continue
+			}
+			if i++; i > first && !yield(d, nil) || i >= last {
+				return
+			}
 		}
-		if t.Status == filestorage.StatusPacked {
-			break
-		}
-		if t.Status != filestorage.StatusCommitted {
-			continue
-		}
-		user, description, ext, _, err := extensionOf(t)
-		if err != nil {
-			return nil, err
-		}
-		tid := appendValue(nil, t.TID)[2:]
-		d := dict{{"id", []byte(base64.StdEncoding.EncodeToString(tid))}, {"time", timeOf(t.TID)}, {"user_name", user},
-			{"size", int64(t.Length)}, {"description", description}}.With(ext...)
-		if !matches(d, filter) {
-			continue
-		}
-		if i >= first {
-			all = append(all, d)
-		}
-		if i++; i >= last {
-			break
+	})
+}
+
+// undoable describes the transactions after the last pack, the newest first.
+func undoable(ctx context.Context, v shown) iter.Seq2[dict, error] {
+	return func(yield func(dict, error) bool) {
+		for t, err := range v.file.Backwards(v.end) {
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				yield(nil, err)
+				return
+			}
+			if t.Status == filestorage.StatusPacked {
+				return
+			}
+			if t.Status != filestorage.StatusCommitted {
+				continue
+			}
+			user, description, ext, _, err := extensionOf(t)
+			id := []byte(base64.StdEncoding.EncodeToString(appendValue(nil, t.TID)[2:]))
+			d := dict{{"id", id}, {"time", timeOf(t.TID)}, {"user_name", user}, {"size", int64(t.Length)},
+				{"description", description}}
+			if !yield(d.With(ext...), err) || err != nil {
+				return
+			}
 		}
 	}
-	return all, nil
+}
+
+// withBytes returns a dict whose values compare as in Python 2, where a text equals its bytes.
+func withBytes(d dict) dict {
+	d = slices.Clone(d)
+	for i := range d {
+		if text, ok := d[i].Value.(string); ok {
+			d[i].Value = []byte(text)
+		}
+	}
+	return d
 }
 
 // matches reports whether a transaction has all values of a filter.
@@ -122,12 +161,9 @@ func matches(d, filter dict) bool {
 		if p, ok := want.Value.(prefix); ok {
 			user, _ := have.([]byte)
 			path, _, _ := strings.Cut(string(user), " ") // the name of the user follows
-			for i, e := range strings.Split(path, "/") {
-				if i < len(p.path) && p.path[i] != e {
-					return false
-				}
-			}
-			if strings.Count(path, "/")+1 < len(p.path) {
+			folders := strings.Split(path, "/")
+			isFolder := func(folder string, want any) bool { text, ok := textOf(want); return ok && text == folder }
+			if !slices.EqualFunc(folders[:min(len(folders), len(p.path))], p.path, isFolder) {
 				return false
 			}
 		} else if !reflect.DeepEqual(have, want.Value) {

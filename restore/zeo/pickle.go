@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/pickle"
@@ -17,6 +16,9 @@ type (
 	dict  = pickle.Dict
 	item  = pickle.Item
 )
+
+// pickled is the opcodes of a value.
+type pickled string
 
 // prefix is ZopeUndo's Prefix, which Zope's undo form puts into a filter: the elements of a folder's path.
 type prefix struct{ path list }
@@ -75,6 +77,12 @@ func appendValue(b []byte, value any) []byte {
 		return binary.BigEndian.AppendUint64(append(b, pickle.OpShortBinBytes, 8), uint64(v))
 	case filestorage.OID:
 		return binary.BigEndian.AppendUint64(append(b, pickle.OpShortBinBytes, 8), uint64(v))
+	case pickled:
+		return append(b, v...)
+	case *stream:
+		b = append(b, v.head...)
+		v.at = len(b)
+		return b
 	case tuple:
 		if len(v) > 3 {
 			b = append(b, pickle.OpMark)
@@ -94,22 +102,6 @@ func appendValue(b []byte, value any) []byte {
 			func(b []byte, i item) []byte { return appendValue(appendValue(b, i.Key), i.Value) })
 	}
 	panic(fmt.Sprintf("no value of a message: %T", value))
-}
-
-// isPlain reports whether appendValue can write a decoded value: it contains no class and no instance.
-func isPlain(value any) bool {
-	isOther := func(v any) bool { return !isPlain(v) }
-	switch v := value.(type) {
-	case pickle.Class, pickle.Instance:
-		return false
-	case tuple:
-		return !slices.ContainsFunc(v, isOther)
-	case list:
-		return !slices.ContainsFunc(v, isOther)
-	case dict:
-		return !slices.ContainsFunc(v, func(i item) bool { return isOther(i.Key) || isOther(i.Value) })
-	}
-	return true
 }
 
 // appendItems appends what adds all elements to the list or dict on the stack.

@@ -22,7 +22,7 @@ import (
 type limits struct {
 	clients int // that are connected at once. Zope has one for each process and storage
 	waiting int // bytes that wait for a client. Invalidations are sent unasked
-	// step is the time for the next step: to register, or to take 256 KiB.
+	// step is the time for the next step: to register, to complete a request, or to take 256 KiB.
 	step time.Duration
 }
 
@@ -50,6 +50,7 @@ type Server struct {
 	Invalidations atomic.Int64 // that were sent
 	Refused       atomic.Int64 // requests to write
 	loads         atomic.Int64
+	large         atomic.Int64 // bytes of the large requests that are being read or answered
 
 	begun  time.Time
 	limits limits // zero: the usual ones
@@ -141,7 +142,6 @@ func (s *Server) forget(c *client, err error) {
 		delete(c.storage.clients, c)
 		c.storage.mu.Unlock()
 	}
-	c.iterators.end()
 	c.close(clientEnded)
 	s.mu.Lock()
 	delete(s.clients, c)

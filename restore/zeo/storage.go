@@ -22,6 +22,7 @@ type Storage struct {
 	mu sync.RWMutex // held for changes of what follows
 	shown
 	clients map[*client]struct{}
+	recent  slab // the last invalidations, which the queues of all clients share
 	// old is what was shown before a pack, for those who have begun to read then.
 	old atomic.Pointer[Storage]
 }
@@ -103,7 +104,7 @@ func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestora
 	known, first := s.last, s.file == nil
 	var oids []filestorage.OID
 	if !first {
-		if oids, _, err = changed(ctx, file, end, known); err != nil {
+		if oids, err = changed(ctx, file, end, known); err != nil {
 			return err
 		}
 	}
@@ -182,30 +183,28 @@ func recordsOf(t filestorage.Transaction) (records []filestorage.Record, oids []
 	return records, oids, nil
 }
 
-// changed returns each object that was changed after a transaction, and whether the file has that one.
-func changed(ctx context.Context, file *filestorage.File, end int64, after filestorage.TID) (oids []filestorage.OID,
-	has bool, err error) {
+// changed returns each object that was changed after a transaction.
+func changed(ctx context.Context, file *filestorage.File, end int64, after filestorage.TID) ([]filestorage.OID, error) {
 	seen := make(map[filestorage.OID]struct{})
 	for t, err := range file.Backwards(end) {
 		if err == nil {
 			err = ctx.Err()
 		}
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		if t.TID <= after {
-			has = t.TID == after
 			break
 		}
 		_, oids, err := recordsOf(t)
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		for _, oid := range oids {
 			seen[oid] = struct{}{}
 		}
 	}
-	return slices.Sorted(maps.Keys(seen)), has, nil
+	return slices.Sorted(maps.Keys(seen)), nil
 }
 
 // invalidate puts a transaction into the queues of the clients, and told sends what waits there: the transactions of a
@@ -214,7 +213,7 @@ func (s *Storage) invalidate(tid filestorage.TID, oids []filestorage.OID) {
 	if len(s.clients) == 0 {
 		return
 	}
-	message := appendMessage(nil, 0, true, "invalidateTransaction", tuple{tid, oids})
+	message := s.recent.keep(appendMessage(nil, 0, true, "invalidateTransaction", tuple{tid, oids}))
 	for c := range s.clients {
 		c.server.Invalidations.Add(1)
 		c.push(message, true)
@@ -234,112 +233,4 @@ func (s *Storage) view() (v shown, objects int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.shown, s.index.Len()
-}
-
-// current returns the position of the current record of an object.
-func (s *Storage) current(oid filestorage.OID) (file *filestorage.File, pos int64, err error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	pos, ok := s.index.Get(oid)
-	if !ok {
-		return nil, 0, posKeyError(oid)
-	}
-	return s.file, pos, nil
-}
-
-// revision is the data of an object from one transaction to the next one that changed it.
-type revision struct {
-	data []byte // perhaps in the buffer that was given
-	from filestorage.TID
-	to   filestorage.TID // 0: it is current
-	pos  int64           // of the current record
-	file *filestorage.File
-}
-
-// before returns the revision of an object before a transaction, ok is false if there was none. Who began to read
-// before a pack also finds what it has removed.
-func (s *Storage) before(oid filestorage.OID, tid filestorage.TID, buf []byte) (r revision, ok bool, err error) {
-	r, ok, err = s.find(oid, tid, buf)
-	if old := s.old.Load(); old != nil && !ok && err == nil && tid <= old.last+1 {
-		if r, ok, err = old.find(oid, tid, buf); r.to == 0 {
-			r.to = tid // it was valid until then; later the pack may have removed a change
-		}
-	}
-	return r, ok, err
-}
-
-// find is before in the file that is shown (ZODB: loadBefore in FileStorage.py).
-func (s *Storage) find(oid filestorage.OID, tid filestorage.TID, buf []byte) (r revision, ok bool, err error) {
-	if r.file, r.pos, err = s.current(oid); err != nil {
-		if v, _ := s.view(); tid-1 < v.packed { // tid-1 is what the client knew. It repeats its transaction
-			err = nil
-		}
-		return r, false, err
-	}
-	for pos := r.pos; ; {
-		rec, data, err := read(r.file, oid, pos, buf)
-		if err != nil {
-			return r, false, err
-		}
-		if rec.TID >= tid {
-			if r.to, pos = rec.TID, int64(rec.Prev); pos == 0 {
-				return r, false, nil
-			}
-			continue
-		}
-		r.from = rec.TID
-		r.data, err = resolve(r.file, rec, data, buf)
-		return r, err == nil, err
-	}
-}
-
-// read reads the record of an object.
-func read(file *filestorage.File, oid filestorage.OID, pos int64, buf []byte) (rec filestorage.Record, data []byte,
-	err error) {
-	if rec, data, err = file.ReadRecord(pos, buf); err == nil && rec.OID != oid {
-		err = fmt.Errorf("%s: the record at %d is of %s, not of %s", file.Name(), pos, rec.OID, oid)
-	}
-	return rec, data, err
-}
-
-// resolve returns the data of a record, also if it is that of an older one.
-func resolve(file *filestorage.File, rec filestorage.Record, data, buf []byte) ([]byte, error) {
-	for rec.DataLen == 0 {
-		if rec.Back == 0 { // the object was deleted, or its creation undone
-			return nil, posKeyError(rec.OID)
-		}
-		oid := rec.OID
-		var err error
-		if rec, data, err = file.ReadRecord(int64(rec.Back), buf); err != nil {
-			return nil, err
-		}
-		rec.OID = oid // for the error
-	}
-	return data, nil
-}
-
-// at returns the data that a transaction gave to an object (ZODB: loadSerial in FileStorage.py).
-func (s *Storage) at(oid filestorage.OID, tid filestorage.TID) ([]byte, error) {
-	file, pos, err := s.current(oid)
-	for err == nil {
-		rec, data, rerr := read(file, oid, pos, nil)
-		switch pos = int64(rec.Prev); {
-		case rerr != nil:
-			return nil, rerr
-		case rec.TID == tid:
-			return resolve(file, rec, data, nil)
-		case rec.TID < tid || pos == 0:
-			return nil, posKeyError(oid)
-		}
-	}
-	return nil, err
-}
-
-// since returns the last transaction, and each object that was changed after another one. ok is false if the storage
-// does not have that one, because of a pack or a rejoin: then the client drops its cache.
-func (s *Storage) since(ctx context.Context, tid filestorage.TID) (last filestorage.TID, oids []filestorage.OID,
-	ok bool, err error) {
-	v, _ := s.view()
-	oids, ok, err = changed(ctx, v.file, v.end, tid)
-	return v.last, oids, ok, err
 }
