@@ -90,7 +90,7 @@ race: ## the packages with concurrency (FULL=1: all) under the race detector, wh
 interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
 	scripts/venv.sh .venv $(if $(FULL),.venv58)
 	scripts/debian.sh strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
-		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus)
+		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto)
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \
 		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill \

@@ -53,6 +53,9 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	if err := s.checkQuarantine(); err != nil {
 		return err
 	}
+	if err := backend.ProveExclusive(ctx, s.target); err != nil {
+		return err
+	}
 	s.Anew, s.hint.Log, s.before = false, history.Hint{}, history.Ref{}
 	dir, err := s.quarantineDir(ctx)
 	if err != nil {

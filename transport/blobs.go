@@ -29,8 +29,10 @@ func (s *shipment) sendEarly(ctx context.Context) {
 	sent := make(chan history.Name, 1)
 	go func() {
 		defer close(sent)
-		if s.sendBlobs(ctx, []history.Record{full}) == nil {
+		if err := s.sendBlobs(ctx, []history.Record{full}); err == nil {
 			sent <- full.Name
+		} else if !errors.Is(err, errUnsendable) { // a second try would skip the blobs that are there, durable or not
+			s.earlyErr = err
 		}
 	}()
 	s.early = sync.OnceValue(func() history.Name { return <-sent })

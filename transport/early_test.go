@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"iter"
+	"path"
 	"sync"
 	"testing"
 	"time"
@@ -13,57 +14,69 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
 )
 
-// together is a place whose names are created only when all blobs are there, or not at all.
+// together is a place whose log is begun only when all blobs are there.
 type together struct {
 	backend.Place
 	sent    sync.Once
 	arrived chan struct{} // closed when the first blobs are there
-	refuses error         // the answer to a creation; the blobs never arrive then
 }
 
 func (p *together) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 func (p *together) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from backend.Dir,
 	progress func(int64)) error {
-	if p.refuses != nil {
-		<-ctx.Done()
-		return ctx.Err()
-	}
 	defer p.sent.Do(func() { close(p.arrived) })
 	return p.Place.PutBlobs(ctx, blobs, from, progress)
 }
 
 func (p *together) Create(ctx context.Context, name string, content []byte) error {
-	if p.refuses != nil {
-		return p.refuses
+	if path.Dir(name) == history.Dir {
+		select {
+		case <-p.arrived:
+		case <-time.After(time.Minute):
+			return context.DeadlineExceeded
+		}
 	}
-	select {
-	case <-p.arrived:
-		return p.Place.Create(ctx, name, content)
-	case <-time.After(time.Minute):
-		return context.DeadlineExceeded
-	}
+	return p.Place.Create(ctx, name, content)
 }
 
-// The blobs of a new target wait for nothing that is created there: neither for the proof that names are created
-// exclusively, nor for the begin of the log. If those fail, the run ends at once.
-func TestTheBlobsOfANewTargetDoNotWaitForItsLog(t *testing.T) {
+// logless is a place that refuses the entries of its log, and whose blobs never arrive.
+type logless struct{ backend.Place }
+
+func (p logless) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
+
+func (p logless) PutBlobs(ctx context.Context, _ iter.Seq2[blob.Blob, error], _ backend.Dir, _ func(int64)) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (p logless) Create(ctx context.Context, name string, content []byte) error {
+	if path.Dir(name) == history.Dir {
+		return backend.ErrNotExclusive
+	}
+	return p.Place.Create(ctx, name, content)
+}
+
+func masterWithBlobs(t *testing.T) *master {
 	m := newMaster(t)
 	m.backup(func(o *incremental.BackupOptions) {
 		o.Data = fixturetest.Copy(t, "blobs.fs")
 		o.Blobs.Directory = fixturetest.Copy(t, "blobs")
 	})
-	for _, refuses := range []error{nil, backend.ErrNotExclusive} {
-		dir := t.TempDir()
-		ctx := withPlace(t.Context(), func(p backend.Place) backend.Place {
-			return &together{Place: p, arrived: make(chan struct{}), refuses: refuses}
-		})
-		_, err := Ship(ctx, m.to(dir))
-		require.ErrorIs(t, err, refuses)
-		if refuses == nil {
-			m.same(dir)
-		}
-	}
+	return m
+}
+
+// The blobs of a new target do not wait for the begin of its log. If that fails, the run ends at once.
+func TestTheBlobsOfANewTargetDoNotWaitForItsLog(t *testing.T) {
+	m, dir := masterWithBlobs(t), t.TempDir()
+	_, err := Ship(withPlace(t.Context(), func(p backend.Place) backend.Place {
+		return &together{Place: p, arrived: make(chan struct{})}
+	}), m.to(dir))
+	require.NoError(t, err)
+	m.same(dir)
+	_, err = Ship(withPlace(t.Context(), func(p backend.Place) backend.Place { return logless{p} }), m.to(t.TempDir()))
+	require.ErrorIs(t, err, backend.ErrNotExclusive)
 }

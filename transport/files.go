@@ -81,8 +81,10 @@ func (s *shipment) sendFiles(ctx context.Context, batch []history.Record) (n int
 		}
 	}
 	early := s.early()
-	err = s.sendBlobs(ctx, slices.DeleteFunc(slices.Clone(batch),
-		func(r history.Record) bool { return r.Name == early }))
+	if err = s.earlyErr; err == nil {
+		err = s.sendBlobs(ctx, slices.DeleteFunc(slices.Clone(batch),
+			func(r history.Record) bool { return r.Name == early }))
+	}
 	wg.Wait()
 	s.begun += len(batch)
 	for _, f := range slices.Concat(files...) {

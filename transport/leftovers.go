@@ -47,7 +47,7 @@ func (s *shipment) sweep(ctx context.Context) {
 }
 
 func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirEntry) error {
-	temps := make(map[string]time.Time)
+	files := make(map[string]time.Time)
 	var newest time.Time // by the target's clock
 	for _, e := range entries {
 		fi, err := e.Info()
@@ -57,14 +57,14 @@ func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirE
 		if fi.ModTime().After(newest) {
 			newest = fi.ModTime()
 		}
-		if strings.HasSuffix(e.Name(), durable.TempSuffix) {
-			temps[e.Name()] = fi.ModTime()
-		}
+		files[e.Name()] = fi.ModTime()
 	}
-	for name, written := range temps {
+	for name, written := range files {
 		ours := strings.HasSuffix(name, "."+s.source()+durable.TempSuffix)
-		old := (dir == history.Dir || repository.StampOf(name) != "") && newest.Sub(written) > staleAfter
-		if !ours && !old && !backend.IsCreateTemp(name) {
+		age := newest.Sub(written)
+		old := strings.HasSuffix(name, durable.TempSuffix) && age > staleAfter &&
+			(dir == history.Dir || repository.StampOf(name) != "")
+		if !ours && !old && !backend.IsCreateTemp(name) && !backend.IsOldProbe(name, age) {
 			continue // perhaps of another host that is shipping
 		}
 		if dir != "" {

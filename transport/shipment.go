@@ -45,6 +45,7 @@ type shipment struct {
 	created func() creation
 	// early waits for the blobs that travel before their batch, and returns the full that lists them if all are there.
 	early     func() history.Name
+	earlyErr  error        // why the target has not stored them; early sets it
 	settled   func() error // waits for settleJournals
 	reporting sync.Mutex   // held by report
 	res       TargetResult
@@ -77,10 +78,12 @@ func (s *shipment) ship(ctx context.Context) error {
 	if err = s.run(ctx); err == nil {
 		err = s.finish(ctx)
 	}
-	if !s.target.Durable() {
+	if errors.Is(err, backend.ErrNotExclusive) {
+		s.hint.Exclusive = ""
+	} else if !s.target.Durable() {
 		isNew := s.reported().IsNewReason("durable", "no")
-		s.Log.Log(ctx, warnIf(isNew), "this server cannot make files durable (no fsync@openssh.com): a power "+
-			"failure there may lose the last files that it received", "target", s.where)
+		s.Log.Log(ctx, warnIf(isNew), "this server cannot make files durable (no fsync@openssh.com, or none for "+
+			"directories): a power failure there may lose the last files that it received", "target", s.where)
 	}
 	if err != nil { // the next run completes what this one has not
 		s.hint.Log = history.Hint{}
@@ -295,21 +298,24 @@ func (s *shipment) fork(ctx context.Context) error {
 	return fmt.Errorf("the last entry that both have is %s", fork.Name)
 }
 
-// prepare proves, before the first name is created there, that the target can create names exclusively. A target
-// without a log must be empty; then its blobs travel meanwhile, and with All it gets the chains of repozo.
+// prepare proves, before anything is uploaded, that the target can create names exclusively. A target without a log
+// must be empty; then its blobs travel while its log is begun, and with All it gets the chains of repozo.
 func (s *shipment) prepare(ctx context.Context) error {
 	isNew := len(s.there.Epochs) == 0
 	if isNew {
 		if err := s.checkEmpty(ctx); err != nil {
 			return err
 		}
-		s.sendEarly(ctx)
+		s.hint.Exclusive = "" // it may be another server under the same name
 	}
 	if name := TargetName(s.where); s.hint.Exclusive != name {
 		if err := backend.ProveExclusive(ctx, s.target); err != nil {
 			return err
 		}
 		s.hint.Exclusive = name
+	}
+	if isNew {
+		s.sendEarly(ctx)
 	}
 	if isNew && s.All {
 		return s.sendRepozo(ctx)
@@ -347,6 +353,12 @@ func (s *shipment) close(ctx context.Context, promotion string) error {
 
 // finish does what can wait until all entries are there.
 func (s *shipment) finish(ctx context.Context) error {
+	if head := s.hint.Log.Head; head == s.before && head != s.sent {
+		// The run that created the last entry has not finished. The removal also makes the names in the log durable.
+		if err := s.target.Remove(ctx, s.named(head.Path(), head.SHA256).temp); err != nil {
+			return err
+		}
+	}
 	if s.Replaced {
 		if err := s.settleJournals(ctx)(); err != nil {
 			return err

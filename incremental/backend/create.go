@@ -24,7 +24,7 @@ var (
 	// ErrUnknown means that the name may exist with these bytes or not, or may not be durable. The caller has to ask
 	// again: a second Create of the same bytes answers it.
 	ErrUnknown = errors.New("it is unknown whether the name was created")
-	// ErrNotExclusive means that the place cannot create a name exclusively. Nothing was created.
+	// ErrNotExclusive means that the place cannot create a name exclusively. The name was not created.
 	ErrNotExclusive = errors.New("the repository or target cannot create a name exclusively")
 )
 
@@ -99,8 +99,8 @@ func (c Creation) Unknown(cause error) error {
 	}
 	return fault.New(ErrUnknown, "it is unknown whether %s was created", c.path()).Because(cause).
 		Keeping("no other file was changed").
-		Remedy("check the connection to the repository or target; the next attempt finds out whether the file was " +
-			"created")
+		Remedy("check the disk of the repository or target, and the connection to it; the next attempt finds out " +
+			"whether the file was created")
 }
 
 // NotFile returns the error for something else in the place of a file or directory of the repository.
@@ -116,7 +116,7 @@ func NotFile(place fmt.Stringer, name string, found fs.FileMode, want string) er
 // NotExclusive returns the error for a place that cannot create a name exclusively.
 func (c Creation) NotExclusive(why, remedy string) *fault.Error {
 	return fault.New(ErrNotExclusive, "%s cannot create a name exclusively: %s", c.Place, why).
-		Keeping("nothing was created").Remedy("%s", remedy)
+		Keeping("no existing increment or log entry was changed").Remedy("%s", remedy)
 }
 
 // probeTimeout is how long ProveExclusive may take to remove its probe.

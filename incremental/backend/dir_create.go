@@ -123,7 +123,7 @@ func (n *newFile) writeTemp(ctx context.Context) error {
 	if _, err := f.Write(n.Content[half:]); err != nil {
 		return err
 	}
-	return f.Sync()
+	return syncAndClose(ctx, f)
 }
 
 // Publish implements Place. A process that dies leaves, at each point:

@@ -75,12 +75,13 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 	case done+sent < size:
 		return sent, fmt.Errorf("reading %s to ship it: %w", name, io.ErrUnexpectedEOF)
 	}
-	if err := f.Sync(); err != nil {
-		return sent, d.explainWrite(err)
-	}
 	fi, err := f.Stat()
 	if err != nil {
 		return sent, d.explainWrite(err)
+	}
+	if err := syncAndClose(ctx, f); err != nil {
+		// Linux reports the failure once, and keeps the bytes in memory: the next Put would find them equal.
+		return sent, d.explainWrite(errors.Join(err, dir.unlink(temp)))
 	}
 	if fi.Size() != size {
 		return sent, fmt.Errorf("%s: %d bytes arrived, should be %d", d.temp(name), fi.Size(), size)
@@ -174,10 +175,25 @@ func (d Dir) extend(ctx context.Context, name string, at int64, content []byte, 
 			return d.explainWrite(err)
 		}
 	}
-	if err = extend(ctx, f, at, content); err == nil && durably {
-		err = errors.Join(f.Sync(), dir.sync())
+	switch err = extend(ctx, f, at, content); {
+	case err == nil && durably:
+		err = errors.Join(syncAndClose(ctx, f), dir.sync())
+	case err == nil:
+		err = crashpoint.Wrap[closing](ctx, (*os.File).Close)(f)
 	}
 	return d.explainWrite(err)
+}
+
+// syncing and closing are the last steps for a file that was written. Tests put others in their place.
+type (
+	syncing func(*os.File) error
+	closing func(*os.File) error
+)
+
+// syncAndClose makes a file durable. NFS and FUSE may report a failed write only at the close.
+func syncAndClose(ctx context.Context, f *os.File) error {
+	return errors.Join(crashpoint.Wrap[syncing](ctx, (*os.File).Sync)(f),
+		crashpoint.Wrap[closing](ctx, (*os.File).Close)(f))
 }
 
 // Tail implements Place.

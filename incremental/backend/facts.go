@@ -24,7 +24,7 @@ type Facts struct {
 	Apart bool
 	Free  int64 // bytes on the disk, or on that of the blobs if it has less; -1: not known
 	Files int64 // that can still be made there; -1: there is no limit, or it is not known
-	// Lacks names the extensions that zodbrepl uses and the SFTP server does not have.
+	// Lacks names the extensions and abilities that zodbrepl uses and the SFTP server does not have.
 	Lacks []string
 }
 
@@ -65,6 +65,11 @@ var probes = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^zodbrepl\.[0-9a-f]{16}\.probe(\.[0-9a-f]{16}\.new\` + durable.TempSuffix + `)?$`)
 })
 
+// IsOldProbe reports whether a file of that name and age is a probe that an interrupted run has left.
+func IsOldProbe(name string, age time.Duration) bool {
+	return age > oldProbe && probes().MatchString(name)
+}
+
 // Probe is ProveExclusive, and returns the facts about the probe, and by how much the clock of the place is ahead of
 // that of this host. It removes the probes that killed runs have left.
 func Probe(ctx context.Context, p Place) (f Facts, ahead time.Duration, err error) {
@@ -86,12 +91,12 @@ func Probe(ctx context.Context, p Place) (f Facts, ahead time.Duration, err erro
 		case f.Written.After(ended):
 			ahead = f.Written.Sub(ended)
 		}
-		return removeProbes(ctx, p, f.Written.Add(-oldProbe))
+		return removeProbes(ctx, p, f.Written)
 	})
 	return f, ahead, err
 }
 
-func removeProbes(ctx context.Context, p Place, before time.Time) error {
+func removeProbes(ctx context.Context, p Place, now time.Time) error {
 	entries, err := p.List(ctx, "")
 	if err != nil {
 		return err
@@ -100,7 +105,7 @@ func removeProbes(ctx context.Context, p Place, before time.Time) error {
 		if !probes().MatchString(e.Name()) {
 			continue
 		}
-		if fi, err := e.Info(); err == nil && fi.ModTime().Before(before) {
+		if fi, err := e.Info(); err == nil && IsOldProbe(e.Name(), now.Sub(fi.ModTime())) {
 			if err := p.Remove(ctx, e.Name()); err != nil {
 				return err
 			}

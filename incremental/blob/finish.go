@@ -79,10 +79,13 @@ func (p *put) sync(names []string, open func(name string) (*os.File, error)) err
 			return err
 		}
 		defer f.Close()
-		if err := f.Sync(); !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTSUP) {
-			return err
+		err = f.Sync()
+		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOTSUP) {
+			if fi, _ := f.Stat(); fi != nil && fi.IsDir() {
+				return nil // no program can do it on this file system
+			}
 		}
-		return nil // of a directory, where no program can do it
+		return err
 	}
 	for _, err := range streams.Ahead(context.Background(), slices.Values(names), fewFiles, one) {
 		if err != nil {

@@ -54,12 +54,13 @@ const (
 	noSuchFile       = 2
 	PermissionDenied = 3
 	Failure          = 4
+	BadMessage       = 5
 	Unsupported      = 8
 )
 
 var statusTexts = map[uint32]string{
 	ok: "Success", 1: "End of file", noSuchFile: "No such file", PermissionDenied: "Permission denied",
-	Failure: "Failure", 5: "Bad message", 6: "No connection", 7: "Connection lost",
+	Failure: "Failure", BadMessage: "Bad message", 6: "No connection", 7: "Connection lost",
 	Unsupported: "Operation unsupported",
 }
 

@@ -54,6 +54,7 @@ var (
 	CutBefore = Verdict{kind: cutBefore} // cuts the connection and does not execute it
 	CutAfter  = Verdict{kind: cutAfter}  // executes it and cuts the connection before the answer
 	Hang      = Verdict{kind: hang}      // does not execute it, and the connection falls silent
+	Pretend   = Verdict{kind: fail}      // does not execute it, and answers Success
 	Endless   = Verdict{kind: endless}   // answers a readdir with a thousand names, each time
 	Empty     = Verdict{kind: empty}     // answers a read with no byte
 	Trickle   = Verdict{kind: trickle}   // begins an answer, and sends a byte of it from time to time

@@ -36,6 +36,7 @@ type Options struct {
 	UserCA      ssh.PublicKey    // accepts certificates for the user that it signed
 	Forward     bool             // clients may use it as a jump host
 	MaxSessions int              // on one connection; 0: no limit
+	Strict      bool             // a session too many ends the connection, as with ProFTPD
 
 	Shell func(command string, io io.ReadWriter) // runs a command with its input and output; nil: commands are refused
 }
@@ -253,6 +254,8 @@ func (s *Server) serve(line *line) {
 			sessions++
 		}
 		switch {
+		case s.MaxSessions > 0 && sessions > s.MaxSessions && s.Strict:
+			line.Close()
 		case s.MaxSessions > 0 && sessions > s.MaxSessions:
 			c.Reject(ssh.ResourceShortage, "too many sessions")
 		case c.ChannelType() == "session":

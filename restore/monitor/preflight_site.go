@@ -28,6 +28,7 @@ const maxSkew = 5 * time.Second
 // without tells what it means when an SFTP server lacks an extension.
 var without = map[string]string{
 	"fsync@openssh.com":        "a power failure on that server may lose files that were already uploaded",
+	"fsync of directories":     "a power failure on that server may lose the files that were uploaded last",
 	"hardlink@openssh.com":     "two hosts that write at the same moment may both believe that they were first",
 	"posix-rename@openssh.com": "the status file of a standby is briefly missing during each update",
 }

@@ -37,7 +37,7 @@ func (s *session) inBatch(ctx context.Context, dir string, write func() error) (
 	b := &s.batches
 	b.Lock()
 	if b.writing++; b.writing+b.waiting == minBatch && !b.refused {
-		go b.shell.open(s.conn, dir)
+		go b.shell.open(s, dir)
 	}
 	b.Unlock()
 	err = s.ask(ctx, write)
@@ -104,7 +104,7 @@ func (s *session) syncAll(dir string) bool {
 	s.flushing.Add(1)
 	defer s.flushing.Add(-1)
 	answer := make(chan bool, 1)
-	go func() { answer <- s.batches.shell.sync(s.conn, dir) }()
+	go func() { answer <- s.batches.shell.sync(s, dir) }()
 	select {
 	case done := <-answer:
 		return done

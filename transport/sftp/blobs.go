@@ -234,8 +234,7 @@ func (t *Target) writeBlob(ctx context.Context, s *session, name string, content
 	if err == nil {
 		err = together(func() error { return t.syncFile(ctx, s, f) }, func() error { return s.setMode(ctx, f) })
 	}
-	s.release(f)
-	if err != nil {
+	if err = cmp.Or(err, s.ask(ctx, f.Close)); err != nil { // a server without fsync reports a failure only now
 		return err
 	}
 	err = s.replace(ctx, t.temp(name), t.at(name))

@@ -66,7 +66,7 @@ const (
 
 // openChannel opens a further channel. A server may refuse it.
 func (s *session) openChannel() (*channel, error) {
-	r, w, err := s.conn.OpenSubsystem(subsystem)
+	r, w, err := s.further(s.conn.OpenSubsystem, subsystem)
 	if err != nil {
 		return nil, err
 	}
@@ -107,15 +107,6 @@ func (c *channel) create(path string, content []byte) (open string, err error) {
 	return open, err
 }
 
-// syncPath makes a file or directory durable.
-func (c *channel) syncPath(path string) error {
-	handle, err := c.ask(request(typeOpen, path, uint32(openRead), uint32(0)))
-	if err != nil {
-		return err
-	}
-	return c.sync(handle)
-}
-
 // sync makes an open file durable, and closes it.
 func (c *channel) sync(handle string) error {
 	_, err := c.ask(fsync(handle), request(typeClose, handle))
@@ -134,10 +125,15 @@ func posixRename(from, to string) message {
 	return request(typeExtended, "posix-rename@openssh.com", from, to)
 }
 
-// renameDurably is rename, and makes the names in a directory durable that is open.
-func (c *channel) renameDurably(from, to, dir string) error {
-	_, err := c.ask(posixRename(from, to), fsync(dir))
-	return err
+// renameDurably is rename, and makes the names in a directory durable that is open. It returns both answers.
+func (c *channel) renameDurably(from, to, dir string) (renamed, synced error) {
+	renaming, err := c.begin(posixRename(from, to))
+	if err != nil {
+		return err, nil
+	}
+	_, synced = c.ask(fsync(dir))
+	_, renamed = c.wait(renaming)
+	return renamed, synced
 }
 
 // open opens a file. A new one gets the mode of those of a repository, less the umask of the server.

@@ -37,7 +37,7 @@ func (s *session) openMore(ctx context.Context, n int) []*channel {
 		}
 		wg.Wait()
 		opened = slices.DeleteFunc(opened, func(c *channel) bool { return c == nil })
-		s.more.refused = len(opened) < missing // MaxSessions, most likely
+		s.more.refused = len(opened) < missing // the limit is reached
 		s.more.open = append(s.more.open, opened...)
 	}
 	return s.more.open[:min(n, len(s.more.open))]

@@ -2,6 +2,7 @@ package sftp_test
 
 import (
 	"bytes"
+	"context"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
@@ -64,5 +67,28 @@ func TestALargeFileWhereARoundTripTakesLong(t *testing.T) {
 			require.NoError(t, target.Close())
 			h.AwaitIdle(t)
 		})
+	}
+}
+
+func TestAServerThatEndsTheConnectionAtAChannelTooManyGetsFewer(t *testing.T) {
+	from, blobs := smallBlobs(t, 40)
+	for _, allowed := range []int{1, 4} {
+		s := start(t, sshtest.Options{MaxSessions: allowed, Strict: true, OneAtATime: true})
+		s.SetRule(func(r sshtest.Request) sshtest.Verdict {
+			if r.Op == "open" && len(s.Users()) == 1 {
+				return sshtest.Drop // so the blobs wait for more channels, however the goroutines are scheduled
+			}
+			return sshtest.Pass
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			for len(s.Users()) <= 4 && clock.Sleep(ctx, time.Millisecond) == nil {
+			}
+			cancel()
+		}()
+		err := creator(t, s, 0).PutBlobs(ctx, blob.Each(blobs), from, nil)
+		cancel()
+		require.NoError(t, err, "%d connections", len(s.Users()))
+		arrived(t, s, blobs)
 	}
 }

@@ -2,6 +2,7 @@ package sftp
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -36,7 +37,7 @@ func (t *Target) Create(ctx context.Context, name string, content []byte) error 
 		return err
 	}
 	err := t.withRetries(ctx, func(s *session, _ int, _ *atomic.Int64) error { return n.attempt(ctx, s) })
-	if err == nil {
+	if err == nil || n.done {
 		return nil
 	}
 	err = t.explain(ctx, err)
@@ -52,12 +53,16 @@ type newFile struct {
 	t     *Target
 	temp  string // the temporary name of this or an earlier attempt; "" when there is none
 	asked bool   // the server was asked to give the file its name, and the outcome is not known or not durable
+	done  bool   // the name is given and durable; only the temporary file may be left
 }
 
 // errAgain begins an attempt again on the same connection.
 var errAgain = errors.New("the temporary file or the directory was removed repeatedly")
 
 func (n *newFile) attempt(ctx context.Context, s *session) error {
+	if n.done {
+		return unlessRefused(n.removeTemp(ctx, s))
+	}
 	if n.temp != "" { // an earlier attempt lost its line
 		if err := n.removeTemp(ctx, s); err != nil {
 			return err
@@ -98,10 +103,7 @@ func (n *newFile) create(ctx context.Context, s *session) error {
 	refused := s.nameExclusively(ctx, n.t.at(n.temp), n.t.at(n.Name))
 	switch {
 	case refused == nil && s.hardlink:
-		return together(func() error { return n.finish(ctx, s) }, func() error {
-			_ = n.removeTemp(ctx, s) // what cannot be removed is a temporary file like that of a crash
-			return nil
-		})
+		return n.finishLink(ctx, s)
 	case refused == nil:
 		return n.finish(ctx, s)
 	case isLineError(refused):
@@ -109,6 +111,33 @@ func (n *newFile) create(ctx context.Context, s *session) error {
 	}
 	return n.settle(ctx, s, refused)
 }
+
+// finishLink makes a new link durable, and removes the temporary name.
+func (n *newFile) finishLink(ctx context.Context, s *session) error {
+	var removal error
+	err := together(func() error { return n.t.confirmLink(ctx, s, n.Name) },
+		func() error { return n.t.syncNames(ctx, s, path.Dir(n.Name)) },
+		func() error { removal = n.removeTemp(ctx, s); return nil })
+	n.done, n.asked = err == nil, err != nil && !errors.Is(err, backend.ErrNotExclusive)
+	return cmp.Or(err, unlessRefused(removal))
+}
+
+// confirmLink looks for the first link that a connection has made. Some versions of rclone answer a request for a link
+// with success, and do nothing.
+func (t *Target) confirmLink(ctx context.Context, s *session, name string) error {
+	if !s.hardlink || s.links.Load() {
+		return nil
+	}
+	_, err := s.lstat(ctx, t.at(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return backend.Creation{Place: t}.NotExclusive("the server confirms a hard link, and does not make it",
+			useLinks)
+	}
+	s.links.Store(err == nil)
+	return err
+}
+
+const useLinks = "use an SFTP server that makes hard links, such as OpenSSH, on a file system that has them"
 
 // settle finds out why the server refused the name. It says "failure" for nearly everything, and its file system may
 // have carried out a request that it then repeated: the bytes decide.
@@ -134,8 +163,8 @@ func (t *Target) withoutLinks(s *session, refused error) error {
 	var status *sftp.StatusError
 	unsupported := errors.As(refused, &status) && status.FxCode() == sftp.ErrSSHFxOpUnsupported
 	if s.hardlink && (unsupported || errors.Is(refused, fs.ErrPermission)) {
-		return backend.Creation{Place: t}.NotExclusive("the file system there has no hard links",
-			"put the repository on a file system that has them").Because(refused)
+		return backend.Creation{Place: t}.NotExclusive("the server or its file system has no hard links", useLinks).
+			Because(refused)
 	}
 	return refused
 }

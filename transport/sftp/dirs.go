@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,12 +21,21 @@ import (
 type handle struct {
 	sync.Mutex
 	f      *sftp.File
-	broken bool        // the server does not allow it, or cannot make it durable
+	unable bool        // the server does not allow it, or cannot make it durable
 	named  atomic.Bool // its own name is durable
 	first  sync.Once   // new files get the same mode, so the first one finds out modes
 	modes  bool        // they get FileMode by themselves
 
+	owed atomic.Pointer[error] // of an fsync whose caller could not report it; the next one does
+
 	made atomic.Int64 // when this connection made it, in nanoseconds of Unix time; 0: another one did
+}
+
+// owe leaves an error, if there is one, to the next fsync of the directory.
+func (h *handle) owe(err error) {
+	if err != nil {
+		h.owed.Store(&err)
+	}
 }
 
 // together sends requests at once, which costs one round trip, and returns the first error in their order.
@@ -116,66 +123,4 @@ func (s *session) mkdir(ctx context.Context, dir string) (made bool, err error) 
 	}
 	mode := above.Mode() & (fs.ModePerm | fs.ModeSetgid)
 	return refused == nil, unlessRefused(s.ask(ctx, func() error { return s.client.Chmod(dir, mode) }))
-}
-
-// syncNames makes the names in directories durable, and once for each connection their own: another process may have
-// made them and died since. It is no error if the server has no fsync, or does not open a directory as a file: such a
-// server makes names durable for no client.
-func (t *Target) syncNames(ctx context.Context, s *session, dirs ...string) error {
-	var requests []func() error
-	var handles []*handle
-	above := make(map[string]bool)
-	for _, dir := range dirs {
-		h := s.dir(t.at(dir))
-		handles = append(handles, h)
-		requests = append(requests, func() error { return s.syncHandle(ctx, h, t.at(dir)) })
-		if dir != "." && !h.named.Load() {
-			above[path.Dir(dir)] = true
-		}
-	}
-	if len(above) > 0 {
-		requests = append(requests, func() error { return t.syncNames(ctx, s, slices.Collect(maps.Keys(above))...) })
-	}
-	err := together(requests...)
-	for _, h := range handles {
-		h.named.Store(err == nil)
-	}
-	return err
-}
-
-func (s *session) syncHandle(ctx context.Context, h *handle, path string) error {
-	if !s.fsync {
-		return nil
-	}
-	h.Lock()
-	defer h.Unlock()
-	if h.f == nil && !h.broken && s.places.opened.Load() > 0 { // many blobs were sent, to as many as 256 directories
-		c, leave, err := s.place(ctx)
-		if err != nil {
-			return err
-		}
-		defer leave()
-		if c != nil {
-			return h.orBroken(s.flush(ctx, func() error { return c.syncPath(path) }))
-		}
-	}
-	if h.f == nil && !h.broken {
-		var err error
-		if h.f, err = s.open(ctx, path, os.O_RDONLY); err != nil {
-			return h.orBroken(err)
-		}
-	}
-	if h.broken {
-		return nil
-	}
-	return h.orBroken(s.sync(ctx, h.f))
-}
-
-// orBroken returns an error of the connection, and records every other one: the server does not make names durable.
-func (h *handle) orBroken(err error) error {
-	if err == nil || isLineError(err) {
-		return err
-	}
-	h.broken = true
-	return nil
 }

@@ -7,7 +7,9 @@
 //   - A broken connection is tried again until nothing has progressed for Options.Patience. Every call to a peer that
 //     falls silent ends within a minute with the default limits.
 //   - A file has its final name only after every byte was acknowledged, the size was checked and, where the server has
-//     fsync@openssh.com, the file was made durable. Durable reports whether it has.
+//     fsync@openssh.com, the file was made durable. Durable reports whether the server can do that for files and for
+//     directories. An fsync or a close that fails is an error.
+//   - A connection has at most 10 channels, and fewer after a server has ended one because of a further channel.
 //   - Bytes of an earlier attempt are compared with the content before they are used. Sizes and times prove nothing.
 //   - Rename never reports success or failure by guessing: when the answer is lost, it reports that the outcome is
 //     unknown.

@@ -240,12 +240,3 @@ func (t *Target) Tail(ctx context.Context, name string, at int64) (b []byte, err
 	}
 	return b, t.explainRead(ctx, name, err)
 }
-
-// syncFile makes the content of a file durable, or records that the server cannot.
-func (t *Target) syncFile(ctx context.Context, s *session, f *sftp.File) error {
-	if !s.fsync {
-		t.undurable.Store(true)
-		return nil
-	}
-	return s.sync(ctx, f)
-}

@@ -30,6 +30,9 @@ func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err e
 				f.Lacks = append(f.Lacks, e.name+"@openssh.com")
 			}
 		}
+		if t.namesUndurable.Load() {
+			f.Lacks = append(f.Lacks, "fsync of directories")
+		}
 		if !s.statVFS {
 			return nil
 		}

@@ -32,12 +32,14 @@ func (t *Target) Publish(ctx context.Context, name, to string) error {
 		if err != nil {
 			return err
 		}
-		return together(func() error { return t.syncBoth(ctx, s, name, to) }, func() error {
+		tidy := func() error {
 			if !left {
 				return nil
 			}
 			return s.remove(ctx, t.temp(name))
-		})
+		}
+		return together(func() error { return t.confirmLink(ctx, s, to) },
+			func() error { return t.syncBoth(ctx, s, name, to) }, tidy)
 	})
 	if errors.Is(err, fs.ErrNotExist) { // without the text of the server
 		return notExist("publish", t.url(name)+durable.TempSuffix)

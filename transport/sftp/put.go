@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
 
@@ -26,7 +28,8 @@ const checkpoint = 64 << 20
 // after a broken connection, or after this process or the server died, the temporary file may have holes, or zeros
 // where a power failure lost bytes that were not durable. Put trusts none of it: it reads the existing bytes back,
 // compares them with content up to the first difference, and truncates the file there. It does not read back the
-// bytes that the same call has sent and the server has made durable since.
+// bytes that the same call has sent and the server has made durable since. After a failed fsync or close
+// it removes the file.
 //
 // Only Publish and Replace give the file its name, after all writes were answered, the size was checked and, where the
 // server can, the file was made durable.
@@ -35,7 +38,8 @@ func (t *Target) Put(ctx context.Context, name string, content io.ReaderAt, size
 	p := &put{t: t, name: name, content: content, size: size, progress: progress}
 	err := t.withRetries(ctx, func(s *session, _ int, progressed *atomic.Int64) error {
 		p.progressed = progressed
-		return p.attempt(ctx, s)
+		err := p.attempt(ctx, s)
+		return cmp.Or(unlessRefused(p.discard(ctx, s)), err)
 	})
 	var local *contentError
 	if errors.Is(err, fs.ErrNotExist) && !errors.As(err, &local) { // of a new file, so the directory is missing
@@ -56,6 +60,28 @@ type put struct {
 	sent     int64 // bytes that were sent, perhaps some twice
 	safe     int64 // the bytes before it are right and durable; bytes that were only read back may not be durable
 	reported int64 // to progress
+	spoiled  bool  // the server has failed to store the file: what it reads back may be only in its memory
+}
+
+// stored returns the answer to an fsync or a close, and records a failure.
+func (p *put) stored(answer error) error {
+	if answer == nil || isLineError(answer) {
+		return answer
+	}
+	p.spoiled = true
+	return fault.New(nil, "%s: the server failed to write %s to its disk", p.t, p.name).Because(answer).
+		Keeping("the increments there are unchanged; the file will be sent again from its beginning").
+		Remedy("check the disk of the server: whether it is full, the quota, and the kernel log for I/O errors")
+}
+
+// discard removes the file if it is spoiled, so that no Put resumes it. A truncation could hit a published file.
+func (p *put) discard(ctx context.Context, s *session) error {
+	if !p.spoiled {
+		return nil
+	}
+	err := s.remove(ctx, p.t.temp(p.name))
+	p.spoiled, p.safe = err != nil, 0
+	return err
 }
 
 // contentError is an error of the content that is sent, not of the server.
@@ -65,6 +91,9 @@ func (e *contentError) Error() string { return e.err.Error() }
 func (e *contentError) Unwrap() error { return e.err }
 
 func (p *put) attempt(ctx context.Context, s *session) error {
+	if err := p.discard(ctx, s); err != nil { // the connection broke before that was done
+		return err
+	}
 	f, there, err := p.t.openOrMake(ctx, s, p.name+durable.TempSuffix)
 	if err != nil {
 		return err
@@ -91,7 +120,8 @@ func (p *put) attempt(ctx context.Context, s *session) error {
 	if err := p.send(ctx, s, f, done); err != nil {
 		return err
 	}
-	err = together(func() error { return p.t.syncFile(ctx, s, f) }, func() error { return s.setMode(ctx, f) })
+	err = together(func() error { return p.stored(p.t.syncFile(ctx, s, f)) },
+		func() error { return s.setMode(ctx, f) })
 	if err != nil {
 		return err
 	}
@@ -104,7 +134,7 @@ func (p *put) attempt(ctx context.Context, s *session) error {
 	}
 	closing := f
 	f = nil
-	if err := s.ask(ctx, closing.Close); err != nil {
+	if err := p.stored(s.ask(ctx, closing.Close)); err != nil {
 		return err
 	}
 	p.t.puts.Store(p.name, putState{p.size, fi.ModTime()})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"sync"
@@ -26,6 +27,7 @@ const subsystem = "sftp"
 // the peer is silent, which ends every call.
 type session struct {
 	timing ssh.Timing
+	log    *slog.Logger
 	conn   ssh.Conn
 	client *sftp.Client
 	// the extensions of the server
@@ -43,8 +45,10 @@ type session struct {
 	achieved atomic.Int64 // when a call ended last, or began while no other waited; the same
 	talk     atomic.Int64 // bytes that arrived and were no content of a file
 	heard    atomic.Bool  // a byte arrived
+	links    atomic.Bool  // a link that the server has confirmed was there
 	dirs     sync.Map     // path -> *handle: the directories that were found or made
 	making   sync.Map     // path -> *sync.Mutex: held while a directory is made
+	slots    slots
 	more     moreChannels
 	places   *places
 	extended extended
@@ -104,7 +108,8 @@ func notStarted(h ssh.Host, cause error) error {
 }
 
 func newSession(conn ssh.Conn, o ssh.Options) *session {
-	s := &session{timing: o.Timing, conn: conn, places: newPlaces(),
+	s := &session{timing: o.Timing, conn: conn, places: newPlaces(), log: o.Log,
+		slots:  slots{limit: new(channelLimit), taken: 1, single: o.Command != ""},
 		spares: spares{free: make(chan spare, spareFiles)},
 		in:     streams.NewLimiter(o.LimitRate), out: streams.NewLimiter(o.LimitRate)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())

@@ -26,7 +26,7 @@ import (
 // name is free or that of a whole blob, whatever is refused and whenever the connection breaks. A spare file has a
 // name that no other one ever gets. So what a server does late, for a connection that broke, changes no file that
 // anybody uses: at most it gives the blob its name once more. Whenever a step fails, putSmall begins again in its
-// usual way.
+// usual way; a failed fsync of the directory is reported at its end.
 const (
 	spareFiles = 16
 	// spareChannels is on how many channels they are. On one, fsyncs wait for each other; on several they share the
@@ -58,7 +58,8 @@ func (t *Target) putOnSpare(ctx context.Context, s *session, name string, conten
 	}
 	s.spares.begin.Do(func() { go t.openSpares(s) })
 	dir, to := t.at(path.Dir(name)), t.at(name)
-	if !s.knownDir(dir).named.Load() {
+	h := s.knownDir(dir)
+	if !h.named.Load() || t.namesUndurable.Load() {
 		return false
 	}
 	var f spare
@@ -82,7 +83,15 @@ func (t *Target) putOnSpare(ctx context.Context, s *session, name string, conten
 			return cmp.Or(err, fs.ErrExist)
 		})
 	if err == nil {
-		err = s.flush(ctx, func() error { return f.c.renameDurably(f.path, to, names.handle) })
+		err = s.flush(ctx, func() error {
+			renamed, synced := f.c.renameDurably(f.path, to, names.handle)
+			if synced != nil {
+				h.Lock()
+				defer h.Unlock()
+				h.owe(t.synced(h, dir, s.classify(synced)))
+			}
+			return cmp.Or(renamed, synced)
+		})
 	}
 	if names.handle != "" {
 		s.release(names)
@@ -128,6 +137,7 @@ func (t *Target) makeStore(ctx context.Context, s *session) error {
 		return err
 	}
 	err := t.syncNames(ctx, s, path.Dir(blob.Store.Temp()))
+	s.dir(t.at(path.Dir(blob.Store.Temp()))).owe(err)
 	for _, dir := range dirs {
 		s.dir(t.at(dir)).named.Store(err == nil)
 	}

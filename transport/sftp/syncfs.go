@@ -13,7 +13,6 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
-	"zodbrepl/transport/ssh"
 )
 
 // A syncfs makes many small files durable in a fraction of the time that an fsync for each takes. SFTP has none, but
@@ -39,18 +38,24 @@ type shell struct {
 
 // open starts the command that stays, once. The one before it gets no input: where the account may only run another
 // program, as with ForceCommand internal-sftp, that ends at once.
-func (c *shell) open(conn ssh.Conn, dir string) {
+func (c *shell) open(s *session, dir string) {
 	c.begin.Do(func() {
-		in := c.start(conn, "echo "+answerStarted)
+		in := c.start(s, "echo "+answerStarted)
 		if in == nil {
 			return
 		}
 		in.Close() // fails when the command has ended
-		if c.hear() != answerStarted {
+		answer := c.hear()
+		if answer == "" || s.slots.exhausted() { // it has ended, or the next command must wait for its channel
+			for c.hear() != "" {
+			}
+			s.slots.leave()
+		}
+		if answer != answerStarted {
 			return
 		}
 		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
-		in = c.start(conn, "zodbrepl syncfs "+dir+" 2>/dev/null || { echo "+answerStarted+"; while read next; do "+
+		in = c.start(s, "zodbrepl syncfs "+dir+" 2>/dev/null || { echo "+answerStarted+"; while read next; do "+
 			"sync -f "+dir+" && echo "+answerSynced+" || exit; done; }")
 		if in != nil {
 			c.proves.Store(c.hear() == answerOpened)
@@ -59,8 +64,8 @@ func (c *shell) open(conn ssh.Conn, dir string) {
 	})
 }
 
-func (c *shell) start(conn ssh.Conn, command string) io.WriteCloser {
-	r, w, err := conn.Start(command)
+func (c *shell) start(s *session, command string) io.WriteCloser {
+	r, w, err := s.further(s.conn.Start, command)
 	if err != nil {
 		return nil
 	}
@@ -79,8 +84,8 @@ func (c *shell) hear() string {
 }
 
 // sync asks for a syncfs, and reports whether it was done.
-func (c *shell) sync(conn ssh.Conn, dir string) bool {
-	if c.open(conn, dir); c.in == nil {
+func (c *shell) sync(s *session, dir string) bool {
+	if c.open(s, dir); c.in == nil {
 		return false
 	}
 	_, err := io.WriteString(c.in, "\n")

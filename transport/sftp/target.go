@@ -9,11 +9,10 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/pkg/sftp"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
@@ -36,7 +35,10 @@ type Target struct {
 	closed bool
 	ended  bool // the last connection ended before SFTP had started
 
-	undurable atomic.Bool // the server could not make a file durable
+	undurable      atomic.Bool // the server could not make a file durable
+	namesUndurable atomic.Bool // or the names in a directory
+
+	channels channelLimit
 
 	puts sync.Map // name -> putState: of a finished Put, for Publish and Replace
 }
@@ -98,6 +100,7 @@ func (t *Target) session(ctx context.Context) (*session, error) {
 	}
 	var err error
 	if t.live, err = openSession(ctx, t.remote.host(), t.options); err == nil {
+		t.live.slots.limit = &t.channels
 		t.known.Store(true)
 	}
 	again := errors.As(err, new(*endedAtStart)) && !t.ended // when it happens twice, a person is needed
@@ -197,7 +200,7 @@ func (s *session) lstat(ctx context.Context, path string) (fi os.FileInfo, err e
 }
 
 // url returns the URL of a file, for messages.
-func (t *Target) url(name string) string { return t.String() + "/" + name }
+func (t *Target) url(name string) string { return strings.TrimSuffix(t.String(), "/") + "/" + name }
 
 func (s *session) remove(ctx context.Context, path string) error {
 	err := s.ask(ctx, func() error { return s.client.Remove(path) })
@@ -205,16 +208,6 @@ func (s *session) remove(ctx context.Context, path string) error {
 		return nil
 	}
 	return err
-}
-
-// sync makes a file durable.
-func (s *session) sync(ctx context.Context, f *sftp.File) error { return s.flush(ctx, f.Sync) }
-
-// flush is ask for requests that make something durable. The limit is that for Flush.
-func (s *session) flush(ctx context.Context, request func() error) error {
-	s.flushing.Add(1)
-	defer s.flushing.Add(-1)
-	return s.ask(ctx, request)
 }
 
 // Remove implements backend.Place.
@@ -247,9 +240,6 @@ func (t *Target) remove(ctx context.Context, name string) error {
 	}
 	return t.explain(ctx, err)
 }
-
-// Durable implements backend.Place. It returns false when the server could not make a file of a Put durable.
-func (t *Target) Durable() bool { return !t.undurable.Load() }
 
 // Abilities states what SFTP can do: see [backend.AbilitiesOf]. Whether a particular server creates exclusively is
 // left to [backend.ProveExclusive].

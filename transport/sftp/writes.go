@@ -163,12 +163,14 @@ func (w *writes) flush() {
 	w.flushing, w.flushed = true, off
 	w.all.Go(func() {
 		f, err := w.s.open(w.ctx, w.t.temp(w.name), os.O_RDWR)
+		var synced error
 		if err == nil {
-			err = w.s.sync(w.ctx, f)
+			synced = w.s.sync(w.ctx, f)
 			w.s.release(f)
 		}
 		w.Lock()
 		defer w.Unlock()
+		err = cmp.Or(err, w.stored(synced))
 		if w.flushing = false; err == nil {
 			w.safe = off
 		}
