@@ -33,7 +33,7 @@ const (
 var unusedOptions = map[string][]unused{
 	"backup": {{forHTTP, "requires --http", without("http")}},
 	"watch": {
-		{forZEO, "requires --zeo", without("zeo")},
+		{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},
 		{forHTTP, "requires --http", without("http")},
 		{"exec", "requires --accept-handover", func(v *values) bool { return !v.isOn("accept-handover") }},
 	},

@@ -19,6 +19,7 @@ func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
 		"serve --data x --zeo-cert c":                          "--zeo-cert requires --zeo",
 		"serve --data x --at latest":                           "--at requires --zeo",
 		"watch --data x --from x --zeo-storage main":           "--zeo-storage requires --zeo",
+		"watch --data x --from x --zeo-blobs b":                "--zeo-blobs requires --zeo",
 		"watch --data x --from x --http-users u":               "--http-users requires --http",
 		"watch --data x --from x --exec true":                  "--exec requires --accept-handover",
 		"watch --data x --from x --zeo :17 --http 0.0.0.0:17":  "--http and --zeo have the same port",

@@ -28,7 +28,7 @@ var optionGroups = []group{
 	{"Monitoring limits", "max-age watch:max-lag status:max-lag check:max-lag serve:max-lag max-quiet max-drill-age " +
 		"max-verify-age min-free min-free-for"},
 	{"HTTP", "http refresh " + forHTTP},
-	{"ZEO clients", "zeo serve:at serve:scratch " + forZEO},
+	{"ZEO clients", "zeo zeo-blobs serve:at serve:scratch " + forZEO},
 	{"Resources", "jobs nice limit-rate"},
 	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +
 		"ping hook-timeout"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -97,35 +98,42 @@ func serveAll(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
-	if shared := r.options.(*serveOptions); shared.zeo != "" {
-		return runServeZEO(ctx, &shared.zeoOptions, databases, r.console())
+	if r.isForSeveral() { // no job has checked the command line
+		v, err := r.newValues()
+		if err = cmp.Or(err, r.checkUsed(v), mustAgree(databases)); err != nil {
+			return err
+		}
 	}
-	if err := mustAgree(databases); err != nil {
-		return err
+	first, out := databases[0], r.console()
+	out.outputOptions = first.outputOptions
+	if first.zeo != "" {
+		return runServeZEO(ctx, &first.zeoOptions, databases, out)
 	}
-	out := r.console()
-	out.outputOptions = databases[0].outputOptions
 	return runServe(ctx, databases, out)
 }
 
 // mustAgree returns an error unless the databases have the same options for the server itself.
 func mustAgree(databases []served) error {
 	a := databases[0]
+	http, zeo := a.zeo == "", a.zeo != ""
 	for _, b := range databases[1:] {
 		for _, s := range []struct {
 			setting, option string
-			agree           bool
+			differ          bool
 		}{
-			{"serve-http", "http", a.http == b.http},
-			{"http-names", "http-name", slices.Equal(a.httpNames, b.httpNames)},
-			{"http-users", "http-users", a.httpUsers == b.httpUsers},
-			{"tls-cert", "tls-cert", a.tlsCert == b.tlsCert},
-			{"tls-key", "tls-key", a.tlsKey == b.tlsKey},
-			{"refresh", "refresh", a.refresh == b.refresh},
-			{"log-format", "log-format", a.logFormat == b.logFormat},
-			{"log-level", "log-level", a.logLevel == b.logLevel},
+			{"serve-http", "http", http && a.http != b.http},
+			{"http-names", "http-name", http && !slices.Equal(a.httpNames, b.httpNames)},
+			{"http-users", "http-users", http && a.httpUsers != b.httpUsers},
+			{"tls-cert", "tls-cert", http && a.tlsCert != b.tlsCert},
+			{"tls-key", "tls-key", http && a.tlsKey != b.tlsKey},
+			{"refresh", "refresh", http && a.refresh != b.refresh},
+			{"log-format", "log-format", http && a.logFormat != b.logFormat},
+			{"log-level", "log-level", http && a.logLevel != b.logLevel},
+			{"zeo-cert", "zeo-cert", zeo && a.zeoCert != b.zeoCert},
+			{"zeo-key", "zeo-key", zeo && a.zeoKey != b.zeoKey},
+			{"zeo-clients", "zeo-clients", zeo && a.zeoClients != b.zeoClients},
 		} {
-			if !s.agree {
+			if s.differ {
 				return fault.New(fault.Usage, "serve: the databases differ in %s, but share one server", s.setting).
 					Remedy("write %s above storages in the configuration file\notherwise give --%s",
 						s.setting, s.option)

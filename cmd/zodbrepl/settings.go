@@ -67,6 +67,7 @@ var settings = append([]setting{
 	{"zeo-cert", onZEO, nil},
 	{"zeo-key", onZEO, nil},
 	{"zeo-clients", onZEO, nil},
+	{"zeo-blobs", "watch", nil},
 	{"max-lag", "watch check serve status backup", nil},
 	{"max-age", "check serve status", nil},
 	{"max-drill-age", "check serve status", isAge},

@@ -70,7 +70,7 @@ type watchOptions struct {
 	once, acceptHandover, noBlobs         bool
 	interval, blobGrace, maxLag, maxQuiet time.Duration
 	refuseIfAddress                       []string
-	exec                                  string
+	exec, zeoBlobs                        string
 }
 
 func (o *watchOptions) flags() []cli.Flag {
@@ -98,7 +98,10 @@ func (o *watchOptions) flags() []cli.Flag {
 			"report unhealthy if the standby was last up to date more than `TIME` ago"),
 		timeFlag(&o.maxQuiet, "max-quiet", 0, "report unhealthy if nothing was applied for longer than `TIME`, for "+
 			"a database that is never idle that long; by default there is no limit"),
-	}, o.zeoFlags())
+	}, o.zeoFlags(), []cli.Flag{
+		textFlag(&o.zeoBlobs, "zeo-blobs", "", "send ZEO clients the blobs in `DIR`, which the hosts share or "+
+			"another tool copies; by default the blobs that watch copies"),
+	})
 }
 
 func (o *watchOptions) mode() mode { return mode{service: !o.once} }

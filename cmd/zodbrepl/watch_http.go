@@ -51,7 +51,8 @@ func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Rea
 				Remedy("give each a port of its own")))
 		}
 	}
-	r := zeo.NewReaders(zeo.ReadersOptions{Data: o.data, Storage: o.zeoStorage, Listen: listen, Log: log})
+	r := zeo.NewReaders(zeo.ReadersOptions{Data: o.data, Storage: o.zeoStorage, Blobs: o.zeoBlobs, Listen: listen,
+		Log: log})
 	h.Clients = r.Clients
 	return r, nil
 }

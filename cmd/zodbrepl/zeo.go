@@ -1,8 +1,6 @@
 package main
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"log/slog"
 	"os"
 	"strings"
@@ -25,7 +23,7 @@ func (o *zeoOptions) zeoFlags() []cli.Flag {
 		textFlag(&o.zeoCert, "zeo-cert", "", "serve ZEO clients with TLS and the certificate in `FILE` (PEM)"),
 		textFlag(&o.zeoKey, "zeo-key", "", "the `FILE` with the key of the certificate"),
 		textFlag(&o.zeoClients, "zeo-clients", "",
-			"the `FILE` with the certificates of the clients, or of their certificate authority"),
+			"the `PATH` of a file or directory with the certificates of the clients, or of their certificate authority"),
 	}
 }
 
@@ -54,13 +52,5 @@ func (o *zeoOptions) listenOptions(command string, log *slog.Logger) (l zeo.List
 	if l.TLS, err = web.TLS(cert, key, log); err != nil {
 		return l, fault.New(fault.Usage, "--zeo-cert %s, --zeo-key %s", cert, key).Because(err)
 	}
-	known, err := os.ReadFile(clients)
-	if err != nil {
-		return l, err
-	}
-	l.TLS.ClientAuth, l.TLS.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
-	if !l.TLS.ClientCAs.AppendCertsFromPEM(known) {
-		return l, fault.New(fault.Usage, "--zeo-clients: %s has no certificate", clients)
-	}
-	return l, nil
+	return l, admitClients(l.TLS, clients, log)
 }

@@ -88,6 +88,8 @@ keep:
 # zeo-cert: /etc/zodbrepl/zeo.pem
 # zeo-key: /etc/zodbrepl/zeo.key
 # zeo-clients: /etc/zodbrepl/zeo-clients.pem
+# With no-blobs: the blob directory that the hosts share, from which the clients get their blobs.
+# zeo-blobs: /mnt/blobs
 
 # Settings of a standby.
 # interval: 1s

@@ -1,6 +1,7 @@
 package zeo
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -16,10 +17,11 @@ import (
 // one after a pack.
 const standbySettle = 2 * time.Second
 
-// ReadersOptions are the options of NewReaders. All are required.
+// ReadersOptions are the options of NewReaders. All but Blobs are required.
 type ReadersOptions struct {
 	Data    string // the standby's Data.fs, beside which the clients are recorded for node.ReadClients
 	Storage string // the name under which clients register
+	Blobs   string // a blob directory that is served in place of the one that Show gets
 	Listen  ListenOptions
 	Log     *slog.Logger
 }
@@ -28,6 +30,7 @@ type ReadersOptions struct {
 // Show, Extend and End; any may call Clients.
 type Readers struct {
 	data    string
+	blobs   string
 	listen  ListenOptions
 	storage Storage
 	server  Server
@@ -37,7 +40,7 @@ type Readers struct {
 
 // NewReaders returns readers that do not listen yet.
 func NewReaders(o ReadersOptions) *Readers {
-	r := &Readers{data: o.Data, listen: o.Listen}
+	r := &Readers{data: o.Data, blobs: o.Blobs, listen: o.Listen}
 	r.server = Server{Storages: map[string]*Storage{o.Storage: &r.storage}, Log: o.Log, Settle: standbySettle}
 	return r
 }
@@ -45,7 +48,7 @@ func NewReaders(o ReadersOptions) *Readers {
 // Show is Storage.Show. The first call that succeeds starts the server, since there is nothing to read before. The
 // server outlives ctx: only End stops it.
 func (r *Readers) Show(ctx context.Context, data, blobs string, index *filestorage.Index, end int64) error {
-	if err := r.storage.Show(ctx, data, blobs, index, end); err != nil || r.stop != nil {
+	if err := r.storage.Show(ctx, data, cmp.Or(r.blobs, blobs), index, end); err != nil || r.stop != nil {
 		return err
 	}
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
