@@ -95,6 +95,7 @@ interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; in
 		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill \
 		$(if $(FULL),-kill.rounds=60)
+	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) $(GOTESTFLAGS) ./transport/ssh -run TestOpenSSHReads
 ifneq ($(FULL),)
 	CGO_ENABLED=0 $(GO) test -tags interop -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl -run TestNothingThatIsRead
 endif

@@ -21,6 +21,14 @@ import (
 type config struct {
 	home  string
 	files []*configFile // the user's first: the first value of a setting is used
+	log   *slog.Logger
+}
+
+// configFile is one of the two, without the files that it includes.
+type configFile struct {
+	name   string
+	system bool
+	lines  []line
 }
 
 // hostConfig holds the settings for one host.
@@ -34,87 +42,100 @@ type hostConfig struct {
 	identitiesOnly   bool
 	agent            string // the agent's socket; "" for none
 	jumps            []Host // to the host, nearest first
+	family           string // "4" or "6"; "" for both
+	algorithms       algorithms
 }
 
 // systemConfig is the configuration for all users of this host.
 const systemConfig = "/etc/ssh/ssh_config"
 
-// loadConfig reads ~/.ssh/config and the system's file. A setting of the user's own file that the library does not
-// support is an error: a connection that ignores a setting would be worse. In the system's file, which the user may
-// not be able to change, an unsupported Match is skipped; Fedora and RHEL ship one.
+// loadConfig reads ~/.ssh/config and the system's file.
 func loadConfig(home, system string, log *slog.Logger) (*config, error) {
-	c := &config{home: home}
-	own := filepath.Join(home, ".ssh", "config")
-	for _, name := range []string{own, system} {
-		r := configReader{home: home, dir: filepath.Dir(name), system: name == system, log: log}
-		f, err := r.read(name, 0)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-		case err != nil && name == own:
-			return nil, unconnected("%s cannot be parsed", name).Because(err).
-				Remedy("Match supports host and all only: use Host\notherwise connect with --ssh-command ssh")
-		case err != nil:
-			log.Warn("a file of ssh's configuration is ignored: it cannot be parsed; use --ssh-command ssh",
-				"file", name, "err", err)
-		default:
-			c.files = append(c.files, f)
+	c := &config{home: home, log: log}
+	for _, f := range []*configFile{{name: filepath.Join(home, ".ssh", "config")}, {name: system, system: true}} {
+		var err error
+		if f.lines, err = readLines(f.name); errors.Is(err, fs.ErrNotExist) {
+			continue
 		}
+		if err := c.judge(f, err); err != nil {
+			return nil, err
+		}
+		c.files = append(c.files, f)
 	}
 	return c, nil
 }
 
-// get returns the first value of a setting, "" for none.
-func (c *config) get(alias, key string) string { return cmp.Or(c.all(alias, key)...) }
-
-func (c *config) all(alias, key string) (values []string) {
-	for _, f := range c.files {
-		values = append(values, f.values(alias, key)...)
+// judge returns the refusal for an error in the user's own file: a connection that ignores a setting would be worse.
+// The user may not be able to change the system's file, so an error there is a warning.
+func (c *config) judge(f *configFile, err error) error {
+	switch {
+	case err == nil:
+	case f.system:
+		c.log.Warn("a file of ssh's configuration is not applied in full; use --ssh-command ssh", "file", f.name,
+			"err", err)
+	default:
+		return unconnected("%s cannot be used", f.name).Because(err).
+			Remedy("correct that line, or restrict it to other hosts\notherwise connect with --ssh-command ssh")
 	}
-	return values
+	return nil
 }
 
 // host returns the settings for h. The user and port of h override those of the files.
 func (c *config) host(h Host) (*hostConfig, error) {
-	get := func(key string) string { return c.get(h.Name, key) }
-	r := &hostConfig{name: h.Name, user: h.User, port: h.Port}
-	if v := get("HostName"); v != "" {
-		r.name = strings.ReplaceAll(strings.ReplaceAll(v, "%h", h.Name), "%%", "%")
+	e, err := c.evaluate(h)
+	if err != nil {
+		return nil, err
 	}
-	if r.port == "" {
-		r.port = cmp.Or(get("Port"), "22")
-	}
-	if r.user == "" {
-		r.user = cmp.Or(get("User"), userName())
-	}
+	r := &hostConfig{user: e.user(), port: e.port(),
+		identitiesOnly: isOn(e.get("identitiesonly")), hashKnownHosts: isOn(e.get("hashknownhosts")),
+		family:     map[string]string{"inet": "4", "inet6": "6"}[strings.ToLower(e.get("addressfamily"))],
+		algorithms: algorithms{e.get("ciphers"), e.get("macs"), e.get("kexalgorithms"), e.get("hostkeyalgorithms")}}
 	if r.user == "" {
 		return nil, fault.New(fault.Usage, "no user is given for %s, and this process has no user name", h.Name).
 			Keeping("no connection was made").Remedy("give the user in the URL: sftp://user@%s/...", h.Name)
 	}
-	r.name = strings.ToLower(r.name)
+	if r.name, err = e.hostName(); err != nil {
+		return nil, unconnected("HostName of %s in ssh's configuration", h.Name).Because(err).
+			Remedy("write the name with no token other than %%h")
+	}
 	r.keyName = net.JoinHostPort(r.name, r.port)
-	if v := get("HostKeyAlias"); v != "" {
+	if v := e.get("hostkeyalias"); v != "" {
 		r.keyName = net.JoinHostPort(strings.ToLower(v), "22")
 	}
-	r.identitiesOnly = strings.EqualFold(get("IdentitiesOnly"), "yes")
-	r.hashKnownHosts = strings.EqualFold(get("HashKnownHosts"), "yes")
-	if v := get("ProxyCommand"); get("ProxyJump") == "" && v != "" && v != "none" {
-		return nil, unconnected("%s is reached by a ProxyCommand, which is not supported", h.Name).
-			Remedy("use ProxyJump\notherwise connect with --ssh-command ssh")
+	return r, errors.Join(e.paths(r), e.jumps(r))
+}
+
+func (e *evaluation) user() string { return cmp.Or(e.get("user"), userName()) }
+
+func (e *evaluation) port() string {
+	port := cmp.Or(e.get("port"), "22")
+	if n, err := net.LookupPort("tcp", port); err == nil { // it may be the name of a service
+		return strconv.Itoa(n)
 	}
-	return r, errors.Join(c.paths(h, r), c.jumps(h, r))
+	return port
+}
+
+// hostName returns the name to connect to, in lower case.
+func (e *evaluation) hostName() (string, error) {
+	name, err := substitute(cmp.Or(e.get("hostname"), "%h"), map[byte]string{'h': e.asked.Name}, false)
+	return strings.ToLower(name), err
 }
 
 // paths sets the names of files, after it has expanded ~, environment variables and the % signs in them.
-func (c *config) paths(h Host, r *hostConfig) error {
+func (e *evaluation) paths(r *hostConfig) error {
 	var errs []error
-	expand := func(key string, names []string) (paths []string) {
+	expand := func(key string, defaults ...string) (paths []string) {
+		names := e.all(strings.ToLower(key))
+		if names == nil {
+			names = defaults
+		}
 		for _, n := range names {
 			if n == "none" {
 				continue
 			}
-			p, err := c.expand(n, h, r, key != "GlobalKnownHostsFile")
+			p, err := e.expand(n, key != "GlobalKnownHostsFile")
 			if err != nil {
-				errs = append(errs, unconnected("%s of %s in ssh's configuration", key, h.Name).Because(err).
+				errs = append(errs, unconnected("%s of %s in ssh's configuration", key, e.asked.Name).Because(err).
 					Remedy("write the path without variables\notherwise use --ssh-command ssh"))
 				continue
 			}
@@ -124,19 +145,12 @@ func (c *config) paths(h Host, r *hostConfig) error {
 		}
 		return paths
 	}
-	for _, k := range [][2]string{{"UserKnownHostsFile", "~/.ssh/known_hosts ~/.ssh/known_hosts2"},
-		{"GlobalKnownHostsFile", "/etc/ssh/ssh_known_hosts /etc/ssh/ssh_known_hosts2"}} {
-		r.knownHosts = append(r.knownHosts, expand(k[0], words(cmp.Or(c.get(h.Name, k[0]), k[1])))...)
-	}
-	identities := c.all(h.Name, "IdentityFile")
-	if len(identities) == 0 {
-		for _, n := range []string{"id_rsa", "id_ecdsa", "id_ecdsa_sk", "id_ed25519", "id_ed25519_sk"} {
-			identities = append(identities, "~/.ssh/"+n)
-		}
-	}
-	r.identities = expand("IdentityFile", identities)
-	r.certificates = expand("CertificateFile", c.all(h.Name, "CertificateFile"))
-	agent := cmp.Or(c.get(h.Name, "IdentityAgent"), "$SSH_AUTH_SOCK")
+	r.knownHosts = append(expand("UserKnownHostsFile", "~/.ssh/known_hosts", "~/.ssh/known_hosts2"),
+		expand("GlobalKnownHostsFile", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")...)
+	r.identities = expand("IdentityFile", "~/.ssh/id_rsa", "~/.ssh/id_ecdsa", "~/.ssh/id_ecdsa_sk", "~/.ssh/id_ed25519",
+		"~/.ssh/id_ed25519_sk")
+	r.certificates = expand("CertificateFile")
+	agent := cmp.Or(e.get("identityagent"), "$SSH_AUTH_SOCK")
 	variable, isVariable := strings.CutPrefix(agent, "$")
 	switch {
 	case agent == "SSH_AUTH_SOCK":
@@ -144,21 +158,26 @@ func (c *config) paths(h Host, r *hostConfig) error {
 	case isVariable && !strings.HasPrefix(variable, "{"):
 		r.agent = os.Getenv(variable)
 	default:
-		r.agent = cmp.Or(expand("IdentityAgent", []string{agent})...)
+		r.agent = cmp.Or(expand("IdentityAgent")...)
 	}
 	return errors.Join(errs...)
 }
 
 // jumps sets the jump hosts.
-func (c *config) jumps(h Host, r *hostConfig) error {
-	v := c.get(h.Name, "ProxyJump")
+func (e *evaluation) jumps(r *hostConfig) error {
+	v := strings.Join(e.all("proxy"), " ")
 	if v == "" || strings.EqualFold(v, "none") {
 		return nil
 	}
-	for _, s := range strings.Split(v, ",") {
-		j, err := parseHost(strings.TrimSpace(s))
-		if err != nil {
-			return unconnected("ProxyJump %q of %s in ssh's configuration", v, h.Name).Because(err).
+	if e.found["proxy"][0].key == "proxycommand" {
+		return unconnected("%s is reached by a ProxyCommand, which is not supported", e.asked.Name).
+			Remedy("use ProxyJump\notherwise connect with --ssh-command ssh")
+	}
+	for s := range strings.SplitSeq(v, ",") {
+		s, err := e.expand(strings.TrimSpace(s), false)
+		j, invalid := parseHost(s)
+		if err := cmp.Or(err, invalid); err != nil {
+			return unconnected("ProxyJump %q of %s in ssh's configuration", v, e.asked.Name).Because(err).
 				Remedy("write it as user@host:port, with commas between several hosts")
 		}
 		r.jumps = append(r.jumps, j)
@@ -166,18 +185,31 @@ func (c *config) jumps(h Host, r *hostConfig) error {
 	return nil
 }
 
-// expand replaces ~ and the signs after a %, as ssh_config(5) lists them, and ${VARIABLE} if the setting allows it. An
-// unset variable is an error, as for ssh.
-func (c *config) expand(s string, h Host, r *hostConfig, variables bool) (string, error) {
-	host, _ := os.Hostname()
-	short, _, _ := strings.Cut(host, ".")
-	signs := map[byte]string{'%': "%", 'd': c.home, 'h': r.name, 'n': h.Name, 'p': r.port, 'r': r.user,
-		'u': userName(), 'i': strconv.Itoa(os.Getuid()), 'l': host, 'L': short}
-	var b strings.Builder
-	if s == "~" || strings.HasPrefix(s, "~/") {
-		b.WriteString(c.home)
-		s = s[1:]
+// expand replaces ~ and the signs after a %, as ssh_config(5) lists them, and ${VARIABLE} if the setting allows it.
+func (e *evaluation) expand(s string, variables bool) (string, error) {
+	home := ""
+	if first, _, _ := strings.Cut(s, "/"); first == "~" {
+		home, s = e.home, s[1:]
+	} else if strings.HasPrefix(first, "~") {
+		u, err := user.Lookup(first[1:])
+		if err != nil {
+			return "", err
+		}
+		home, s = u.HomeDir, s[len(first):]
 	}
+	name, _ := e.hostName() // host reports its error
+	local, _ := os.Hostname()
+	short, _, _ := strings.Cut(local, ".")
+	s, err := substitute(s, map[byte]string{'d': e.home, 'h': name, 'n': e.asked.Name, 'p': e.port(), 'r': e.user(),
+		'k': cmp.Or(strings.ToLower(e.get("hostkeyalias")), e.asked.Name), 'u': userName(),
+		'i': strconv.Itoa(os.Getuid()), 'l': local, 'L': short}, variables)
+	return home + s, err
+}
+
+// substitute replaces the signs after a %, and on request ${VARIABLE}. An unset variable is an error, as for ssh.
+func substitute(s string, signs map[byte]string, variables bool) (string, error) {
+	signs['%'] = "%"
+	var b strings.Builder
 	for i := 0; i < len(s); i++ {
 		if variables && strings.HasPrefix(s[i:], "${") {
 			name, _, closed := strings.Cut(s[i+2:], "}")
@@ -201,31 +233,6 @@ func (c *config) expand(s string, h Host, r *hostConfig, variables bool) (string
 		b.WriteString(value)
 	}
 	return b.String(), nil
-}
-
-// words splits a line at blanks. A word in quotes may contain blanks.
-func words(s string) (out []string) {
-	var w strings.Builder
-	quoted, any := false, false
-	for _, r := range s {
-		switch {
-		case r == '"':
-			quoted, any = !quoted, true
-		case !quoted && (r == ' ' || r == '\t'):
-			if any {
-				out = append(out, w.String())
-			}
-			w.Reset()
-			any = false
-		default:
-			w.WriteRune(r)
-			any = true
-		}
-	}
-	if any {
-		out = append(out, w.String())
-	}
-	return out
 }
 
 func userName() string {

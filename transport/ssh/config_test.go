@@ -95,7 +95,9 @@ func TestWithoutAConfigurationTheUsualKeysAreTried(t *testing.T) {
 func TestAnUnsupportedSettingIsAnError(t *testing.T) {
 	for _, c := range []struct{ name, config, says string }{
 		{"Match that runs something", "Match exec true\n\tUser x\n", "Match"},
-		{"Match by user", "Match user zope\n\tPort 2\n", "Match"},
+		{"Match by network", "Match host bms2 !localnetwork 192.0.2.0/24\n\tPort 2\n", "config:2: Port"},
+		{"a key below such a Match", "IdentityFile /a\nMatch exec true\n\tIdentityFile /b\n", "Match exec"},
+		{"a port that cannot be", "Port 70000\n", "config:1: Port"},
 		{"a ProxyCommand", "Host bms2\n\tProxyCommand nc %h %p\n", "ProxyCommand"},
 		{"a sign that stands for nothing", "Host bms2\n\tIdentityFile ~/%C\n", "%C"},
 		{"a jump to nowhere", "Host bms2\n\tProxyJump a,,b\n", "ProxyJump"},
@@ -111,9 +113,10 @@ func TestAnUnsupportedSettingIsAnError(t *testing.T) {
 			require.NotEmpty(t, fault.Kept(err))
 		})
 	}
-	t.Run("unless it is for another host", func(t *testing.T) {
+	t.Run("unless it is for another host, or changes nothing", func(t *testing.T) {
 		_, c, err := configOf(t, "Host other\n\tProxyCommand nc %h %p\n\tProxyJump ,\nMatch all\n\tPort 2\n"+
-			"Match host bms2\n\tUser x\n")
+			"Match host bms2\n\tUser x\nMatch exec true host other\n\tHostName other\n"+
+			"Match exec true\n\tPort 3\n\tForwardAgent yes\n")
 		require.NoError(t, err)
 		h, err := c.host(Host{Name: "bms2"})
 		require.NoError(t, err)
@@ -143,25 +146,59 @@ func TestIncludedFilesCountWhereTheyStand(t *testing.T) {
 	require.Equal(t, []string{"22", "bms3"}, []string{h.port, h.name})
 }
 
-// Fedora and RHEL ship "Match final all" in a file that the system's configuration includes.
-func TestAnUnsupportedMatchOfTheSystemIsSkippedAloneAndQuietly(t *testing.T) {
-	home, dir := t.TempDir(), t.TempDir()
-	system := filepath.Join(dir, "ssh_config")
-	write := func(name, content string) {
+// systemSays returns the settings of bms2 for a configuration of the system that includes a file, and the log.
+func systemSays(t *testing.T, own, included string) (*hostConfig, string) {
+	t.Helper()
+	home, _, err := configOf(t, own)
+	require.NoError(t, err)
+	dir := t.TempDir()
+	for name, content := range map[string]string{"ssh_config": "Include *.conf\nHost bms2\n\tPort 2222\n",
+		"50-site.conf": included} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
-	write("ssh_config", "Include *.conf\nHost bms2\n\tPort 2222\n")
-	write("50-redhat.conf", "Match final all\n\tUser skipped\n\tInclude no.such\n"+
-		"  match = host bms2 exec \"true\" # here\n\tUser skipped\n"+
-		"Match host bms2\n\tHostName bms2.example.org\nMatch all\n\tUser zope\n")
 	var said bytes.Buffer
-	c, err := loadConfig(home, system, slog.New(slog.NewTextHandler(&said, nil)))
+	c, err := loadConfig(home, filepath.Join(dir, "ssh_config"), slog.New(slog.NewTextHandler(&said, nil)))
 	require.NoError(t, err)
 	h, err := c.host(Host{Name: "bms2"})
 	require.NoError(t, err)
+	return h, said.String()
+}
+
+// Fedora and RHEL ship "Match final all" in a file that the system's configuration includes.
+func TestAMatchOfTheSystemThatChangesNothingIsQuiet(t *testing.T) {
+	h, said := systemSays(t, "", "Match final all\n\tUser late\n\tInclude no.such\n\tRequiredRSASize 2048\n"+
+		"  match = host bms2 exec \"true\" # here\n\tForwardX11 yes\n"+
+		"Match host bms2\n\tHostName bms2.example.org\nMatch all\n\tUser zope\n")
 	require.Equal(t, []string{"zope", "bms2.example.org", "2222"}, []string{h.user, h.name, h.port})
-	require.Contains(t, said.String(), "final all")
-	require.NotContains(t, said.String(), "level=WARN")
+	require.Contains(t, said, "RequiredRSASize")
+	require.NotContains(t, said, "level=WARN")
+}
+
+func TestASettingThatIsNotAppliedIsAWarningUntilItIsOverridden(t *testing.T) {
+	for _, c := range []struct{ system, says, override string }{
+		{"Match exec true\n\tProxyCommand proxy %h\nMatch final\n", "Match exec true", "ProxyCommand none"},
+		{"Match exec true\n\tUser other\n", "50-site.conf:2", "User zope"},
+		{"RevokedHostKeys /etc/revoked\n", "RevokedHostKeys", "RevokedHostKeys none"},
+		{"CanonicalizeHostname yes\nCanonicalDomains example.org\n", "CanonicalDomains", "CanonicalizeHostname no"},
+	} {
+		h, said := systemSays(t, "", c.system)
+		require.Equal(t, "2222", h.port)
+		require.Equal(t, 1, strings.Count(said, "level=WARN"), said)
+		require.Contains(t, said, c.says)
+		_, said = systemSays(t, "Host bms2\n\t"+c.override+"\n", c.system)
+		require.Empty(t, said)
+	}
+}
+
+func TestMatchHostTakesAListAndSeesHostName(t *testing.T) {
+	for _, config := range []string{
+		"Match host bms2,bms3\n\tPort 2\nHost bms2\n\tPort 3\n",
+		"Host bms2\n\tHostName real\nMatch host bms2\n\tPort 3\nMatch host real\n\tPort 2\n",
+		"User zope\nMatch !user zope\n\tPort 3\nMatch user zope originalhost = bms?\n\tPort 2\n",
+	} {
+		h, _ := systemSays(t, config, "")
+		require.Equal(t, "2", h.port, config)
+	}
 }
 
 func TestEnvironmentVariablesInNamesOfFilesAreExpanded(t *testing.T) {
@@ -218,6 +255,10 @@ func TestAnAliasIsMatchedAsSSHMatchesIt(t *testing.T) {
 }
 
 func TestWordsAreSplitAtBlanks(t *testing.T) {
-	require.Equal(t, []string{"a", "b c", "d", ""}, words(` a "b c"	d ""`))
-	require.Empty(t, words(" "))
+	got, err := words(` a "b c"	d ""`)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a", "b c", "d", ""}, got)
+	got, err = words(" ")
+	require.NoError(t, err)
+	require.Empty(t, got)
 }

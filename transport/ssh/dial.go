@@ -195,7 +195,7 @@ func (d *dialer) handshake(ctx context.Context, below *link, host *hostConfig) (
 		return nil, err
 	}
 	addr := net.JoinHostPort(host.name, host.port)
-	raw, err := d.tcp(ctx, below, addr)
+	raw, err := d.tcp(ctx, below, host.family, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -205,10 +205,15 @@ func (d *dialer) handshake(ctx context.Context, below *link, host *hostConfig) (
 	// The channel of a jump host has no deadlines. Close ends the handshake on every kind of connection.
 	timer := time.AfterFunc(d.Timing.Handshake, func() { conn.Close() })
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	c, chans, reqs, err := ssh.NewClientConn(conn, addr, &ssh.ClientConfig{
+	client := &ssh.ClientConfig{
 		User: host.user, Auth: []ssh.AuthMethod{ssh.PublicKeysCallback(id.signers)},
 		HostKeyCallback: keys.check, HostKeyAlgorithms: keys.algorithms(), ClientVersion: "SSH-2.0-zodbrepl",
-	})
+	}
+	for _, keyword := range host.algorithms.restrict(client) {
+		d.Log.Warn("a setting of ssh's configuration is not applied", "host", host.name,
+			"reason", keyword+": none of its algorithms is supported", "next", "connect with --ssh-command ssh")
+	}
+	c, chans, reqs, err := ssh.NewClientConn(conn, addr, client)
 	timely := timer.Stop()
 	stop()
 	switch {
@@ -232,7 +237,7 @@ func (d *dialer) handshake(ctx context.Context, below *link, host *hostConfig) (
 }
 
 // tcp connects to an address, over the jump host below or directly.
-func (d *dialer) tcp(ctx context.Context, below *link, addr string) (net.Conn, error) {
+func (d *dialer) tcp(ctx context.Context, below *link, family, addr string) (net.Conn, error) {
 	inner, cancel := context.WithTimeout(ctx, d.Timing.Dial)
 	defer cancel()
 	var conn net.Conn
@@ -240,7 +245,7 @@ func (d *dialer) tcp(ctx context.Context, below *link, addr string) (net.Conn, e
 	if below != nil {
 		conn, err = below.client.DialContext(inner, "tcp", addr)
 	} else {
-		conn, err = (&net.Dialer{KeepAlive: d.Timing.Alive}).DialContext(inner, "tcp", addr)
+		conn, err = (&net.Dialer{KeepAlive: d.Timing.Alive}).DialContext(inner, "tcp"+family, addr)
 	}
 	var dns *net.DNSError
 	var refused *ssh.OpenChannelError
@@ -274,7 +279,8 @@ func explainHandshake(err error, host *hostConfig, addr string, id *identity) er
 				"otherwise: read the log of sshd on that host", host.user)
 	case errors.As(err, &kinds):
 		return unsent("%s has no SSH algorithm in common with zodbrepl", addr).Because(err).
-			Remedy("update the SSH server there\notherwise use --ssh-command ssh")
+			Remedy("if ssh's configuration restricts the algorithms: allow one that the server has\n" +
+				"if the SSH server there is old: update it\notherwise use --ssh-command ssh")
 	}
 	return &LineError{Err: fmt.Errorf("%s: SSH handshake: %w", addr, Plain(err))}
 }

@@ -7,7 +7,8 @@
 //   - No key and no data is shown to a host before its host key was checked. A key that differs from the known one is
 //     always refused. An unknown key is accepted only with AcceptNew.
 //   - It asks no question and reads no password, so a program without a terminal never waits for one.
-//   - A setting of the user's own configuration that the package does not support is an error, never ignored.
+//   - The address, the account and the keys are those that ssh -G prints. A setting that may change them or the trust
+//     in the host, and that the package cannot evaluate, is an error or a warning: see usageOf and config.judge.
 //   - Dial ends within the limits of [Timing], and at once when its context is cancelled.
 //   - A failure of the network or of the peer's process is a [LineError]: another attempt may succeed. Every other
 //     error needs a person and names the remedy.
