@@ -187,3 +187,17 @@ func TestTheNamesAloneShowThatNothingIsOld(t *testing.T) {
 		})
 	}
 }
+
+func TestADirectoryInQuarantineStaysWhileItIsRead(t *testing.T) {
+	w, dir, old := begunAnew(t)
+	lease := repository.NewLease(backend.Dir(w.repo.Path(dir)), old...)
+	defer lease.Release()
+	lease.Renew(t.Context())
+	_, err := w.prunedAfter(w.repo, w.repo, 91)
+	require.NoError(t, err)
+	require.FileExists(t, w.repo.Path(dir+"/"+old[0].File))
+	lease.Release()
+	_, err = w.prunedAfter(w.repo, w.repo, 91)
+	require.NoError(t, err)
+	require.NoDirExists(t, w.repo.Path(dir))
+}

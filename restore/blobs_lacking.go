@@ -59,6 +59,12 @@ func (r *recovery) lacks(id blob.ID, err error) {
 
 // refuseLacking fails when the repository lacks blobs, unless an option allows it. kept tells of the blob directory.
 func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
+	if r.lost > 0 { // no option allows a recovery to lose them to a prune
+		lost := fault.New(fault.Gap, "").Keeping("the output is unchanged, and %s", kept)
+		if err := r.lease.Explain(ctx, lost); errors.Is(err, repository.ErrPruned) {
+			return err
+		}
+	}
 	if r.res.LackingBlobs == 0 || r.Blobs.SkipMissing || r.Blobs.SkipPacked && r.lost == 0 {
 		return nil
 	}

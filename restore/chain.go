@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -37,6 +38,12 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 	}
 	past, err := r.repo.Past(ctx)
 	if err != nil {
+		return nil, nil, nil, err
+	}
+	if r.now, err = clock.Now(); err != nil {
+		return nil, nil, nil, err
+	}
+	if chains, err = r.newestLast(ctx, chains); err != nil {
 		return nil, nil, nil, err
 	}
 	for i := range chains {
@@ -232,7 +239,7 @@ func (r *recovery) chooseMoment(ctx context.Context, chains []repository.Chain) 
 				unreadable = err
 			}
 		case r.At.TID >= s.from() && (r.At.TID <= s.last || c.Stamp == newest.Stamp):
-			if c.Stamp.Time().After(r.At.Time) {
+			if c.Increments[0].Made(r.now).After(r.At.Time) {
 				r.ended = ended
 			}
 			return c, nil

@@ -64,6 +64,11 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 		return res, err
 	}
 	err = d.recoverBoth(ctx, &res)
+	for errors.Is(err, repository.ErrPruned) || d.first.PrunedUnder(ctx, err) { // that is no fault
+		o.Log.Info("the repository was pruned meanwhile: starting again", "repository", o.Place)
+		d.first, res.Moments = nil, res.Moments[:0]
+		err = d.recoverBoth(ctx, &res)
+	}
 	isFault := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, fault.Diverged)
 	isRepository := len(log.Entries) > 0 || len(d.all) > 0 // and not any directory
 	if err != nil && !(isFault && isRepository) {
@@ -84,6 +89,7 @@ type drill struct {
 	DrillOptions
 	standbys []repository.StandbyStatus
 	all      []repository.Increment // of all chains
+	first    *repository.Repository // as it was when the earlier moment was chosen
 }
 
 // complete returns a command of the evidence as the operator can type it.
@@ -184,7 +190,7 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	if err := r.run(ctx); err != nil {
 		return err
 	}
-	d.all = r.all
+	d.all, d.first = r.all, cmp.Or(d.first, r.repo)
 	var disk unix.Statfs_t
 	if err := unix.Statfs(d.Scratch, &disk); err != nil {
 		return fmt.Errorf("%s: %w", d.Scratch, err)

@@ -90,7 +90,22 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	return res, err
 }
 
-func (r *recovery) run(ctx context.Context) (err error) {
+// run makes the recovery. It begins again if it has failed because a prune removed other chains, whose files it reads
+// to find the moment and the hashes of blobs.
+func (r *recovery) run(ctx context.Context) error {
+	for {
+		err := r.attempt(ctx)
+		err = r.lease.Explain(ctx, err)
+		mayHaveStreamed := r.Stdout != nil && r.lease != nil
+		if errors.Is(err, repository.ErrPruned) || mayHaveStreamed || !r.repo.PrunedUnder(ctx, err) {
+			return err
+		}
+		r.Log.Info("the repository was pruned meanwhile: starting again", "repository", r.Source)
+		*r = recovery{RecoverOptions: r.RecoverOptions}
+	}
+}
+
+func (r *recovery) attempt(ctx context.Context) (err error) {
 	o := r.RecoverOptions
 	if r.Log == nil {
 		r.Log = slog.New(slog.DiscardHandler)
@@ -110,6 +125,11 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	r.repo.Jobs, r.res.BlobDirectory = o.Jobs, o.Blobs.Directory
 	if err := r.choose(ctx); err != nil {
 		return err
+	}
+	r.lease = repository.NewLease(o.Source, r.increments...)
+	defer r.lease.Release()
+	if isOlder := r.chain[len(r.chain)-1].File != r.all[len(r.all)-1].File; isOlder && !o.DryRun {
+		r.lease.Renew(ctx) // the next prune may remove it
 	}
 	if r.ended != 0 && (o.DryRun || o.Stdout != nil) { // it is known only now whether the chain is the right one
 		if _, err := r.copyTo(ctx, &streams.Sink{W: io.Discard}, &filestorage.Index{}); err != nil {
@@ -137,6 +157,8 @@ func (r *recovery) run(ctx context.Context) (err error) {
 type recovery struct {
 	RecoverOptions
 	repo       *repository.Repository
+	lease      *repository.Lease // on the increments; nil until they are chosen
+	now        time.Time
 	increments []repository.Increment
 	chain      []repository.Increment    // that the increments are the beginning of
 	all        []repository.Increment    // of all chains

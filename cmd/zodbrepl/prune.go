@@ -30,7 +30,8 @@ increments refer to are removed with them.
 
 The newest chain is always kept, and is verified (by stored hashes) before
 anything is removed. Increments that a standby has not applied yet are kept,
-too. --dry-run shows the chains to be removed, and why the others are kept.
+too, and chains that are being read. --dry-run shows the chains to be
+removed, and why the others are kept.
 
 If another program has removed a full backup or a delta, the deltas after it
 cannot be recovered. They are kept, because the file may be restored, until

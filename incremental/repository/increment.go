@@ -36,6 +36,15 @@ func IncrementOf(r history.Record) (Increment, error) {
 	return inc, nil
 }
 
+// Made returns when the increment was made, for people: the time of its stamp, unless that is still in the future at
+// now. After one backup with a clock that was ahead all stamps are, and only the entry tells.
+func (i Increment) Made(now time.Time) time.Time {
+	if i.Entry != nil && IsAhead(i.Stamp.Time(), now) {
+		return i.Entry.Created
+	}
+	return i.Stamp.Time()
+}
+
 // Codec returns the name of the increment's codec.
 func (i Increment) Codec() string { return i.codec.Name() }
 

@@ -7,6 +7,7 @@
 //   - The newest chain stays, and it is verified before anything is removed.
 //   - A delta that stays keeps its full backup and the deltas before it.
 //   - What a standby has not applied stays, unless the options say otherwise.
+//   - A chain stays while a reader has a [repository.Lease] on it.
 //   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run
 //     continues.
 //

@@ -155,6 +155,9 @@ func (p *prune) nothingIsOld(r *repository.Repository) bool {
 	if p.Orphans || p.Quarantine != (Age{}) && (p.Local != "" || len(r.QuarantineDirs()) > 0) {
 		return false
 	}
+	if p.isFarAhead(r.LastStamp()) {
+		return false // the names tell no age
+	}
 	files, data := r.Files(), make(map[repository.Stamp]bool)
 	var moments []time.Time
 	for _, f := range slices.Backward(files) {
@@ -198,39 +201,19 @@ func firstEntry(incs []repository.Increment) *history.Record {
 	return nil
 }
 
-// isNewest reports whether a chain is the newest one, of all or of the log.
-func (p *prune) isNewest(i int) bool { return i == len(p.chains)-1 || i == p.inLog }
-
-// kept returns for each moment, the newest first, the words that keep it. While a clock is wrong, stamps and the times
-// in entries are wrong in different ways: after a time in the future, the stamps stay there. So a moment stays if a
-// word keeps it by either.
-func (p *prune) kept() [][]string {
-	var stamps, created []time.Time
-	for _, c := range slices.Backward(p.chains) {
-		for _, inc := range slices.Backward(c.Increments) {
-			at := inc.Stamp.Time()
-			stamps = append(stamps, at)
-			if inc.Entry != nil {
-				at = inc.Entry.Created
-			}
-			if at.After(p.now) {
-				at = p.now
-			}
-			created = append(created, at)
-		}
+// isNewest reports whether a chain is the newest one: of all, of the log, or of those that repozo sees now.
+func (p *prune) isNewest(i int) bool {
+	if i == len(p.chains)-1 || i == p.inLog {
+		return true
 	}
-	kept := p.Keep.keeps(stamps)
-	for i, words := range p.Keep.keeps(created) {
-		kept[i] = append(kept[i], words...)
-	}
-	return kept
+	return !p.isUnplaced(p.chains[i].Increments[0]) && p.isUnplaced(p.chains[i+1].Increments[0])
 }
 
 // decide fills keep and the result.
 func (p *prune) decide(standbys []repository.StandbyStatus) {
 	kept := p.kept()
 	for i, c := range slices.Backward(p.chains) {
-		d := PrunedChain{Chain: c.Stamp, First: c.Increments[0].Stamp.Time(), Last: c.Last().Stamp.Time(),
+		d := PrunedChain{Chain: c.Stamp, First: c.Increments[0].Made(p.now), Last: c.Last().Made(p.now),
 			Increments: len(c.Increments), Reasons: []string{}}
 		because := func(reason string, increments int) {
 			if !slices.Contains(d.Reasons, reason) {
@@ -264,6 +247,9 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 				because("standby "+s.Host, len(c.Increments))
 			}
 		}
+		for _, reader := range p.readers.reasons(c) {
+			because(reader, len(c.Increments))
+		}
 		if p.keep[i] > 0 && !p.CutChains {
 			p.keep[i] = len(c.Increments)
 		}
@@ -272,7 +258,7 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 	}
 	slices.Reverse(p.res.Chains)
 	for _, o := range p.orphans {
-		p.res.Chains = append(p.res.Chains, o.result())
+		p.res.Chains = append(p.res.Chains, o.result(p.now))
 	}
 }
 
@@ -324,15 +310,25 @@ func (p *prune) goes(name history.Name) bool {
 }
 
 // loose returns the files of the increments that go and have no entry: repozo made them.
-func (p *prune) loose() (files []string) {
+func (p *prune) loose(ctx context.Context) (files []string) {
+	add := func(file string) {
+		files = append(files, file)
+		if index := string(repository.StampOf(file)) + layout.IndexExt; p.repo.Has(index) {
+			files = append(files, index)
+		}
+	}
 	for i, c := range p.chains {
-		for _, inc := range c.Increments[p.keep[i]:] {
-			if inc.Entry != nil {
-				continue
+		going := c.Increments[p.keep[i]:]
+		for _, inc := range going {
+			if inc.Entry == nil {
+				add(inc.File)
 			}
-			files = append(files, inc.File)
-			if index := string(inc.Stamp) + layout.IndexExt; p.repo.Has(index) {
-				files = append(files, index)
+		}
+		lines, _, _ := p.repo.Dat(ctx, c.Stamp) // its error is among the chain's problems
+		for _, l := range lines {               // a delta of no bytes is no increment, but has a file
+			if len(going) > 0 && l.Start == l.End && l.Start > going[0].Start && p.repo.Has(l.File) &&
+				repository.IsKnownName(l.File) && !p.past.Mentions(l.File) {
+				add(l.File)
 			}
 		}
 		if p.keep[i] == 0 && p.repo.Has(string(c.Stamp)+layout.DatExt) {

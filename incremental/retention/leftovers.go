@@ -34,9 +34,9 @@ func (o orphans) has(name history.Name) bool {
 }
 
 // result returns them in the form of a chain.
-func (o orphans) result() PrunedChain {
+func (o orphans) result(now time.Time) PrunedChain {
 	first, last := o.incs[0], o.incs[len(o.incs)-1]
-	c := PrunedChain{Chain: first.Stamp, First: first.Stamp.Time(), Last: last.Stamp.Time(), Increments: len(o.incs),
+	c := PrunedChain{Chain: first.Stamp, First: first.Made(now), Last: last.Made(now), Increments: len(o.incs),
 		Reasons: []string{}}
 	for _, inc := range o.incs {
 		c.Stored += inc.Entry.Data.StoredSize
@@ -171,6 +171,13 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 		if err != nil || !since.Time().Before(until) {
 			continue
 		}
+		reading, err := findReaders(ctx, p.repo.Source(), dir)
+		if err != nil {
+			return err
+		}
+		if len(reading.running) > 0 {
+			continue
+		}
 		var files []string
 		size, others, dirs := int64(0), 0, []string{""}
 		for i := 0; i < len(dirs); i++ {
@@ -186,7 +193,7 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 				case err == nil && ours && fi.Mode().IsRegular() && (isPassing || fi.ModTime().Before(until)):
 					files, size = append(files, path.Join(dir, name)), size+fi.Size()
 				case i == 0 && e.IsDir() && slices.Contains(append(repository.HistoryDirs(), layout.StandbyDir,
-					layout.DrillsDir, layout.FindingsDir), name):
+					layout.DrillsDir, layout.FindingsDir, layout.ReadersDir), name):
 					dirs = append(dirs, name)
 				default:
 					others++
@@ -205,14 +212,14 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 }
 
 // origin reports whether zodbrepl or repozo gives a file of a repository such a name, and whether a command that only
-// reads the repository may have made it: a lock, a hint, a finding, or the evidence of a drill.
+// reads the repository may have made it: a lock, a hint, a finding, a lease, or the evidence of a drill.
 func origin(name string) (ours, isPassing bool) {
 	dir, file := path.Split(name)
 	switch strings.TrimSuffix(dir, "/") {
 	case "":
 		isLock := strings.HasPrefix(file, "zodbrepl.")
 		return isLock || repository.StampOf(file) != "", isLock
-	case layout.DrillsDir:
+	case layout.DrillsDir, layout.ReadersDir:
 		return repository.StampOf(file) != "", true
 	case layout.HintsDir, layout.FindingsDir:
 		return true, true

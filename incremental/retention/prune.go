@@ -58,7 +58,7 @@ type PrunedChain struct {
 	Increments int              `json:"increment_count"`
 	Removed    int              `json:"removed_count"` // of them
 	Stored     int64            `json:"stored_bytes"`
-	// Reasons why it stays: words of Keep, "newest", standbys that need it, and what else there is.
+	// Reasons why it stays: words of Keep, "newest", standbys and readers that need it, and what else there is.
 	Reasons []string `json:"reasons"`
 }
 
@@ -97,6 +97,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 	if o.DryRun {
 		return res, nil
 	}
+	p.readers.forgetDead(ctx, place)
 	isNews := !p.removal.empty()
 	if isNews {
 		if p.held != nil {
@@ -215,6 +216,9 @@ func (p *prune) judge(ctx context.Context) error {
 		p.sizes, err = p.repo.SizesWithoutEntry(ctx, p.chains)
 	}
 	if err == nil {
+		p.readers, err = findReaders(ctx, p.repo.Source(), "")
+	}
+	if err == nil {
 		p.decide(standbys)
 	}
 	return err
@@ -242,7 +246,7 @@ func (p *prune) choose(ctx context.Context, r *removal) error {
 
 // collect finds all but what is in quarantine.
 func (p *prune) collect(ctx context.Context, r *removal) error {
-	if err := r.find(ctx, p.goes, p.loose()); err != nil {
+	if err := r.find(ctx, p.goes, p.loose(ctx)); err != nil {
 		return err
 	}
 	for i, c := range p.chains {
@@ -265,7 +269,8 @@ type prune struct {
 	past    *repository.Past // of repo
 	chains  []repository.Chain
 	orphans []orphans
-	inLog   int              // index of the newest chain that the log names
+	readers readers
+	inLog   int              // index of the newest chain that the log names; -1: none
 	keep    []int            // how many increments stay of each
 	sizes   map[string]int64 // of the increments without an entry
 	res     *Result
@@ -279,11 +284,16 @@ func (p *prune) understand(others []repository.Problem) error {
 	if len(past.Problems) > 0 {
 		return past.Problems[0]
 	}
-	if len(past.Increments) == 0 {
+	if p.inLog = p.newestOfLog(); len(past.Increments) == 0 {
+		for _, problem := range others {
+			if len(p.chains) > 0 && repository.StampOf(problem.File) > p.chains[len(p.chains)-1].Last().Stamp {
+				return fault.New(nil, "the newest chain cannot be used").Because(problem)
+			}
+		}
 		return nil
 	}
 	newest := past.Increments[len(past.Increments)-1].Entry.Data.Chain
-	if p.inLog = p.newestOfLog(); p.inLog < 0 || firstEntry(p.chains[p.inLog].Increments).Data.Chain != newest {
+	if p.inLog < 0 || firstEntry(p.chains[p.inLog].Increments).Data.Chain != newest {
 		err := error(fault.New(fault.Gap, "the chain is missing"))
 		for _, problem := range others { // the file that is missing, and not those behind it
 			if fault.Next(problem) != "" {

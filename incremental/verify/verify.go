@@ -132,6 +132,9 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err := v.blobs(ctx, chains); err != nil {
 		return res, err
 	}
+	if repo.PrunedUnder(ctx, v.first) { // no lease: a long verification each night would block every prune
+		return Repository(ctx, src, o)
+	}
 	if found := repo.Families(); len(found) > 1 {
 		res.Warnings = append(res.Warnings,
 			fmt.Sprintf("the repository holds both zstd increments (%s) and increments with repozo's codecs (%s): "+

@@ -80,7 +80,8 @@ type Result struct {
 // Tails in flight are ignored. Positions prove nothing after a pack, so Compare matches transactions by their tids and
 // objects by the transactions of their current revisions. An error is that of reading a side or of a callback; the
 // Result is then incomplete.
-func Compare(ctx context.Context, o Options) (Result, error) {
+func Compare(ctx context.Context, o Options) (_ Result, err error) {
+	defer func() { err = o.B.lease.Explain(ctx, o.A.lease.Explain(ctx, err)) }()
 	if o.Transaction == nil {
 		o.Transaction = func(OnlyTransaction) error { return nil }
 	}

@@ -29,6 +29,7 @@ type Side struct {
 
 	repo  *repository.Repository
 	chain repository.Chain
+	lease *repository.Lease // on the chain
 
 	last   filestorage.TID
 	closer io.Closer
@@ -101,6 +102,7 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 					"repository (to list every problem: zodbrepl verify -r %s)", src)))
 		}
 	}
+	s.lease = repository.NewLease(src, s.chain.Increments...)
 	last := s.chain.Last()
 	s.ext = filestorage.Extent{End: last.End}
 	if last.Entry != nil {
@@ -122,6 +124,7 @@ func hiddenAfter(ctx context.Context, repo *repository.Repository, chains []repo
 
 // Close closes the file, or the source registered with AlsoClose.
 func (s *Side) Close() error {
+	s.lease.Release()
 	if s.closer == nil {
 		return nil
 	}

@@ -120,7 +120,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 	for _, c := range chains {
 		span := ChainSpan{Removed: removed[c.Stamp]}
 		for _, i := range c.Increments {
-			made := Made{At: i.Stamp.Time()}
+			made := Made{At: i.Made(now)}
 			if e := i.Entry; e != nil {
 				made.Stored = e.Data.StoredSize
 				if e.Data.Blobs != nil {

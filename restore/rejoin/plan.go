@@ -52,8 +52,10 @@ func (r *rejoin) plan(ctx context.Context) error {
 	if r.journal, err = repository.JournalAfter(ctx, r.log, r.Source, head, inc); err != nil {
 		r.Log.Info("a journal is not part of the new history", "repository", r.Source, "err", err)
 	}
+	lease := repository.NewLease(r.Source, inc)
+	defer lease.Release()
 	if err := r.compare(ctx); err != nil {
-		return err
+		return lease.Explain(ctx, err)
 	}
 	at := newest.Ref()
 	if applied := r.res.Applied; applied != nil {

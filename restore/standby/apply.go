@@ -260,6 +260,22 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 	if err := s.beforeReplay(ctx); err != nil {
 		return err
 	}
+	inc, err := repository.IncrementOf(r)
+	if err != nil {
+		return err
+	}
+	lease := repository.NewLease(s.src, inc) // a new standby has no status that retains the chain
+	defer lease.Release()
+	err = s.rebuild(ctx, r)
+	if pruned := lease.Explain(ctx, err); errors.Is(pruned, repository.ErrPruned) {
+		return unusable(fault.New(nil, "").Because(pruned).
+			Remedy("no repair is needed: the next check of watch continues with the newest full backup"))
+	}
+	return err
+}
+
+// rebuild replaces Data.fs by the full of an entry.
+func (s *follower) rebuild(ctx context.Context, r history.Record) error {
 	seg, err := segmentOf(ctx, s.src, r)
 	if err != nil {
 		return err

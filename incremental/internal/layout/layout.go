@@ -12,6 +12,8 @@ package layout
 //	<stamp>.blobs              of the increment with that stamp: the blobs that its transactions name
 //	log/<epoch>-<number>       the entries of the log
 //	pruned/<first>_<last>      the entries that retention has removed
+//	readers/<stamp>.<id>       the lease of a reader on the chain of that increment
+//	zodbrepl.earlier-blobs     changes when blobs of chains that had ended were stored
 //	standby/<node id>          a standby status
 //	drills/<stamp>.json        the evidence of a recovery on trial
 //	findings/                  the faults that commands have found; see package finding
@@ -28,6 +30,8 @@ const (
 	LockName         = "zodbrepl.lock"
 	IndexExt         = ".index"
 	QuarantinePrefix = "quarantine-"
+	EarlierBlobs     = "zodbrepl.earlier-blobs"
+	ReadersDir       = "readers"
 	PrunedDir        = "pruned"
 	StandbyDir       = "standby"
 	DrillsDir        = "drills"
