@@ -196,7 +196,7 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 	}
 	in.Sum.Sum(d.StoredSHA256[:0])
 	if sort.Sort(&blobs.ids); blobs.ids.Len() > 0 { // the next increment brings them
-		listed := blobs.ids.Described(repository.Blobs(ctx, b.Repository, b.journaled))
+		listed := blobs.ids.Described(b.knownOfAdopted(ctx, string(inc.Stamp)+layout.BlobsExt))
 		d.Blobs, err = b.writeList(ctx, string(inc.Stamp)+layout.BlobsExt, "", listed)
 	}
 	return d, err

@@ -11,12 +11,19 @@ import (
 
 // bringEarlier brings the blobs that only earlier chains name, and that no run could bring before a pack ended them:
 // <directory>.old has them until the next pack begins. No increment can list them any more, so recover and verify find
-// them by their names. It reads all lists, and runs only when findUnstored has read those of the newest chain.
+// them by their names, and shipments by a mark. It reads all lists, and runs only when findUnstored has read those of
+// the newest chain.
 func (b *backup) bringEarlier(ctx context.Context) {
 	if !b.searched {
 		return
 	}
-	n, err := b.copyEarlier(ctx)
+	n, has, err := b.copyEarlier(ctx)
+	if has { // also if none is new: the run that copied them may have died
+		b.announce()
+		err = errors.Join(err, b.change(func() error {
+			return repository.MarkEarlierBlobs(ctx, b.Repository, b.id+"\n")
+		}))
+	}
 	if n > 0 {
 		b.Log.Info("copied blobs of earlier chains", "repository", b.Repository, "blobs", n)
 	}
@@ -26,22 +33,23 @@ func (b *backup) bringEarlier(ctx context.Context) {
 	}
 }
 
-func (b *backup) copyEarlier(ctx context.Context) (n int, err error) {
+// copyEarlier returns how many blobs it has copied, and whether the repository has any that no list has as stored.
+func (b *backup) copyEarlier(ctx context.Context) (n int, has bool, err error) {
 	if err := b.list(ctx); err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	past, err := b.repo.Past(ctx)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	store, err := blob.Open(string(b.Repository), blob.Store)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer store.Close()
 	from, err := openBlobs(b.Blobs.Directory, b.live)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer from.Close()
 	lacking := func(yield func(blob.Blob, error) bool) {
@@ -55,11 +63,11 @@ func (b *backup) copyEarlier(ctx context.Context) (n int, err error) {
 	for bl, perr := range store.Put(ctx, lacking, from, o) {
 		lacks := bl.State == blob.Missing || errors.Is(perr, fault.Corrupt)
 		if perr != nil && !lacks {
-			return n, perr
+			return n, has, perr
 		}
-		if perr == nil && bl.State == blob.Stored { // else the repository had it
+		if has = has || perr == nil; perr == nil && bl.State == blob.Stored { // else the repository had it
 			n++
 		}
 	}
-	return n, nil
+	return n, has, nil
 }

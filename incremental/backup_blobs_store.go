@@ -255,23 +255,7 @@ func (b *backup) unpublishedLists(ctx context.Context, store *blob.Tree) (lists 
 			continue
 		}
 		b.oldLists = append(b.oldLists, b.Repository.Path(name))
-		lists = append(lists, b.asFarAsGood(func(yield func(blob.Blob, error) bool) {
-			f, err := b.Repository.Open(ctx, name)
-			if err != nil {
-				yield(blob.Blob{}, err)
-				return
-			}
-			defer f.Close()
-			for bl, err := range blob.Read(f) {
-				has := err == nil && bl.State == blob.Stored
-				if has {
-					has, err = store.Has(bl) // the names of the last blobs may not have survived a power failure
-				}
-				if (has || err != nil) && !yield(bl, err) {
-					return
-				}
-			}
-		}))
+		lists = append(lists, b.storedOf(ctx, store, name))
 	}
 	return lists, nil
 }

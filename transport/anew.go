@@ -57,6 +57,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 		return err
 	}
 	s.Anew, s.hint.Log, s.before = false, history.Hint{}, history.Ref{}
+	s.hint.EarlierBlobs = ""
 	dir, err := s.quarantineDir(ctx)
 	if err != nil {
 		return err
@@ -90,10 +91,15 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 
 // checkQuarantine refuses a target that cannot rename. Nothing is removed instead: it may be the only copy.
 func (s *shipment) checkQuarantine() error {
-	if err := backend.Require(s.target, backend.CanRename, "quarantine"); err != nil {
+	return orNewTarget(backend.Require(s.target, backend.CanRename, "quarantine"))
+}
+
+// orNewTarget gives the error of a target that is missing an ability its next step.
+func orNewTarget(err error) error {
+	if errors.Is(err, errors.ErrUnsupported) {
 		return fault.New(nil, "").Because(err).Remedy("ship to a new, empty target instead")
 	}
-	return nil
+	return err
 }
 
 // quarantineDir returns the name of a directory that the target does not have.

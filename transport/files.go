@@ -232,6 +232,9 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 			Keeping("the file in the target is unchanged").
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
+	if s.isStaleList(ctx, f.name) {
+		return s.quarantine(ctx, f, other)
+	}
 	note := "taken-" + hashOf(s.where+"/"+f.name)
 	h := hints.Read(ctx, s.Repository, note)
 	if h.Seen.IsZero() || time.Since(h.Seen) < 0 { // or the clock was ahead
@@ -239,20 +242,41 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 		remember(ctx, s.ShipOptions, note, h)
 	}
 	if time.Since(h.Seen) < publishing {
-		return fault.New(fault.Busy, "another host is publishing %s in the target, or died before it wrote the entry",
-			f.name).Because(other).Keeping("the file in the target is unchanged").
+		// other is no cause: its kind would decide the exit code.
+		return fault.New(fault.Busy, "another host is publishing %s in the target, or its entry was never written or "+
+			"is lost (%v)", f.name, other).Keeping("the file in the target is unchanged").
 			Remedy("wait for a later shipment: it quarantines the file if no entry refers to it after 10 minutes")
 	}
-	if err := s.checkQuarantine(); err != nil {
+	if err := s.quarantine(ctx, f, other); err != nil {
 		return err
 	}
-	if err := s.Repository.Remove(ctx, "hints/"+note); err != nil {
-		return err
-	}
+	return s.Repository.Remove(ctx, "hints/"+note)
+}
+
+// quarantine renames what has the name of a file.
+func (s *shipment) quarantine(ctx context.Context, f *file, other error) error {
 	to, err := repository.Quarantine(ctx, s.target, f.name)
-	s.Log.Warn("quarantined a file in the target: it has the name of an increment, but no entry refers to it",
-		"target", s.where, "increment", to, "err", other)
-	return err
+	if err == nil {
+		s.Log.Warn("quarantined a file in the target: it has the name of an increment, but no entry refers to it",
+			"target", s.where, "increment", to, "err", other)
+	}
+	return orNewTarget(err)
+}
+
+// isStaleList reports whether a file of the target is the blob list of a stale increment. Nobody is publishing that.
+func (s *shipment) isStaleList(ctx context.Context, file string) bool {
+	if s.hint.Log.Head.Epoch < 2 {
+		return false
+	}
+	repo, err := repository.Open(ctx, s.target)
+	if err != nil {
+		return false
+	}
+	past, err := repo.Past(ctx)
+	return err == nil && slices.ContainsFunc(past.Stale, func(inc repository.Increment) bool {
+		list := inc.Entry.Data.Blobs
+		return list != nil && list.File == file && repository.CheckBlobs(ctx, s.target, inc) == nil
+	})
 }
 
 // namedBy returns the entry of the target's timeline that names a file. The own log has most of these entries, too.

@@ -42,9 +42,12 @@ func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err e
 	s.makePlan(ctx, name, last)
 	s.created = func() creation { return creation{} }
 	var end func() (bool, error)
+	var reading chainLease
+	defer func() { reading.Release() }()
 	for end == nil {
 		var batch []history.Record
 		batch, end = s.gather(ctx, name, last)
+		reading.follow(s.Repository, batch)
 		n, err := s.sendFiles(ctx, batch)
 		if errors.Is(err, errUnsendable) {
 			end = func() (bool, error) { return false, s.lack(ctx, batch[n].Name, err) }
@@ -63,6 +66,22 @@ func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err e
 	return end()
 }
 
+// chainLease is the lease on the chain that is being sent.
+type chainLease struct {
+	*repository.Lease
+	chain history.Name
+}
+
+// follow moves the lease to the chain of a batch. A full is the first of its batch.
+func (l *chainLease) follow(repo backend.Dir, batch []history.Record) {
+	for _, r := range batch {
+		if inc, err := repository.IncrementOf(r); err == nil && r.Data.Chain != l.chain {
+			l.Release()
+			l.Lease, l.chain = repository.NewLease(repo, inc), r.Data.Chain
+		}
+	}
+}
+
 // settleJournals begins to look at what live backups have brought the target ahead of the increments. The files of the
 // next ones may travel meanwhile; they get their names when the result is nil.
 func (s *shipment) settleJournals(ctx context.Context) func() error {
@@ -72,7 +91,7 @@ func (s *shipment) settleJournals(ctx context.Context) func() error {
 	left := repository.LeftJournals{Data: s.data, Blobs: s.Blobs, Repository: s.Repository, Replaced: s.Replaced,
 		Log: s.Log}
 	done, head := make(chan error, 1), s.hint.Log.Head.Name
-	go func() { done <- left.Before(ctx, s.target, head) }()
+	go func() { done <- orNewTarget(left.Before(ctx, s.target, head)) }()
 	return sync.OnceValue(func() error { return <-done })
 }
 
@@ -186,6 +205,12 @@ func (s *shipment) create(ctx context.Context, r history.Record) (there history.
 // lack is called for an increment that cannot be sent. It returns an error unless a later full replaces the
 // increment: then the judge continues with that.
 func (s *shipment) lack(ctx context.Context, name history.Name, err error) error {
+	if own, lerr := s.own.Listing(ctx); lerr == nil && own.Removed(name) { // so there is a later full
+		s.Log.Warn("prune removed an increment before it was sent; a later full backup replaces it", "target", s.where,
+			"entry", name)
+		s.lacks = name
+		return nil
+	}
 	if ctx.Err() != nil || s.from.Chain.Compare(name) <= 0 {
 		return fault.New(nil, "cannot send %s (the target has all earlier entries)", name).Because(err).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf(

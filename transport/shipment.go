@@ -92,7 +92,8 @@ func (s *shipment) ship(ctx context.Context) error {
 		}
 	}
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
-		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || !maps.Equal(s.hint.Told, recalled.Told) {
+		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept ||
+		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
 		remember(ctx, s.ShipOptions, "target-"+id, s.hint)
 	}
 	return err
@@ -365,6 +366,9 @@ func (s *shipment) finish(ctx context.Context) error {
 		}
 	}
 	if err := s.completeDat(ctx); err != nil {
+		return err
+	}
+	if err := s.sendEarlierBlobs(ctx); err != nil {
 		return err
 	}
 	if s.hint.Unswept || !s.isNew && (s.sent == (history.Ref{}) || s.dat.full) {

@@ -50,6 +50,8 @@ type Hint struct {
 	Seen time.Time `json:"seen_at,omitzero"`
 	// Unswept is true while a run that died may have left temporary files on a target.
 	Unswept bool `json:"unswept,omitempty"`
+	// EarlierBlobs is a hash of the repository's mark when a target last got the blobs of earlier chains.
+	EarlierBlobs string `json:"earlier_blobs,omitempty"`
 	// Pruned is when a prune has last followed a backup or a shipment, by the name of the place.
 	Pruned map[string]time.Time `json:"pruned_at,omitempty"`
 	// Missing has the orphans that a prune has seen, and when it first did.

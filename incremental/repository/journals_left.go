@@ -128,6 +128,9 @@ func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
 
 // putAside renames a file of a place to quarantine, and returns its name there.
 func putAside(ctx context.Context, p backend.Place, name string) (string, error) {
+	if err := backend.Require(p, backend.CanRename, "quarantine"); err != nil {
+		return "", err
+	}
 	for n := 1; ; n++ {
 		aside := durable.QuarantineName(name, n)
 		f, err := p.Open(ctx, aside)

@@ -140,6 +140,9 @@ func QuarantineFiles(ctx context.Context, p backend.Place, files []string) (rena
 		return nil, err
 	}
 	files = slices.DeleteFunc(slices.Clone(files), func(f string) bool { return !repo.Has(f) })
+	if err := backend.Require(p, backend.CanRename, "quarantine"); err != nil && len(files) > 0 {
+		return nil, err
+	}
 	slices.Sort(files)
 	if err := repo.RemoveDatLines(ctx, p, files); err != nil {
 		return nil, err
