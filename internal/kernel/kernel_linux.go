@@ -5,6 +5,7 @@ package kernel
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -37,6 +38,34 @@ func RenameNew(dir int, from string, into int, to string) error {
 func LeaseRead(f *os.File) error {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 	return err
+}
+
+// RefusesLeases reports whether the file system of f may answer LeaseRead with EAGAIN although nobody writes. NFSv4
+// and CIFS do so unless their server has delegated the file to this host, which it decides for each file. Any other
+// one is tried with a new file without a name, which no other process can have open.
+func RefusesLeases(f *os.File) bool {
+	var st unix.Statfs_t
+	if unix.Fstatfs(int(f.Fd()), &st) == nil {
+		switch uint32(st.Type) {
+		case unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC:
+			return true
+		}
+	}
+	path, err := filepath.EvalSymlinks(f.Name())
+	if err != nil {
+		return false
+	}
+	fd, err := unix.Open(filepath.Dir(path), unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	var file, tried unix.Stat_t // a bind mount of f alone has a directory on another file system
+	if unix.Fstat(int(f.Fd()), &file) != nil || unix.Fstat(fd, &tried) != nil || file.Dev != tried.Dev {
+		return false
+	}
+	_, err = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_WRLCK)
+	return err == unix.EAGAIN
 }
 
 // Pread is preadv2 with one buffer.

@@ -30,7 +30,8 @@ func RenameNew(dir int, from string, into int, to string) error {
 	return err
 }
 
-func LeaseRead(*os.File) error { return unix.ENOSYS }
+func LeaseRead(*os.File) error    { return unix.ENOSYS }
+func RefusesLeases(*os.File) bool { return false }
 
 func Pread(int, []byte, int64, int) (int, error)  { return 0, unix.ENOSYS }
 func Pwrite(int, []byte, int64, int) (int, error) { return 0, unix.ENOSYS }
