@@ -97,14 +97,16 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 }
 
 func checkTargets(targets []string) error {
-	for i, t := range targets {
+	given := map[string]bool{}
+	for _, t := range targets {
 		if err := transport.CheckTarget(t); err != nil {
 			return err
 		}
-		same := func(other string) bool { return transport.TargetName(other) == transport.TargetName(t) }
-		if slices.ContainsFunc(targets[:i], same) {
+		name := transport.TargetName(t)
+		if given[name] {
 			return fault.New(fault.Usage, "target %s is given twice", t).Keeping("nothing was done")
 		}
+		given[name] = true
 	}
 	return nil
 }

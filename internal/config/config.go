@@ -48,6 +48,14 @@ type Setting struct {
 // maxFile is the greatest size of a file, in bytes.
 const maxFile = 1 << 20
 
+// The limits of a file when each alias is replaced, and each database has the settings for all. A small file can
+// exceed them, and the work of every command follows these sizes.
+const (
+	maxStorages = 10_000
+	maxValues   = 200_000
+	maxExpanded = 16 << 20 // bytes of the values
+)
+
 const storages = "storages"
 
 // Read reads a file in which only the known settings may occur. An error of the kind fault.Usage tells the line and
@@ -75,7 +83,7 @@ func Read(path string, known []string) (File, error) {
 
 // Parse reads the content of a file.
 func Parse(path string, content []byte, known []string) (File, error) {
-	r := reader{path, known}
+	r := reader{path, known, new(size)}
 	if len(content) > maxFile {
 		return File{}, fault.New(fault.Usage, "%s has more than %d bytes", path, maxFile)
 	}
@@ -99,8 +107,28 @@ func Parse(path string, content []byte, known []string) (File, error) {
 }
 
 type reader struct {
-	path  string
-	known []string
+	path     string
+	known    []string
+	expanded *size // so far
+}
+
+type size struct{ values, bytes int }
+
+// count adds a setting of one database to the expanded size, and fails when that exceeds a limit.
+func (r reader) count(s Setting) error {
+	r.expanded.values += max(1, len(s.Values))
+	for _, value := range s.Values {
+		r.expanded.bytes += len(value)
+	}
+	limit, unit := maxValues, "values"
+	if r.expanded.bytes > maxExpanded {
+		limit, unit = maxExpanded, "bytes"
+	} else if r.expanded.values <= maxValues {
+		return nil
+	}
+	return r.wrong(&yaml.Node{Line: s.Line, Column: s.Column}, "the file has more than %d %s when its aliases and "+
+		"the settings for all databases are expanded", limit, unit).
+		Remedy("shorten this value, or give it to fewer databases")
 }
 
 func (r reader) file(root *yaml.Node) (File, error) {
@@ -113,21 +141,33 @@ func (r reader) file(root *yaml.Node) (File, error) {
 			if len(key.Value) > maxName || !plainName().MatchString(key.Value) {
 				return r.wrong(key, "invalid name %q: use only letters, digits, '-', '_' and '.'", key.Value)
 			}
+			if len(file.Storages) == maxStorages {
+				return r.wrong(key, "the file has more than %d databases", maxStorages).
+					Remedy("split it into several files, and select one with --config")
+			}
 			s := Storage{key.Value, map[string]Setting{}}
 			file.Storages = append(file.Storages, s)
 			return r.each(value, func(key, value *yaml.Node) error { return r.setting(s.Settings, "", key, value) })
 		})
 	})
+	if err != nil {
+		return File{}, err
+	}
+	names := slices.Sorted(maps.Keys(all))
 	for _, s := range file.Storages {
-		for name, value := range all {
-			if _, own := s.Settings[name]; !own {
-				s.Settings[name] = value
+		for _, name := range names {
+			if _, own := s.Settings[name]; own {
+				continue
 			}
+			if err := r.count(all[name]); err != nil {
+				return File{}, err
+			}
+			s.Settings[name] = all[name]
 		}
 		// An empty list takes back what is set for all.
 		maps.DeleteFunc(s.Settings, func(_ string, value Setting) bool { return len(value.Values) == 0 })
 	}
-	return file, err
+	return file, nil
 }
 
 // maxName is the greatest length of the name of a database. In the expression it would slow the start of the program.
@@ -190,7 +230,7 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 		s.Values = append(s.Values, item.Value)
 	}
 	to[name] = s
-	return nil
+	return r.count(s)
 }
 
 // Closest returns the name of a setting or an option that is most like a mistyped one, "" if none is like it.

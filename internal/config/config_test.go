@@ -1,8 +1,10 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -67,6 +69,42 @@ func TestAWrongFileNamesThePlace(t *testing.T) {
 			require.ErrorIs(t, err, fault.Usage)
 			require.ErrorContains(t, err, c.says)
 			require.Contains(t, fault.Next(err), c.next)
+		})
+	}
+}
+
+func TestASmallFileThatExpandsBeyondTheLimitsIsRefused(t *testing.T) {
+	databases := func(n int, settings string) string {
+		var b strings.Builder
+		for i := range n {
+			fmt.Fprintf(&b, "  d%d: %s\n", i, settings)
+		}
+		return b.String()
+	}
+	list, long := "["+strings.Repeat("/a,", 2000)+"/b]", strings.Repeat("x", 100<<10)
+	for name, c := range map[string]struct {
+		head, each string
+		databases  int
+		says       string
+	}{
+		"an aliased list": {"storages:\n  a: {targets: &x " + list + "}\n", "{targets: *x}", 900, "200000 values"},
+		"an aliased map":  {"storages:\n  a: &x {targets: " + list + "}\n", "*x", 900, "200000 values"},
+		"a list for all":  {"targets: " + list + "\nstorages:\n", "{}", 900, "200000 values"},
+		"an aliased text": {"storages:\n  a: {data: &x " + long + "}\n", "{data: *x}", 200, "16777216 bytes"},
+		"a text for all":  {"data: " + long + "\nstorages:\n", "{}", 200, "16777216 bytes"},
+		"many databases":  {"storages:\n", "{}", 10_001, "10000 databases"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := Parse("z.yaml", []byte(c.head+databases(50, c.each)), known)
+			require.NoError(t, err)
+			content := []byte(c.head + databases(c.databases, c.each))
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			_, err = Parse("z.yaml", content, known)
+			runtime.ReadMemStats(&after)
+			require.ErrorIs(t, err, fault.Usage)
+			require.Regexp(t, `^z.yaml:\d+:\d+: .*more than `+c.says, err.Error())
+			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(64<<20), "it is refused before it is expanded")
 		})
 	}
 }
