@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/metrics"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -47,26 +49,59 @@ func Apply(l Level) error {
 	if l == None {
 		return nil
 	}
+	return everyThread(listThreads, countThreads, func(id int) error { return lower(id, l) })
+}
+
+// maxWaits limits the milliseconds that Apply waits for a thread that is being started.
+const maxWaits = 5000
+
+// everyThread calls do for each thread until no new one can lack its effect. A thread takes its priorities from its
+// parent when it is cloned, and is listed only afterwards. The runtime counts it before both, so the list is complete
+// when it has as many as were counted after the last change.
+func everyThread(list func() ([]int, error), count func() int, do func(id int) error) error {
 	done := make(map[int]bool)
-	// A thread may have started another one before its own priority was lowered.
-	for changed := true; changed; {
-		changed = false
-		threads, err := os.ReadDir("/proc/self/task")
+	for waits := 0; waits < maxWaits; {
+		counted, changed := count(), false
+		threads, err := list()
 		if err != nil {
 			return err
 		}
-		for _, t := range threads {
-			id, err := strconv.Atoi(t.Name())
-			if err != nil || done[id] {
+		for _, id := range threads {
+			if done[id] {
 				continue
 			}
-			if err := lower(id, l); err != nil && !errors.Is(err, unix.ESRCH) { // the thread has ended
+			if err := do(id); err != nil && !errors.Is(err, unix.ESRCH) { // the thread has ended
 				return fmt.Errorf("priority of thread %d: %w", id, err)
 			}
 			done[id], changed = true, true
 		}
+		if changed {
+			continue
+		}
+		if len(threads) >= counted {
+			return nil
+		}
+		waits++
+		time.Sleep(time.Millisecond)
 	}
-	return nil
+	return errors.New("a new thread does not start")
+}
+
+func listThreads() (ids []int, err error) {
+	entries, err := os.ReadDir("/proc/self/task")
+	for _, e := range entries {
+		if id, err := strconv.Atoi(e.Name()); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids, err
+}
+
+// countThreads returns the number of threads that the runtime has, or is about to start.
+func countThreads() int {
+	sample := []metrics.Sample{{Name: "/sched/threads/total:threads"}}
+	metrics.Read(sample)
+	return int(sample[0].Value.Uint64())
 }
 
 func lower(thread int, l Level) error {

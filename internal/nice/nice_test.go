@@ -76,6 +76,21 @@ func TestApplyLowersEveryThread(t *testing.T) {
 	}
 }
 
+func TestAThreadThatIsBeingClonedIsNotMissed(t *testing.T) {
+	listings, lowered := 0, []int{}
+	list := func() ([]int, error) {
+		if listings++; listings < 5 {
+			return []int{1, 2}, nil
+		}
+		return []int{1, 2, 3}, nil
+	}
+	require.NoError(t, everyThread(list, func() int { return 3 }, func(id int) error {
+		lowered = append(lowered, id)
+		return nil
+	}))
+	require.Equal(t, []int{1, 2, 3}, lowered)
+}
+
 func TestApplyRaisesNoPriority(t *testing.T) {
 	for _, line := range threadsOf(t, Low, "nice", "-n", "15") {
 		require.Equal(t, "15 2 7", line)
