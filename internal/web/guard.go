@@ -30,18 +30,19 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cache-Control", "no-store")
+	isNamed, isOpen := g.isNamed(q.Host), slices.Contains(g.open, q.URL.Path)
 	switch {
 	case q.Method != http.MethodGet && q.Method != http.MethodHead:
 		h.Set("Allow", "GET, HEAD")
 		refuse(w, http.StatusMethodNotAllowed, "only GET and HEAD are allowed")
-	case !g.isNamed(q.Host):
+	case !isNamed && !isOpen:
 		refuse(w, http.StatusMisdirectedRequest, fmt.Sprintf("this server is not known as %q: use its IP address, or "+
 			"start it with --http-name", hostOf(q.Host)))
 	case path.Clean(q.URL.Path) != q.URL.Path: // else a ServeMux would redirect
 		refuse(w, http.StatusNotFound, "there is no such path")
-	case g.users == nil || g.users.accept(q):
+	case isNamed && (g.users == nil || g.users.accept(q)):
 		g.Handler.ServeHTTP(w, q)
-	case slices.Contains(g.open, q.URL.Path):
+	case isOpen:
 		g.Handler.ServeHTTP(&statusOnly{ResponseWriter: w}, q)
 	default:
 		h.Set("WWW-Authenticate", `Basic realm="zodbrepl", charset="UTF-8"`)

@@ -4,7 +4,8 @@
 //
 // It promises: a client that is slow, sends too much or asks nothing keeps no other one from an answer and takes at
 // most 32 descriptors. Only GET and HEAD reach the handler, only under a name of this server, and only with the
-// password if there is one. A browser runs, embeds and stores nothing of an answer unless the handler allows it.
+// password if there is one; otherwise an open path shows its status code alone. A browser runs, embeds and stores
+// nothing of an answer unless the handler allows it.
 package web
 
 import (
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 )
 
 // Options of a server. Address is required.
@@ -29,14 +31,15 @@ type Options struct {
 	Cert, Key string
 	// Users is a file of htpasswd with bcrypt; "": no password is needed. It is read again when it has changed.
 	Users string
-	// Open are paths that answer without the password, too: with the status alone, for load balancers.
+	// Open are paths that answer under any name and without the password: with the status alone, for load balancers.
 	Open []string
 	Log  *slog.Logger
 }
 
 // Serve answers until stop is called. It returns an error if it cannot listen, or cannot use a file.
 func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err error) {
-	srv, err := newServer(h, o)
+	// A file may be a FIFO, whose reading no context ends.
+	srv, err := timeout.Get(ctx, timeout.Limit{}, func() (*http.Server, error) { return newServer(h, o) }, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -119,6 +119,17 @@ func TestOnlyReadingRequestsUnderANameOfTheServerAreAnswered(t *testing.T) {
 	}
 }
 
+// A load balancer sends the name of the site. A foreign page does the same, and must not read the report.
+func TestAnOpenPathHasItsStatusCodeUnderAnyName(t *testing.T) {
+	s := serve(t, Options{Open: []string{"/healthz", "/role"}})
+	for path, want := range map[string]string{"/healthz": "200 OK", "/healthz?format=json": "200 OK",
+		"/role": "404 Not Found", "/": "421 Misdirected", "/healthz/../": "421 Misdirected"} {
+		answer := s.send(t, "GET "+path+" HTTP/1.1\r\nHost: www.example.com\r\nConnection: close\r\n\r\n")
+		require.Contains(t, answer, "HTTP/1.1 "+want, path)
+		require.NotContains(t, answer, "secret", path)
+	}
+}
+
 func TestAClientThatSendsItsHeadersSlowlyIsLeft(t *testing.T) {
 	usual, err := newServer(nil, Options{Log: slog.Default()})
 	require.NoError(t, err)

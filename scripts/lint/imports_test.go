@@ -28,7 +28,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/problem", "internal/fault"},
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
 	{"internal/notify", "internal/clock internal/fault internal/hook internal/plain internal/problem"},
-	{"internal/web", "internal/fault"},
+	{"internal/web", "internal/fault internal/timeout"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 

@@ -58,5 +58,6 @@ func TestAStandbyAnswersWithTLSAndAPassword(t *testing.T) {
 	require.Contains(t, curl("/metrics", "-u", "ada:engine"), "\nzodbrepl_healthy{")
 	require.Contains(t, curl("/../../etc/passwd", "-u", "ada:engine"), " 404")
 	require.Contains(t, curl("/healthz", "-u", "ada:engine", "-d", "x=1"), " 405")
-	require.Contains(t, curl("/healthz", "-u", "ada:engine", "-H", "Host: evil.example"), " 421")
+	require.Contains(t, curl("/metrics", "-u", "ada:engine", "-H", "Host: evil.example"), " 421")
+	require.Equal(t, "OK\n 200", curl("/healthz", "-u", "ada:engine", "-H", "Host: evil.example"))
 }
