@@ -173,7 +173,9 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 	}
 	known := func(p Place) bool { return p.Source.String() == o.Source.String() }
 	if o.Source != nil && !slices.ContainsFunc(o.Places, known) {
-		then, _ := s.findOthers(ctx, o.Source, st, true)
+		recorded := s.condition()
+		then, sight := s.findOthers(ctx, o.Source, st, true)
+		s.judgeFormerSource(ctx, o, st, sight, recorded)
 		if st.Lineage == "" {
 			st = then
 		}
