@@ -27,7 +27,7 @@ func (p program) manual(version string, made time.Time) map[string][]byte {
 	usage, _, _ := strings.Cut(strings.TrimSpace(p.usage), "\n")
 	page("zodbrepl", p.summary, usage, list+".SH FILES\n.TP\n.I /etc/zodbrepl/zodbrepl.yaml\n"+
 		"the databases of this host; see\n.BR zodbrepl\\-config (1)\n.TP\n.I /usr/share/doc/zodbrepl\n"+
-		"the manual, with its index in docs/README.md, and examples for cron, keepalived and polkit\n")
+		"the manual, with its index in docs/README.md, and examples for cron, keepalived, polkit and systemd\n")
 	return pages
 }
 

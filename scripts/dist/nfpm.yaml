@@ -44,5 +44,6 @@ contents:
   # Nothing is enabled by the installation, so what acts by its mere presence is an example.
   - {src: scripts/cron/zodbrepl, dst: /usr/share/doc/zodbrepl/examples/cron/zodbrepl, file_info: *file}
   - {src: scripts/systemd/zodbrepl.rules, dst: /usr/share/doc/zodbrepl/examples/polkit/zodbrepl.rules, file_info: *file}
+  - {src: scripts/systemd/strict.conf, dst: /usr/share/doc/zodbrepl/examples/systemd/strict.conf, file_info: *file}
   - {src: scripts/keepalived/*.conf, dst: /usr/share/doc/zodbrepl/examples/keepalived/, file_info: *file}
   - {src: scripts/keepalived/*.sh, dst: /usr/share/doc/zodbrepl/examples/keepalived/, file_info: {mode: 0755}}

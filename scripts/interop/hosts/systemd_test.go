@@ -125,6 +125,44 @@ func TestTheUnitsAllowMailsAndGroups(t *testing.T) {
 	sh(t, m, "root", start+" || { journalctl -q -o cat -u 'zodbrepl-*'; false; }")
 }
 
+// With the strict drop-in, the services back up, follow and take over, and a setuid program gains nothing.
+func TestTheStrictServicesDoTheirWork(t *testing.T) {
+	t.Parallel()
+	machines, _ := newUnits(t, "bms1", "bms2")
+	a, b := machines[0], machines[1]
+	for _, m := range machines {
+		m.Write("/etc/systemd/system/zodbrepl-.service.d/strict.conf", script(t, "systemd/strict.conf"), 0o644)
+		for _, unit := range []string{"live@", "verify", "drill"} {
+			unit = "zodbrepl-" + unit + ".service"
+			m.Write("/etc/systemd/system/"+unit, script(t, "systemd/"+unit), 0o644)
+		}
+		sh(t, m, "root", "groupadd -g 4321 readers; usermod -aG readers zope; systemctl daemon-reload")
+	}
+	sh(t, a, "root", "chgrp readers /mnt/zodb; chmod 2777 /mnt/zodb; install -m 4755 /usr/bin/id /usr/local/bin/suid")
+	configure(a, "after-backup: 'suid -un >/srv/zeo/user'")
+	sh(t, a, "zope", "systemctl start zeo")
+	until(t, "ZEO has made the database", func() bool {
+		return a.Command("test", "-s", "/srv/zeo/Data.fs").Run() == nil
+	})
+	sh(t, a, "root", "chgrp readers /srv/zeo/Data.fs")
+	sh(t, a, "root", "systemctl start zodbrepl-backup")
+	configure(a)
+	for _, unit := range []string{"verify", "drill", "live@main"} {
+		sh(t, a, "root", "systemctl start zodbrepl-"+unit)
+	}
+	sh(t, a, "root", "systemctl stop zodbrepl-live@main")
+	require.Equal(t, "zope", sh(t, a, "root", "cat /srv/zeo/user"))
+	require.Equal(t, "readers drwxrwsrwx", sh(t, a, "root", "stat -c '%G %A' /mnt/zodb/log"))
+
+	sh(t, b, "root", "chgrp readers /srv/zeo")
+	handsOver(t, a, b, "systemctl start zeo")
+	require.Equal(t, "active", state(t, b, "zeo"))
+	require.Equal(t, "readers", sh(t, b, "root", "stat -c %G /srv/zeo/Data.fs"))
+	for _, m := range machines {
+		require.Empty(t, sh(t, m, "root", "journalctl -q -u 'zodbrepl-*' -p warning"))
+	}
+}
+
 // The binary is replaced while watch runs, as docs/upgrade.md has it.
 func TestTheBinaryIsReplacedUnderARunningWatch(t *testing.T) {
 	t.Parallel()

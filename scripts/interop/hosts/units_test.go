@@ -79,6 +79,24 @@ func TestSystemdTakesTheUnits(t *testing.T) {
 		"\nRestartPreventExitStatus=2 3 5\n", "the restart does not fight the guard")
 }
 
+func TestTheDropInMakesEveryServiceStrict(t *testing.T) {
+	t.Parallel()
+	i := install(t)
+	dropIn := filepath.Join(mkdir(t, i.dir, "zodbrepl-.service.d"), "strict.conf")
+	require.NoError(t, os.WriteFile(dropIn, []byte(script(t, "systemd/strict.conf")), 0o644))
+	units, err := filepath.Glob(filepath.Join(i.dir, "zodbrepl-*.service"))
+	require.NoError(t, err)
+	require.Equal(t, result{}, finish(t, exec.Command("systemd-analyze", append([]string{"verify"}, units...)...)))
+	for _, unit := range units {
+		threshold := "--threshold=25"
+		if filepath.Base(unit) == "zodbrepl-serve.service" {
+			threshold = "--threshold=20" // as without the drop-in
+		}
+		r := finish(t, exec.Command("systemd-analyze", "security", "--offline=true", threshold, unit))
+		require.Zero(t, r.code, "%s is exposed more than %s: %s", unit, threshold, r.stdout)
+	}
+}
+
 func TestTheUnitsCommandsAndCronsLine(t *testing.T) {
 	t.Parallel()
 	i := install(t)
