@@ -102,7 +102,7 @@ func AcquireLock(dataPath string) (*Lock, error) {
 		err = f.Truncate(int64(len(content)))
 	}
 	if err == nil {
-		err = durable.Inherit(f, dataPath)
+		err = durable.InheritForServer(f, dataPath)
 	}
 	if err != nil {
 		f.Close()
@@ -113,8 +113,8 @@ func AcquireLock(dataPath string) (*Lock, error) {
 
 // isWritten reports whether any process has the file open for writing. A server that knows it by another name (a
 // symbolic link, a bind mount of a container) holds another lock. The kernel grants a read lease only for a file that
-// nobody has open for writing. The answer is no where it has no leases, as on NFS, and to users who do not own the
-// file.
+// nobody has open for writing. The answer is no where a refusal shows nothing, as on NFS, and to users who do not own
+// the file: there the lock is the only guard.
 func isWritten(path string) bool {
 	f, err := durable.Open(path, os.O_RDONLY, 0)
 	if err != nil {
@@ -122,8 +122,8 @@ func isWritten(path string) bool {
 	}
 	defer f.Close() // ends the lease
 	// A child that is being started has all files of its parent for a moment.
-	for range 100 {
-		if err = kernel.LeaseRead(f); !errors.Is(err, unix.EAGAIN) {
+	for i := range 100 {
+		if err = kernel.LeaseRead(f); !errors.Is(err, unix.EAGAIN) || i == 0 && kernel.RefusesLeases(f) {
 			return false
 		}
 		time.Sleep(10 * time.Millisecond)

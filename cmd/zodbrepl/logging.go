@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
 )
@@ -46,6 +47,13 @@ func (c *console) logTo(w io.Writer, usual slog.Level) *slog.Logger {
 		return log.With("storage", c.storage)
 	}
 	return log
+}
+
+// warnOfForeignFiles logs, until stop is called, where files have an owner or a group that locks their users out.
+func warnOfForeignFiles(log *slog.Logger) (stop func()) {
+	return durable.OnForeign(func(dir string, err error) {
+		log.Warn("cannot give new files their owner or group", "directory", dir, "err", err, "next", fault.Next(err))
+	})
 }
 
 func newHandler(w io.Writer, format string, level slog.Level) slog.Handler {

@@ -47,7 +47,7 @@ func IndexTemp(data string) string { return data + ".index" + durable.TempSuffix
 
 // Finish makes the file durable, and, unless it is nil, an index of it up to the position end. Data.fs is unchanged.
 func (s *File) Finish(index *filestorage.Index, end int64) error {
-	if err := durable.Inherit(s.f, s.data); err != nil {
+	if err := durable.InheritForServer(s.f, s.data); err != nil {
 		return err
 	}
 	if err := s.Flush(); err != nil {
