@@ -77,7 +77,7 @@ func (o *checkOptions) checkTextfile() error {
 // result.
 func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 	var failure bytes.Buffer
-	r, err := newRequest(args, stdout, &failure)
+	r, err := newRequest(ctx, args, stdout, &failure)
 	o := &checkOptions{}
 	if given, ok := r.options.(*checkOptions); ok {
 		if wrong := given.checkTextfile(); wrong != nil {

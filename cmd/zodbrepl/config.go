@@ -6,11 +6,13 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 )
@@ -30,7 +32,8 @@ with --data, --repository or --from, a command uses only its own options.
 
 check reads the file as every command does, and also warns of settings that
 are valid but probably unintended. show prints each effective value with its
-line number. example prints a file with every setting.`,
+line number, or with the environment variable that sets it. example prints a
+file with every setting.`,
 		example: "zodbrepl config check",
 		usual:   "config json",
 		options: func() options { return &configOptions{} },
@@ -56,6 +59,43 @@ type storageSetting struct {
 	Setting string   `json:"setting"`
 	Values  []string `json:"values"`
 	Line    int      `json:"line"`
+	// Variable is the one of the environment that has the values. Line is then that of the overridden value, or 0.
+	Variable string `json:"variable,omitempty"`
+}
+
+// effectiveSettings returns the settings of each database, where the environment overrides the file.
+func effectiveSettings(file config.File) (all []storageSetting) {
+	for _, storage := range file.Storages {
+		for _, s := range settings {
+			shown := storageSetting{Storage: storage.Name, Setting: s.name, Line: storage.Settings[s.name].Line}
+			name, values := s.inEnvironment()
+			if values != nil {
+				shown.Variable = name
+			} else {
+				values = storage.Settings[s.name].Values
+			}
+			for _, v := range values {
+				shown.Values = append(shown.Values, plain.WithoutPassword(v))
+			}
+			if values != nil {
+				all = append(all, shown)
+			}
+		}
+	}
+	return all
+}
+
+// checkEnvironment returns an error when a command would not accept the value of a variable.
+func checkEnvironment() error {
+	trials := map[string]*values{}
+	for _, s := range settings {
+		if name, values := s.inEnvironment(); values != nil {
+			if err := s.validate(trials, values); err != nil {
+				return fault.New(fault.Usage, "environment variable %s", name).Because(err)
+			}
+		}
+	}
+	return nil
 }
 
 func runConfig(ctx context.Context, o *configOptions, out *console) error {
@@ -67,13 +107,16 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 	if what != "check" && what != "show" {
 		return fault.New(fault.Usage, "config %s: expected check, show or example", what)
 	}
-	file, err := readConfig(o.config)
+	file, err := interruptible(ctx, func() (config.File, error) { return readConfig(o.config) })
 	if err != nil {
 		return err
 	}
 	doc := configDocument{Config: file.Path}
 	var wrong error
 	if what == "check" { // cluster managers ask for the settings also while a mount hangs
+		if err := checkEnvironment(); err != nil {
+			return err
+		}
 		for _, odd := range oddities(ctx, file) {
 			if doc.Warnings = append(doc.Warnings, odd.text); odd.wrong {
 				wrong = fault.New(fault.Usage, "%s: two databases share a repository or target", file.Path).
@@ -81,23 +124,14 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 			}
 		}
 	}
-	for _, storage := range file.Storages {
-		for _, s := range settings {
-			if value, ok := storage.Settings[s.name]; ok {
-				shown := make([]string, len(value.Values))
-				for i, v := range value.Values {
-					shown[i] = plain.WithoutPassword(v)
-				}
-				doc.Settings = append(doc.Settings, storageSetting{storage.Name, s.name, shown, value.Line})
-			}
-		}
-	}
+	doc.Settings = effectiveSettings(file)
 	return cmp.Or(wrong, out.report(doc, func(w io.Writer) {
 		if what == "show" {
 			t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 			fmt.Fprintln(t, "DATABASE\tSETTING\tLINE\tVALUE")
 			for _, s := range doc.Settings {
-				plain.Fprintf(t, "%s\t%s\t%d\t%s\n", s.Storage, s.Setting, s.Line, strings.Join(s.Values, ", "))
+				plain.Fprintf(t, "%s\t%s\t%s\t%s\n", s.Storage, s.Setting, cmp.Or(s.Variable, strconv.Itoa(s.Line)),
+					strings.Join(s.Values, ", "))
 			}
 			t.Flush()
 			return

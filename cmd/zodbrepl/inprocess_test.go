@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,6 +13,11 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
 )
+
+// run is the program without its process, which no signal ends.
+func run(args []string, stdout, stderr io.Writer) int {
+	return runUntil(context.Background(), args, stdout, stderr)
+}
 
 // The start of a process costs several times as much as a typical command of a script. So under -short, a script that
 // needs no real processes runs these programs as functions of the test process. It runs the same lines with the same

@@ -12,15 +12,13 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"runtime"
-	"slices"
-	"syscall"
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
 	"zodbrepl/internal/supervise"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
 )
 
@@ -34,23 +32,20 @@ func main() {
 	}
 	ended := make(chan int)
 	go func() {
-		isService := len(os.Args) > 1 && hasWord("watch serve", os.Args[1])
-		ended <- supervise.Run(os.Args, isService, func() int { return run(os.Args, os.Stdout, journald.Stderr()) })
+		ended <- supervise.Run(os.Args, supervision(os.Args), func(ctx context.Context) int {
+			return runUntil(ctx, os.Args, os.Stdout, journald.Stderr())
+		})
 	}()
 	os.Exit(<-ended)
 }
 
-// run returns the exit code. Only here an error becomes one.
-func run(args []string, stdout, stderr io.Writer) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+// runUntil returns the exit code. Only here an error becomes one. A signal ends ctx.
+func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	// Through a link named repozo, the program is repozo.
 	if filepath.Base(args[0]) == "repozo" {
 		return runRepozo(ctx, args[1:], stdout, stderr)
 	}
-	if len(args) > 2 && args[1] == "--" {
-		args = slices.Delete(slices.Clone(args), 1, 2)
-	}
+	args = withoutDashes(args)
 	if len(args) > 1 && args[1] == "repozo" {
 		return runRepozo(ctx, args[2:], stdout, stderr)
 	}
@@ -61,8 +56,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return checkMain(ctx, args, stdout)
 	}
 	if len(args) == 3 && args[1] == "syncfs" { // not for people: ship runs it on the other host
-		err := transport.ServeSyncfs(args[2], os.Stdin, stdout)
-		if err != nil {
+		err := timeout.Do(ctx, timeout.Limit{}, func() error {
+			return transport.ServeSyncfs(args[2], os.Stdin, stdout)
+		})
+		if err = fault.Stopped(ctx, err); err != nil {
 			fmt.Fprintln(journald.At(stderr, slog.LevelError), "zodbrepl:", fault.Explain(err))
 		}
 		return fault.ExitCode(err)
@@ -72,9 +69,11 @@ func run(args []string, stdout, stderr io.Writer) int {
 
 // execute runs a command line, and prints its error.
 func execute(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	r, err := newRequest(args, stdout, stderr)
+	r, err := newRequest(ctx, args, stdout, stderr)
 	if err == nil && r.command != nil {
 		err = r.command.run(ctx, r)
+	} else if r.isService {
+		err = asService(ctx, err)
 	}
 	return r.fail(ctx, err)
 }

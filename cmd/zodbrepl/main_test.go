@@ -59,6 +59,7 @@ func liftTimeLimits() {
 	for _, limit := range []*time.Duration{&adviceLimit, &reportedLimit, &shortPatience} {
 		*limit = patience
 	}
+	signalGrace = 2 * patience // a command that does not end by itself fails its test
 	adjustLimits = func(c *notify.Config) {
 		c.Hooks.Grace, c.Hooks.Farewell, c.PostLimit, c.PostPause = patience, patience, patience, time.Millisecond
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -45,9 +46,16 @@ func (c *common) onReported(ctx context.Context, do func(path string, write func
 			return do(path, func(b []byte) error { return durable.WriteFile(path, c.data, b) })
 		}
 		repo, name := backend.Dir(dir), "hints/reported"
-		if _, err := os.Stat(repo.Path(path.Dir(name))); dir == "" || err != nil { // it may be no repository at all
+		if _, err := os.Stat(repo.Path(path.Dir(name))); dir == "" || err != nil && !hasLockFile(dir) {
 			return nil, errors.New("no local repository with a hints/ directory")
 		}
 		return do(repo.Path(name), func(b []byte) error { return backend.WriteFile(ctx, repo, name, b) })
 	}, nil)
+}
+
+// hasLockFile reports whether a run has locked a directory, which shows that it is a repository. Its first run may
+// take hours, and makes hints/ only at its end.
+func hasLockFile(dir string) bool {
+	locks, _ := fs.Glob(os.DirFS(dir), "zodbrepl*.lock")
+	return len(locks) > 0
 }

@@ -17,7 +17,9 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/hook"
 	"zodbrepl/internal/journald"
+	"zodbrepl/internal/notify"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
@@ -35,6 +37,7 @@ func repozoCommand() *command {
 
 // runRepozo runs repozo. It returns 0, or 1 with the message on stderr; repozo has no other exit code.
 func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	atTerminal := isTerminal(stderr)
 	stderr = journald.Wrap(stderr, func(w io.Writer) io.Writer { return &plain.Writer{W: w} })
 	o, err := parseRepozo(args)
 	if err == nil && o.help && !o.fullHelp {
@@ -52,12 +55,24 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			r.dir, err = localRepository(o.repository)
 		}
 		if err == nil {
+			defer warnOfForeignFiles(r.log)()
 			err = r.run(ctx)
 		}
 	}
-	if err == nil {
-		return 0
+	failure := journald.At(stderr, slog.LevelError)
+	text := func(err error) string { return o.errorText(ctx, err) }
+	if !o.help && o.backup && (err == nil || fault.ExitCode(err) == 75) && !atTerminal && notify.ByCron() {
+		// A long run is no reason for a mail each minute. Programs that wrap repozo expect every other error.
+		record := &common{data: o.file, repository: o.repository}
+		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, ReadRecord: record.readReported,
+			WriteRecord: record.writeReported, Hooks: &hook.Runner{Data: o.file}}).End(ctx, err, failure, text)
+	} else if err != nil {
+		fmt.Fprint(failure, text(err))
 	}
+	return min(fault.ExitCode(err), 1)
+}
+
+func (o repozoOptions) errorText(ctx context.Context, err error) string {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		err = errors.New("stopped by a signal")
 	}
@@ -65,8 +80,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	if o.recover {
 		a = a.afterRecovery()
 	}
-	fmt.Fprintln(journald.At(stderr, slog.LevelError), "repozo:", fault.Explain(a.explain(complete(err, "repozo"))))
-	return 1
+	return "repozo: " + fault.Explain(a.explain(complete(err, "repozo"))) + "\n"
 }
 
 // repozo is one run of repozo.

@@ -22,6 +22,8 @@ type request struct {
 	// options are those of the only database. With several, they have the command line and the environment alone.
 	options options
 	jobs    []job // one for each database
+	// isService: the command runs until it is stopped.
+	isService bool
 }
 
 // job is the work of a command on one database.
@@ -33,31 +35,42 @@ type job struct {
 }
 
 // newRequest parses a command line and resolves its options. The request is never nil, so that it can print the error.
-func newRequest(args []string, stdout, stderr io.Writer) (r *request, err error) {
+func newRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r *request, err error) {
 	r = &request{stdout: stdout, stderr: stderr}
 	if r.commandLine, err = parse(args, stdout, stderr); err != nil || r.command == nil {
 		return r, err
 	}
 	v, err := r.newValues()
-	r.options = v.options
+	r.options, r.isService = v.options, r.command.name == "serve" || v.options.mode().service
 	if err = cmp.Or(err, worksOn(runtime.GOOS, r.command.name, os.Geteuid())); err != nil {
 		return r, err
 	}
+	copied := *r
+	resolved, err := interruptible(ctx, func() (*request, error) { return &copied, copied.resolve(v) })
+	if resolved == nil {
+		r.options = nil // they are still being set
+		return r, err
+	}
+	return resolved, err
+}
+
+// resolve adds the environment and the configuration to the options, and makes the jobs.
+func (r *request) resolve(v *values) error {
 	several, err := v.configure()
 	if err = cmp.Or(err, v.cleanPaths()); err != nil {
-		return r, err
+		return err
 	}
 	if several == nil {
 		r.jobs = []job{{options: v.options, invalid: r.validate(v)}}
-		return r, nil
+		return nil
 	}
 	if len(r.arguments) != len(r.command.arguments) {
-		return r, r.checkArguments(v)
+		return r.checkArguments(v)
 	}
 	for _, storage := range several {
 		r.jobs = append(r.jobs, r.jobFor(v.options.shared().file, storage))
 	}
-	return r, v.options.shared().checkShared()
+	return v.options.shared().checkShared()
 }
 
 // newValues returns the options that the command line alone gives.
@@ -116,6 +129,7 @@ func (j job) run(ctx context.Context, stdout, stderr io.Writer, do action) error
 	}
 	byCron := slices.Contains(notifying, o.command) && !isTerminal(stderr) && notify.ByCron()
 	out = out.notifying(ctx, j.options, byCron)
+	defer warnOfForeignFiles(out.logger())()
 	err := j.invalid
 	if err == nil {
 		err = withHooks(ctx, j.options, out, func() (any, error) { return do(ctx, j.options, out) })

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/fault"
@@ -153,12 +152,10 @@ func runServe(ctx context.Context, databases []served, out *console) error {
 	o, log := databases[0], out.serviceLogger()
 	stop, err := newBoard(ctx, nodes, o.refresh).serve(ctx, o.command, o.httpOptions, log)
 	if err != nil {
-		return err
+		return asService(ctx, err)
 	}
 	defer stop()
-	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
-		log.Warn("systemd cannot be notified", "err", err)
-	}
+	notifyReady(log)
 	<-ctx.Done()
 	return nil
 }

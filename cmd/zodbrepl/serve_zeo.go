@@ -16,9 +16,11 @@ import (
 // runServeZEO lets ZEO clients read the databases until a signal comes.
 func runServeZEO(ctx context.Context, o *zeoOptions, databases []served, out *console) (err error) {
 	server := &zeo.Server{Storages: map[string]*zeo.Storage{}, Log: out.serviceLogger()}
-	listen, err := o.listenOptions("serve", server.Log)
+	listen, err := interruptible(ctx, func() (zeo.ListenOptions, error) {
+		return o.listenOptions("serve", server.Log)
+	})
 	if err != nil {
-		return err
+		return asService(ctx, err)
 	}
 	scratch, remove := "", func() error { return nil }
 	defer func() { err = errors.Join(asService(ctx, err), remove()) }()
@@ -52,6 +54,7 @@ func runServeZEO(ctx context.Context, o *zeoOptions, databases []served, out *co
 			return err
 		}
 	}
+	notifyReady(server.Log)
 	return server.ListenAndServe(ctx, listen)
 }
 

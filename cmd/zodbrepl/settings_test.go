@@ -155,7 +155,8 @@ func TestAServicePrunesByTheConfigurationAsItIsNow(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
 	}
 	keep("3")
-	r, err := newRequest([]string{"zodbrepl", "backup", "--live", "--config", path}, io.Discard, io.Discard)
+	r, err := newRequest(t.Context(), []string{"zodbrepl", "backup", "--live", "--config", path}, io.Discard,
+		io.Discard)
 	require.NoError(t, err)
 	for last, text := range map[int]string{30: "30", 300: "300"} {
 		keep(text)

@@ -59,8 +59,15 @@ func start(t *testing.T, args ...string) *process {
 // startWith is start in an environment of its own.
 func startWith(t *testing.T, env []string, args ...string) *process {
 	t.Helper()
+	return startChanged(t, func(c *exec.Cmd) { c.Env = env }, args...)
+}
+
+// startChanged is start for a command that change prepares.
+func startChanged(t *testing.T, change func(*exec.Cmd), args ...string) *process {
+	t.Helper()
 	p := &process{Cmd: exec.Command("zodbrepl", args...), ended: make(chan error, 1)}
-	p.Stdout, p.Stderr, p.Env = io.Discard, &p.stderr, env
+	p.Stdout, p.Stderr = io.Discard, &p.stderr
+	change(p.Cmd)
 	require.NoError(t, p.Start())
 	var waiting sync.WaitGroup
 	waiting.Go(func() { p.ended <- p.Wait() })

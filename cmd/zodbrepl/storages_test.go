@@ -74,7 +74,7 @@ func TestOnlyTheCommandThatRunsIsBuilt(t *testing.T) {
 		}
 	})
 	one := testing.AllocsPerRun(1, func() {
-		_, err := newRequest([]string{"zodbrepl", "list", "-r", "x"}, io.Discard, io.Discard)
+		_, err := newRequest(t.Context(), []string{"zodbrepl", "list", "-r", "x"}, io.Discard, io.Discard)
 		require.NoError(t, err)
 	})
 	require.Less(t, one, all)

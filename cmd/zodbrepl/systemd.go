@@ -24,6 +24,13 @@ type notifier struct {
 	seen     uint64
 }
 
+// notifyReady is for a service that has nothing else to report to systemd.
+func notifyReady(log *slog.Logger) {
+	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
+		log.Warn("systemd cannot be notified", "err", err)
+	}
+}
+
 // notifySystemd starts to notify systemd if systemd asks for it. Call ended with the error of the watch.
 func notifySystemd(ctx context.Context, h *monitor.Health, log *slog.Logger) (ended func(error)) {
 	if ok, err := daemon.SdNotify(false, "STATUS=starting"); !ok {

@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -25,6 +27,7 @@ type manager struct {
 	path string
 	mu   sync.Mutex
 	said []string
+	pid  int
 }
 
 func newManager(t *testing.T) *manager {
@@ -35,18 +38,31 @@ func newManager(t *testing.T) *manager {
 	l, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: m.path, Net: "unixgram"})
 	require.NoError(t, err)
 	t.Cleanup(func() { l.Close(); os.RemoveAll(dir) })
+	raw, err := l.SyscallConn()
+	require.NoError(t, err)
+	require.NoError(t, raw.Control(func(fd uintptr) {
+		require.NoError(t, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_PASSCRED, 1))
+	}))
 	go func() {
-		for buf := make([]byte, 64<<10); ; {
-			n, err := l.Read(buf)
+		for buf, extra := make([]byte, 64<<10), make([]byte, syscall.CmsgSpace(syscall.SizeofUcred)); ; {
+			n, _, _, _, err := l.ReadMsgUnix(buf, extra)
 			if err != nil {
 				return
 			}
 			m.mu.Lock()
 			m.said = append(m.said, string(buf[:n]))
+			m.pid = int(binary.NativeEndian.Uint32(extra[syscall.CmsgLen(0):]))
 			m.mu.Unlock()
 		}
 	}()
 	return m
+}
+
+// sender returns the process that has sent the last message.
+func (m *manager) sender() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.pid
 }
 
 // count returns how many messages have the part, and the first of them.
@@ -103,6 +119,36 @@ func TestSystemdHearsHowAWatchStands(t *testing.T) {
 	require.Equal(t, 3, p.ProcessState.ExitCode(), p.stderr.String())
 	until(t, "why", func() bool { return m.heard("was promoted (epoch 2") })
 	require.False(t, m.heard("READY=1"))
+}
+
+// systemd accepts notifications only from the process that it has started, and watches that one.
+func TestEachServiceNotifiesFromItsOwnProcessOnAHostWithAMountThatMayHang(t *testing.T) {
+	if exec.Command("unshare", "-m", "test", "-w", "/dev/fuse").Run() != nil {
+		t.Skip("only root can mount")
+	}
+	// No process serves the mount, and no command uses it.
+	const mounted = `mount -i -t fuse.sshfs -o fd=3,rootmode=40000,user_id=0,group_id=0 none mnt 3<>/dev/fuse &&
+		WATCHDOG_PID=$$ exec zodbrepl "$@"`
+	for _, line := range []string{"backup --live -f Data.fs -r repo", "-- backup -f Data.fs -r repo -live=true",
+		"watch --from repo -f standby.fs", "-- watch --from repo -f standby.fs", "serve -f Data.fs --http :0",
+		"serve -f Data.fs --zeo ./socket"} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			s, m := newStoppable(t), newManager(t)
+			require.NoError(t, os.Mkdir(s.path("mnt"), 0o755))
+			p := s.start(t, func(c *exec.Cmd) {
+				inside := exec.Command("unshare", "-m", "sh", "-c", mounted, "sh")
+				c.Path, c.Args = inside.Path, append(inside.Args, c.Args[1:]...)
+				c.Env = append(c.Env, "NOTIFY_SOCKET="+m.path, "WATCHDOG_USEC=200000")
+			}, line)
+			until(t, "ready", func() bool { return m.heard("READY=1") || len(p.ended) > 0 })
+			require.Equal(t, p.Process.Pid, m.sender(), p.stderr.String())
+			if !strings.HasPrefix(line, "serve") {
+				until(t, "a sign of life", func() bool { return m.heard("WATCHDOG=1") })
+			}
+			require.Zero(t, p.stop(t, syscall.SIGTERM), p.stderr.String())
+		})
+	}
 }
 
 func TestAServiceIsToldOfASocketThatIsNotThere(t *testing.T) {

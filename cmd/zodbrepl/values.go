@@ -67,12 +67,8 @@ func (v *values) isOn(name string) bool { return v.text(name) == "true" }
 // setFromEnvironment sets the options that are not set yet and have a variable.
 func (v *values) setFromEnvironment() error {
 	for _, s := range settingsOf(v.command.name) {
-		name := "ZODBREPL_" + strings.ToUpper(strings.ReplaceAll(s.name, "-", "_"))
-		values := []string{os.Getenv(name)}
-		if s.isList() {
-			values = strings.Fields(values[0])
-		}
-		if len(values) == 0 || values[0] == "" {
+		name, values := s.inEnvironment()
+		if values == nil {
 			continue
 		}
 		if err := v.setDefault(s, values); err != nil {
@@ -80,6 +76,18 @@ func (v *values) setFromEnvironment() error {
 		}
 	}
 	return nil
+}
+
+// inEnvironment returns the variable of a setting, and its values: nil if it is not set.
+func (s setting) inEnvironment() (name string, values []string) {
+	name = "ZODBREPL_" + strings.ToUpper(strings.ReplaceAll(s.name, "-", "_"))
+	if values = []string{os.Getenv(name)}; s.isList() {
+		values = strings.Fields(values[0])
+	}
+	if len(values) == 0 || values[0] == "" {
+		return name, nil
+	}
+	return name, values
 }
 
 // setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.

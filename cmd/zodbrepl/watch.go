@@ -124,12 +124,13 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	if !o.once {
 		log = out.serviceLogger()
 	}
-	if w.Readers, err = o.readers(health, log); err != nil {
-		return nil, err
+	w.Readers, err = interruptible(ctx, func() (standby.Readers, error) { return o.readers(health, log) })
+	if err != nil {
+		return nil, asService(ctx, err)
 	}
 	stop, err := o.serveHTTP(ctx, o.command, health.Handler(), log)
 	if err != nil {
-		return nil, err
+		return nil, asService(ctx, err)
 	}
 	defer stop()
 	ended, hooks := notifySystemd(ctx, health, log), out.notifier.Hooks

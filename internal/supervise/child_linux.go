@@ -2,10 +2,9 @@ package supervise
 
 import (
 	"bytes"
-	"fmt"
+	"context"
 	"os"
 	"os/exec"
-	"os/signal"
 	"runtime"
 	"strings"
 	"syscall"
@@ -21,9 +20,8 @@ const (
 	asideEnv = "ZODBREPL_ASIDE"
 )
 
-// signalGrace is how long a child may take to end after a signal. More than that means that it waits for a file system
-// which it reads directly, such as that of Data.fs.
-const signalGrace = 15 * time.Second
+// parentGrace is how much longer than its child the parent waits after a signal: the child reports why it is late.
+const parentGrace = 2 * time.Second
 
 // mayHang reports whether a file system is mounted that another host or program serves.
 func mayHang() bool {
@@ -45,25 +43,29 @@ func hasServed(mounts []byte) bool {
 	return false
 }
 
-func run(args []string, isService bool, work func() int) int {
+func run(ctx context.Context, args []string, o Options, work func(context.Context) int) int {
 	if os.Getenv(asideEnv) != "" {
 		os.Unsetenv(asideEnv) // neither is for the programs that this one starts
 		syscall.CloseOnExec(asideFD)
 		parent := os.NewFile(asideFD, "parent")
-		code := work()
+		code := o.bounded(ctx, work)
 		_, _ = parent.Write([]byte{byte(code)})
 		return code
 	}
-	if !isService && mayHang() {
-		if code, started := inChild(args); started {
+	if o.NoChild || !mayHang() {
+		return o.bounded(ctx, work)
+	}
+	o.Grace += parentGrace
+	return o.bounded(ctx, func(ctx context.Context) int {
+		if code, started := inChild(ctx, args); started {
 			return code
 		}
-	}
-	return work()
+		return work(ctx)
+	})
 }
 
-// inChild runs this program again, passes signals on to it, and returns its exit code.
-func inChild(args []string) (code int, started bool) {
+// inChild runs this program again, sends it SIGTERM at the end of ctx, and returns its exit code.
+func inChild(ctx context.Context, args []string) (code int, started bool) {
 	runtime.LockOSThread() // the child is killed when the thread that started it ends
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -78,12 +80,10 @@ func inChild(args []string) (code int, started bool) {
 	cmd.Args[0], cmd.Stdin, cmd.Stdout, cmd.Stderr = args[0], os.Stdin, out.into, errs.into
 	cmd.Env, cmd.ExtraFiles = append(os.Environ(), asideEnv+"=yes"), []*os.File{there}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if err := cmd.Start(); err != nil {
-		signal.Stop(signals)
 		return 0, false
 	}
+	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	there.Close()
 	out.started()
 	errs.started()
@@ -103,26 +103,12 @@ func inChild(args []string) (code int, started bool) {
 			ended <- s.ExitStatus()
 		}
 	}()
-	var late <-chan time.Time
-	for {
-		select {
-		case code = <-ended:
-			select {
-			case <-gone:
-			case <-time.After(time.Second): // it cannot end
-			}
-			out.end()
-			errs.end()
-			return code, true
-		case s := <-signals:
-			_ = cmd.Process.Signal(s)
-			late = time.After(signalGrace)
-		case <-late:
-			out.end()
-			errs.end()
-			fmt.Fprintf(os.Stderr, "zodbrepl: process %d does not exit: a file system is unresponsive\n"+
-				"  next: check the mounts of this host, then run the command again\n", cmd.Process.Pid)
-			return 1, true
-		}
+	code = <-ended
+	select {
+	case <-gone:
+	case <-time.After(time.Second): // it cannot end
 	}
+	out.end()
+	errs.end()
+	return code, true
 }

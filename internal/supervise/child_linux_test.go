@@ -2,6 +2,7 @@ package supervise
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"os/signal"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -19,17 +21,22 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	if os.Getenv(asideEnv) == "" {
-		code, _ := inChild(os.Args)
+		ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+		code, _ := inChild(ctx, os.Args)
 		os.Exit(code)
 	}
-	code := Run(os.Args, false, func() int {
-		signals := make(chan os.Signal, 1)
-		signal.Notify(signals, syscall.SIGTERM)
+	o := Options{Grace: time.Hour, Failure: 5}
+	if os.Args[2] == "ignores" {
+		o.Grace = time.Millisecond
+	}
+	code := Run(os.Args, o, func(ctx context.Context) int {
 		fmt.Printf("working%s\n", os.Getenv(asideEnv))
 		switch os.Args[2] {
 		case "waits":
-			<-signals
+			<-ctx.Done()
 			return 9
+		case "ignores":
+			time.Sleep(time.Hour)
 		case "dies":
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		}
@@ -42,7 +49,8 @@ func TestMain(m *testing.M) {
 }
 
 func TestTheParentExitsWithTheCodeOfItsChild(t *testing.T) {
-	for child, code := range map[string]int{"ends": 7, "hangs": 7, "waits": 9, "dies": 128 + int(syscall.SIGKILL)} {
+	for child, code := range map[string]int{"ends": 7, "hangs": 7, "waits": 9, "ignores": 5,
+		"dies": 128 + int(syscall.SIGKILL)} {
 		t.Run(child, func(t *testing.T) {
 			cmd := exec.Command(os.Args[0], "supervised", child)
 			_, err := cmd.StdinPipe()
@@ -53,7 +61,7 @@ func TestTheParentExitsWithTheCodeOfItsChild(t *testing.T) {
 			line, err := bufio.NewReader(out).ReadString('\n')
 			require.NoError(t, err)
 			require.Equal(t, "working\n", line)
-			if child == "waits" {
+			if child == "waits" || child == "ignores" {
 				require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 			}
 			require.Error(t, cmd.Wait())
@@ -63,7 +71,8 @@ func TestTheParentExitsWithTheCodeOfItsChild(t *testing.T) {
 }
 
 func TestAServiceRunsInItsOwnProcess(t *testing.T) {
-	require.Equal(t, os.Getpid(), Run(nil, true, os.Getpid))
+	require.Equal(t, os.Getpid(), run(t.Context(), nil, Options{NoChild: true},
+		func(context.Context) int { return os.Getpid() }))
 }
 
 func TestOnlyAServedFileSystemMayHang(t *testing.T) {

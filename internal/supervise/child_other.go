@@ -2,5 +2,9 @@
 
 package supervise
 
+import "context"
+
 // run needs no child where an unresponsive file system does not keep a process from ending.
-func run(_ []string, _ bool, work func() int) int { return work() }
+func run(ctx context.Context, _ []string, o Options, work func(context.Context) int) int {
+	return o.bounded(ctx, work)
+}

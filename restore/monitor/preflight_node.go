@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -27,7 +28,7 @@ func (p *preflight) checkNode(v *Verdict) {
 	if p.state, p.known, err = node.ReadState(p.Data); err != nil {
 		v.fail(err)
 	}
-	f, err := os.Open(p.Data)
+	f, err := durable.Open(p.Data, os.O_RDONLY, 0)
 	if p.exists = !errors.Is(err, fs.ErrNotExist); err == nil {
 		p.nextFull, err = fullSize(f)
 		f.Close()

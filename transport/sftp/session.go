@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/ssh"
 )
 
@@ -60,7 +61,9 @@ type session struct {
 
 // openSession connects to the host and starts SFTP.
 func openSession(ctx context.Context, h ssh.Host, o ssh.Options) (*session, error) {
-	conn, err := ssh.Dial(ctx, h, o)
+	// No context ends the reading of ssh's files, which may be FIFOs or on a mount that hangs.
+	conn, err := timeout.Get(ctx, timeout.Limit{}, func() (ssh.Conn, error) { return ssh.Dial(ctx, h, o) },
+		ssh.Conn.Close)
 	if err != nil {
 		return nil, err
 	}
