@@ -102,6 +102,11 @@ func TestAStandbyPullsWithAReadOnlyAccount(t *testing.T) {
 	left, err := filepath.Glob(filepath.Join(m.repo, "standby", "*"))
 	require.NoError(t, err)
 	require.Empty(t, left)
+
+	// The old repository can never get the promotion. Once the new one has it, that is no warning.
+	own := t.TempDir()
+	good(t, h, "backup", "-f", data, "-r", own)
+	good(t, h, "check", "-f", data, "-r", own, "--min-free", "1")
 }
 
 // Push: the standby status of the standby comes back through the target; a promoted one closes the repository.
