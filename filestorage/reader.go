@@ -89,6 +89,13 @@ func Open(path string) (*File, io.Closer, error) {
 // Name returns the name given to NewFile.
 func (f *File) Name() string { return f.name }
 
+// Magic returns the first bytes that a whole Data.fs has now. The conversion from Python 2 rewrites them in place.
+func (f *File) Magic() (string, error) {
+	var magic [MagicSize]byte
+	err := f.readFull(magic[:], 0)
+	return string(magic[:]), err
+}
+
 // First returns the position of the first transaction: MagicSize, or that given to NewPart.
 func (f *File) First() int64 { return f.first }
 

@@ -25,13 +25,15 @@ import (
 // backup is one run.
 type backup struct {
 	BackupOptions
-	id    string // random: no other run uses the same temporary names
-	codec codec.Codec
-	now   time.Time
-	file  *os.File
-	data  *filestorage.File
-	src   hints.SourceFile
-	live  string // the absolute path of Data.fs as it was given; Data may be Data.fs.old or a journal
+	id     string // random: no other run uses the same temporary names
+	codec  codec.Codec
+	now    time.Time
+	file   *os.File
+	data   *filestorage.File
+	src    hints.SourceFile
+	live   string // the absolute path of Data.fs as it was given; Data may be Data.fs.old or a journal
+	magic  string // of Data.fs
+	server filestorage.Server
 
 	log      *history.Log
 	hint     hints.Hint
@@ -98,16 +100,19 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	}
 	defer lock.Close()
 	b.announce = lock.Announce
-	if err := b.openData(ctx); err != nil {
-		return BackupResult{}, err
-	}
-	defer b.file.Close()
 	b.recalled = hints.Read(ctx, b.Repository, layout.OwnHint)
 	b.openFindings(ctx)
 	b.hint = b.recalled
+	if err := b.openData(ctx); err != nil {
+		if err = b.withoutData(ctx, err); err != nil {
+			return b.withServer(BackupResult{}, err)
+		}
+	}
+	defer func() { b.file.Close() }() // findServer may exchange it
 	res, err := b.run(ctx)
 	b.recordDamage(ctx, err)
-	if res.Damage = b.damage; err == nil && res.Damage == nil {
+	res.Damage = b.damage
+	if res, err = b.withServer(res, err); err == nil && res.Damage == nil {
 		hints.Backups.Succeeded(ctx, b.Repository, b.now, time.Since(started), res.Action != "none")
 	}
 	return res, err
@@ -116,12 +121,13 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 // run makes one backup. Unless somebody else has changed the repository, it reads the hint, the head of the log and
 // what is new in Data.fs, however long the history is.
 func (b *backup) run(ctx context.Context) (BackupResult, error) {
-	for _, step := range []func(context.Context) error{b.settle, b.tidy, b.choose} {
+	for _, step := range []func(context.Context) error{b.settle, b.findServer, b.tidy, b.choose} {
 		if err := step(ctx); err != nil {
 			return BackupResult{}, err
 		}
 	}
 	b.found(ctx, finding.LostTransactions, finding.Recent, b.live, nil)
+	b.warnOfServer()
 	start := int64(0)
 	if b.prev != nil {
 		start = b.prev.End

@@ -51,11 +51,18 @@ func openLive(ctx context.Context, path string, moved func()) (f *os.File, data 
 			Keeping("nothing was written to the repository").
 			Remedy("check the path given with --data and the permissions of this user")
 	}
+	data, err = readLive(ctx, f, path, moved)
+	return f, data, err
+}
+
+// readLive returns an open file as the Data.fs of that name. It closes the file if that fails.
+func readLive(ctx context.Context, f *os.File, name string, moved func()) (*filestorage.File, error) {
 	r := observedReader{crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(f)), moved}
-	if data, err = filestorage.NewFile(r, path); err != nil {
+	data, err := filestorage.NewFile(r, name)
+	if err != nil {
 		f.Close()
 	}
-	return f, data, err
+	return data, err
 }
 
 // observedReader reports each read.
@@ -73,6 +80,11 @@ func (b *backup) openData(ctx context.Context) (err error) {
 	if b.file, b.data, err = openLive(ctx, b.Data, b.Moved); err != nil {
 		return err
 	}
+	return b.identify()
+}
+
+// identify records which file is open. It closes the file if that fails.
+func (b *backup) identify() error {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(b.file.Fd()), &st); err != nil {
 		b.file.Close()

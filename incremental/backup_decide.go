@@ -13,7 +13,10 @@ import (
 
 // choose decides between a delta and a full, and refuses a full that would lose transactions. Before a full it saves
 // what Data.fs.old has.
-func (b *backup) choose(ctx context.Context) error {
+func (b *backup) choose(ctx context.Context) (err error) {
+	if b.magic, err = b.data.Magic(); err != nil {
+		return b.unreadable(err)
+	}
 	b.prev, b.reason, b.unasked = nil, "", false
 	switch {
 	case b.Full:
@@ -24,6 +27,9 @@ func (b *backup) choose(ctx context.Context) error {
 		b.reason, b.unasked = b.broken, true
 	default:
 		same, why, err := b.unchanged(ctx, *b.last)
+		if same && err == nil {
+			same, why, err = b.sameMagic(ctx)
+		}
 		if same && err == nil {
 			same, err = b.continuesJournal()
 			why = fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: it was packed "+

@@ -18,7 +18,12 @@ import (
 // The refusal is remembered: a pack that follows it would seem to explain what is missing.
 func (b *backup) mustKeepHistory(ctx context.Context, newest filestorage.TID) error {
 	err := b.keepsHistory(ctx, newest)
-	if errors.Is(err, fault.Diverged) {
+	if err == nil && b.prev == nil {
+		if newest, err = b.findDropped(ctx); newest != 0 && err == nil {
+			err = b.wentBack(newest)
+		}
+	}
+	if errors.Is(err, fault.Diverged) && !b.server.Astray { // else the next step must not be to stop the server
 		f := finding.New(finding.LostTransactions, finding.Recent, b.live, err)
 		f.TID = newest
 		b.findings.Keep(ctx, b.Log, f)
@@ -54,6 +59,10 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 			return err
 		}
 	}
+	return b.wentBack(lost)
+}
+
+func (b *backup) wentBack(lost filestorage.TID) error {
 	kept := "no full backup was made"
 	if b.prev != nil {
 		kept = "nothing was backed up"

@@ -68,7 +68,10 @@ type BackupResult struct {
 	InFlight     int64 `json:"in_flight_bytes"` // bytes after the boundary that are not committed
 	Blobs        int64 `json:"blob_count"`      // that the new increment lists
 	BlobBytes    int64 `json:"blob_bytes"`      // of those that the repository has
-	// Damage is the error of a backup that has everything but the last transaction of Data.fs, which is damaged.
+	// ServerUnexamined: Data.fs is another file than at the last backup, and it is not known which one the server has.
+	ServerUnexamined bool `json:"server_unexamined,omitempty"`
+	// Damage is the error of a backup that has saved what it could: the last transaction of Data.fs is damaged, or the
+	// server commits into another file.
 	Damage error `json:"-"`
 	// Due is a full that the FullPolicy asks for now. Ship what there is, then make it with another Backup.
 	Due DueFull `json:"-"`

@@ -91,6 +91,9 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 	inc, err := b.publish(ctx, e)
 	if err == nil {
 		b.listsPublished(inc)
+		if b.prev == nil {
+			b.hint.Magic = hints.ChainMagic{Chain: d.Chain, Magic: b.magic}
+		}
 	}
 	return inc, err
 }

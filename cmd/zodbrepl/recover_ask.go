@@ -62,7 +62,7 @@ func printMoments(w io.Writer, m restore.Moments) {
 	}
 	fmt.Fprintln(w)
 	if m.Hidden != nil {
-		fmt.Fprintf(w, "later transactions may be missing from this list: %s\n", m.Hidden)
+		plain.Fprintf(w, "later transactions may be missing from this list: %s\n", m.Hidden)
 	}
 	for i, t := range m.Newest {
 		text := fmt.Sprintf("%s  %s", shortened(t.User), shortened(t.Description))

@@ -24,6 +24,9 @@ const (
 	DamagedBlobs      Kind = "damaged-blobs"     // in the blob directory; the repository has them
 	UnsavedBlobs      Kind = "unsaved-blobs"     // neither the blob directory nor the repository has them
 	BlobsLeftOut      Kind = "blobs-left-out"    // the backup was not given the blob directory
+
+	// ReplacedUnderServer: the server commits into a file that is no longer Data.fs.
+	ReplacedUnderServer Kind = "replaced-under-server"
 )
 
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
@@ -31,7 +34,8 @@ func (k Kind) IsOfData() bool { return k == DamagedData || k == IncompleteEnd ||
 
 // IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
 func (k Kind) IsOfNode() bool {
-	return k.IsOfData() || k == LostTransactions || k == DamagedBlobs || k == UnsavedBlobs || k == BlobsLeftOut
+	return k.IsOfData() || k == LostTransactions || k == DamagedBlobs || k == UnsavedBlobs || k == BlobsLeftOut ||
+		k == ReplacedUnderServer
 }
 
 // IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.
@@ -55,7 +59,7 @@ type Finding struct {
 	Found   time.Time `json:"found_at,omitzero"` // zero: not known
 	Host    string    `json:"host,omitempty"`
 	Problem string    `json:"problem"`
-	// TID is, for LostTransactions, the last transaction that the repository had.
+	// TID is, for LostTransactions, one that the repository has and Data.fs does not: the last one, if that is so.
 	TID filestorage.TID `json:"tid,omitzero"`
 
 	next fault.Step

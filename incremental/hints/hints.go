@@ -44,6 +44,8 @@ type Hint struct {
 	Look BlobLook `json:"blob_look,omitzero"`
 	// Sample has a few of the blobs that the repository should have.
 	Sample BlobSample `json:"blob_sample,omitzero"`
+	// Magic is that of the newest chain.
+	Magic ChainMagic `json:"magic,omitzero"`
 	// Chain is the newest chain, as the policy for full backups sees it.
 	Chain ChainSize `json:"chain,omitzero"`
 	// Seen is when the standbys of a target were last looked at.
@@ -182,6 +184,12 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 			"only if there is no copy, begin a new history, which no existing standby follows: rm -r %s, then back "+
 			"up again", again.With("--ship", "TARGET"), where+"/"+history.Dir,
 			fault.Quote(where+"/"+layout.HintsDir))
+}
+
+// ChainMagic is the magic with which the full of a chain begins.
+type ChainMagic struct {
+	Chain history.Name `json:"full"`
+	Magic string       `json:"magic"`
 }
 
 // ChainSize is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup

@@ -146,8 +146,8 @@ func (i Increment) LastJournalTID() filestorage.TID {
 	return t.TID
 }
 
-// LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none. It refuses a journal
-// of a later format, which may have any.
+// LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none. It refuses a
+// journal of a later format, which may have any.
 func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
 	j, err := readFrames(ctx, src, behind)
 	if errors.Is(j.damage, fault.LaterFormat) {

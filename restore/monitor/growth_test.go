@@ -1,6 +1,7 @@
 package monitor_test
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"os"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -31,7 +33,8 @@ func (c counting) Open(ctx context.Context, name string) (io.ReadCloser, error) 
 	return c.Dir.Open(ctx, name)
 }
 
-// grow adds deltas of a MiB to a master's repository, one every so often until now. It writes the log only.
+// grow adds deltas of a MiB to a master's repository, one every so often until now. It writes the log only,
+// whose last entry ends where Data.fs does.
 func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 	t.Helper()
 	first := p.Clock.Truncate(time.Second).Add(every)
@@ -41,13 +44,19 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 	r, _, err := log.NewestIncrement(t.Context(), head)
 	require.NoError(t, err)
 	e, data := *r.Entry, *r.Data
+	_, err = p.G.Commit("", "", fixtures.Record{OID: 1 << 40, Data: make([]byte, count)})
+	require.NoError(t, err)
+	end, err := repository.BoundaryOf(bytes.NewReader(restoretest.Read(t, p.G.Path())), p.G.Size(), p.G.LastTID())
+	require.NoError(t, err)
 	for i := range count {
 		at := e.Ref()
 		e.Name, e.Previous, e.Kind, e.Data = at.Next(), &at, history.Delta, &data
 		e.Created = first.Add(time.Duration(i) * every)
 		data.File = string(repository.StampAt(e.Created)) + ".deltafsz"
 		data.Start, data.StoredSize, data.Reason = data.Position, 1<<20, ""
-		data.Position++
+		if data.Position++; i == count-1 {
+			data.Boundary, data.FirstTID = end.Boundary, end.LastTID
+		}
 		data.ChainStored += data.StoredSize
 		b, err := e.Encode()
 		require.NoError(t, err)

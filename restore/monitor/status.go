@@ -115,6 +115,9 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 			return s, err
 		}
 	} else if !ok {
+		if astray, _ := s.findAstray(ctx); astray {
+			return s, nil
+		}
 		return s, cmp.Or(unmounted, error(fault.New(nil, "neither a Data.fs nor a state file").
 			Because(err).
 			Remedy("check the path of Data.fs (--data, or data in the configuration)\n"+
@@ -180,7 +183,10 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 			st = then
 		}
 	}
-	if err := s.readCopies(ctx, o.Places, st); err != nil || f == nil {
+	if err := s.readCopies(ctx, o.Places, st); err != nil {
+		return err
+	}
+	if astray, err := s.findAstray(ctx); astray || err != nil || f == nil {
 		return err
 	}
 	// A pack may have exchanged Data.fs meanwhile, and the copies may have what followed.
@@ -193,6 +199,9 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 		return err
 	}
 	if err := s.findApart(ctx, f, last); err != nil {
+		return err
+	}
+	if err := s.findRewritten(ctx, f, last); err != nil {
 		return err
 	}
 	if err := s.countOnlyHere(f, last); err != nil {

@@ -67,7 +67,8 @@ func Retire(data string, at time.Time, blobs iter.Seq2[blob.Blob, error]) error 
 	return err
 }
 
-// freeListName returns the name for the first second from at on that has no list. The caller holds the lock of Data.fs.
+// freeListName returns the name for the first second from at on that has no list. The caller holds the lock of
+// Data.fs.
 func freeListName(data string, at time.Time) (string, error) {
 	for second := at.Unix(); ; second++ {
 		name := fmt.Sprint(data, packedExt, second)

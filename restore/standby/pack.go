@@ -1,10 +1,11 @@
 package standby
 
 import (
+	"cmp"
 	"context"
-	"iter"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -57,66 +58,38 @@ func (s *follower) warnOfLoss(ctx context.Context, seg segment, after *filestora
 // unexplained returns the first transaction of own, up to end, that a full lacks though no pack explains it; 0 for
 // none. Both files are read once, headers only, in the order of their tids.
 //
-// A pack keeps every transaction after its time, which lies before the first transaction that it has not marked. It
-// removes a revision only when a newer one of the object remains, or none at all. So a transaction is missing for
-// another reason when an older revision of one of its objects is the current one. A full that shares no transaction
-// with own is no pack of it either: it may be a new database that was packed.
+// A full that shares no transaction with own is no pack of it: it may be a new database that was packed.
 func unexplained(ctx context.Context, own *filestorage.File, end int64, full *filestorage.File,
 	index *filestorage.Index) (filestorage.TID, error) {
-	next, stop := iter.Pull2(full.Transactions(filestorage.MagicSize))
-	defer stop()
-	at, err, more := next()
-	packed := more && at.Status == filestorage.StatusPacked // no transaction before at is unmarked
+	survey := repository.NewSurvey(full)
+	defer survey.Close()
 	var first filestorage.TID
 	shared := false
-	for t, terr := range own.Transactions(filestorage.MagicSize) {
-		if terr != nil || t.Pos >= end {
-			err = terr
+	for t, err := range own.Transactions(filestorage.MagicSize) {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return 0, err
+		}
+		if t.Pos >= end {
 			break
 		}
-		for more && err == nil && at.TID < t.TID {
-			packed = packed && at.Status == filestorage.StatusPacked
-			at, err, more = next()
-		}
-		if err != nil || ctx.Err() != nil {
-			break
-		}
-		if more && at.TID == t.TID {
+		switch fate, err := survey.Find(t.TxnHeader); {
+		case err != nil:
+			return 0, err
+		case fate == repository.Lost:
+			return t.TID, nil
+		case fate == repository.Kept:
 			shared = true
 			continue
 		}
-		if first == 0 {
-			first = t.TID
-		}
-		if superseded, err := explained(t, packed, at, more, index); err != nil || !superseded {
-			return t.TID, err
+		first = cmp.Or(first, t.TID)
+		for r, err := range t.Records() {
+			if err != nil || survey.IsOutdated(r.OID, index) {
+				return t.TID, err
+			}
 		}
 	}
-	switch {
-	case err != nil:
-		return 0, err
-	case ctx.Err() != nil:
-		return 0, ctx.Err()
-	case shared:
+	if shared {
 		return 0, nil
 	}
 	return first, nil
-}
-
-// explained reports whether a pack can have removed the transaction t: the full is marked up to at, which follows t,
-// and no older revision of its objects is current.
-func explained(t filestorage.Transaction, packed bool, at filestorage.Transaction, more bool,
-	index *filestorage.Index) (bool, error) {
-	if !packed {
-		return false, nil
-	}
-	for r, err := range t.Records() {
-		if err != nil {
-			return false, err
-		}
-		if pos, ok := index.Get(r.OID); ok && (!more || pos < at.Pos) {
-			return false, nil
-		}
-	}
-	return true, nil
 }

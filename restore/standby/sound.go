@@ -85,7 +85,8 @@ func (s *follower) sound(ctx context.Context) (at node.Applied, err error) {
 		return at, err
 	}
 	full := next != nil && next.Whole
-	if full && size == next.Position {
+	// A full with the boundary of the old file may differ from it in the magic, so it is applied again.
+	if full && size == next.Position && next.Boundary.Boundary != at.Boundary.Boundary {
 		if holds, err := next.Holds(s.file); err != nil || holds {
 			return *next, err
 		}

@@ -204,6 +204,21 @@ def hold(data):
     return {"pid": os.getpid()}
 
 
+def commit(data, steps):
+    """Lets a storage that is held take steps, as a server does."""
+    storage = held[data]
+    if not hasattr(storage, "db"):
+        storage.db = ZODB.DB(storage)
+    connection = storage.db.open()
+    root = connection.root()
+    for step in steps:
+        STEPS[step](storage.db, root, len(root))
+        transaction.commit()
+        connection.sync()
+    connection.close()
+    return {"last": hexed(storage.lastTransaction())}
+
+
 def release(data):
     held.pop(data).close()
     return {}
@@ -255,7 +270,7 @@ def save_index(data, to):
 
 CALLS = {"repozo": run_repozo, "grow": grow, "load": load, "hold": hold, "release": release, "fstest": fs_test,
          "write blobs": write_blobs, "read blobs": read_blobs,
-         "index": save_index}
+         "index": save_index, "commit": commit}
 
 
 def main():

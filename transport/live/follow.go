@@ -102,6 +102,9 @@ func (m *master) follow(ctx context.Context) (why error) {
 			if !same(f, m.Data) {
 				return fault.New(nil, "Data.fs was replaced")
 			}
+			if err := m.mustHaveMagic(data); err != nil {
+				return err
+			}
 			if !m.busy { // else the backup creates one
 				if _, err := repository.ReadLog(m.Repository).Read(ctx, m.head.Next()); err == nil {
 					return fault.New(nil, "the log has an entry of another process")
@@ -125,6 +128,15 @@ func (m *master) follow(ctx context.Context) (why error) {
 
 // errHasItsSize is why follow ends while a later call can go on.
 var errHasItsSize = errors.New("the journal has reached its maximum size")
+
+// mustHaveMagic refuses a Data.fs that was converted in place: only a full has its first bytes.
+func (m *master) mustHaveMagic(data *filestorage.File) error {
+	magic, err := data.Magic()
+	if err == nil && magic != m.magic {
+		err = fault.New(nil, "Data.fs begins with %s now, and the chain with %s", magic, m.magic)
+	}
+	return err
+}
 
 func same(f *os.File, path string) bool {
 	opened, err := f.Stat()
@@ -180,6 +192,9 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	}
 	raw := make([]byte, size)
 	if _, err := io.ReadFull(data.Section(m.at.Position, end.Position), raw); err != nil {
+		return err
+	}
+	if err := m.mustHaveMagic(data); err != nil {
 		return err
 	}
 	to, err := repository.BoundaryOf(data, end.Position, end.LastTID)

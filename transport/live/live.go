@@ -220,8 +220,10 @@ type master struct {
 	// brought is where that ends which the journals have brought. An increment may end before.
 	brought history.Boundary
 	enc     *journal.Encoder
-	size    int64 // bytes of Data.fs in the journal
-	busy    bool  // Options.Backup is at work
+	chain   history.Name // of head
+	magic   string       // of that chain
+	size    int64        // bytes of Data.fs in the journal
+	busy    bool         // Options.Backup is at work
 }
 
 // run alternates between backups and the journal.
@@ -307,15 +309,22 @@ func (m *master) begin(ctx context.Context) error {
 			return fault.New(fault.Gap, "%s has no increment", m.Repository).
 				Remedy("check the repository: %s", fault.Run("list"))
 		}
+		magic := m.magic
+		if r.Data.Chain != m.chain {
+			if magic, err = repository.MagicOf(ctx, m.Repository, r); err != nil {
+				return err
+			}
+		}
 		h := journal.Header{Lineage: r.Lineage, Entry: head, Boundary: r.Data.Boundary}
 		enc, begin, err := journal.Begin(h)
 		if err != nil {
 			return err
 		}
-		if m.enc != nil {
+		if m.enc != nil && magic == m.magic {
 			m.lead(ctx, head, h.Boundary)
 		}
 		m.head, m.at, m.enc, m.size = head, h.Boundary, enc, 0
+		m.chain, m.magic = r.Data.Chain, magic
 		if r.Kind == history.Full || m.brought.Position < m.at.Position {
 			m.brought = m.at
 		}

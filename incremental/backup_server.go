@@ -1,0 +1,91 @@
+package incremental
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// findServer finds out whether the server writes to Data.fs. If it writes to another file, that file is the database,
+// and the run backs it up in the place of Data.fs. It is called after settle, which finds the last increment.
+func (b *backup) findServer(ctx context.Context) (err error) {
+	var known filestorage.KnownFile
+	if b.last != nil && !b.moved {
+		known = repository.SourceOf(*b.last.Entry)
+	}
+	if b.server, err = filestorage.FindServer(ctx, b.live, known); err != nil {
+		return err
+	}
+	if !b.server.Unexamined {
+		b.found(ctx, finding.ReplacedUnderServer, finding.Recent, b.live, b.server.Err(b.live))
+	}
+	if b.server.File == "" {
+		return nil
+	}
+	f, err := os.Open(b.server.File) // durable.Open would not follow this link
+	if err != nil {
+		return err
+	}
+	b.file.Close() // it may be nil or closed
+	b.file = f
+	if b.data, err = readLive(ctx, f, b.Data, b.Moved); err != nil {
+		return err
+	}
+	return b.identify()
+}
+
+// withoutData returns the result of a run that could not open Data.fs, for the reason err. If the server still has the
+// deleted file, the run goes on with that, and the result is nil.
+func (b *backup) withoutData(ctx context.Context, err error) error {
+	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
+		return err
+	}
+	if sight := b.log.Sight(ctx, history.Line{}, b.hint.Log); sight.Known && len(sight.Epochs) > 0 {
+		if r, ok, _ := b.log.NewestIncrement(ctx, sight.Line().At); ok {
+			if inc, err := repository.IncrementOf(r); err == nil {
+				b.last = &inc
+			}
+		}
+	}
+	if failed := b.findServer(ctx); failed != nil || b.server.File == "" {
+		return err
+	}
+	return nil
+}
+
+// withServer adds what is known of the server to the result of a run. The next step of any other error may be to stop
+// the server, so a server that is astray comes first.
+func (b *backup) withServer(res BackupResult, err error) (BackupResult, error) {
+	res.ServerUnexamined = b.server.Unexamined
+	astray := b.server.Err(b.live)
+	switch {
+	case astray == nil || errors.Is(err, context.Canceled):
+	case err != nil:
+		err = fault.New(nil, "the backup has failed (%s)", err).Because(astray).Keeping("%s", fault.Kept(err))
+	case b.server.File == "":
+		res.Damage = fault.New(nil, "").Because(astray).Keeping("the commits since then are not backed up")
+	default:
+		res.Damage = fault.New(nil, "").Because(astray).Keeping("the commits in that file are backed up so far")
+	}
+	return res, err
+}
+
+// warnOfServer warns, once for each file, if Data.fs is a copy of the file that was backed up, and the server may
+// still have that one open. After a pack another file is expected.
+func (b *backup) warnOfServer() {
+	reason := ""
+	if b.server.Unexamined && b.prev != nil {
+		reason = fmt.Sprint(b.src.Inode)
+	}
+	b.hint.Warn(b.Log, "server", reason, "Data.fs is another file than before: cannot determine whether the server "+
+		"writes to it", "data", b.Data, "next", "unless the server was started after the file was replaced, run the "+
+		"backup as root on the server's host before you stop the server")
+}

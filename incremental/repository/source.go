@@ -1,0 +1,55 @@
+package repository
+
+import (
+	"context"
+	"errors"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+// SourceOf returns the file from which an increment was read, the zero value if its entry does not record that.
+func SourceOf(r history.Record) filestorage.KnownFile {
+	if r.Data == nil || r.Data.Source == nil {
+		return filestorage.KnownFile{}
+	}
+	return filestorage.KnownFile{Inode: r.Data.Source.Inode, Is: func(f *filestorage.File) bool {
+		holds, _ := Boundary{Boundary: r.Data.Boundary}.Holds(f)
+		return holds
+	}}
+}
+
+// MagicOf returns the magic with which the chain of an increment begins. It decodes only the first piece of the full.
+// Errors have the kinds that Copy returns.
+func MagicOf(ctx context.Context, src backend.Source, r history.Record) (string, error) {
+	full, ok, err := ReadLog(src).FullOf(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	if !ok {
+		return "", fault.New(fault.Gap, "%s is missing", r.Data.Chain.Path())
+	}
+	inc, err := IncrementOf(full)
+	if err != nil {
+		return "", err
+	}
+	var magic firstBytes
+	if err := inc.Copy(ctx, src, &magic, 1); !errors.Is(err, streams.ErrEnough) {
+		return "", err
+	}
+	return string(magic), nil
+}
+
+// firstBytes keeps the magic of what is written to it.
+type firstBytes []byte
+
+func (b *firstBytes) Write(p []byte) (int, error) {
+	n := min(len(p), filestorage.MagicSize-len(*b))
+	if *b = append(*b, p[:n]...); len(*b) == filestorage.MagicSize {
+		return n, streams.ErrEnough
+	}
+	return n, nil
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package kernel
+
+import "os"
+
+func IsLocal(*os.File) bool { return false }
