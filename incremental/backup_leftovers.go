@@ -28,6 +28,13 @@ import (
 // repozo knows no log. It recovers the files from the newest full on, in the order of their names, and verifies those
 // that the full's .dat lists. So the two must be the newest chain of the log, and nothing else.
 func (b *backup) tidy(ctx context.Context) error {
+	if b.last != nil && b.recalled.Log.Head != b.head { // the run that created the entry may have failed at its fsync
+		if err := durable.SyncDir(b.Repository.Path(history.Dir)); err != nil {
+			return fault.New(nil, "the log of repository %s cannot be made durable", b.Repository).Because(err).
+				Keeping("nothing new was written; a power failure may lose the newest increment").
+				Remedy("check the disk of the repository: its free space, and the kernel log for I/O errors")
+		}
+	}
 	b.files = b.hint.Tidy
 	if b.last != nil && b.hint.Tidy.Unchanged(b.Repository) && b.recalled.Log.Head.Epoch == b.head.Epoch {
 		return b.settleCodec(map[codec.Family]string{b.last.Family(): b.last.File})

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -162,6 +163,9 @@ func (b *backup) unwritable(err error) error {
 	}
 	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.ExplainWrite(err)).
 		Keeping("every earlier increment is unchanged; nothing new was published")
+	if errors.Is(err, backend.ErrUnknown) {
+		e.Keeping("every earlier increment is unchanged; the new one may be in the log")
+	}
 	if fault.Next(e) == "" {
 		e.Remedy("fix the cause; the next backup tries again")
 	}
