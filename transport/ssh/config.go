@@ -147,8 +147,8 @@ func (e *evaluation) paths(r *hostConfig) error {
 	}
 	r.knownHosts = append(expand("UserKnownHostsFile", "~/.ssh/known_hosts", "~/.ssh/known_hosts2"),
 		expand("GlobalKnownHostsFile", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")...)
-	r.identities = expand("IdentityFile", "~/.ssh/id_rsa", "~/.ssh/id_ecdsa", "~/.ssh/id_ecdsa_sk", "~/.ssh/id_ed25519",
-		"~/.ssh/id_ed25519_sk")
+	r.identities = expand("IdentityFile", "~/.ssh/id_rsa", "~/.ssh/id_ecdsa", "~/.ssh/id_ecdsa_sk",
+		"~/.ssh/id_ed25519", "~/.ssh/id_ed25519_sk")
 	r.certificates = expand("CertificateFile")
 	agent := cmp.Or(e.get("identityagent"), "$SSH_AUTH_SOCK")
 	variable, isVariable := strings.CutPrefix(agent, "$")
