@@ -22,34 +22,35 @@ const blobClass = "ZODB.blob\nBlob"
 // zlibHead is how much of a compressed record is unpacked, in bytes. A blob's first pickle is shorter.
 const zlibHead = 1 << 10
 
-// NamesBlob reports whether a record of the file names a blob. A back pointer that does not resolve names none, and is
-// no error: FileStorage detects it only when it loads the object.
-func (f *File) NamesBlob(r Record) bool {
-	holder, ok, err := f.Resolve(r)
-	if err != nil || !ok || holder.OID != r.OID || holder.DataLen > HeadSize {
-		return false
-	}
-	data := make([]byte, holder.DataLen)
-	_, err = io.ReadFull(f.Data(holder), data)
-	return err == nil && IsBlob(data)
-}
+// transformMark begins the data that a storage wrapper has transformed. A letter follows: z for zc.zlibstorage, e for
+// cipher.encryptingstorage. No pickle of a class begins with it, as it is the opcode that ends a pickle.
+const transformMark = '.'
 
 // IsBlob reports whether data is that of a blob's data record: the first pickle is exactly the class ZODB.blob.Blob
 // (ZODB: is_blob_record in blob.py). IsBlob unpacks data that zc.zlibstorage compressed.
 //
 // The first HeadSize bytes of the data are enough. A record with a back pointer has no data: pass the data of the
 // record to which it leads.
-func IsBlob(data []byte) bool {
-	if bytes.HasPrefix(data, []byte(".z")) {
-		z, err := zlib.NewReader(bytes.NewReader(data[2:]))
-		if err != nil {
-			return false
-		}
-		defer z.Close()
-		var head [zlibHead]byte
-		n, _ := io.ReadFull(z, head[:]) // data may be cut, so the stream may end early
-		data = head[:n]
+func IsBlob(data []byte) bool { return hasBlobClass(unpacked(data)) }
+
+func isCompressed(data []byte) bool { return bytes.HasPrefix(data, []byte(".z")) }
+
+// unpacked returns the beginning of data that zc.zlibstorage compressed, and other data as it is.
+func unpacked(data []byte) []byte {
+	if !isCompressed(data) {
+		return data
 	}
+	z, err := zlib.NewReader(bytes.NewReader(data[2:]))
+	if err != nil {
+		return data
+	}
+	defer z.Close()
+	var head [zlibHead]byte
+	n, _ := io.ReadFull(z, head[:]) // data may be cut, so the stream may end early
+	return head[:n]
+}
+
+func hasBlobClass(data []byte) bool {
 	data = data[:min(len(data), HeadSize)]
 	if !bytes.Contains(data, []byte(blobClass)) { // rules out most records at less cost than their opcodes
 		return false

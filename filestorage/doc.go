@@ -15,7 +15,7 @@
 //	}
 //
 // [File.Committed] finds the last commit boundary. [Checker] checks a stream of bytes against the format. [Index] is
-// Data.fs.index, [Lock] is Data.fs.lock. [IsBlob] recognises the data records of blobs, and [BlobLayout] says where a
+// Data.fs.index, [Lock] is Data.fs.lock. [BlobJudge] decides which records name a blob, and [BlobLayout] says where a
 // blob directory has them.
 //
 // All positions and lengths are in bytes. A position is an offset from the start of Data.fs.

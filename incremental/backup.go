@@ -56,10 +56,11 @@ type backup struct {
 	unstored idlist.List           // blobs of the chain that the repository does not have: see findUnstored
 	searched bool                  // by findUnstored
 	// journaled is what a live backup has brought behind the last increment.
-	journaled repository.Increment
-	held      filestorage.TID    // the last transaction that the repository had when the run began
-	known     *filestorage.Index // objects that are blobs; nil: data tells
-	brought   blob.ID            // one of the blobs that the repository got with the new increment; 0: none
+	journaled   repository.Increment
+	held        filestorage.TID        // the last transaction that the repository had when the run began
+	judge       *filestorage.BlobJudge // of the records of a journal; nil: that of data
+	transformed bool                   // a record of the new increment is
+	brought     blob.ID                // one of the blobs that the repository got with the new increment; 0: none
 	// oldLists are the paths of lists of blobs that runs before this one have not published.
 	oldLists []string
 

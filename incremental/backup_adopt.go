@@ -6,9 +6,9 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"sort"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
@@ -91,7 +91,7 @@ func (b *backup) adoptFrom(ctx context.Context, c repository.Chain, first int) (
 	incs := c.Increments
 	b.Log.Info("verifying increments that have no entry", "data", b.Data, "increments", len(incs)-first, "chain",
 		c.Stamp)
-	tail, known, err := b.before(ctx, incs[:first])
+	tail, judge, err := b.before(ctx, incs[:first])
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (b *backup) adoptFrom(ctx context.Context, c repository.Chain, first int) (
 		}
 	}()
 	for _, inc := range incs[first:] {
-		d, err := b.describeStored(ctx, inc, tail, known)
+		d, err := b.describeStored(ctx, inc, tail, judge)
 		if err != nil {
 			return err
 		}
@@ -142,18 +142,14 @@ func (b *backup) adoptFrom(ctx context.Context, c repository.Chain, first int) (
 }
 
 // before returns what the description of an increment needs of those before it: their end, as far as an end hash
-// covers it, and the objects that are blobs.
-func (b *backup) before(ctx context.Context, incs []repository.Increment) (*repository.EndHasher, *filestorage.Index,
-	error) {
-	tail, known := &repository.EndHasher{}, &filestorage.Index{}
-	for _, inc := range incs {
-		for bl, err := range repository.Blobs(ctx, b.Repository, inc) {
-			if err != nil {
-				return nil, nil, err
-			}
-			known.Set(bl.OID, 0)
-		}
+// covers it, and which of their records name blobs.
+func (b *backup) before(ctx context.Context, incs []repository.Increment) (*repository.EndHasher,
+	*filestorage.BlobJudge, error) {
+	judge, err := b.judgeAfter(ctx, incs)
+	if err != nil {
+		return nil, nil, err
 	}
+	tail := &repository.EndHasher{}
 	from := len(incs)
 	for from > 0 && incs[from-1].End > max(0, incs[len(incs)-1].End-repository.EndHashSpan) {
 		from--
@@ -163,13 +159,13 @@ func (b *backup) before(ctx context.Context, incs []repository.Increment) (*repo
 			return nil, nil, err
 		}
 	}
-	return tail, known, nil
+	return tail, judge, nil
 }
 
 // describeStored reads an increment whole and describes it, except for its chain. What file it was read from is not
 // known, so the next backup compares all of Data.fs with the chain.
 func (b *backup) describeStored(ctx context.Context, inc repository.Increment, tail *repository.EndHasher,
-	known *filestorage.Index) (*history.Data, error) {
+	judge *filestorage.BlobJudge) (*history.Data, error) {
 	where := b.Repository.String()
 	stored, err := b.Repository.Open(ctx, inc.File)
 	if err != nil {
@@ -178,8 +174,9 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 	defer stored.Close()
 	in := &streams.Meter{Ctx: ctx, R: stored, Sum: sha256.New()}
 	check := filestorage.NewChecker(b.Repository.Path(inc.File), inc.Start)
-	blobs := blobCollector{known: known}
-	check.OnRecord = blobs.add
+	// findUnlisted looks for the other blobs of transformed records.
+	blobs := repository.BlobNames{Judge: judge, Evidence: blob.InLayout(string(b.Repository), blob.Store)}
+	check.OnRecord = blobs.Add
 	var tree streams.Tree
 	if err := inc.Decode(ctx, where, in, io.MultiWriter(check, tail, &tree), b.Jobs); err != nil {
 		return nil, err
@@ -195,8 +192,8 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 		Boundary:   history.Boundary{Position: inc.End, LastTID: ext.Last, EndHash: tail.EndHash()},
 	}
 	in.Sum.Sum(d.StoredSHA256[:0])
-	if sort.Sort(&blobs.ids); blobs.ids.Len() > 0 { // the next increment brings them
-		listed := blobs.ids.Described(b.knownOfAdopted(ctx, string(inc.Stamp)+layout.BlobsExt))
+	if b.transformed = b.transformed || blobs.Transformed(); blobs.Len() > 0 { // the next increment brings them
+		listed := blobs.Described(b.knownOfAdopted(ctx, string(inc.Stamp)+layout.BlobsExt))
 		d.Blobs, err = b.writeList(ctx, string(inc.Stamp)+layout.BlobsExt, "", listed)
 	}
 	return d, err

@@ -232,7 +232,9 @@ func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
 				return b.unreadable(err)
 			}
 			id := blob.ID{OID: r.OID, TID: t.TID}
-			if i := ids.Find(id); i < ids.Len() && *ids.At(i) == id {
+			// An earlier release listed an undo that leads back to a deletion.
+			neverExisted := func() bool { _, hasData, err := live.Resolve(r); return !hasData && err == nil }
+			if i := ids.Find(id); i < ids.Len() && *ids.At(i) == id && !neverExisted() {
 				if err := found(i, t); err != nil {
 					return b.unreadable(err)
 				}

@@ -15,7 +15,6 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
@@ -28,23 +27,33 @@ import (
 //
 // The list is written while the blobs are copied, into hints/. If the run dies or fails, the next one finds there
 // which blobs the repository has, and reads none of them again.
-func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *idlist.List) (*history.BlobList, error) {
-	for i := range b.unstored.Len() {
-		ids.Add(*b.unstored.At(i))
+func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, named *repository.BlobNames) (
+	*history.BlobList, error) {
+	b.transformed = b.transformed || named.Transformed()
+	if b.Blobs.Directory == "" && b.Blobs.Required && !b.Blobs.None && (named.Len() > 0 || named.Transformed()) {
+		refers := "refers"
+		if named.Len() == 0 {
+			refers = "has transformed records, which may refer"
+		}
+		return nil, fault.New(fault.Usage, "Data.fs %s to new blobs, and no blob directory is given", refers).
+			Keeping("nothing was published").
+			Remedy("to back up the blobs, give the blob directory with --blobs\n" +
+				"if another tool copies the blobs, give --no-blobs")
 	}
-	if ids.Len() == 0 {
+	total := named.Len() + b.unstored.Len()
+	if total == 0 {
 		return nil, nil
 	}
-	sort.Sort(ids)
+	sort.Sort(&b.unstored)
+	described := func(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
+		if b.unstored.Len() == 0 {
+			return named.Described(known)
+		}
+		return blob.Merge(named.Described(known), b.unstored.Described(known))
+	}
 	file := string(stamp) + layout.BlobsExt
 	if b.Blobs.Directory == "" {
-		if b.Blobs.Required && !b.Blobs.None {
-			return nil, fault.New(fault.Usage, "Data.fs refers to new blobs, and no blob directory is given").
-				Keeping("nothing was published").
-				Remedy("to back up the blobs, give the blob directory with --blobs\n" +
-					"if another tool copies the blobs, give --no-blobs")
-		}
-		return b.writeList(ctx, file, "", ids.Described(b.listedBefore(ctx)))
+		return b.writeList(ctx, file, "", described(b.listedBefore(ctx)))
 	}
 	store, err := blob.Open(string(b.Repository), blob.Store)
 	if err != nil {
@@ -60,7 +69,7 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *id
 	if err != nil {
 		return nil, err
 	}
-	want := ids.Described(blob.Merge(append(known, b.listedBefore(ctx))...))
+	want := described(blob.Merge(append(known, b.listedBefore(ctx))...))
 	var lost, different atomic.Int64
 	o := blob.Options{Link: b.Blobs.Link, Progress: func(int64) { b.Moved() }, Have: func(bl blob.Blob) (bool, error) {
 		has, err := b.isStored(ctx, store, bl)
@@ -89,7 +98,7 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, ids *id
 			}
 			b.brought = bl.ID
 			if done, bytes = done+1, bytes+bl.Size; b.Blobs.Progress != nil {
-				b.Blobs.Progress(done, int64(ids.Len()), bytes)
+				b.Blobs.Progress(done, int64(total), bytes)
 			}
 		}
 	}
@@ -133,7 +142,7 @@ func (b *backup) isStored(ctx context.Context, store *blob.Tree, bl blob.Blob) (
 // if nothing was committed: so they reach the targets and the standbys, too.
 func (b *backup) findUnstored(ctx context.Context) error {
 	last := b.prev.Entry.Ref()
-	if b.Blobs.Directory == "" || b.hint.Blobs == last && !b.Blobs.Deep && !b.isBack() {
+	if b.Blobs.Directory == "" || b.hint.Blobs == last && b.hint.Examined == last && !b.Blobs.Deep && !b.isBack() {
 		return nil
 	}
 	b.searched = true
@@ -178,9 +187,12 @@ func (b *backup) findUnstored(ctx context.Context) error {
 			lacking = append(lacking, bl.ID)
 		}
 	}
+	if err := b.findUnlisted(ctx, chain); err != nil {
+		return err
+	}
 	b.hint.Lacking = lacking
 	if b.unstored.Len() == 0 {
-		b.hint.Blobs = last
+		b.hint.Blobs, b.hint.Examined = last, last
 	}
 	return nil
 }
@@ -311,12 +323,18 @@ func (b *backup) addToList(ctx context.Context, file string, more iter.Seq2[blob
 // they are still not backed up. That is a finding.
 func (b *backup) tellBlobsOut(ctx context.Context, inc repository.Increment) {
 	_, before := b.findings.Get(finding.BlobsLeftOut)
-	named := inc.Entry.Data.Blobs != nil || before
+	named := inc.Entry.Data.Blobs != nil || b.transformed || before
 	if !named || b.Blobs.Directory != "" || b.Blobs.None {
 		return
 	}
 	b.findings.Keep(ctx, b.Log, finding.LeftOut(b.Repository.String()))
 	b.Blobs.Told.Do(func() {
+		if b.transformed {
+			b.Log.Warn("Data.fs has transformed records, which may refer to blobs, and no blob is backed up; give the "+
+				"blob directory with --blobs, or --no-blobs if there is none or another tool backs it up", "data",
+				b.Data)
+			return
+		}
 		b.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with --blobs, or "+
 			"--no-blobs if another tool backs them up", "data", b.Data)
 	})
@@ -336,6 +354,10 @@ func (b *backup) listsPublished(inc repository.Increment) {
 	before := b.prev == nil || b.hint.Blobs == b.prev.Entry.Ref()
 	if b.Blobs.Directory != "" || before && inc.Entry.Data.Blobs == nil {
 		b.hint.Blobs = inc.Entry.Ref()
+	}
+	before = b.prev == nil || b.hint.Examined == b.prev.Entry.Ref()
+	if b.Blobs.Directory != "" || before && !b.transformed {
+		b.hint.Examined = inc.Entry.Ref()
 	}
 }
 

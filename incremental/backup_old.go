@@ -29,7 +29,7 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 	live := *b
 	b.now = b.now.Add(-time.Second) // for repozo the full is the state at the time of this run
 	defer func() {
-		b.Data, b.now, b.file, b.data, b.src, b.known = live.Data, live.now, live.file, live.data, live.src, nil
+		b.Data, b.now, b.file, b.data, b.src, b.judge = live.Data, live.now, live.file, live.data, live.src, nil
 		b.prev, b.reason, b.unstored = nil, live.reason, idlist.List{}
 	}()
 	if b.Data = live.Data + ".old"; b.openData(ctx) == nil {
@@ -90,11 +90,11 @@ func (b *backup) openJournal(ctx context.Context) error {
 	if err != nil || missing != "" {
 		return err
 	}
-	tail, known, err := b.before(ctx, chain)
+	tail, judge, err := b.before(ctx, chain)
 	if err != nil {
 		return err
 	}
-	b.known = known
+	b.judge = judge
 	b.data = b.journaled.JournalFile(b.Data, tail.Tail())
 	return nil
 }

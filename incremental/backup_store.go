@@ -1,6 +1,7 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/rand"
@@ -15,7 +16,6 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/streams"
@@ -50,8 +50,9 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	out := &streams.Sink{W: into, Sum: storedSum}
 	enc := b.codec.NewWriter(out, codec.Effort{Level: b.Level, Jobs: b.Jobs})
 	check := filestorage.NewChecker(b.Data, d.Start)
-	blobs := blobCollector{data: b.data, known: b.known}
-	check.OnRecord = blobs.add
+	blobs := repository.BlobNames{Judge: cmp.Or(b.judge, b.data.BlobJudge()),
+		Evidence: b.Blobs.evidence(b.Repository, b.live)}
+	check.OnRecord = blobs.Add
 	in := &streams.Meter{Ctx: ctx, R: raw, Report: func(n int64) { b.Progress(n, d.Position-d.Start) }}
 	slabs := slabsEncoded
 	if b.codec == (codec.None{}) {
@@ -82,7 +83,7 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	if d.EndHash, err = repository.HashEnd(b.data, d.Position); err != nil {
 		return b.unreadable(err)
 	}
-	d.Blobs, err = b.storeBlobs(ctx, stamp, &blobs.ids)
+	d.Blobs, err = b.storeBlobs(ctx, stamp, &blobs)
 	return err
 }
 
@@ -91,7 +92,7 @@ func (b *backup) storeBlobsAlone(ctx context.Context, stamp repository.Stamp, d 
 	none := md5.Sum(nil)
 	d.MD5, d.RawTreeSHA256, d.StoredSHA256 = hex.EncodeToString(none[:]), new(streams.Tree).Sum(), sha256.Sum256(nil)
 	d.Boundary = b.prev.Entry.Data.Boundary
-	d.Blobs, err = b.storeBlobs(ctx, stamp, &idlist.List{})
+	d.Blobs, err = b.storeBlobs(ctx, stamp, &repository.BlobNames{})
 	return err
 }
 

@@ -25,7 +25,11 @@ func StoreBlobs(ctx context.Context, repo backend.Dir, o BlobOptions, data *file
 	if o.None {
 		return nil, nil
 	}
-	named, err := NamedBlobs(ctx, data, from, to)
+	path, err := filepath.Abs(data.Name())
+	if err != nil {
+		return nil, err
+	}
+	named, err := FindBlobs(ctx, data, from, to, o.evidence(repo, path))
 	if err != nil {
 		return nil, err
 	}
@@ -38,10 +42,6 @@ func StoreBlobs(ctx context.Context, repo backend.Dir, o BlobOptions, data *file
 	}
 	if o.Directory == "" {
 		return nil, fault.New(fault.Usage, "a transaction refers to blobs, and no blob directory is given")
-	}
-	path, err := filepath.Abs(data.Name())
-	if err != nil {
-		return nil, err
 	}
 	source, err := openBlobs(o.Directory, path)
 	if err != nil {

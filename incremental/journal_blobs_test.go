@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
@@ -82,4 +83,18 @@ func TestAJournalLeavesBlobsToAnIncrement(t *testing.T) {
 			require.True(t, errors.Is(err, fs.ErrNotExist), "nothing was copied")
 		})
 	}
+}
+
+func TestAJournalHasTheBlobsOfEncryptedRecords(t *testing.T) {
+	w := newBlobWorld(t)
+	w.commit(5)
+	w.backup(w.blobs)
+	tid, err := w.g.Commit("", "", fixtures.Record{OID: 6, Data: []byte(".ea blob")},
+		fixtures.Record{OID: 7, Data: []byte(".ea page")})
+	require.NoError(t, err)
+	w.write(blob.ID{OID: 6, TID: tid})
+	blobs, _, err := w.storeBlobs(incrementsOf(t, w.repo)[0])
+	require.NoError(t, err)
+	require.Len(t, blobs, 1)
+	require.Equal(t, blob.ID{OID: 6, TID: tid}, blobs[0].ID)
 }

@@ -123,6 +123,7 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 	dir := r.Blobs.Directory
 	switch {
 	case r.named.Len() == 0:
+		r.warnOfTransformed()
 		return nil
 	case dir == "":
 		if !r.Blobs.None {
@@ -299,7 +300,7 @@ func (r *recovery) namedByOutput(ctx context.Context) (iter.Seq2[blob.Blob, erro
 	if err != nil {
 		return nil, err
 	}
-	return incremental.NamedBlobs(ctx, old, from, ext.End)
+	return incremental.FindBlobs(ctx, old, from, ext.End, blob.InDirectory(r.Blobs.Directory).IfPresent())
 }
 
 // replaced yields the blobs that a run has listed to be moved.

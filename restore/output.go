@@ -25,7 +25,7 @@ import (
 func (r *recovery) copyTo(
 	ctx context.Context, out *streams.Sink, index *filestorage.Index,
 ) (ext filestorage.Extent, err error) {
-	r.named = repository.BlobNames{}
+	r.named = repository.BlobNames{Evidence: r.evidence(ctx)}
 	cut := &cutter{out: out, tell: r.Progress, total: r.increments[len(r.increments)-1].End}
 	fetch := func(ctx context.Context, inc repository.Increment) func(context.Context, io.Writer) error {
 		return inc.Fetch(ctx, r.Source, r.Jobs)

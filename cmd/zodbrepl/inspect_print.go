@@ -210,20 +210,12 @@ func (in *inspection) show(t filestorage.Transaction) error {
 func (in *inspection) record(rec filestorage.Record) (shownRecord, error) {
 	r := shownRecord{Position: rec.Pos, OID: rec.OID, Size: rec.DataLen, Previous: rec.Prev, Back: rec.Back,
 		Deleted: rec.DataLen == 0 && rec.Back == 0}
-	holder, ok, err := in.file.Resolve(rec)
+	_, _, err := in.file.Resolve(rec)
 	if errors.Is(err, filestorage.ErrBeforePart) {
 		return r, nil // the data is not in this file, so it is unknown whether it belongs to a blob
 	}
-	if !ok || err != nil {
-		return r, err
-	}
-	var head [filestorage.HeadSize]byte
-	n, err := io.ReadFull(in.file.Data(holder), head[:])
-	if err != nil && err != io.ErrUnexpectedEOF {
-		return r, err
-	}
-	r.Blob = filestorage.IsBlob(head[:n])
-	return r, nil
+	r.Blob = in.file.NamesBlob(rec)
+	return r, err
 }
 
 func recordText(r shownRecord) string {

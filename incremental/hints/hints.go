@@ -37,6 +37,8 @@ type Hint struct {
 	Boundary repository.Boundary `json:"boundary,omitzero"`
 	// Blobs is the increment up to which the repository has the blobs of the newest chain.
 	Blobs history.Ref `json:"blobs,omitzero"`
+	// Examined is the increment up to which that chain lists the blobs of transformed records.
+	Examined history.Ref `json:"blobs_examined,omitzero"`
 	// Lacking has blobs of that chain that the blob directory lacked, as many as are named. The next runs look whether
 	// it has one of them again.
 	Lacking []blob.ID `json:"lacking_blobs,omitempty"`

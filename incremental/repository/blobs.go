@@ -9,13 +9,10 @@ import (
 	"io/fs"
 	"iter"
 	"slices"
-	"sort"
 
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -110,53 +107,6 @@ func AllBlobs(ctx context.Context, src backend.Source, incs []Increment) iter.Se
 		}
 		blob.Merge(lists...)(yield)
 	}
-}
-
-// BlobNames collects the blobs that a Data.fs names while it is read from its beginning: 16 bytes for each.
-type BlobNames struct {
-	ids idlist.List
-	// copies are the records with a back pointer. An object never changes its class, so those of a blob are blobs.
-	copies idlist.List
-	sorted bool
-}
-
-// Add is the OnRecord of the filestorage.Checker that reads the Data.fs. No other method but Len may have been called.
-func (n *BlobNames) Add(r filestorage.Record, head []byte) error {
-	switch {
-	case r.DataLen == 0 && r.Back != 0:
-		n.copies.Add(blob.ID{OID: r.OID, TID: r.TID})
-	case r.DataLen != 0 && r.DataLen <= filestorage.HeadSize && filestorage.IsBlob(head):
-		n.ids.Add(blob.ID{OID: r.OID, TID: r.TID})
-	}
-	return nil
-}
-
-// Len returns how many records have the data of a blob.
-func (n *BlobNames) Len() int { return n.ids.Len() }
-
-// All yields the blobs by oid and tid. Nothing is known of their content.
-func (n *BlobNames) All() iter.Seq2[blob.Blob, error] {
-	if !n.sorted {
-		n.sorted = true
-		sort.Sort(&n.ids)
-		blobs := n.ids.Len()
-		for i := range n.copies.Len() {
-			id := *n.copies.At(i)
-			at := sort.Search(blobs, func(i int) bool { return n.ids.At(i).OID >= id.OID })
-			if at < blobs && n.ids.At(at).OID == id.OID {
-				n.ids.Add(id)
-			}
-		}
-		n.copies = idlist.List{}
-		sort.Sort(&n.ids)
-	}
-	return n.ids.All
-}
-
-// Described is All with what a sorted list tells of the blobs.
-func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
-	n.All()
-	return n.ids.Described(known)
 }
 
 // RestoreBlobsStep returns the next step when a blob directory lacks blobs that a repository has.

@@ -37,7 +37,7 @@ type transaction struct {
 	user, text string
 	records    []filestorage.Record
 	file       *filestorage.File
-	blobs      int64   // of a repository only, without those of back pointers
+	blobs      int64   // of a repository only, without those of back pointers into increments that were not read
 	sum        dataSum // of a repository only
 }
 

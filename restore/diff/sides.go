@@ -241,6 +241,7 @@ func (s *Side) transactions(ctx context.Context, from int64) iter.Seq2[transacti
 
 func (s *Side) stored(ctx context.Context, from int64) iter.Seq2[transaction, error] {
 	return func(yield func(transaction, error) bool) {
+		var judge filestorage.BlobJudge
 		for _, inc := range s.chain.Increments {
 			if inc.End <= from {
 				continue
@@ -258,7 +259,7 @@ func (s *Side) stored(ctx context.Context, from int64) iter.Seq2[transaction, er
 			}
 			check.OnRecord = func(r filestorage.Record, head []byte) error {
 				x.records = append(x.records, r)
-				if filestorage.IsBlob(head) {
+				if judge.Judge(r, head) == filestorage.BlobYes {
 					x.blobs++
 				}
 				return nil

@@ -2,6 +2,7 @@ package rejoin
 
 import (
 	"context"
+	"iter"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
@@ -19,7 +20,7 @@ func (r *rejoin) findBlobs(ctx context.Context) error {
 		return nil
 	}
 	var err error
-	r.only, err = incremental.NamedBlobs(ctx, r.file, max(r.res.Common.Position, r.file.First()), r.ext.End)
+	r.only, err = r.namedBlobs(ctx, max(r.res.Common.Position, r.file.First()), r.ext.End)
 	if err != nil {
 		return err
 	}
@@ -27,6 +28,24 @@ func (r *rejoin) findBlobs(ctx context.Context) error {
 		r.res.Only.Blobs++
 	}
 	return nil
+}
+
+// namedBlobs returns the blobs that Data.fs names between two positions. Without a blob directory those of transformed
+// records are not known; nothing removes them then.
+func (r *rejoin) namedBlobs(ctx context.Context, from, to int64) (iter.Seq2[blob.Blob, error], error) {
+	if r.Blobs == "" {
+		return incremental.NamedBlobs(ctx, r.file, from, to)
+	}
+	in := blob.InDirectory(r.Blobs)
+	return incremental.FindBlobs(ctx, r.file, from, to, func(id blob.ID) (bool, error) {
+		has, err := in(id)
+		if err != nil {
+			err = fault.New(nil, "").Because(err).Keeping("Data.fs is unchanged").
+				Remedy("mount the blob directory\n" +
+					"if the blobs are lost, run rejoin without --blobs")
+		}
+		return has, err
+	})
 }
 
 // keepBlobs gives the blobs that only this node has a place beside their transactions. It lists them, and when the
@@ -46,7 +65,7 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 	}
 	named := r.only
 	if r.res.Way == Full {
-		common, err := incremental.NamedBlobs(ctx, r.file, r.file.First(), r.res.Common.Position)
+		common, err := r.namedBlobs(ctx, r.file.First(), r.res.Common.Position)
 		if err != nil {
 			return err
 		}

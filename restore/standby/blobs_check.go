@@ -97,12 +97,15 @@ func (l *blobLook) look(ctx context.Context, data string, src backend.Place, st 
 	}
 	defer closer.Close()
 	if src != nil {
-		err = l.compare(ctx, tree, listedBlobs(ctx, src, *st.Zeros[len(st.Zeros)-1].Previous, f, st.Applied.Position))
+		err = l.compare(ctx, tree, listedBlobs(ctx, src, st, f))
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
 	}
-	named, err := incremental.NamedBlobs(ctx, f, filestorage.MagicSize, st.Applied.Position)
+	unknown := func(blob.ID) (bool, error) {
+		return false, errors.New("the records are transformed, and the blob lists of the repository cannot be read")
+	}
+	named, err := incremental.FindBlobs(ctx, f, filestorage.MagicSize, st.Applied.Position, unknown)
 	if err != nil {
 		return err
 	}
@@ -138,12 +141,13 @@ func (l *blobLook) compare(ctx context.Context, tree *blob.Tree, named iter.Seq2
 	return ctx.Err()
 }
 
-// listedBlobs yields the blobs that the transactions up to an entry name, by the lists of the increments, the newest
-// first: what was brought last is missing most easily. Before them come those that Data.fs names between the last
-// increment and end: a journal has brought that part.
-func listedBlobs(ctx context.Context, src backend.Source, at history.Ref, data *filestorage.File, end int64) (
+// listedBlobs yields the blobs that the transactions before a promotion name, by the lists of the increments, the
+// newest first: what was brought last is missing most easily. Before them come those that Data.fs names after the last
+// increment: a journal has brought that part.
+func listedBlobs(ctx context.Context, src backend.Source, st node.State, data *filestorage.File) (
 	all iter.Seq2[blob.Blob, error]) {
 	return func(yield func(blob.Blob, error) bool) {
+		at, end := *st.Zeros[len(st.Zeros)-1].Previous, st.Applied.Position
 		for log := repository.ReadLog(src); ; {
 			r, ok, err := log.NewestIncrement(ctx, at)
 			if err == nil && !ok {
@@ -158,7 +162,7 @@ func listedBlobs(ctx context.Context, src backend.Source, at history.Ref, data *
 				return
 			}
 			if inc.End < end {
-				named, err := incremental.NamedBlobs(ctx, data, inc.End, end)
+				named, err := incremental.FindBlobs(ctx, data, inc.End, end, blob.InDirectory(st.Blobs.Directory))
 				if err != nil {
 					yield(blob.Blob{}, err)
 					return

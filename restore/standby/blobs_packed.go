@@ -33,12 +33,34 @@ func (s *follower) retireBlobs(ctx context.Context, full repository.Increment) e
 	if s.state.Blobs == nil || s.state.Applied.Position == 0 {
 		return nil
 	}
-	old, err := incremental.NamedBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position)
+	old, err := incremental.FindBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position, s.present(ctx))
 	if err != nil {
 		return err
 	}
 	s.retired = time.Time{}
 	return Retire(s.data, s.now(), blob.Without(old, repository.Blobs(ctx, s.src, full)))
+}
+
+// present returns the evidence of the blob directory for retireBlobs. A directory that hangs or is not mounted does not
+// hold up the full backup: its blobs are not listed then, and so stay.
+func (s *follower) present(ctx context.Context) blob.Evidence {
+	dir := s.state.Blobs.Directory
+	in, failed := blob.InDirectory(dir), false
+	return func(id blob.ID) (bool, error) {
+		if failed {
+			return false, nil
+		}
+		has := false
+		err := s.askBlobs(ctx, blobAnswer, nil, func() (err error) {
+			has, err = in(id)
+			return err
+		})
+		if failed = err != nil; failed && ctx.Err() == nil {
+			s.logger.Warn("cannot determine the blobs that the master's pack has removed: they stay", "data", s.data,
+				"directory", dir, "err", err)
+		}
+		return !failed && has, ctx.Err()
+	}
 }
 
 // Retire lets watch remove blobs when its grace period after a time has ended, except those that Data.fs names then.
@@ -118,7 +140,8 @@ func (s *follower) removeRetired(ctx context.Context) error {
 // removeListed removes the blobs of a list that Data.fs does not name. A Data.fs that rejoin has saved may name them:
 // they get a second name beside it first. Where that cannot be, they stay, and are listed anew.
 func (s *follower) removeListed(ctx context.Context, path string) error {
-	named, err := incremental.NamedBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position)
+	named, err := incremental.FindBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position,
+		repository.InList(readList(path)))
 	if err != nil {
 		return err
 	}
@@ -196,7 +219,7 @@ func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2
 		defer closer.Close()
 		var ext filestorage.Extent
 		if ext, err = f.LastCommit(ctx); err == nil {
-			named, err = incremental.NamedBlobs(ctx, f, f.First(), ext.End)
+			named, err = incremental.FindBlobs(ctx, f, f.First(), ext.End, repository.InList(list))
 		}
 	}
 	switch {

@@ -4,23 +4,28 @@
 """
 
 import contextlib
+import glob
 import hashlib
 import io
 import json
 import os
+import random
 import sys
 import time
 
 import transaction
 import ZODB
 from persistent.mapping import PersistentMapping
+from zc.zlibstorage import ZlibStorage
 from ZODB.blob import Blob
 from ZODB.blob import is_blob_record
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSError
 from ZODB.POSException import POSKeyError
+from ZODB.POSException import UndoError
 from ZODB.scripts import fstest
 from ZODB.scripts import repozo
+from ZODB.tests.hexstorage import HexStorage
 
 module = sys.modules["ZODB.FileStorage.FileStorage"]
 todays_date = repozo.gen_filedate
@@ -157,6 +162,51 @@ def write_blobs(data, directory, seconds, keep_old, packs=True):
     return {"blobs": written}
 
 
+WRAPPERS = {"hex": HexStorage, "zlib": ZlibStorage}
+
+
+def blob_history(data, directory, wrappers, seed, steps):
+    """Makes steps with blobs, through storage wrappers, the innermost first. The seed chooses the objects."""
+    storage = FileStorage(data, blob_dir=directory)
+    for name in wrappers or ():
+        storage = WRAPPERS[name](storage)
+    db = ZODB.DB(storage)
+    connection = db.open()
+    root = connection.root()
+    dice = random.Random(seed)
+    for step in steps:
+        key = "file%d" % dice.randrange(4)
+        if step == "store":
+            blob = root.get(key) or Blob()
+            with blob.open("w") as f:
+                f.write(dice.randbytes(dice.randrange(3) * 20))
+            root[key] = blob
+        elif step == "upload":
+            root[key] = Blob(dice.randbytes(30))
+        elif step == "delete":
+            root.pop(key, None)
+        elif step == "plain":
+            root["page"] = PersistentMapping({"text": dice.randbytes(dice.randrange(400))})
+        elif step == "pack":
+            db.pack(time.time())
+        else:
+            log = db.undoLog(0, {"undo": 1, "undo earlier": 4}[step])
+            if log and log[-1]["description"] not in ("initial database creation", b"initial database creation"):
+                db.undo(log[-1]["id"])
+        try:
+            transaction.commit()
+        except UndoError:
+            transaction.abort()
+            # An undo that fails leaves the files that it has copied, under a tid that is never committed.
+            for path in glob.glob(directory + "/**/*.blob", recursive=True):
+                if int(os.path.basename(path)[:-len(".blob")], 16) > int.from_bytes(db.lastTransaction(), "big"):
+                    os.remove(path)
+        connection.sync()
+    connection.close()
+    db.close()
+    return {}
+
+
 # --- a reader ---
 
 def opened(data, read_only):
@@ -269,7 +319,7 @@ def save_index(data, to):
 
 
 CALLS = {"repozo": run_repozo, "grow": grow, "load": load, "hold": hold, "release": release, "fstest": fs_test,
-         "write blobs": write_blobs, "read blobs": read_blobs,
+         "write blobs": write_blobs, "read blobs": read_blobs, "blob history": blob_history,
          "index": save_index, "commit": commit}
 
 

@@ -1,0 +1,50 @@
+package restore
+
+import (
+	"context"
+	"slices"
+
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
+)
+
+// evidence returns what shows the blobs of transformed records. These are the lists of the chain, and those of later
+// chains, which may have blobs that were first backed up after a pack. The blob directory counts too: a blob that no
+// backup has must stay there.
+func (r *recovery) evidence(ctx context.Context) blob.Evidence {
+	if r.Blobs.Directory == "" {
+		return nil
+	}
+	last := r.chain[len(r.chain)-1]
+	later := r.all[1+slices.IndexFunc(r.all, func(inc repository.Increment) bool { return inc.File == last.File }):]
+	readable := func(yield func(blob.Blob, error) bool) {
+		for b, err := range repository.AllBlobs(ctx, r.Source, later) {
+			if err != nil && ctx.Err() == nil {
+				r.Log.Warn("a blob list of a later chain cannot be read: blobs that only those lists have are not "+
+					"recovered", "err", err)
+				return
+			}
+			if !yield(b, err) {
+				return
+			}
+		}
+	}
+	listed := repository.InList(blob.Merge(r.lists(ctx, r.chain), readable))
+	if r.Blobs.SkipMissing { // a list may be unreadable
+		listed = listed.Or(repository.InStore(ctx, r.Source))
+	}
+	return listed.Or(blob.InDirectory(r.Blobs.Directory).IfPresent())
+}
+
+// warnOfTransformed warns if no blob is recovered although the records may refer to some.
+func (r *recovery) warnOfTransformed() {
+	switch {
+	case !r.named.Transformed() || r.Blobs.None:
+	case r.Blobs.Directory == "":
+		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; give "+
+			"its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
+	case !slices.ContainsFunc(r.all, func(inc repository.Increment) bool { n, _ := inc.BlobCount(); return n > 0 }):
+		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and the repository lists none; "+
+			"back up with --blobs, or give --no-blobs if the database has no blobs", "repository", r.Source)
+	}
+}
