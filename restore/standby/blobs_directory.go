@@ -51,13 +51,17 @@ func (s *follower) askBlobs(ctx context.Context, limit time.Duration, moved <-ch
 // before the first blob is brought.
 func (s *follower) findBlobDirectory(ctx context.Context) error {
 	b := *s.state.Blobs
-	var id string
+	id, share := "", !s.blobsShared
 	err := s.askBlobs(ctx, blobAnswer, nil, func() (err error) {
 		if err = durable.MustBeMounted(b.Directory); err == nil { // a copy from before the mount has the id, too
 			id, err = readBlobID(b.Directory)
 		}
+		if err == nil && id != "" && share { // earlier releases made these files for their owner alone
+			err = shareMarks(b.Directory)
+		}
 		return err
 	})
+	s.blobsShared = err == nil
 	switch {
 	case err != nil:
 		return node.NoBlobDirectory(b.Directory, err)
@@ -97,6 +101,19 @@ func markBlobDirectory(dir, id string) (string, error) {
 		return id, err
 	}
 	id = uuid.NewString()
-	return id, durable.WriteFile(filepath.Join(dir, idFile), filepath.Join(dir, filestorage.BlobLayoutFile),
-		[]byte(id+"\n"))
+	err = durable.WriteFile(filepath.Join(dir, idFile), filepath.Join(dir, filestorage.BlobLayoutFile), []byte(id+"\n"))
+	if err != nil {
+		return "", err
+	}
+	return id, shareMarks(dir)
+}
+
+// shareMarks lets everyone who can read the blobs read the other files of their directory.
+func shareMarks(dir string) error {
+	for _, name := range []string{filestorage.BlobLayoutFile, idFile} {
+		if err := durable.Share(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

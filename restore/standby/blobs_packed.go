@@ -285,6 +285,9 @@ func makeLike(path, other string) (*blob.Tree, error) {
 	if err := durable.SetRights(d, like, like.Mode()&(fs.ModePerm|fs.ModeSetgid)); err != nil {
 		return nil, err
 	}
+	if err := shareMarks(path); err != nil {
+		return nil, err
+	}
 	return blob.OpenDirectory(path)
 }
 

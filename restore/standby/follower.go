@@ -58,14 +58,15 @@ type follower struct {
 	promoting bool          // the Data.fs may be a master's that has lost its state file
 	patience  time.Duration // how long the source may take to show an increment that was being applied; 0: a day
 
-	blobs     BlobOptions
-	owed      chan struct{} // closed when the blob directory has answered; nil: it was not asked
-	silence   error         // why the wait for that has ended
-	brought   *node.Blobs   // the blob directory when the increments are applied whose blobs were brought last
-	lacking   int64         // blobs that a promotion went on without
-	blobsFail error         // why it brings no more
-	single    bool          // a blob could not be brought: the increments before its own are applied one by one
-	retired   time.Time     // when removeRetired has looked
+	blobs       BlobOptions
+	owed        chan struct{} // closed when the blob directory has answered; nil: it was not asked
+	silence     error         // why the wait for that has ended
+	brought     *node.Blobs   // the blob directory when the increments are applied whose blobs were brought last
+	lacking     int64         // blobs that a promotion went on without
+	blobsFail   error         // why it brings no more
+	blobsShared bool          // the rights of the blob directory's marks were checked
+	single      bool          // a blob could not be brought: the increments before its own are applied one by one
+	retired     time.Time     // when removeRetired has looked
 
 	problems problem.Tracker // that were logged
 
