@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -44,10 +45,6 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 		return // prepare could open it: the next run tells
 	}
 	defer from.Close()
-	has := func(bl blob.Blob) bool {
-		has, err := from.Has(bl)
-		return has && err == nil
-	}
 	var look hints.BlobLook
 	look.Directory, look.Boot = b.Blobs.Directory, kernel.BootID()
 	look.Epoch, look.Chain = b.head.Epoch, b.last.Entry.Data.Chain
@@ -58,13 +55,14 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	if last.Boot != "" && last.Boot != look.Boot {
 		b.nameEmptied(ctx, from)
 	}
-	isBack := last.Lacking > 0 && has(blob.Blob{ID: last.First, State: blob.Stored, Size: last.Size})
+	isBack := last.Lacking > 0 && from.hasWhole(blob.Blob{ID: last.First, State: blob.Stored, Size: last.Size})
+	isGone := last.Larger && !from.hasAny(last.First)
 	_, isFound := b.findings.Get(finding.DamagedBlobs)
 	isCleared := last.Lacking > 0 && !isFound // by another command, or by hand
-	if last.Covers(look) && !isBack && !isCleared && !b.Blobs.Deep {
+	if last.Covers(look) && !isBack && !isGone && !isCleared && !b.Blobs.Deep {
 		return
 	}
-	all, err := b.compareBlobs(ctx, has, &look)
+	all, err := b.compareBlobs(ctx, from, &look)
 	if err != nil {
 		b.Log.Info("the blob directory could not be compared with the repository: the next run tries again",
 			"directory", b.Blobs.Directory, "err", err)
@@ -74,14 +72,27 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	if look.Lacking > 0 {
 		why, first = fmt.Sprint(look.Lacking), from.Path(look.First)
 	}
+	problem := look.Err(b.Repository)
+	if look.Larger {
+		path, _ := filepath.Abs(first)
+		problem = fault.New(fault.Corrupt, "%s is larger than its backup, so one of the two is damaged; in all, the "+
+			"blob directory is missing %s or has another size for them", path, fault.Count(look.Lacking, "blob")).
+			Remedy("%s", repository.LargerBlobStep(b.Repository.String(), b.live, look.Directory))
+	}
 	if all || look.Lacking > 0 {
-		b.found(ctx, finding.DamagedBlobs, finding.Broad, look.Directory, look.Err(b.Repository))
+		b.found(ctx, finding.DamagedBlobs, finding.Broad, look.Directory, problem)
 	}
 	look.Recorded = look.Lacking > 0
 	b.hint.Look = look
 	b.hint.Warn(b.Log, aboutLook, why, "blobs that Data.fs refers to are missing from the blob directory or have a "+
 		"different size; the repository has them", "data", b.Data, "blobs", look.Lacking, "file", first,
-		"next", repository.RestoreBlobsStep(b.Repository.String(), look.Directory).String())
+		"next", fault.Next(problem))
+}
+
+// hasWhole reports whether the directory has a blob with the size of its backup.
+func (d blobDirectory) hasWhole(bl blob.Blob) bool {
+	has, err := d.Has(bl)
+	return has && err == nil
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have
@@ -108,7 +119,7 @@ func (b *backup) nameEmptied(ctx context.Context, from blobDirectory) {
 
 // compareBlobs counts the blobs of the newest chain that the master does not have, the newest first, for at most
 // lookLimit. all is false if that time was too short.
-func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, look *hints.BlobLook) (all bool,
+func (b *backup) compareBlobs(ctx context.Context, from blobDirectory, look *hints.BlobLook) (all bool,
 	err error) {
 	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
@@ -128,7 +139,7 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 			}
 		}
 		find := func(_ context.Context, bl blob.Blob) error {
-			if b.Moved(); has(bl) {
+			if b.Moved(); from.hasWhole(bl) {
 				return nil
 			}
 			return lacks
@@ -144,6 +155,9 @@ func (b *backup) compareBlobs(ctx context.Context, has func(blob.Blob) bool, loo
 			case err == lacks:
 				if look.Lacking++; look.Lacking == 1 {
 					look.First, look.Size = bl.ID, bl.Size
+				}
+				if fi, err := os.Stat(from.Path(bl.ID)); err == nil && fi.Mode().IsRegular() && fi.Size() > bl.Size {
+					look.First, look.Size, look.Larger = bl.ID, bl.Size, true
 				}
 			case err != nil:
 				return false, err

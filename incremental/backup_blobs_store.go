@@ -79,9 +79,7 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, named *
 		if has && differs(from, bl) && different.Add(1) <= namedLacking {
 			b.Log.Warn("a blob and its backup differ in size, so one of them is damaged",
 				"file", from.Path(bl.ID), "repository", store.Path(bl.ID),
-				"next", "if the backup is correct, copy it to the blob directory\n"+
-					"otherwise move the repository away and repeat this backup: the new full backup has the blobs "+
-					"as they are now")
+				"next", repository.LargerBlobStep(b.Repository.String(), b.live, b.Blobs.Directory).String())
 		}
 		return has, err
 	}}

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 
 	"zodbrepl/filestorage"
@@ -186,20 +185,10 @@ func (r *recovery) put(ctx context.Context, tree *blob.Tree, want iter.Seq2[blob
 		return r.unbrought(err)
 	}
 	defer closer()
-	var unread atomic.Int64
-	defer func() { r.res.UnreadBlobs = unread.Load() }()
-	has := func(b blob.Blob) (bool, error) {
-		has, err := tree.Has(b)
-		switch {
-		case !has || err != nil:
-		case r.Blobs.Deep && b.State == blob.Stored:
-			return blob.Check(ctx, tree, b) == nil, ctx.Err()
-		default:
-			unread.Add(1)
-		}
-		return has, err
-	}
-	o := blob.Options{Jobs: blobJobs, Link: r.Blobs.Link, Unread: !r.Blobs.Deep, Have: has}
+	there := &presentBlobs{recovery: r, tree: tree}
+	defer func() { r.res.UnreadBlobs = there.unread.Load() }()
+	o := blob.Options{Jobs: blobJobs, Link: r.Blobs.Link, Unread: !r.Blobs.Deep,
+		Have: func(b blob.Blob) (bool, error) { return there.stays(ctx, b) }}
 	for b, err := range tree.Put(ctx, want, crashpoint.Wrap(ctx, from), o) {
 		switch {
 		case err == nil:

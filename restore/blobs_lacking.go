@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"iter"
 	"log/slog"
+	"path/filepath"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -46,10 +47,12 @@ func (r *recovery) lacks(id blob.ID, err error) {
 	packed, level := errors.Is(err, repository.ErrPackedAway), slog.LevelWarn
 	if r.res.LackingBlobs++; !packed {
 		r.lost++
-	} else if r.Blobs.SkipPacked {
-		level = slog.LevelInfo
 	}
-	if r.lackErr == nil || id.TID < r.lackTID {
+	// No repair brings back a blob that a person has given up: it would fail every drill.
+	if packed && r.Blobs.SkipPacked || r.scratch != "" && errors.Is(err, repository.ErrGivenUp) {
+		r.excused++
+		level = slog.LevelInfo
+	} else if r.lackErr == nil || id.TID < r.lackTID {
 		r.lackTID, r.lackErr = id.TID, err
 	}
 	if r.res.LackingBlobs <= namedBlobs {
@@ -65,7 +68,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 			return err
 		}
 	}
-	if r.res.LackingBlobs == 0 || r.Blobs.SkipMissing || r.Blobs.SkipPacked && r.lost == 0 {
+	if r.res.LackingBlobs == r.excused || r.Blobs.SkipMissing {
 		return nil
 	}
 	var remedy, nearest fault.Step
@@ -73,14 +76,20 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 		remedy = fault.Text("if another copy of the repository or a blob directory has the missing blobs, copy them " +
 			"from there\n")
 	}
-	if r.Output != "" {
+	without := fault.Stepf("recover all transactions without them: %s", r.again(ctx, "--skip-missing-blobs"))
+	if r.scratch != "" {
+		scratch, _ := filepath.Abs(r.scratch) // check shows the step, and may run elsewhere
+		remedy = fault.Stepf("%sif the master has the missing blobs, run there: zodbrepl backup --deep\n", remedy)
+		without = fault.Stepf("drill without them: %s",
+			fault.Run("drill", "--scratch", scratch, "--skip-missing-blobs"))
+	} else if r.Output != "" {
 		near, err := r.wholeMoments(ctx)
 		if err != nil {
 			r.Log.Info("cannot determine which recovery points have all their blobs", "repository", r.Source,
 				"err", err)
 		} else if near != (fault.Step{}) {
-			nearest = fault.Stepf(
-				"if another recovery point is acceptable, recover the nearest one with all blobs: %s\n", near)
+			nearest = fault.Stepf("if another recovery point is acceptable, recover the nearest one with all blobs; "+
+				"an earlier one omits the later transactions: %s\n", near)
 		}
 	}
 	old, example := " (an old revision)", ""
@@ -93,8 +102,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	return fault.New(fault.Corrupt, "%s is missing %s of this recovery point%s%s", r.Source,
 		fault.Count(r.res.LackingBlobs, "blob"), old, example).Because(r.lackErr).
 		Keeping("the output is unchanged, and %s", kept).
-		Remedy("%s%sif you can do without the missing blobs, recover all transactions without them: %s", remedy,
-			nearest, fault.Run("recover", "--skip-missing-blobs"))
+		Remedy("%s%sif you can do without the missing blobs, %s", remedy, nearest, without)
 }
 
 // lacksOldOnly reports whether the last revision of each blob is there.

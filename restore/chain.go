@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -188,7 +187,11 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 
 // repozoUntil returns the command that makes this recovery from the whole increments up to a stamp.
 func (r *recovery) repozoUntil(stamp repository.Stamp) fault.Command {
-	command := fault.Run("repozo", "-R", "-D", stamp, "-r", r.Source, "-o", cmp.Or(r.Output, "FILE"))
+	command := fault.Run("repozo", "-R", "-D", stamp, "-r", r.Source, "-o")
+	if r.Output == "" || r.scratch != "" { // FILE must not get the blob directory of another Data.fs
+		return command.With("FILE")
+	}
+	command = command.With(r.Output)
 	if r.Blobs.Directory != "" {
 		command = command.With("--blobs", r.Blobs.Directory)
 	}

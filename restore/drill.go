@@ -99,7 +99,11 @@ func (d *drill) complete(c fault.Command) fault.Command {
 			return complete
 		}
 	}
-	if c.Name == "recover" && !slices.Contains(c.Args(), "-r") { // its output was the scratch directory
+	switch {
+	case slices.Contains(c.Args(), "-r"):
+	case c.Name == "drill":
+		return c.With("-r", d.Place)
+	case c.Name == "recover": // its output was the scratch directory
 		return c.With("-r", d.Place, "-o", "FILE")
 	}
 	return c
@@ -151,7 +155,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 	if err := d.hasRoom(ctx, o); err != nil {
 		return m, err
 	}
-	start, r := time.Now(), &recovery{RecoverOptions: o}
+	start, r := time.Now(), &recovery{RecoverOptions: o, scratch: d.Scratch}
 	if err := r.run(ctx); err != nil {
 		return m, err
 	}
@@ -186,7 +190,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 // there is.
 func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	o.DryRun, o.Log = true, nil
-	r := &recovery{RecoverOptions: o}
+	r := &recovery{RecoverOptions: o, scratch: d.Scratch}
 	if err := r.run(ctx); err != nil {
 		return err
 	}

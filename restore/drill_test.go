@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -232,8 +233,8 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 	id := restoretest.NamedBlobs(t, s.G.Path())[0]
 	s.Remove(blob.Store.Path(id.OID, id.TID))
 	for options, complete := range map[string]func(fault.Command) fault.Command{
-		"--storage main": func(c fault.Command) fault.Command { return c.With("--storage", "main") },
-		"-r " + fault.Quote(s.Repo.String()) + " -o FILE": nil,
+		"--storage main":                     func(c fault.Command) fault.Command { return c.With("--storage", "main") },
+		"-r " + fault.Quote(s.Repo.String()): nil,
 	} {
 		res, err := restore.Drill(t.Context(),
 			restore.DrillOptions{Place: s.Repo, Scratch: t.TempDir(), CompleteCommand: complete})
@@ -241,6 +242,6 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 		require.Equal(t, fault.NextStep(err).Map(func(c fault.Command) fault.Command {
 			return c.With("OPTIONS")
 		}).String(), strings.ReplaceAll(res.Next, options, "OPTIONS"))
-		require.Contains(t, res.Next, "zodbrepl recover --skip-missing-blobs "+options)
+		require.Regexp(t, `zodbrepl drill --scratch \S+ --skip-missing-blobs `+regexp.QuoteMeta(options), res.Next)
 	}
 }

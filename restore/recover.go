@@ -166,6 +166,8 @@ type recovery struct {
 	ended      filestorage.TID           // last of the chain before, if the full of this one is later than the moment
 	spans      map[repository.Stamp]span // of the increments without an entry, which had to be read
 
+	scratch string // of the drill that this recovery belongs to; "": it is no trial
+
 	common int64                // position up to which the old output has the bytes of the moment
 	named  repository.BlobNames // by what was recovered
 	res    RecoverResult
@@ -173,6 +175,7 @@ type recovery struct {
 	lackTID  filestorage.TID             // of the oldest blob that the repository lacks
 	lackErr  error                       // why it does
 	lost     int64                       // lacking blobs that no pack had removed
+	excused  int64                       // lacking blobs that are no reason to fail
 	lacking  iter.Seq2[blob.Blob, error] // those that were found before the copy
 	uncopied []blob.Blob                 // those that were found by it
 }

@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"iter"
 	"os"
@@ -59,13 +60,38 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 			"if the backed-up transactions that this Data.fs does not have came from a clone of this host, stop the "+
 			"clone's jobs and back up this Data.fs: %s\n"+
 			"to lose the transactions that only this Data.fs has: %s",
-			fault.Quote(r.Output), fault.Quote(r.Output+".replaced"),
-			fault.Run("backup", "--replaced"), fault.Run("recover", "--discard"))
+			fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
+			fault.Run("backup", "--replaced"), r.again(ctx, "--discard"))
 	}
 	return e.Remedy("to keep these transactions, back them up first: %s\n"+
 		"if a live backup is running, stop it instead: it backs them up before it exits\n"+
 		"to keep this Data.fs as it is, recover to another path\n"+
-		"to lose these transactions: %s", fault.Run("backup"), fault.Run("recover", "--discard"))
+		"to lose these transactions: %s", fault.Run("backup"), r.again(ctx, "--discard"))
+}
+
+// unusedName returns a name to which an output can be moved without replacing a file that was moved before.
+func unusedName(output string) string {
+	name := output + replacedExt
+	for n := 2; ; n++ {
+		if _, err := os.Lstat(name); err != nil {
+			return name
+		}
+		name = fmt.Sprintf("%s.%d%s", output, n, replacedExt)
+	}
+}
+
+// again returns the command that repeats the recovery with one more option. The command line adds the others, but
+// cannot translate repozo's date into a recovery point.
+func (r *recovery) again(ctx context.Context, option string) fault.Command {
+	command := fault.Run("recover", option)
+	if r.Until == "" {
+		return command
+	}
+	s, err := r.survey(ctx, repository.Chain{Increments: r.increments})
+	if err != nil {
+		return command.With("--at", "MOMENT")
+	}
+	return command.With("--at", s.last)
 }
 
 // isAnother reports whether the output is of another database than the repository: nothing there was read from this

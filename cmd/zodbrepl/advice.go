@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,12 +23,38 @@ type advisor struct {
 	storage                       string // with a configuration, the name of the database is enough
 	data, repository, from, blobs string
 	copy                          string // a repository that this host reads, and does not back up into
+	// instead is the repository that the run has read in place of the configured one.
+	instead  string
+	recovery *recoveryAdvice // nil: the run is no recovery
 }
+
+// recoveryAdvice has the options of a recovery that has failed. A suggested recovery repeats them: without one of them
+// it would write another recovery point, or to another place.
+type recoveryAdvice struct {
+	output, blobs, at string
+	switches          []string
+}
+
+// switchesOn returns the names of the switches that are on, sorted.
+func switchesOn(switches map[string]bool) []string {
+	maps.DeleteFunc(switches, func(_ string, on bool) bool { return !on })
+	return slices.Sorted(maps.Keys(switches))
+}
+
+// readers are the commands that only read the repository that they are given.
+const readers = "recover drill verify list log"
 
 // advisor returns that of a run. Only an option that is a setting of the command selects its database.
 func (c *common) advisor() advisor {
 	if c.storage != "" {
-		return advisor{storage: c.storage, data: c.data}
+		a := advisor{storage: c.storage, data: c.data}
+		if c.file != nil && hasWord(readers, c.command) {
+			s, err := c.file.storage(c.storage)
+			if own := first(s, "repository"); err == nil && own != c.repository && !isSamePath(own, c.repository) {
+				a.instead = c.repository
+			}
+		}
+		return a
 	}
 	a := advisor{blobs: c.blobs}
 	for _, s := range settingsOf(c.command) {
@@ -74,6 +101,43 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	}
 	flags := c.flagsOf(c.options())
 	given := optionsIn(suggested.Args(), flags)
+	suggested = a.selecting(suggested, c, flags, given)
+	if c.name == "recover" {
+		suggested = suggested.With(a.recovering(given)...)
+	}
+	return suggested
+}
+
+// recovering returns the options that say what a suggested recovery writes. Only a recovery passes on its output.
+// After any other command the output is a placeholder, so that no step names the live Data.fs by accident.
+func (a advisor) recovering(given map[string]bool) (args []any) {
+	r := a.recovery
+	switch {
+	case given["output"] || given["blobs"]:
+		return nil
+	case r == nil:
+		return []any{"-o", "FILE"}
+	}
+	if r.output != "" {
+		args = append(args, "-o", r.output)
+	}
+	if r.blobs != "" {
+		args = append(args, "--blobs", r.blobs)
+	}
+	if r.at != "" && !given["at"] {
+		args = append(args, "--at", r.at)
+	}
+	for _, name := range r.switches {
+		if !given[name] {
+			args = append(args, "--"+name)
+		}
+	}
+	return args
+}
+
+// selecting adds the options that select the database and the repository.
+func (a advisor) selecting(suggested fault.Command, c *command, flags []cli.Flag,
+	given map[string]bool) fault.Command {
 	if a.storage == "" {
 		return suggested.With(a.missing(c.name, flags, given)...)
 	}
@@ -83,6 +147,9 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	hasPath := given["data"] || given["repository"] || given["from"]
 	if hasPath && !isOwn || given["storage"] || !isConfigurable(c.name) {
 		return suggested
+	}
+	if a.instead != "" && hasWord(readers, c.name) {
+		suggested = suggested.With("-r", a.instead)
 	}
 	return suggested.With("--storage", a.storage)
 }
@@ -105,16 +172,13 @@ func optionsIn(args []string, flags []cli.Flag) map[string]bool {
 
 // missing returns the options, with their values, to add to a command that has the given ones.
 func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool) (args []any) {
-	known := map[string]string{"data": a.data, "output": a.data, "repository": a.repository, "from": a.from}
+	known := map[string]string{"data": a.data, "repository": a.repository, "from": a.from}
 	if !hasWord("backup handover", command) {
 		known["repository"] = cmp.Or(a.repository, a.copy)
 	}
 	for _, f := range flags {
 		name, short := namesOf(f)
 		_, isNeeded := f.(needed)
-		if name == "output" { // without it, recover --blobs only copies the missing blobs
-			isNeeded = given["at"] || !given["blobs"]
-		}
 		if given[name] || !isNeeded {
 			continue
 		}
@@ -127,7 +191,8 @@ func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool
 		}
 		args = append(args, option, known[name])
 	}
-	if args != nil && a.blobs != "" && findFlag(flags, "blobs") != nil && !given["blobs"] && command != "verify" {
+	takesBlobs := findFlag(flags, "blobs") != nil && !hasWord("verify recover", command)
+	if args != nil && a.blobs != "" && takesBlobs && !given["blobs"] {
 		args = append(args, "--blobs", a.blobs)
 	}
 	return args

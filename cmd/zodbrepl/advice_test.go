@@ -21,7 +21,7 @@ import (
 
 func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 	backup := advisor{data: "/srv/Data.fs", repository: "/backups", blobs: "/srv/my blobs"}
-	recovery := advisor{data: "out.fs", copy: "/share"}
+	recovery := advisor{data: "out.fs", copy: "/share", recovery: &recoveryAdvice{output: "out.fs"}}
 	for name, c := range map[string]struct {
 		of      advisor
 		command fault.Command
@@ -30,8 +30,8 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		"a command": {backup, fault.Run("backup", "--adopt"),
 			"backup --adopt -f /srv/Data.fs -r /backups --blobs '/srv/my blobs'"},
 		"the same one": {recovery, fault.Run("recover", "--at", "03f6"), "recover --at 03f6 -r /share -o out.fs"},
-		"it has some": {backup, fault.Run("recover", "-r", "/a b", "--at", "03f6"),
-			"recover -r '/a b' --at 03f6 -o /srv/Data.fs --blobs '/srv/my blobs'"},
+		"never the live Data.fs": {backup, fault.Run("recover", "-r", "/a b", "--at", "03f6"),
+			"recover -r '/a b' --at 03f6 -o FILE"},
 		"a value like an option": {recovery, fault.Run("recover", "--at", "-r"),
 			"recover --at -r -r /share -o out.fs"},
 		"only blobs":         {backup, fault.Run("recover", "-r", "/x", "--blobs", "b"), "recover -r /x --blobs b"},

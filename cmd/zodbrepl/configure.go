@@ -96,7 +96,7 @@ func (v *values) configure() (several []config.Storage, err error) {
 	}
 	o := v.options.shared()
 	if o.storage == "" && slices.ContainsFunc([]string{"data", "repository", "from"}, v.isSet) {
-		return nil, nil
+		return nil, v.setBlobsOfOutput(config.Storage{})
 	}
 	file := &configFile{path: cmp.Or(o.config, defaultConfig)}
 	selected, err := v.selectFrom(file)
@@ -117,7 +117,7 @@ func (v *values) configure() (several []config.Storage, err error) {
 }
 
 func (v *values) setStorage(file *configFile, s config.Storage) error {
-	return cmp.Or(v.assign("storage", s.Name), v.setFrom(file, s))
+	return cmp.Or(v.assign("storage", s.Name), v.setBlobsOfOutput(s), v.setFrom(file, s))
 }
 
 // selectFrom returns the database that --storage names, or else those that the command can work on.

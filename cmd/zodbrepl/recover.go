@@ -38,7 +38,12 @@ DIR already has with the right size are not copied, and only --deep reads
 them. If a blob is missing from the repository, nothing is replaced (exit
 code 4). Blobs that only the replaced DATA.FS referred to are moved to
 DIR.replaced. Without --output, recover only restores the blobs that are
-missing from DIR; a server may be using DIR meanwhile.`,
+missing from DIR; a server may be using DIR meanwhile. A file in DIR that
+differs from its backup is renamed to *.quarantine, but an empty backup
+replaces no file.
+
+If DATA.FS is the configured Data.fs, DIR is by default the configured blob
+directory. That of another configured database is refused.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},
@@ -81,11 +86,14 @@ func (o *recoverOptions) flags() []cli.Flag {
 
 func (o *recoverOptions) advisor() advisor {
 	a := o.common.advisor()
-	if a.storage != "" {
-		return a
+	if a.storage == "" {
+		a.data = o.output
+		a = a.afterRecovery()
 	}
-	a.data = o.output
-	return a.afterRecovery()
+	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: o.at, switches: switchesOn(map[string]bool{
+		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,
+		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout})}
+	return a
 }
 
 func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, error) {
@@ -113,13 +121,19 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	blobs, err := o.blobsIn(o.blobs, nil)
+	blobs, err := o.blobsIn(o.blobs, o.watchedBlobs())
+	if err == nil {
+		err = o.refuseForeignBlobs(blobs.Directory)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if o.isAsking(out) {
 		if at, err = askMoment(ctx, source, out.resultWriter()); err != nil {
 			return nil, err
+		}
+		if o.at = "latest"; at.TID != 0 { // a next step repeats the answer
+			o.at = at.TID.String()
 		}
 	}
 	local := ""

@@ -79,6 +79,8 @@ func (o repozoOptions) errorText(ctx context.Context, err error) string {
 	a := advisor{data: cmp.Or(o.file, o.output), repository: o.repository, blobs: o.blobs}
 	if o.recover {
 		a = a.afterRecovery()
+		a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs,
+			switches: switchesOn(map[string]bool{"stdout": o.output == ""})}
 	}
 	return "repozo: " + fault.Explain(a.explain(complete(err, "repozo"))) + "\n"
 }

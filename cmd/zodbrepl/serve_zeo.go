@@ -75,6 +75,6 @@ func (o served) recoverTo(ctx context.Context, data, blobs string) error {
 	tell, tellBlobs, done := o.out.siteProgress("recover")
 	defer done()
 	_, err = restore.Recover(ctx, restore.RecoverOptions{Source: source, Output: data, At: at, Log: o.out.logger(),
-		Progress: tell, Blobs: restore.BlobOptions{Directory: blobs, Progress: tellBlobs}})
+		Progress: tell, Blobs: restore.BlobOptions{Directory: blobs, SkipMissing: true, Progress: tellBlobs}})
 	return err
 }

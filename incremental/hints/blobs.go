@@ -23,6 +23,8 @@ type BlobLook struct {
 	Lacking int64   `json:"lacking_blob_count,omitempty"`
 	First   blob.ID `json:"first_lacking_blob,omitzero"`
 	Size    int64   `json:"first_lacking_bytes,omitempty"`
+	// Larger is true if the file of First is larger than its backup. Such a blob is First before any other.
+	Larger bool `json:"first_is_larger,omitempty"`
 	// Recorded is true if the record of findings has the result. See Hint.MoveFindings.
 	Recorded bool `json:"recorded,omitempty"`
 }

@@ -112,6 +112,20 @@ func AllBlobs(ctx context.Context, src backend.Source, incs []Increment) iter.Se
 // RestoreBlobsStep returns the next step when a blob directory lacks blobs that a repository has.
 func RestoreBlobsStep(repo, dir string) fault.Step {
 	return fault.Stepf("if %s is not mounted, mount it\n"+
-		"if that blob directory belongs to this database and no other, restore the blobs from the repository: %s",
-		fault.Text(fault.Quote(dir)), fault.Run("recover", "-r", repo, "--blobs", dir, "--skip-missing-blobs"))
+		"if that blob directory belongs to this database and no other, restore the blobs from the repository, which "+
+		"renames files of another size to *.quarantine: %s",
+		fault.Text(fault.Quote(dir)), restoreBlobs(repo, dir))
+}
+
+// LargerBlobStep returns the next step when the file of a blob is larger than its backup. Then the backup may be the
+// damaged one: a placeholder, or a file that was still being copied. A repository keeps one content for each blob.
+func LargerBlobStep(repo, data, dir string) fault.Step {
+	return fault.Stepf("if the file in the blob directory is correct, no backup into this repository takes it: upload "+
+		"it to the site again and pack, or begin a new repository, which needs new targets and standbys: %s\n"+
+		"if the backup is correct, move the file away, then restore it: %s",
+		fault.Run("backup", "-f", data, "-r", "EMPTY-DIR", "--blobs", dir), restoreBlobs(repo, dir))
+}
+
+func restoreBlobs(repo, dir string) fault.Command {
+	return fault.Run("recover", "-r", repo, "--blobs", dir, "--skip-missing-blobs")
 }

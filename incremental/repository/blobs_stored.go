@@ -80,3 +80,6 @@ func (p *Past) EndsBefore(tid filestorage.TID) bool {
 
 // ErrPackedAway is the reason why a repository lacks a blob that is recorded as packed away. That is no damage.
 var ErrPackedAway = blobstore.ErrPackedAway
+
+// ErrGivenUp is the reason why a repository lacks a blob that a backup was told to skip.
+var ErrGivenUp = blobstore.ErrGivenUp

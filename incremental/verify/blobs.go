@@ -189,7 +189,8 @@ func (c *blobCheck) read(ctx context.Context) error {
 	if c.damaged > 0 {
 		err := fault.New(fault.Corrupt, "%s has %s that cannot be read or whose content differs from the "+
 			"repository's blob list", c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
-			Remedy("restore the blobs from the repository (the server may keep running): %s",
+			Remedy("restore the blobs from the repository, which renames the files that differ to *.quarantine (the "+
+				"server may keep running): %s",
 				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
 		c.found.blobContent = err
 		c.failBlobs(err)

@@ -143,20 +143,23 @@ func TIDOf(e fs.DirEntry) (filestorage.TID, error) {
 // ErrPackedAway is the cause of the error for a blob that is listed as packed away.
 var ErrPackedAway = errors.New("a pack removed the blob before a backup could copy it, so no repository has it")
 
+// ErrGivenUp is the cause of the error for a blob that is listed as missing.
+var ErrGivenUp = errors.New("it was missing from the blob directory when Data.fs was backed up")
+
 // lost returns the error for a blob that the repository does not have.
 func (k Expected) lost(src backend.Source, err error) error {
-	why := ""
+	var why error
 	switch k.size {
 	case unsized[blob.Elsewhere]:
-		why = "no backup with --blobs has copied it there"
+		why = errors.New("no backup with --blobs has copied it there")
 	case unsized[blob.Packed]:
 		return fault.New(fault.Gap, "%s does not have the %s", src, k.ID).Because(ErrPackedAway)
 	case unsized[blob.Missing]:
-		why = "it was missing from the blob directory when Data.fs was backed up"
+		why = ErrGivenUp
 	default:
 		return backend.LostBlob(src, k.ID, err)
 	}
-	return fault.New(fault.Gap, "%s does not have the %s: %s", src, k.ID, why).
+	return fault.New(fault.Gap, "%s does not have the %s", src, k.ID).Because(why).
 		Remedy("if the blob directory or its .old directory still has the blob: %s\n"+
 			"otherwise, copy the blob from another repository",
 			fault.Run("backup", "--deep", "--blobs", "DIR"))

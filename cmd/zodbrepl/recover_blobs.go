@@ -1,0 +1,108 @@
+package main
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"zodbrepl/internal/config"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+	"zodbrepl/transport"
+)
+
+// setBlobsOfOutput gives recover the blob directory of a database if the output is its Data.fs. A recovery to another
+// path must not get it, so "blobs" is no ordinary setting of recover.
+func (v *values) setBlobsOfOutput(s config.Storage) error {
+	if v.command.name != "recover" || v.isSet("blobs") || v.isOn("no-blobs") {
+		return nil
+	}
+	value := func(name string) string {
+		if _, values := (setting{name: name}).inEnvironment(); values != nil {
+			return values[0]
+		}
+		return first(s, name)
+	}
+	if blobs := value("blobs"); blobs != "" && isSamePath(value("data"), v.text("output")) {
+		return v.assign("blobs", blobs)
+	}
+	return nil
+}
+
+// watchedBlobs returns the blob directory that the output had as a standby, nil if there is none.
+func (o *recoverOptions) watchedBlobs() *node.Blobs {
+	if o.output == "" {
+		return nil
+	}
+	st, _, _ := node.ReadState(o.output) // the recovery reports a state that cannot be read
+	return st.Blobs
+}
+
+// refuseForeignBlobs refuses the blob directory of another database of the configuration: the two have the same oids,
+// and a pack of either removes blobs of the other. A command line with paths needs no configuration, and is checked
+// only if one can be read.
+func (o *recoverOptions) refuseForeignBlobs(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	file, err := cmp.Or(o.file, &configFile{path: cmp.Or(o.config, defaultConfig)}).read()
+	if err != nil {
+		return nil
+	}
+	with := func(matches func(config.Storage) bool) (names []string) {
+		for _, s := range file.Storages {
+			if matches(s) {
+				names = append(names, s.Name)
+			}
+		}
+		return names
+	}
+	owners := with(func(s config.Storage) bool { return isSamePath(first(s, "blobs"), dir) })
+	// The first of these that is in the configuration determines the database.
+	for _, databases := range [][]string{
+		with(func(s config.Storage) bool { return isSamePath(first(s, "data"), o.output) }),
+		with(func(s config.Storage) bool { return s.Name == o.storage }),
+		with(func(s config.Storage) bool { return hasRepository(s, o.repository) }),
+	} {
+		if slices.ContainsFunc(databases, func(name string) bool { return slices.Contains(owners, name) }) {
+			break
+		}
+		if len(databases) > 0 && len(owners) > 0 {
+			return fault.New(fault.Usage, "%s is the blob directory of the database %s in %s, and this recovery is "+
+				"for the database %s", dir, owners[0], file.Path, databases[0]).
+				Remedy("give the blob directory of the database %s, or a new directory, with --blobs", databases[0])
+		}
+	}
+	return nil
+}
+
+// hasRepository reports whether a database backs up to a repository, ships to it, or follows it.
+func hasRepository(s config.Storage, repository string) bool {
+	all := slices.Concat(s.Settings["repository"].Values, s.Settings["targets"].Values, s.Settings["from"].Values)
+	return slices.ContainsFunc(all, func(own string) bool {
+		return own == repository || isSamePath(transport.LocalDir(own), transport.LocalDir(repository))
+	})
+}
+
+// isSamePath reports whether two paths lead to one file, which need not exist yet. "" is no path.
+func isSamePath(a, b string) bool {
+	if a == "" || b == "" {
+		return false
+	}
+	a, b = filepath.Clean(a), filepath.Clean(b)
+	one, err := os.Stat(a)
+	other, oerr := os.Stat(b)
+	switch {
+	case a == b:
+		return true
+	case err == nil && oerr == nil && one.IsDir():
+		return os.SameFile(one, other)
+	case filepath.Base(a) == filepath.Base(b) && isSamePath(filepath.Dir(a), filepath.Dir(b)):
+		return true
+	}
+	// Two hard links of a Data.fs are two paths: a recovery replaces only one of them.
+	realA, err := filepath.EvalSymlinks(a)
+	realB, oerr := filepath.EvalSymlinks(b)
+	return err == nil && oerr == nil && (realA != a || realB != b) && isSamePath(realA, realB)
+}
