@@ -120,9 +120,9 @@ func (r *recovery) onlyBlobs(ctx context.Context) error {
 // records that name them are in the output. A run that dies leaves blobs that no record names yet: they do no harm.
 func (r *recovery) bringBlobs(ctx context.Context) error {
 	dir := r.Blobs.Directory
+	r.warnOfTransformed()
 	switch {
 	case r.named.Len() == 0:
-		r.warnOfTransformed()
 		return nil
 	case dir == "":
 		if !r.Blobs.None {

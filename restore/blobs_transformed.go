@@ -36,15 +36,21 @@ func (r *recovery) evidence(ctx context.Context) blob.Evidence {
 	return listed.Or(blob.InDirectory(r.Blobs.Directory).IfPresent())
 }
 
-// warnOfTransformed warns if no blob is recovered although the records may refer to some.
+// warnOfTransformed warns if the records may refer to blobs that the recovery cannot find.
 func (r *recovery) warnOfTransformed() {
+	listsBlobs := func(inc repository.Increment) bool { n, _ := inc.BlobCount(); return n > 0 }
 	switch {
 	case !r.named.Transformed() || r.Blobs.None:
 	case r.Blobs.Directory == "":
-		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; give "+
-			"its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
-	case !slices.ContainsFunc(r.all, func(inc repository.Increment) bool { n, _ := inc.BlobCount(); return n > 0 }):
+		if r.named.Len() == 0 { // else bringBlobs warns
+			r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; give "+
+				"its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
+		}
+	case !slices.ContainsFunc(r.all, listsBlobs):
 		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and the repository lists none; "+
 			"back up with --blobs, or give --no-blobs if the database has no blobs", "repository", r.Source)
+	case r.named.Len() > 0 && !slices.ContainsFunc(r.chain, listsBlobs):
+		r.Log.Warn("this chain was backed up without the blobs of its transformed records: only the blobs that a "+
+			"later chain has are recovered", "repository", r.Source, "chain", r.res.Chain)
 	}
 }

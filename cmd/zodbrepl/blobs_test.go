@@ -162,3 +162,15 @@ func TestRejoinKeepsTheBlobsOfEncryptedRecords(t *testing.T) {
 	success(t, "watch", "--once", "--from", "target", "--data", s.data, "--blob-grace", "0s")
 	require.Equal(t, []string{"shared"}, blobsIn(t, s.blobs))
 }
+
+func TestAnEarlierChainGetsTheBlobsOfEncryptedRecordsFromALaterOne(t *testing.T) {
+	inEmptyDirectory(t, "repo")
+	s := newBlobSite(t, "site", encryptedBlob)
+	at := strings.TrimSuffix(filepath.Base(s.upload(1, "one")), ".blob")[2:]
+	success(t, "backup", "-f", s.data, "-r", "repo", "--no-blobs")
+	s.upload(2, "two")
+	success(t, s.with("backup", "--full")...)
+	require.Contains(t, outputOf(t, "recover", "-r", "repo", "--at", at, "-o", "old.fs", "--blobs", "old"),
+		"only the blobs that a later chain has")
+	require.Equal(t, []string{"one"}, blobsIn(t, "old"))
+}

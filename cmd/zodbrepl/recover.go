@@ -43,7 +43,7 @@ differs from its backup is renamed to *.quarantine, but an empty backup
 replaces no file.
 
 If DATA.FS is the configured Data.fs, DIR is by default the configured blob
-directory. That of another configured database is refused.`,
+directory. The blob directory of another configured database is refused.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},

@@ -277,13 +277,15 @@ func makeLike(path, other string) (*blob.Tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := durable.OpenDir(path)
-	if err != nil {
-		return nil, err
-	}
-	defer d.Close()
-	if err := durable.SetRights(d, like, like.Mode()&(fs.ModePerm|fs.ModeSetgid)); err != nil {
-		return nil, err
+	for _, dir := range []string{path, filepath.Join(path, filestorage.Bushy.Temp())} {
+		d, err := durable.OpenDir(dir)
+		if err != nil {
+			return nil, err
+		}
+		err = durable.SetRights(d, like, like.Mode()&(fs.ModePerm|fs.ModeSetgid))
+		if d.Close(); err != nil {
+			return nil, err
+		}
 	}
 	if err := shareMarks(path); err != nil {
 		return nil, err
