@@ -208,15 +208,15 @@ func (m *master) through(ctx context.Context, dir string, f *faulty) (TargetResu
 	return res[0], err
 }
 
-// tree returns the files below dir by their path. Locks and hints are not part of what is shipped, nor is the probe
-// that a crash may leave.
+// tree returns the files below dir by their path. Locks, hints and findings are not part of what is shipped, nor is
+// the probe that a crash may leave.
 func tree(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	files := make(map[string]string)
 	require.NoError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(dir, path)
 		if err != nil || d.IsDir() || strings.HasSuffix(name, ".lock") || strings.HasPrefix(name, "hints/") ||
-			strings.HasSuffix(name, ".probe") {
+			strings.HasPrefix(name, "findings/") || strings.HasSuffix(name, ".probe") {
 			return err
 		}
 		b, err := os.ReadFile(path)
