@@ -104,7 +104,8 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	doc, known := bytes.CutPrefix(head[:n], []byte(divergedLine))
 	if !known {
 		line, _, _ := bytes.Cut(head[:min(n, 80)], []byte("\n"))
-		if format, err := strconv.Atoi(string(line[len(divergedMagic):])); err == nil && format > 1 {
+		number := line[min(len(line), len(divergedMagic)):]
+		if format, err := strconv.Atoi(string(number)); err == nil && format > 1 {
 			return nil, 0, fault.Later(nil, "diverged bytes", format, 1)
 		}
 		return nil, 0, fmt.Errorf("its header is damaged: it begins with %q", line)
