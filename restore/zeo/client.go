@@ -2,7 +2,6 @@ package zeo
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -25,10 +24,9 @@ type client struct {
 	queue
 	server  *Server
 	storage *Storage // nil: not registered
-	python2 bool
-	small   []byte // the last small request
-	large   int64  // the size of the current request, if that is a large one
-	more    bool   // the next request was read already, so that its answer can be sent with this one
+	small   []byte   // the last small request
+	large   int64    // the size of the current request, if that is a large one
+	more    bool     // the next request was read already, so that its answer can be sent with this one
 	iterators
 	blobs chan struct{} // has an element for each that is being sent
 
@@ -111,7 +109,7 @@ func (c *client) answer(ctx context.Context, request []byte) error {
 		return &malformed{fmt.Sprintf("the unknown method %.100q", name)}
 	}
 	if name == "register" {
-		c.python2 = bytes.Contains(request, []byte("U\x08register")) // only its str has this opcode
+		c.python2 = isPython2(request)
 	}
 	begun := time.Now()
 	value, err := do(c, ctx, m[0], args)

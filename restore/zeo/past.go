@@ -143,17 +143,6 @@ func undoable(ctx context.Context, v shown) iter.Seq2[dict, error] {
 	}
 }
 
-// withBytes returns a dict whose values compare as in Python 2, where a text equals its bytes.
-func withBytes(d dict) dict {
-	d = slices.Clone(d)
-	for i := range d {
-		if text, ok := d[i].Value.(string); ok {
-			d[i].Value = []byte(text)
-		}
-	}
-	return d
-}
-
 // matches reports whether a transaction has all values of a filter.
 func matches(d, filter dict) bool {
 	for _, want := range filter {

@@ -17,8 +17,9 @@ const (
 // queue sends the messages to one client, in their order. It keeps little memory of its own: invalidations are shared
 // by all clients, large values are read while they are sent, and whoever adds much waits in flush.
 type queue struct {
-	conn   net.Conn
-	limits limits
+	conn    net.Conn
+	limits  limits
+	python2 bool // set before the client is registered
 
 	mu           sync.Mutex // also taken while the lock of the storage is held
 	parts, spare []part
@@ -97,8 +98,16 @@ func (q *queue) push(message []byte, more bool) {
 	}
 }
 
+// translate makes opcodes readable for the client, in place.
+func (q *queue) translate(opcodes []byte) {
+	if q.python2 {
+		toPython2(opcodes)
+	}
+}
+
 // lend adds a message that must stay as it is until flush has returned.
 func (q *queue) lend(message []byte) {
+	q.translate(message[4:])
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.add(message)
@@ -106,6 +115,7 @@ func (q *queue) lend(message []byte) {
 
 // copy adds a copy of a message; flush sends it.
 func (q *queue) copy(message []byte) {
+	q.translate(message[4:])
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.add(q.replies.keep(message))
@@ -119,6 +129,8 @@ func (q *queue) post(id, flag any, name string, value any) {
 		return
 	}
 	binary.BigEndian.PutUint32(message, uint32(int64(len(message)-4)+body.size))
+	q.translate(message[4:body.at])
+	q.translate(message[body.at:])
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.add(q.replies.keep(message[:body.at]))
@@ -175,7 +187,15 @@ func (q *queue) write() {
 func (q *queue) sendPart(p part) {
 	if p.stream == nil {
 		q.send(p.bytes)
-	} else if err := p.stream.sendTo(q.send); err != nil {
+		return
+	}
+	err := p.stream.sendTo(func(piece []byte) bool {
+		if p.stream.isOpcodes {
+			q.translate(piece)
+		}
+		return q.send(piece)
+	})
+	if err != nil {
 		q.close("a reply cannot be completed: " + err.Error())
 	}
 }

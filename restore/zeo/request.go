@@ -2,7 +2,6 @@ package zeo
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -109,7 +108,7 @@ func decode(request []byte) (tuple, error) {
 			return nil, &malformed{fmt.Sprintf("a message of more than %d opcodes", maxOpcodes)}
 		}
 	}
-	message, err := pickle.Decode(bytes.Clone(request), prefixClass{})
+	message, err := pickle.Decode(withNewObj(request), prefixClass{})
 	m, ok := message.(tuple)
 	if err != nil || !ok || len(m) != 4 || !isShort(m[0]) { // the reply repeats the id
 		return nil, &malformed{"a message that is not a call"}

@@ -22,7 +22,8 @@ type Storage struct {
 	mu sync.RWMutex // held for changes of what follows
 	shown
 	clients map[*client]struct{}
-	recent  slab // the last invalidations, which the queues of all clients share
+	// recent has the last invalidations, which the queues of all clients share; recent2 has them for Python 2.
+	recent, recent2 slab
 	// old is what was shown before a pack, for those who have begun to read then.
 	old atomic.Pointer[Storage]
 }
@@ -214,9 +215,18 @@ func (s *Storage) invalidate(tid filestorage.TID, oids []filestorage.OID) {
 		return
 	}
 	message := s.recent.keep(appendMessage(nil, 0, true, "invalidateTransaction", tuple{tid, oids}))
+	var message2 []byte
 	for c := range s.clients {
 		c.server.Invalidations.Add(1)
-		c.push(message, true)
+		if !c.python2 {
+			c.push(message, true)
+			continue
+		}
+		if message2 == nil {
+			message2 = s.recent2.keep(message)
+			toPython2(message2[4:])
+		}
+		c.push(message2, true)
 	}
 }
 

@@ -20,7 +20,9 @@ type stream struct {
 	head   []byte // its opcodes before the pieces
 	size   int64  // of all pieces
 	pieces iter.Seq2[[]byte, error]
-	at     int // where appendValue has left the pieces out
+	// isOpcodes: each piece is whole opcodes, and not a part of the bytes that head announces.
+	isOpcodes bool
+	at        int // where appendValue has left the pieces out
 }
 
 // streamIn returns the stream that is a value or one of its elements, nil if there is none.
@@ -112,7 +114,8 @@ func listOf(all iter.Seq2[any, error]) (any, error) {
 		return short, nil
 	}
 	batches := (count + batch - 1) / batch // each has two opcodes
-	return &stream{head: []byte{pickle.OpEmptyList}, size: size + 2*batches, pieces: inBatches(all)}, nil
+	return &stream{head: []byte{pickle.OpEmptyList}, size: size + 2*batches, pieces: inBatches(all),
+		isOpcodes: true}, nil
 }
 
 // inBatches returns the opcodes that appendItems writes for two or more elements.
