@@ -89,6 +89,7 @@ race: ## the packages with concurrency (FULL=1: all) under the race detector, wh
 .PHONY: interop
 interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
 	scripts/venv.sh .venv $(if $(FULL),.venv58)
+	$(if $(FULL),scripts/python2.sh)
 	scripts/debian.sh strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto)
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \

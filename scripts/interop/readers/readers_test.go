@@ -59,6 +59,18 @@ func TestTLSBlobsAndTheToolsOfZODB(t *testing.T) {
 	python(t, "tools.py", zodbtools)
 }
 
+func TestClientsOnPython2(t *testing.T) {
+	testkit.Long(t, "it needs Python 2")
+	for _, name := range []string{"python", "python-zeo51"} {
+		t.Run(name, func(t *testing.T) {
+			python2, err := filepath.Abs(filepath.Join(root, ".venv27", "bin", name))
+			require.NoError(t, err)
+			require.FileExists(t, python2, "scripts/python2.sh makes it")
+			python(t, "python2.py", python2)
+		})
+	}
+}
+
 func TestReadersUnderLoadAndAPromotion(t *testing.T) {
 	testkit.Long(t, "its 21 clients need the whole machine")
 	python(t, "load.py")
