@@ -16,7 +16,7 @@ want=$(sha256sum <"$requirements" | cut -d' ' -f1)-${older[*]}-${PYTHON2:-conda-
 [ "$(cat "$dir/.stamp" 2>/dev/null)" != "$want" ] || exit 0
 
 if [ -z "${PYTHON2:-}" ] && ! command -v micromamba >/dev/null; then
-	echo "python2.sh: Python 2.7 is missing; install micromamba, or name an interpreter: PYTHON2=/usr/bin/python2.7" >&2
+	echo "python2.sh: Python 2.7 is missing; install micromamba, or name an interpreter in PYTHON2" >&2
 	exit 1
 fi
 echo "python2.sh: making .venv27 (this takes a few minutes)" >&2

@@ -22,8 +22,8 @@ func (o *zeoOptions) zeoFlags() []cli.Flag {
 		textFlag(&o.zeoStorage, "zeo-storage", "1", "the `NAME` that the clients give for the storage"),
 		textFlag(&o.zeoCert, "zeo-cert", "", "serve ZEO clients with TLS and the certificate in `FILE` (PEM)"),
 		textFlag(&o.zeoKey, "zeo-key", "", "the `FILE` with the key of the certificate"),
-		textFlag(&o.zeoClients, "zeo-clients", "",
-			"the `PATH` of a file or directory with the certificates of the clients, or of their certificate authority"),
+		textFlag(&o.zeoClients, "zeo-clients", "", "the `PATH` of a file or directory with the certificates of the "+
+			"clients, or of their certificate authority"),
 	}
 }
 

@@ -78,7 +78,8 @@ func TestAClientOnPython2(t *testing.T) {
 			}
 			tid := strOf(s.g.LastTID())
 			for oid, data := range objects {
-				for _, pickledOID := range []string{str(strOf(oid)), string(appendValue(nil, oid))} { // as in a reference
+				// An oid from a reference is pickled as bytes.
+				for _, pickledOID := range []string{str(strOf(oid)), string(appendValue(nil, oid))} {
 					ids := pickledOID + str(strOf(latest)) + "\x86"
 					require.Equal(t, tuple{data, tid, nil}, call(ids, "loadBefore", ids))
 				}
@@ -86,8 +87,8 @@ func TestAClientOnPython2(t *testing.T) {
 				revision := call(id, "history", str(strOf(oid))+"I9223372036854775807\n\x86").(list)[1].(dict)
 				require.Equal(t, dict{{"by", "J\xf6rg"}, {"ok", true}, {"n", int64(7)}}, revision[:3])
 			}
-			for _, user := range []string{str("/site admin"), "ccopy_reg\n_reconstructor\n(cZopeUndo.Prefix\nPrefix\n" +
-				"c__builtin__\nobject\nNtR}" + str("path") + "](" + str("") + str("site") + "esb"} {
+			for _, user := range []string{str("/site admin"), "ccopy_reg\n_reconstructor\n(cZopeUndo.Prefix\n" +
+				"Prefix\nc__builtin__\nobject\nNtR}" + str("path") + "](" + str("") + str("site") + "esb"} {
 				require.Len(t, call(id, "undoInfo", "K\x00K\x09}"+str("user_name")+user+"s\x87"), 2)
 			}
 			call(id, "set_client_label", str("Zo\xc3\xab")+"\x85")

@@ -183,7 +183,7 @@ func (q *queue) write() {
 	q.progress.Broadcast()
 }
 
-// sendPart closes the connection if it cannot send the whole part: the client would take the next message for its rest.
+// sendPart closes the connection unless it sends the whole part: clients would take the next message for its rest.
 func (q *queue) sendPart(p part) {
 	if p.stream == nil {
 		q.send(p.bytes)

@@ -116,8 +116,8 @@ func decode(request []byte) (tuple, error) {
 	return m, nil
 }
 
-// isShort reports whether a value is a number, a short text or a short tuple of these. Any other may be huge when it is
-// printed or pickled: a pickle can name one text many times.
+// isShort reports whether a value is a number, a short text or a short tuple of these. Any other may be huge when
+// it is printed or pickled: a pickle can name one text many times.
 func isShort(value any) bool {
 	isOther := func(v any) bool {
 		switch v.(type) {

@@ -185,7 +185,8 @@ func recordsOf(t filestorage.Transaction) (records []filestorage.Record, oids []
 }
 
 // changed returns each object that was changed after a transaction.
-func changed(ctx context.Context, file *filestorage.File, end int64, after filestorage.TID) ([]filestorage.OID, error) {
+func changed(ctx context.Context, file *filestorage.File, end int64, after filestorage.TID) ([]filestorage.OID,
+	error) {
 	seen := make(map[filestorage.OID]struct{})
 	for t, err := range file.Backwards(end) {
 		if err == nil {
