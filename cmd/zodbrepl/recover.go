@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -161,6 +162,17 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	return res, out.report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
+// isOfPython2 reports whether a Data.fs has that magic. Earlier releases continued such a chain after a conversion.
+func isOfPython2(path string) bool {
+	f, closer, err := filestorage.Open(path)
+	if err != nil {
+		return false
+	}
+	defer closer.Close()
+	magic, _ := f.Magic()
+	return magic == "FS21"
+}
+
 // warnOfRoot warns if what root has recovered belongs to root, as the directory around it does: a ZEO server that runs
 // as another user cannot open it. If the repository belongs to root as well, there is no other user.
 func warnOfRoot(o restore.RecoverOptions, r restore.RecoverResult) {
@@ -216,6 +228,10 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 			units.Bytes(r.Appended))
 	default:
 		plain.Fprintf(w, "%d bytes, %s\n", r.Size, transactions)
+	}
+	if !r.DryRun && isOfPython2(r.Output) {
+		plain.Fprintf(w, "note: the file begins with FS21, which ZODB 6 refuses; if the database had been converted "+
+			"to Python 3 by then: printf FS30 | dd of=%s conv=notrunc\n", fault.Quote(r.Output))
 	}
 	if r.BlobBytes > 0 {
 		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))

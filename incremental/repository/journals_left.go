@@ -3,8 +3,10 @@ package repository
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"log/slog"
+	"os"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -65,7 +67,7 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 	if len(behind) == 0 {
 		return nil
 	}
-	data, closer, err := filestorage.Open(l.Data)
+	data, closer, err := l.open(ctx)
 	switch {
 	case err == nil:
 		defer closer.Close()
@@ -98,6 +100,32 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 				"the entries after "+of.String()+" with their data, and give the journal its original name")
 	}
 	return nil
+}
+
+// open opens the file that the server commits into: Data.fs, unless that was replaced under it.
+func (l LeftJournals) open(ctx context.Context) (*filestorage.File, io.Closer, error) {
+	var server filestorage.Server
+	var err error
+	if l.Data != "" {
+		server, err = filestorage.FindServer(ctx, l.Data, filestorage.KnownFile{})
+	}
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case !server.Astray:
+		return filestorage.Open(l.Data)
+	case server.File == "":
+		return nil, nil, server.Err(l.Data)
+	}
+	f, err := os.Open(server.File)
+	if err != nil {
+		return nil, nil, err
+	}
+	data, err := filestorage.NewFile(filestorage.OSFile{File: f}, l.Data)
+	if err != nil {
+		f.Close()
+	}
+	return data, f, err
 }
 
 // lost reports whether what comes next lacks a transaction, and no pack explains it. data may be nil.

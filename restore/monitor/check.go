@@ -322,6 +322,9 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 		last = "last transaction " + fault.Time(s.LastTime.Truncate(time.Second))
 	}
 	v.Summary = fmt.Sprintf("%s, %s, repositories %d, standbys %d", role, last, len(s.Copies)-standbys, standbys)
+	if s.ServerUnexamined {
+		v.Summary += "; Data.fs is a new file, and this user cannot see whether the server writes to it"
+	}
 }
 
 // checkCopy judges a copy of the Data.fs of a master.

@@ -21,6 +21,7 @@ func (s *Status) findAstray(ctx context.Context) (bool, error) {
 		}
 	}
 	server, err := filestorage.FindServer(ctx, s.Data, known)
+	s.ServerUnexamined = server.Unexamined
 	if astray := server.Err(s.Data); astray != nil {
 		s.set(newCondition(node.ConditionFailed, astray.Error(), fault.NextStep(astray)))
 	}

@@ -47,6 +47,8 @@ type Status struct {
 	Pending      int64               `json:"pending_count"` // entries of the source that are to be applied
 	PendingBytes int64               `json:"pending_bytes"` // of Data.fs that they write
 	Newest       repository.Boundary `json:"newest"`        // in the source; zero when the source was not read
+	// ServerUnexamined: Data.fs is another file than at the last backup, and it is not known which one the server has.
+	ServerUnexamined bool `json:"server_unexamined,omitempty"`
 	// Standing is the epoch and the last transaction with which the node would be the master. It sorts as text.
 	Standing  string                `json:"standing,omitempty"`
 	Promotion *node.PromotionReport `json:"promotion_report,omitempty"`

@@ -129,6 +129,8 @@ func TestCommitsIntoAReplacedDataFsAreNoticedByAnotherUser(t *testing.T) {
 	require.Contains(t, out, `"server_unexamined": true`)
 	require.Contains(t, out, "cannot determine whether the server")
 	quiet()
+	_, out = as("check")
+	require.Contains(t, out, "cannot see whether the server writes to it")
 
 	until(t, "the server's temporary file shows the commits", func() bool { // file times are coarse
 		p.do("commit", call{"data": data, "steps": []string{"plain", "plain"}})
