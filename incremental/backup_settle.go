@@ -44,7 +44,10 @@ func (b *backup) settle(ctx context.Context) error {
 					return err
 				}
 			}
-			return b.findLast(ctx)
+			if err := b.findLast(ctx); err != nil {
+				return err
+			}
+			return b.mustBeThePromoted(ctx, s)
 		}
 		e, err := b.step(ctx, s, v)
 		if err != nil {
