@@ -8,7 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/standby"
@@ -190,4 +192,48 @@ func TestAStandbyOfOneOfTwoMastersRefusesTheOther(t *testing.T) {
 	require.NoError(t, err)
 	s.requireSameFile(c, a)
 	s.requirePromises()
+}
+
+// The master does not learn the outcome of its offer, the promotion of the successor dies, and a server is started
+// there by mistake. Only the old master can be the master then, unless the promotion was recorded in the log.
+func TestAnOfferThatIsOvertakenByAPromotionThatDiesLeavesAWayToAMaster(t *testing.T) {
+	for name, how := range map[string]handing{
+		"the answer is lost":       {cut: "answer"},
+		"the offer is not shipped": {point: "offered"},
+	} {
+		all := []string{"entry kept", "promoting", "closed", "begun"}
+		for _, point := range testkit.Size(all[:1], all) {
+			t.Run(name+", and the promotion dies at "+point, func(t *testing.T) {
+				s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+				defer s.close()
+				s.begin()
+				a, b := s.hosts[0], s.hosts[1]
+				s.tryHandOver(a, b, how)
+				require.Equal(t, history.Offered, s.newest(a).Kind)
+				s.tryPromote(b, point)
+				require.True(t, s.mistake(b))
+				_, err := s.promote(a)
+				require.ErrorContains(t, err, "a handover is pending")
+				s.excuse(b)
+				s.settle()
+				s.requireAll()
+			})
+		}
+	}
+}
+
+// A refused promotion records its refusal, which does not tell where the histories have parted.
+func TestTheCheckOfAReplacedMasterShowsTheLastCommonTransactionAfterARefusedPromotion(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+	defer s.close()
+	s.begin()
+	b, c := s.hosts[1], s.hosts[2]
+	for _, pair := range [][2]*siteHost{{b, c}, {c, b}} {
+		s.tryWatch(pair[0])
+		s.tryPromote(pair[0], "")
+		s.tryShip(pair[0], pair[1], 0)
+	}
+	_, err := s.promote(b)
+	require.ErrorContains(t, err, "epoch 3 has begun")
+	s.requireAll()
 }

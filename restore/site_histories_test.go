@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -36,6 +38,7 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // next to nothing outlives a step
 	histories, steps := 0, 0
 	outcomes := map[string]int{}
 	test := t
@@ -167,6 +170,18 @@ func (s *site) actions() map[string]func(*rapid.T) {
 		"promote dies": func(t *rapid.T) {
 			if h := s.some(t, "host"); rapid.IntRange(0, 2).Draw(t, "seldom") == 0 {
 				s.tryPromote(h, rapid.SampledFrom(promotePoints).Draw(t, "point"))
+			}
+		},
+		"a master is promoted at a target": func(t *rapid.T) {
+			if h, to := s.two(t); s.mayWrite(h) {
+				s.tryPromote(h, rapid.SampledFrom(append([]string{""}, promotePoints...)).Draw(t, "point"),
+					func(o *standby.PromoteOptions) { o.Source = backend.Dir(s.line(h, to)) })
+			}
+		},
+		"the target of an offer is given up": func(t *rapid.T) {
+			if h := s.some(t, "host"); s.mayWrite(h) {
+				s.tryPromote(h, rapid.SampledFrom(append([]string{""}, promotePoints...)).Draw(t, "point"),
+					func(o *standby.PromoteOptions) { o.Repository = h.repo })
 			}
 		},
 		"rejoin": func(t *rapid.T) { s.tryRejoin(s.some(t, "host"), "") },
@@ -313,7 +328,7 @@ func (s *site) watchDies(h *siteHost, point string) {
 	s.follows(h)
 }
 
-func (s *site) tryPromote(h *siteHost, point string) {
+func (s *site) tryPromote(h *siteHost, point string, change ...func(*standby.PromoteOptions)) {
 	st := s.state(h)
 	if _, err := os.Stat(h.data); err != nil {
 		return
@@ -321,9 +336,8 @@ func (s *site) tryPromote(h *siteHost, point string) {
 	s.excuse(h)
 	var res standby.PromoteResult
 	var err error
-	died := dies(point, 1, func(ctx context.Context) {
-		res, err = s.promoteIn(ctx, h, func(o *standby.PromoteOptions) { o.Wait = time.Millisecond })
-	})
+	change = append(change, func(o *standby.PromoteOptions) { o.Wait = time.Millisecond })
+	died := dies(point, 1, func(ctx context.Context) { res, err = s.promoteIn(ctx, h, change...) })
 	s.follows(h)
 	if h.own != nil && h.g == nil { // what was in flight when its server died may be cut off
 		s.wrote(h)
@@ -336,6 +350,9 @@ func (s *site) tryPromote(h *siteHost, point string) {
 	if err == nil && !res.Already {
 		require.Greater(s.t, res.Epoch, st.Epoch())
 		require.Equal(s.t, node.Promoted, s.state(h).Role)
+	}
+	if e := s.newest(h); err == nil && e.Head.Epoch == res.Epoch {
+		require.NotEqual(s.t, history.Offered, e.Kind, "%s may start its server while its offer is open", h.name)
 	}
 	if h.touched {
 		require.Error(s.t, err, "a standby that a server wrote to was promoted")

@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"
@@ -87,20 +91,40 @@ func (s *site) master() (m *siteHost) {
 		return m
 	}
 	_, err := s.promote(m)
+	if e := s.newest(m); e.Kind == history.Offered && m.own != nil {
+		require.ErrorContains(s.t, err, "a handover is pending")
+		to := slices.IndexFunc(s.hosts, func(h *siteHost) bool { return s.line(m, h) == e.Offer.Target })
+		_, err = handover.Cancel(context.Background(), s.handoverOptions(m, s.hosts[to]))
+		err = s.promoteAsAdvised(m, err)
+	}
 	require.NoError(s.t, err, "nobody is the master, and %s cannot be promoted", m.name)
 	return m
+}
+
+// promoteAsAdvised promotes a host in the repository that the next step of a refusal names.
+func (s *site) promoteAsAdvised(h *siteHost, refusal error) error {
+	from := ""
+	fault.NextStep(refusal).Map(func(c fault.Command) fault.Command {
+		if i := slices.Index(c.Args(), "--from"); c.Name == "promote" && i >= 0 {
+			from = c.Args()[i+1]
+		}
+		return c
+	})
+	require.NotEmpty(s.t, from, "no next step makes %s the master: %v", h.name, refusal)
+	_, err := s.promote(h, func(o *standby.PromoteOptions) { o.Source = backend.Dir(from) })
+	return err
 }
 
 // follow makes h a standby of m that is current. A target that holds another history is begun anew. One that was
 // closed by a promotion that died is taken over by promoting the master there.
 func (s *site) follow(m, h *siteHost) {
-	_, err := s.ship(m, h, 0)
+	err := s.shipPatiently(m, h)
 	if errors.Is(err, fault.Refused) && s.newest(h).Kind.Closes() {
-		_, err = s.promote(m, func(o *standby.PromoteOptions) { o.Source = backend.Dir(s.line(m, h)) })
+		err = s.promoteAsAdvised(m, err)
 		require.NoError(s.t, err, "%s is promoted in the repository of %s", m.name, h.name)
 		_, err = s.backup(m)
 		require.NoError(s.t, err)
-		_, err = s.ship(m, h, 0)
+		err = s.shipPatiently(m, h)
 	}
 	if errors.Is(err, fault.Diverged) || errors.Is(err, fault.Gap) {
 		_, err = s.ship(m, h, 0, func(o *transport.ShipOptions) { o.Anew = true })
@@ -117,7 +141,7 @@ func (s *site) follow(m, h *siteHost) {
 		if full {
 			_, err = s.backup(m, func(o *incremental.BackupOptions) { o.Full = true })
 			require.NoError(s.t, err)
-			_, err = s.ship(m, h, 0)
+			err = s.shipPatiently(m, h)
 			require.NoError(s.t, err)
 		}
 		if _, err = s.rejoin(h, func(o *rejoin.Options) { o.YieldPromotion = true }); err == nil {
@@ -130,6 +154,27 @@ func (s *site) follow(m, h *siteHost) {
 		require.Contains(s.t, fault.Next(err), "backup --full")
 	}
 	require.NoError(s.t, err, "%s rejoins %s, after: %v", h.name, m.name, why)
+}
+
+// shipPatiently ships, and again after the ten minutes for which a file of another master, whose shipment was cut
+// before its entry, keeps the name of an increment.
+func (s *site) shipPatiently(from, to *siteHost) error {
+	_, err := s.ship(from, to, 0)
+	for range 10 {
+		if !errors.Is(err, fault.Busy) {
+			break
+		}
+		require.Contains(s.t, fault.Next(err), "after 10 minutes")
+		for _, name := range restoretest.FileNames(s.t, from.repo.Path("hints")) {
+			if strings.HasPrefix(name, "taken-") {
+				note := hints.Read(context.Background(), from.repo, name)
+				note.Seen = note.Seen.Add(-10 * time.Minute)
+				require.NoError(s.t, hints.Write(context.Background(), from.repo, name, note))
+			}
+		}
+		_, err = s.ship(from, to, 0)
+	}
+	return err
 }
 
 // finishHandovers brings to an end what was left half-way, as the messages say: what was taken is finished, what was

@@ -99,6 +99,13 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	if c == nil || len(c.arguments) > 0 {
 		return suggested
 	}
+	args := suggested.Args()
+	if i := slices.Index(args, "DATA.FS"); i > 0 && args[i-1] == "--data" && cmp.Or(a.data, a.storage) != "" {
+		suggested = fault.Run(c.name) // without the placeholder: the database is known
+		for _, arg := range slices.Delete(args, i-1, i+1) {
+			suggested = suggested.With(arg)
+		}
+	}
 	flags := c.flagsOf(c.options())
 	given := optionsIn(suggested.Args(), flags)
 	suggested = a.selecting(suggested, c, flags, given)
@@ -144,6 +151,7 @@ func (a advisor) selecting(suggested fault.Command, c *command, flags []cli.Flag
 	// Without --storage, a path turns the configuration off, with its blobs and its fencing hook. A backup with
 	// paths is meant to: it must not ship to the configured targets.
 	isOwn := c.name != "backup" && given["data"] && slices.Contains(suggested.Args(), a.data)
+	isOwn = isOwn || hasWord("promote rejoin", c.name) && !given["data"] // their repository does not select a Data.fs
 	hasPath := given["data"] || given["repository"] || given["from"]
 	if hasPath && !isOwn || given["storage"] || !isConfigurable(c.name) {
 		return suggested

@@ -165,6 +165,15 @@ func (v *values) withFollowed(s config.Storage) (config.Storage, error) {
 	return s, err
 }
 
+// configured returns a setting of the selected database, whatever the command line has; "" if there is none.
+func (c *common) configured(name string) string {
+	if c.file == nil {
+		return ""
+	}
+	s, _ := c.file.storage(c.storage) // it was read a moment ago
+	return first(s, name)
+}
+
 // missingSettings returns the settings for the options that the command needs and does not have yet.
 func (v *values) missingSettings() (names []string) {
 	for _, s := range settingsOf(v.command.name) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -98,9 +100,10 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	where := o.to
+	places := append(slices.Clone(o.targets), repo)
+	where := cmp.Or(o.to, offeredAt(ctx, o.data, dir, places, to))
 	if where == "" {
-		if where, err = accepting(ctx, append(slices.Clone(o.targets), repo), to); err != nil {
+		if where, err = accepting(ctx, places, to); err != nil {
 			return nil, keeping(err, "nothing was handed over")
 		}
 	}
@@ -130,7 +133,28 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	return res, out.report(res, func(w io.Writer) { printHandover(w, res, o.blobs) })
+	return res, out.report(res, func(w io.Writer) { o.print(w, res) })
+}
+
+// offeredAt returns the one of several places at which the last entry of this master offers its role; "" for none.
+// The handover reports what cannot be read.
+func offeredAt(ctx context.Context, data string, own backend.Dir, places []string, to transport.Options) string {
+	m, err := node.OfMaster(ctx, data, repository.ReadLog(own))
+	if err != nil || m.Last.Entry == nil || m.Last.Kind != history.Offered {
+		return ""
+	}
+	if st, _, _ := node.ReadState(data); st.Role == node.Promoted && st.Epoch() > m.Epoch() {
+		return "" // it was promoted since
+	}
+	for _, where := range places {
+		if place, err := transport.OpenWith(where, to); err == nil {
+			name := history.Printable(place.String())
+			if place.Close(); name == m.Last.Offer.Target {
+				return where
+			}
+		}
+	}
+	return ""
 }
 
 // accepting returns the first of several places with a standby that accepts the role; if there is none, the first one.
@@ -160,7 +184,7 @@ func sameDir(repo, where string) bool {
 	return err1 == nil && err2 == nil && os.SameFile(a, b)
 }
 
-func printHandover(w io.Writer, r handover.Result, blobs string) {
+func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 	switch r.State {
 	case handover.Possible:
 		plain.Fprintf(w, "%s would be handed over to %s in epoch %d, after transaction %s (%s)\n", r.Data, r.Successor,
@@ -184,11 +208,17 @@ func printHandover(w io.Writer, r handover.Result, blobs string) {
 		fmt.Fprintln(w,
 			"the new master has taken over, but has not reported yet that it is ready: run zodbrepl status there")
 	}
-	if blobs != "" {
-		blobs = " --blobs " + fault.Quote(blobs)
+	watch := fault.Run("watch", "--data", r.Data, "--from", "REPOSITORY")
+	switch {
+	case o.storage != "":
+		watch = o.configuredWatch("")
+	case o.blobs != "":
+		watch = watch.With("--blobs", o.blobs)
 	}
 	plain.Fprintf(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
-		"master:\n  zodbrepl watch --data %s --from REPOSITORY%s   (one that %s backs up or ships to)\n",
-		fault.Quote(r.Data), blobs,
-		r.Successor)
+		"master:\n  %s", watch)
+	if slices.Contains(watch.Args(), "REPOSITORY") {
+		plain.Fprintf(w, "   (one that %s backs up or ships to)", r.Successor)
+	}
+	fmt.Fprintln(w)
 }

@@ -72,6 +72,7 @@ func (o *hookOptions) hookFlags(command string) []cli.Flag {
 func withHooks(ctx context.Context, o options, out *console, work func() (any, error)) error {
 	c, hooks := o.shared(), out.notifier.Hooks
 	finish := out.notifier.Begin(ctx)
+	warnOfSkippedHooks(o, out)
 	var result any
 	err := hooks.Before(ctx, c.command, c.before)
 	if err == nil {

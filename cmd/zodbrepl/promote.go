@@ -94,6 +94,14 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 			return nil, err
 		}
 	}
+	if own := o.configured("repository"); own != "" {
+		place, err := o.openBriefly(ctx, own, nil, p.Log)
+		if err != nil {
+			return nil, err
+		}
+		defer place.Close()
+		p.Backups = place
+	}
 	res, err := standby.Promote(ctx, p)
 	if res.Epoch == 0 {
 		return nil, err

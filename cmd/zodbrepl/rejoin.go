@@ -74,9 +74,12 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 		return nil, err
 	}
 	defer source.Close()
-	res, err := rejoin.Run(ctx, rejoin.Options{Data: o.data, Source: source,
-		Blobs: o.blobs, DryRun: o.dryRun, YieldPromotion: o.yieldPromotion,
-		Log: out.logger()})
+	r := rejoin.Options{Data: o.data, Source: source, Blobs: o.blobs, DryRun: o.dryRun,
+		YieldPromotion: o.yieldPromotion, Log: out.logger()}
+	if o.storage != "" {
+		r.Next = o.configuredWatch(o.from).String()
+	}
+	res, err := rejoin.Run(ctx, r)
 	if err != nil {
 		return nil, err
 	}

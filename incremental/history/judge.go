@@ -1,6 +1,9 @@
 package history
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Question is what a command asks the judge.
 type Question int
@@ -141,6 +144,13 @@ func (v View) deliver() Verdict {
 	return d
 }
 
+// offerOpen returns the verdict about the offer that is the head of e. Its place is the one that decides the offer.
+func (v View) offerOpen(e Epoch) Verdict {
+	d := v.by(OfferOpen, Stop, e.Head, e)
+	d.Place = cmp.Or(e.Offer.Target, d.Place)
+	return d
+}
+
 // noMaster returns a verdict when this node is no master, or the log cannot be compared.
 func (v View) noMaster() (Verdict, bool) {
 	switch v.Node.Role {
@@ -183,7 +193,7 @@ func (v View) backup() Verdict {
 	case e.Head.Number < n.At.Number:
 		return v.about(RolledBack, Stop, e.Head)
 	case e.Kind == Offered:
-		return v.by(OfferOpen, Stop, e.Head, e)
+		return v.offerOpen(e)
 	case !own && !v.Adopt:
 		d := v.by(OtherWriter, Stop, e.Head, e)
 		d.Err = writers{e.Host, e.Path, n.Host, n.Path}

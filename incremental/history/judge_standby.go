@@ -117,7 +117,14 @@ func (v View) promote() Verdict {
 		if d, ok := v.ended(); ok && d.Rule == Superseded {
 			return d
 		}
-		if newest.Head.Epoch < n.At.Epoch || !newest.closed() {
+		switch {
+		case newest.Head.Epoch < n.At.Epoch:
+			return v.about(IsMaster, Stop, n.At)
+		case newest.closed(), n.Offering && newest.Kind == Offered && newest.Head == n.At:
+			// The epoch ends here. If this log decides the offer, the successor cannot take it any more.
+		case newest.Kind == Offered:
+			return v.offerOpen(newest)
+		default:
 			return v.about(IsMaster, Stop, n.At)
 		}
 	}

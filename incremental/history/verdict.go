@@ -217,12 +217,15 @@ var sentences = map[Rule]sentence{
 	NoMaster: {kind: fault.Refused,
 		what: "nobody is the master: epoch {epoch} was closed in {place} by {host} and the next one has not begun",
 		kept: "nothing was written",
-		next: advise("run zodbrepl promote on the host that is to be the master; on {host}, this continues the " +
-			"unfinished promotion")},
+		next: advise("run zodbrepl promote on the host that is to be the master; on {host}, this continues the "+
+			"unfinished promotion\n"+
+			"if that is this host: %s", fault.Run("promote", "--data", "DATA.FS", "--from", "{place}"))},
 	OfferOpen: {kind: fault.Refused, what: "a handover is pending: the role is offered with {entry} in {place}",
 		kept: "nothing was written",
-		next: advise("run zodbrepl handover, which waits for the outcome or withdraws the offer\n"+
-			"if {place} is permanently lost: %s", fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
+		next: advise("run handover, which waits for the outcome or withdraws the offer: %s\n"+
+			"to withdraw the offer at once: %s\n"+
+			"if {place} is permanently lost, promote this host with its own repository: %s", fault.Run("handover"),
+			fault.Run("handover", "--cancel"), fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
 	IsStandby: {kind: fault.Refused, what: "this host is a standby: only a master is backed up or hands over",
 		kept: "nothing was written",
 		next: advise("run this command on the master\n"+

@@ -169,7 +169,7 @@ type Node struct {
 	Promotion      string // id of a promotion that the state says is under way, "" for none
 	Epoch          int    // that this promotion wants to begin
 	Taking         bool   // the promotion is the taking of an offer
-	Offering       bool   // the state says that an offer is out
+	Offering       bool   // an offer is out; with Promote: the place that decides it may be lost
 	// Acceptance is what the node's standby status in the repository says, "" when it accepts no handover.
 	Acceptance string
 }

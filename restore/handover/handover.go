@@ -224,7 +224,8 @@ func (h *handover) already(ctx context.Context) (res Result, done bool, err erro
 				"if there is no backup yet, make the first one: %s", fault.Run("backup"))
 	case h.offer.Entry != nil && h.offer.Offer.Target != h.target():
 		err = fault.New(fault.Usage, "the role was offered in %s, not in %s", h.offer.Offer.Target, h.target()).
-			Keeping("nothing was changed").Remedy("use the same options as before")
+			Keeping("nothing was changed").
+			Remedy("use the same options as before, with --to %s", h.offer.Offer.Target)
 	}
 	return res, false, err
 }

@@ -31,6 +31,8 @@ type Options struct {
 	YieldPromotion bool
 	// Blobs is the blob directory of the Data.fs. "": the one that a watch has filled here, if any.
 	Blobs string
+	// Next is the command line that starts watch afterwards. "": one with the paths above.
+	Next string
 	// DryRun only reports the plan.
 	DryRun bool
 	Log    *slog.Logger // nil: discarded
@@ -140,7 +142,7 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	if err := r.plan(ctx); err != nil || o.DryRun {
 		return r.res, err
 	}
-	r.res.Next = r.watch()
+	r.res.Next = cmp.Or(o.Next, r.watch())
 	if r.res.Way == Nothing {
 		return r.res, nil
 	}

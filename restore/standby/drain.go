@@ -21,7 +21,8 @@ import (
 type promotion struct {
 	PromoteOptions
 	s        *follower
-	offering bool // this node is a master that has offered its role
+	offering bool  // this node is a master that has offered its role, at a place that may be lost
+	barred   error // why this master must not go on as it is; nil: it may, or it is a standby
 
 	limited context.Context // of all that needs the source
 	cancel  context.CancelFunc
@@ -60,6 +61,9 @@ func (p *promotion) run(ctx context.Context) error {
 			continue
 		}
 		v := p.judge(view)
+		if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
+			return p.barred
+		}
 		if p.MostAdvanced && !p.compared && v.Rule == history.Blind {
 			return fault.New(fault.Refused, "cannot read the positions of the other standbys").
 				Because(cmp.Or(v.Err, errors.New("no repository can be read"))).Keeping("nothing was promoted").

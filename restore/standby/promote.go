@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -23,9 +24,12 @@ type PromoteOptions struct {
 	// Source is the repository that the node follows, or that a master backs up into. Its epoch is closed and drained,
 	// and the next one begins there. nil: there is none.
 	Source backend.Place
-	// Repository is, for a master that has offered its role to the standbys of another Source, the one that it backs
-	// up into. nil: Source.
+	// Repository lets a master be promoted whose offer was made at a place that is lost. It is the one that the master
+	// backs up into.
 	Repository backend.Source
+	// Backups is the repository that the node backs up into when it is the master; nil: not known. A master that must
+	// not back up there is refused, unless its epoch was closed in Source: its server must not be started.
+	Backups backend.Source
 	// NoDrain promotes the standby as it is: what Source has beyond it is not applied, and what a server has committed
 	// to it by mistake is kept.
 	NoDrain bool
@@ -135,7 +139,9 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	if err != nil {
 		return res, err
 	}
-	if !master {
+	if master {
+		p.barred = p.askOwnLog(ctx)
+	} else {
 		defer func() { err = errors.Join(err, s.close()) }()
 		err := retry(ctx, deadline, func() error { return s.open(ctx) })
 		if err == nil {
@@ -202,13 +208,33 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	case err != nil || !m.Owns || there && m.Epoch() != st.Epoch():
 		return there, nil
 	}
-	p.offering = m.Last.Kind == history.Offered
+	p.offering = p.Repository != nil && m.Last.Kind == history.Offered
 	if there {
 		p.s.state.Applied.Boundary = m.Applied.Boundary
 	} else {
 		p.s.state = m.State
 	}
 	return true, nil
+}
+
+// askOwnLog returns the refusal of a master that has offered its role or has lost it, by the log of its own repository.
+// Source may not show that: it may be another place, or unreachable.
+func (p *promotion) askOwnLog(ctx context.Context) error {
+	if p.Backups == nil || p.offering {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.DrainLimit)
+	defer cancel()
+	self := p.s.state.View("")
+	sight := repository.ReadLog(p.Backups).Sight(ctx, self.Line, history.Hint{})
+	switch v := history.Judge(history.Backup, history.View{Node: self, Log: sight}); v.Rule {
+	case history.OfferOpen, history.HandedOver, history.NoMaster, history.Superseded:
+		return incremental.Refusal(v)
+	case history.Unreadable:
+		p.Log.Warn("cannot determine whether this master has offered its role", "repository", p.Backups,
+			"err", v.Err)
+	}
+	return nil
 }
 
 // retry calls lock until it succeeds, fails otherwise than by Busy, or the deadline has passed.
