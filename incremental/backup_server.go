@@ -18,8 +18,8 @@ import (
 // and the run backs it up in the place of Data.fs. It is called after settle, which finds the last increment.
 func (b *backup) findServer(ctx context.Context) (err error) {
 	var known filestorage.KnownFile
-	if b.last != nil && !b.moved {
-		known = repository.SourceOf(*b.last.Entry)
+	if b.last != nil {
+		known = repository.SourceOf(*b.last.Entry, b.src.Path)
 	}
 	if b.server, err = filestorage.FindServer(ctx, b.live, known); err != nil {
 		return err

@@ -3,6 +3,7 @@ package repository
 import (
 	"context"
 	"errors"
+	"os"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -11,9 +12,12 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// SourceOf returns the file from which an increment was read, the zero value if its entry does not record that.
-func SourceOf(r history.Record) filestorage.KnownFile {
-	if r.Data == nil || r.Data.Source == nil {
+// SourceOf returns the file from which an increment was read, if that was the Data.fs at a resolved path on this host.
+// Otherwise it returns the zero value.
+func SourceOf(r history.Record, path string) filestorage.KnownFile {
+	host, _ := os.Hostname()
+	if r.Data == nil || r.Data.Source == nil || r.Host != history.Printable(host) ||
+		r.Entry.Path != history.Printable(path) {
 		return filestorage.KnownFile{}
 	}
 	return filestorage.KnownFile{Inode: r.Data.Source.Inode, Is: func(f *filestorage.File) bool {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -17,7 +18,8 @@ func (s *Status) findAstray(ctx context.Context) (bool, error) {
 	if len(s.Copies) > 0 && s.Copies[0].newest.Position != 0 {
 		c := s.Copies[0]
 		if r, err := repository.ReadLog(c.place).Read(ctx, c.newest.Entry.Name); err == nil {
-			known = repository.SourceOf(r)
+			path, _ := incremental.ResolveData(s.Data)
+			known = repository.SourceOf(r, path)
 		}
 	}
 	server, err := filestorage.FindServer(ctx, s.Data, known)
