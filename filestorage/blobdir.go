@@ -134,8 +134,8 @@ func lookInto(path string) (blobs, dirs bool, err error) {
 }
 
 // MakeBlobDir makes an empty blob directory, with the rights of the directory around it, but none for everybody. A
-// directory that is there keeps what it has, and gets what is missing. Whoever may list the directory may read .layout:
-// ZEO clients of other users may share the directory, and do not start otherwise.
+// directory that is there keeps what it has, and gets what is missing. Whoever may list the directory may read
+// .layout: ZEO clients of other users may share the directory, and do not start otherwise.
 //
 // A process that dies leaves a part of it; .layout comes first, so that the layout is never guessed.
 func MakeBlobDir(dir string, layout BlobLayout) error {

@@ -32,7 +32,8 @@ func NamedBlobs(ctx context.Context, data *filestorage.File, from, to int64) (it
 }
 
 // evidence returns what shows the blobs of transformed records of the Data.fs at the absolute path data: the blob
-// directory, the directories to which a pack has moved blobs, and the repository, which keeps what the master has lost.
+// directory, the directories to which a pack has moved blobs, and the repository, which keeps what the master
+// has lost.
 func (o BlobOptions) evidence(repo backend.Dir, data string) blob.Evidence {
 	find := sync.OnceValue(func() blob.Evidence {
 		stored := blob.InLayout(string(repo), blob.Store)

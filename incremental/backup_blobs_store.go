@@ -328,9 +328,9 @@ func (b *backup) tellBlobsOut(ctx context.Context, inc repository.Increment) {
 	b.findings.Keep(ctx, b.Log, finding.LeftOut(b.Repository.String()))
 	b.Blobs.Told.Do(func() {
 		if b.transformed {
-			b.Log.Warn("Data.fs has transformed records, which may refer to blobs, and no blob is backed up; give the "+
-				"blob directory with --blobs, or --no-blobs if there is none or another tool backs it up", "data",
-				b.Data)
+			b.Log.Warn("Data.fs has transformed records, which may refer to blobs, and no blob is backed up; give "+
+				"the blob directory with --blobs, or --no-blobs if there is none or another tool backs it up",
+				"data", b.Data)
 			return
 		}
 		b.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with --blobs, or "+

@@ -36,7 +36,8 @@ func (p *presentBlobs) stays(ctx context.Context, b blob.Blob) (bool, error) {
 	}
 	path := p.tree.Path(b.ID)
 	fi, err := os.Stat(path)
-	if err != nil || !fi.Mode().IsRegular() || fi.Size() == 0 || b.State != blob.Stored || !has && fi.Size() == b.Size {
+	hasContent := err == nil && fi.Mode().IsRegular() && fi.Size() > 0
+	if !hasContent || b.State != blob.Stored || !has && fi.Size() == b.Size {
 		return false, nil // no content gives way
 	}
 	switch {

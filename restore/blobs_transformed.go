@@ -43,8 +43,8 @@ func (r *recovery) warnOfTransformed() {
 	case !r.named.Transformed() || r.Blobs.None:
 	case r.Blobs.Directory == "":
 		if r.named.Len() == 0 { // else bringBlobs warns
-			r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; give "+
-				"its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
+			r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; "+
+				"give its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
 		}
 	case !slices.ContainsFunc(r.all, listsBlobs):
 		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and the repository lists none; "+

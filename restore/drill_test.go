@@ -232,8 +232,9 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 	s.history()
 	id := restoretest.NamedBlobs(t, s.G.Path())[0]
 	s.Remove(blob.Store.Path(id.OID, id.TID))
+	configured := func(c fault.Command) fault.Command { return c.With("--storage", "main") }
 	for options, complete := range map[string]func(fault.Command) fault.Command{
-		"--storage main":                     func(c fault.Command) fault.Command { return c.With("--storage", "main") },
+		"--storage main":                     configured,
 		"-r " + fault.Quote(s.Repo.String()): nil,
 	} {
 		res, err := restore.Drill(t.Context(),
@@ -242,6 +243,7 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 		require.Equal(t, fault.NextStep(err).Map(func(c fault.Command) fault.Command {
 			return c.With("OPTIONS")
 		}).String(), strings.ReplaceAll(res.Next, options, "OPTIONS"))
-		require.Regexp(t, `zodbrepl drill --scratch \S+ --skip-missing-blobs `+regexp.QuoteMeta(options), res.Next)
+		require.Regexp(t, `zodbrepl drill --scratch \S+ --skip-missing-blobs `+regexp.QuoteMeta(options),
+			res.Next)
 	}
 }

@@ -126,9 +126,11 @@ func TestARepositoryWithoutTheBlobsOfEncryptedRecordsGetsThem(t *testing.T) {
 	watch := []string{"watch", "--once", "--from", "target", "--data", "standby.fs", "--blobs", "standby"}
 	for oid, content := range []string{"one", "two"} {
 		s.upload(filestorage.OID(oid), content)
-		require.Contains(t, outputOf(t, "backup", "-f", s.data, "-r", "repo", "--ship", "target"), "may refer to blobs")
+		require.Contains(t, outputOf(t, "backup", "-f", s.data, "-r", "repo", "--ship", "target"),
+			"may refer to blobs")
 	}
-	require.Contains(t, failure(t, "check", "-f", s.data, "-r", "repo", "--min-free", "1"), "did not include the blobs")
+	require.Contains(t, failure(t, "check", "-f", s.data, "-r", "repo", "--min-free", "1"),
+		"did not include the blobs")
 	success(t, watch...)
 
 	// A recovery that goes back leaves the blobs in place that it needs and no backup has.

@@ -120,8 +120,8 @@ func RestoreBlobsStep(repo, dir string) fault.Step {
 // LargerBlobStep returns the next step when the file of a blob is larger than its backup. Then the backup may be the
 // damaged one: a placeholder, or a file that was still being copied. A repository keeps one content for each blob.
 func LargerBlobStep(repo, data, dir string) fault.Step {
-	return fault.Stepf("if the file in the blob directory is correct, no backup into this repository takes it: upload "+
-		"it to the site again and pack, or begin a new repository, which needs new targets and standbys: %s\n"+
+	return fault.Stepf("if the file in the blob directory is correct, no backup into this repository takes it: "+
+		"upload it to the site again and pack, or begin a new repository, which needs new targets and standbys: %s\n"+
 		"if the backup is correct, move the file away, then restore it: %s",
 		fault.Run("backup", "-f", data, "-r", "EMPTY-DIR", "--blobs", dir), restoreBlobs(repo, dir))
 }

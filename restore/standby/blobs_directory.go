@@ -101,7 +101,8 @@ func markBlobDirectory(dir, id string) (string, error) {
 		return id, err
 	}
 	id = uuid.NewString()
-	err = durable.WriteFile(filepath.Join(dir, idFile), filepath.Join(dir, filestorage.BlobLayoutFile), []byte(id+"\n"))
+	err = durable.WriteFile(filepath.Join(dir, idFile), filepath.Join(dir, filestorage.BlobLayoutFile),
+		[]byte(id+"\n"))
 	if err != nil {
 		return "", err
 	}

@@ -41,8 +41,8 @@ func (s *follower) retireBlobs(ctx context.Context, full repository.Increment) e
 	return Retire(s.data, s.now(), blob.Without(old, repository.Blobs(ctx, s.src, full)))
 }
 
-// present returns the evidence of the blob directory for retireBlobs. A directory that hangs or is not mounted does not
-// hold up the full backup: its blobs are not listed then, and so stay.
+// present returns the evidence of the blob directory for retireBlobs. A directory that hangs or is not mounted does
+// not hold up the full backup: its blobs are not listed then, and so stay.
 func (s *follower) present(ctx context.Context) blob.Evidence {
 	dir := s.state.Blobs.Directory
 	in, failed := blob.InDirectory(dir), false

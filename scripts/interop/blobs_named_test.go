@@ -57,8 +57,9 @@ func TestEveryCommandFindsTheBlobsThatZODBHas(t *testing.T) {
 			site := t.TempDir()
 			at := func(names ...string) string { return filepath.Join(site, filepath.Join(names...)) }
 			data, blobs, own, inTurn := at("Data.fs"), at("blobs"), mkdir(t, at("own")), mkdir(t, at("in turn"))
-			// The second undo of an upload points back to a deletion, in another increment.
-			rounds := [][]string{{"upload", "upload", "undo"}, {"undo"}, {"undo"}}
+			// The second undo of an upload points back to a deletion, in another increment. The lasting object
+			// keeps one transaction through all packs, by which a backup recognises the database.
+			rounds := [][]string{{"lasting", "upload", "upload", "undo"}, {"undo"}, {"undo"}}
 			for range testkit.Size(2, 9) {
 				rounds = append(rounds, randomSteps(dice, 8))
 			}

@@ -187,6 +187,8 @@ def blob_history(data, directory, wrappers, seed, steps):
             root.pop(key, None)
         elif step == "plain":
             root["page"] = PersistentMapping({"text": dice.randbytes(dice.randrange(400))})
+        elif step == "lasting":
+            root["lasting"] = PersistentMapping()
         elif step == "pack":
             db.pack(time.time())
         else:
