@@ -43,8 +43,10 @@ type LAN struct {
 }
 
 // caretake makes the switch, waits until the test process has ended or closed its end of the pipe, and removes what
-// the machines have left.
-const caretake = `ip link set lo up && ip link add lan type bridge forward_delay 0 stp_state 0 &&
+// the machines have left. The bridge is also this host's interface, so it needs a hardware address of its own:
+// otherwise it takes the lowest one of its ports, which changes when a machine is cut or booted.
+const caretake = `ip link set lo up &&
+ip link add lan address 02:00:00:00:00:fe type bridge forward_delay 0 stp_state 0 &&
 ip addr add 10.77.0.254/24 dev lan && ip link set lan up && echo ready && cat >/dev/null
 for i in $(seq 100); do
 	find "$1" -depth -type d -exec rmdir {} + 2>/dev/null
@@ -93,6 +95,7 @@ func (l *LAN) Command(name string, args ...string) *exec.Cmd {
 type Machine struct {
 	Name, Address string
 	lan           *LAN
+	hardware      string // the address of eth0, the same after every boot
 	dir           string // upper and work of its overlay, and where it is mounted
 	binds         []string
 	console       string
@@ -117,7 +120,8 @@ var masked = []string{"getty-static.service", "console-getty.service", "systemd-
 func (l *LAN) Add(name string) *Machine {
 	l.t.Helper()
 	m := &Machine{Name: name, Address: fmt.Sprintf("10.77.0.%d", len(l.machines)+1), lan: l,
-		dir: filepath.Join(l.dir, name), console: filepath.Join(l.dir, name+".console")}
+		hardware: fmt.Sprintf("02:00:00:00:00:%02x", len(l.machines)+1), dir: filepath.Join(l.dir, name),
+		console: filepath.Join(l.dir, name+".console")}
 	l.machines = append(l.machines, m)
 	for _, d := range []string{"work", "root"} {
 		require.NoError(l.t, os.MkdirAll(filepath.Join(m.dir, d), 0o755))
@@ -204,7 +208,8 @@ func (m *Machine) Boot() {
 		out, err := m.lan.Command("ip", args...).CombinedOutput()
 		require.NoError(t, err, "ip %v: %s", args, out)
 	}
-	ip("link", "add", "name", m.Name, "type", "veth", "peer", "name", "eth0", "netns", fmt.Sprint(init.Process.Pid))
+	ip("link", "add", "name", m.Name, "type", "veth", "peer", "name", "eth0", "address", m.hardware,
+		"netns", fmt.Sprint(init.Process.Pid))
 	ip("link", "set", "dev", m.Name, "master", "lan", "up")
 	_, err = fmt.Fprintln(cable, m.Address)
 	require.NoError(t, err)

@@ -8,10 +8,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/scripts/interop/machine"
@@ -49,6 +51,27 @@ func TestMachinesBootAndReachEachOther(t *testing.T) {
 	require.Equal(t, "kept", output(t, a.Command("cat", "/srv/here")), "the disk outlives a power cut")
 	require.True(t, connects(a, b))
 	a.PowerOff()
+}
+
+// A peer that has the former hardware address in its ARP cache sends into the void, for up to a minute.
+func TestAPowerCutChangesNoHardwareAddress(t *testing.T) {
+	lan := machine.NewLAN(t)
+	machines := []*machine.Machine{lan.Add("a"), lan.Add("b")}
+	hardware := regexp.MustCompile(`link/ether \S+`)
+	ofHost := func() string { return hardware.FindString(output(t, lan.Command("ip", "link", "show", "dev", "lan"))) }
+	for _, m := range machines {
+		m.Boot()
+	}
+	host := ofHost()
+	require.NotEmpty(t, host)
+	for _, m := range machines {
+		own := output(t, m.Command("cat", "/sys/class/net/eth0/address"))
+		m.Cut()
+		assert.Equal(t, host, ofHost(), "this host, while %s is off", m.Name)
+		m.Boot()
+		assert.Equal(t, host, ofHost(), "this host, when %s is back", m.Name)
+		assert.Equal(t, own, output(t, m.Command("cat", "/sys/class/net/eth0/address")), m.Name)
+	}
 }
 
 // A test process that is killed leaves no process, no file and no control group.
