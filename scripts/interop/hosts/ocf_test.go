@@ -349,6 +349,42 @@ func TestPacemakerDoesNotPromoteWhatMayBeOld(t *testing.T) {
 	a.call(ocfSuccess, "stop")
 }
 
+// After a failover, a node often may not be promoted for some seconds. Pacemaker must not record that as degraded, or
+// the next failover may wait for 90 seconds.
+func TestARecurringMonitorReportsOnlyALastingProblemAsDegraded(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	share := mkdir(t, dir, "share")
+	a := newMember(t, dir, "a", share)
+	commit(t, a.data, 5)
+	good(t, "backup", "-f", a.data, "-r", share)
+	const recurring = "OCF_RESKEY_CRM_meta_interval=11000"
+	aMinutePasses := func() {
+		long := time.Now().Add(-61 * time.Second)
+		require.NoError(t, os.Chtimes(filepath.Join(a.dir, "run", "zodbrepl-zodb.unfit"), long, long))
+	}
+	beginsAnew := func() {
+		t.Helper()
+		a.call(ocfSuccess, "monitor", recurring)
+		require.Equal(t, none, a.score())
+		aMinutePasses()
+		require.Contains(t, a.call(ocfDegraded, "monitor", recurring), "it is unknown whether another node")
+	}
+	require.NoError(t, os.Rename(share, share+".gone"))
+	a.call(ocfSuccess, "start")
+	a.call(ocfDegraded, "monitor") // an operator's question is answered at once
+	beginsAnew()
+
+	a.call(ocfSuccess, "stop")
+	a.call(ocfSuccess, "start")
+	beginsAnew()
+
+	require.NoError(t, os.Rename(share+".gone", share))
+	a.untilScore("1000")
+	require.NoError(t, os.Rename(share, share+".gone"))
+	beginsAnew()
+}
+
 // Of two nodes that were promoted without knowing of each other, the one whose promotion the repository has is
 // promoted again. The other waits for a person, as it is. A rejoin that died there is finished, not followed as it is.
 func TestPacemakerPromotesOneOfTwoMasters(t *testing.T) {
