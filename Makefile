@@ -22,7 +22,11 @@ FUZZTIME   ?= 20s
 ROUNDS     ?= 1000
 HISTORIES  ?= 3000
 EXPLORE_LIMIT ?= 5000000
-CLUSTER_ROUNDS ?= 100
+# Faults to play in place of random ones, separated by semicolons: once, or over and over for CLUSTER_ROUNDS rounds.
+export CLUSTER_PLAY ?=
+CLUSTER_ROUNDS ?= $(if $(CLUSTER_PLAY),0,100)
+# A directory for the machines' logs. Without it, only a failed test keeps them, in a temporary directory.
+CLUSTER_LOGS ?=
 BENCH_SIZE ?= 1024
 BENCH_RUNS ?= 3
 # The table of growth also has these sizes; 4096 would take ten more minutes and 25 GiB of disk.
@@ -134,7 +138,8 @@ cluster: ## let CLUSTER_ROUNDS (100) random things fail in Pacemaker clusters of
 	scripts/venv.sh
 	scripts/debian.sh $(CLUSTER_NEEDS)
 	CGO_ENABLED=0 $(GO) test -tags interop -count=1 -timeout 0 -v ./scripts/interop/cluster \
-		-cluster.rounds=$(CLUSTER_ROUNDS) $(GOTESTFLAGS)
+		-cluster.rounds=$(CLUSTER_ROUNDS) -cluster.play="$$CLUSTER_PLAY" -cluster.logs='$(abspath $(CLUSTER_LOGS))' \
+		$(GOTESTFLAGS)
 
 .PHONY: explore
 explore: ## explore the protocol of the log in large scopes, of at most EXPLORE_LIMIT states each, 1 GB for 5 million

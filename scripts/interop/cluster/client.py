@@ -1,4 +1,5 @@
-"""A client of a ZEO server that moves: commits over and over, and prints the tid of every commit.
+"""A client of a ZEO server that moves: commits over and over, and prints the tid of every commit. It logs
+to standard error.
 
     client.py HOST PORT
 """
@@ -19,8 +20,8 @@ class Restart(logging.Handler):
         os.execv(sys.executable, [sys.executable, *sys.argv])
 
 
-logging.disable(logging.ERROR)
-logging.getLogger("ZEO").addHandler(Restart())  # it refuses to connect then, which is critical
+logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S")
+logging.getLogger().addHandler(Restart(logging.CRITICAL))  # it refuses to connect then, which is critical
 
 db = ZEO.DB((sys.argv[1], int(sys.argv[2])), wait=True, wait_timeout=1000000)
 connection = db.open()
@@ -31,6 +32,7 @@ while True:
         transaction.commit()
         print(root._p_serial.hex(), flush=True)
         time.sleep(0.05)
-    except Exception:
+    except Exception as error:
+        logging.warning("no commit: %r", error)
         transaction.abort()
         time.sleep(0.3)

@@ -3,11 +3,7 @@
 package cluster
 
 import (
-	"bufio"
 	"encoding/xml"
-	"flag"
-	"maps"
-	mathrand "math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,65 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/testkit"
 )
-
-// write starts the client.
-func (s *site) write() {
-	s.t.Helper()
-	python, err := filepath.Abs(filepath.Join(root, ".venv/bin/python"))
-	require.NoError(s.t, err)
-	c := &client{cmd: s.lan.Command(python, "client.py", address, "8100")}
-	c.cmd.Stderr = os.Stderr
-	out, err := c.cmd.StdoutPipe()
-	require.NoError(s.t, err)
-	require.NoError(s.t, c.cmd.Start())
-	s.t.Cleanup(func() {
-		_ = c.cmd.Process.Kill()
-		_ = c.cmd.Wait()
-	})
-	go func() {
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			c.mu.Lock()
-			c.acks = append(c.acks, ack{lines.Text(), time.Now()})
-			c.mu.Unlock()
-		}
-	}()
-	s.client = c
-}
-
-// acked returns all commits so far.
-func (c *client) acked() []ack {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Clone(c.acks)
-}
-
-// committed waits for a commit that begins now, and returns its tid.
-func (s *site) committed() string {
-	s.t.Helper()
-	begin := time.Now().Add(100 * time.Millisecond)
-	var last ack
-	s.until("the client commits", func() bool {
-		if acks := s.client.acked(); len(acks) > 0 {
-			last = acks[len(acks)-1]
-		}
-		return last.at.After(begin)
-	})
-	return last.tid
-}
-
-// gap returns the longest time without a commit since a moment.
-func (c *client) gap(since time.Time) (longest time.Duration) {
-	before := since
-	for _, a := range c.acked() {
-		if a.at.After(since) {
-			longest = max(longest, a.at.Sub(before))
-		}
-		before = a.at
-	}
-	return longest
-}
 
 // tids is a set of transactions.
 type tids map[string]bool
@@ -174,14 +112,16 @@ func (s *site) settled() {
 	})
 }
 
-// during lets something fail, and checks the promises.
-func (s *site) during(what string, fail func(s *site, master *host) tids) {
+// during lets something fail, and checks the promises. A broken promise about data ends the test. It reports whether
+// the client was interrupted no more than the manual says.
+func (s *site) during(f fault) bool {
 	s.t.Helper()
-	begun := time.Now()
+	what, begun, connection := f.name, time.Now(), s.connection()
+	s.client.orphaned.Store(false)
 	master := s.master()
 	require.NotNil(s.t, master)
-	s.t.Logf("%s %s (the master is %s)", now(), what, master.Name)
-	had := fail(s, master)
+	s.logf("%s (the master is %s)", what, master.Name)
+	had := f.do(s, master)
 	s.settled()
 	took := time.Since(begun)
 	gap := s.client.gap(begun)
@@ -204,8 +144,8 @@ func (s *site) during(what string, fail func(s *site, master *host) tids) {
 	}
 	require.False(s.t, s.twice.Load(), "two ZEO servers ran at the same time")
 	s.gaps[what] = append(s.gaps[what], gap)
-	s.t.Logf("%s %s: gap %.1f s, whole after %.1f s, %d commits lost and named", now(), what, gap.Seconds(),
-		took.Seconds(), lost)
+	s.logf("%s: gap %.1f s, whole after %.1f s, %d commits lost and named", what, gap.Seconds(), took.Seconds(), lost)
+	return s.checkEvents(f.kind, begun, connection) && (!searching() || s.checkGap(f.kind, gap))
 }
 
 func (s *site) others(h *host) []*host {
@@ -234,60 +174,32 @@ ZODB.DB(ZODB.FileStorage.FileStorage("/srv/zeo/Data.fs")).close()'`)
 	s.follow("The resources")
 	s.write()
 	s.settled()
-	t.Logf("%s the cluster is up", now())
+	s.logf("the cluster is up")
 	return s
-}
-
-var rounds = flag.Int("cluster.rounds", 0, "play so many random faults in each layout, instead of a few chosen ones")
-
-// play lets a few chosen things fail, or random ones of all, and logs the client's gaps.
-func (s *site) play(chosen string, all []fault) {
-	if *rounds == 0 {
-		for _, f := range all {
-			if strings.Contains(chosen, f.name+"\n") {
-				s.during(f.name, f.do)
-			}
-		}
-		return
-	}
-	random := mathrand.New(mathrand.NewPCG(testkit.Seed(s.t), uint64(len(all))))
-	for n := range *rounds {
-		one := all[random.IntN(len(all))]
-		s.t.Logf("round %d", n+1)
-		if random.IntN(4) > 0 {
-			s.during(one.name, one.do)
-			continue
-		}
-		s.during("several at once", func(s *site, _ *host) tids { return s.several(random) })
-	}
-	for _, what := range slices.Sorted(maps.Keys(s.gaps)) {
-		gaps := s.gaps[what]
-		slices.Sort(gaps)
-		s.t.Logf("| %s | %d | %.1f | %.1f | %.1f |", what, len(gaps), gaps[0].Seconds(), gaps[len(gaps)/2].Seconds(),
-			gaps[len(gaps)-1].Seconds())
-	}
 }
 
 func TestAClusterWithASharedDirectory(t *testing.T) {
 	t.Parallel()
-	setUp(t, false).play(`planned move
-ZEO hangs
-watch is killed
-power cut of the master
-the master's cable is cut
-the share is full
-the share hangs, and the master is lost
-`, slices.Concat(faults, ofTheShare))
+	play(t, false, slices.Concat(faults, ofTheShare),
+		"planned move",
+		"ZEO hangs",
+		"watch is killed",
+		"corosync is killed",
+		"power cut of a standby during a request",
+		"power cut of the master",
+		"the master's cable is cut",
+		"the share is full",
+		"the share hangs, and the master is lost")
 }
 
 func TestAClusterWithoutASharedDirectory(t *testing.T) {
 	t.Parallel()
-	setUp(t, true).play(`planned move
-power cut of a standby
-corosync is killed
-fencing fails for a while
-all machines lose their power
-a standby lags, and the master is lost
-the former master returns, and nobody can ship to it
-`, slices.Concat(faults, ofTheLine))
+	play(t, true, slices.Concat(faults, ofTheLine),
+		"planned move",
+		"power cut of a standby",
+		"corosync is killed",
+		"fencing fails for a while",
+		"all machines lose their power",
+		"a standby lags, and the master is lost",
+		"the former master returns, and nobody can ship to it")
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -17,55 +18,65 @@ import (
 // promote: none of them may be lost.
 type fault struct {
 	name string
+	kind kind
 	do   func(s *site, master *host) tids
 }
 
 // faults are those of every cluster.
 var faults = []fault{
-	{"planned move", func(s *site, m *host) tids {
+	{"planned move", plannedMove, func(s *site, m *host) tids {
 		s.ok(m, "pcs node standby "+m.Name)
 		s.moved(m)
 		s.ok(m, "pcs node unstandby "+m.Name)
 		return s.have(s.hosts...)
 	}},
-	{"ZEO is killed", func(s *site, m *host) tids {
+	{"ZEO is killed", zeoExits, func(s *site, m *host) tids {
 		s.ok(m, "systemctl kill -s KILL zeo")
 		return s.have(s.hosts...)
 	}},
-	{"ZEO hangs", func(s *site, m *host) tids {
+	{"ZEO hangs", zeoHangs, func(s *site, m *host) tids {
 		s.ok(m, "systemctl kill -s STOP zeo")
 		return s.have(s.hosts...)
 	}},
-	{"watch is killed", func(s *site, m *host) tids {
+	{"watch is killed", harmless, func(s *site, m *host) tids {
 		s.ok(s.others(m)[0], "kill -KILL $(cat /run/resource-agents/zodbrepl-zodb.pid)")
 		return s.have(s.hosts...)
 	}},
-	{"power cut of the master", func(s *site, m *host) tids {
+	{"power cut of the master", masterLost, func(s *site, m *host) tids {
 		m.cut()
 		return s.have(s.others(m)...)
 	}},
-	{"power cut of a standby", func(s *site, m *host) tids {
+	{"power cut of a standby", harmless, func(s *site, m *host) tids {
 		s.others(m)[1].cut()
 		return s.have(s.hosts...)
 	}},
-	{"corosync is killed", func(s *site, m *host) tids {
+	{"power cut of a standby during a request", harmless, func(s *site, m *host) tids {
+		s.hold(m)
+		s.others(m)[1].cut()
+		s.ok(m, "systemctl kill -s CONT zeo")
+		return s.have(s.hosts...)
+	}},
+	{"power cut of the master during a request", awaitsReply, func(s *site, m *host) tids {
+		s.hold(m)
+		m.cut()
+		return s.have(s.others(m)...)
+	}},
+	{"corosync is killed", masterLost, func(s *site, m *host) tids {
 		s.ok(m, "systemctl kill -s KILL corosync")
 		return s.have(s.others(m)...)
 	}},
-	{"the master's cable is cut", func(s *site, m *host) tids {
+	{"the master's cable is cut", masterLost, func(s *site, m *host) tids {
 		m.unplug()
 		return s.have(s.others(m)...)
 	}},
-	{"fencing fails for a while", func(s *site, m *host) tids {
-		s.fails.Store(true)
-		m.cut()
-		had := s.have(s.others(m)...)
-		time.Sleep(15 * time.Second) // the cluster tries in vain
-		require.Nil(s.t, s.master())
-		s.fails.Store(false)
-		return had
+	{"fencing fails for a while", fencingIsLate, func(s *site, m *host) tids {
+		return s.cutWithoutFencing(m, 15*time.Second)
 	}},
-	{"all machines lose their power", func(s *site, m *host) tids {
+	// By default, Pacemaker gives up after ten attempts.
+	{"fencing fails for a minute", fencingIsDown, func(s *site, m *host) tids {
+		return s.cutWithoutFencing(m, time.Minute)
+	}},
+	{"all machines lose their power", allLost, func(s *site, m *host) tids {
 		for _, h := range s.hosts {
 			h.cut()
 		}
@@ -80,7 +91,7 @@ var faults = []fault{
 
 // ofTheShare are the faults of a shared directory.
 var ofTheShare = []fault{
-	{"the share is full", func(s *site, m *host) tids {
+	{"the share is full", harmless, func(s *site, m *host) tids {
 		path := filepath.Join(s.disk, "full")
 		f, err := os.Create(path)
 		require.NoError(s.t, err)
@@ -97,7 +108,7 @@ var ofTheShare = []fault{
 		require.NoError(s.t, os.Remove(path))
 		return s.have(s.hosts...)
 	}},
-	{"the share hangs, and the master is lost", func(s *site, m *host) tids {
+	{"the share hangs, and the master is lost", shareHangs, func(s *site, m *host) tids {
 		s.lose(m) // a machine does not boot while the share hangs
 		had := s.have(s.others(m)...)
 		func() {
@@ -114,7 +125,7 @@ var ofTheShare = []fault{
 
 // ofTheLine are the faults of the way between the repositories of the hosts.
 var ofTheLine = []fault{
-	{"a standby lags, and the master is lost", func(s *site, m *host) tids {
+	{"a standby lags, and the master is lost", masterLost, func(s *site, m *host) tids {
 		behind, ahead := s.others(m)[0], s.others(m)[1]
 		s.ok(behind, "systemctl stop ssh")
 		has := behind.read(s.t, tids{})
@@ -126,7 +137,7 @@ var ofTheLine = []fault{
 		s.ok(behind, "systemctl start ssh")
 		return had
 	}},
-	{"the former master returns, and nobody can ship to it", func(s *site, m *host) tids {
+	{"the former master returns, and nobody can ship to it", masterLost, func(s *site, m *host) tids {
 		s.lose(m)
 		m.Write("/etc/ssh/sshd_not_to_be_run", "", 0o644)
 		s.moved(m)
@@ -152,6 +163,28 @@ var ofTheLine = []fault{
 	}},
 }
 
+// cutWithoutFencing cuts the power of the master, and lets the power switch fail for some time.
+func (s *site) cutWithoutFencing(m *host, outage time.Duration) tids {
+	s.fails.Store(true)
+	m.cut()
+	had := s.have(s.others(m)...)
+	time.Sleep(outage) // the cluster tries in vain
+	require.Nil(s.t, s.master())
+	s.fails.Store(false)
+	return had
+}
+
+// hold stops ZEO, and returns when its host has acknowledged a request of the client. The client then has nothing to
+// retransmit: it waits for the reply.
+func (s *site) hold(m *host) {
+	s.t.Helper()
+	s.ok(m, "systemctl kill -s STOP zeo")
+	s.until("the client waits for a reply", func() bool {
+		unread, _ := m.sh("ss -Htn state established sport 8100")
+		return unread != "" && !strings.HasPrefix(unread, "0 ") && s.acknowledged()
+	})
+}
+
 // lose cuts the power of a host, which stays off. One that is only fenced may be back before another one is promoted,
 // and go on as the master.
 func (s *site) lose(h *host) {
@@ -172,7 +205,7 @@ func (s *site) several(random *rand.Rand) tids {
 		h := s.hosts[random.IntN(len(s.hosts))]
 		what := []string{"systemctl kill -s KILL zeo", "kill -KILL $(cat /run/resource-agents/zodbrepl-zodb.pid)",
 			"systemctl kill -s KILL corosync", "systemctl stop ssh", "power", "cable"}[random.IntN(6)]
-		s.t.Logf("%s %s on %s", now(), what, h.Name)
+		s.logf("%s on %s", what, h.Name)
 		switch what {
 		case "power":
 			h.cut()

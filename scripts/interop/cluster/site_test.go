@@ -105,6 +105,7 @@ type site struct {
 	booting sync.WaitGroup
 	switched
 	client *client
+	logs   *logs
 	lost   tids                       // the tids of the commits that were lost, and named
 	gaps   map[string][]time.Duration // of the client, for each fault
 	twice  atomic.Bool                // more than one ZEO ran at the same time
@@ -128,6 +129,7 @@ func newSite(t *testing.T) *site {
 	t.Helper()
 	s := &site{t: t, lost: tids{}, gaps: map[string][]time.Duration{}, share: t.TempDir(),
 		disk: t.TempDir(), power: t.TempDir()}
+	s.logs = newLogs(t)
 	out, err := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755,uid=950,gid=950,size=1g", "tmpfs",
 		s.disk).CombinedOutput()
 	require.NoError(t, err, "%s", out)
@@ -151,6 +153,7 @@ func newSite(t *testing.T) *site {
 			require.NoError(t, err)
 			h.Write(path, string(b)+line, 0o644)
 		}
+		h.Write("/etc/systemd/journald.conf.d/keep.conf", "[Journal]\nStorage=persistent\n", 0o644)
 		h.Write("/etc/corosync/authkey", string(key), 0o400)
 		h.Write("/etc/corosync/corosync.conf", "", 0o644)
 		h.Write("/etc/systemd/system/multi-user.target.d/ssh.conf", "[Unit]\nWants=ssh.service\n", 0o644)
@@ -171,7 +174,8 @@ func newSite(t *testing.T) *site {
 		h.Bind(s.power, "/run/power")
 		booted.Go(func() {
 			h.boot()
-			s.ok(h, "install -d -o zope -g zope /srv/zeo /home/zope")
+			s.ok(h, "install -d -o zope -g zope /srv/zeo /home/zope; "+
+				"install -d -o hacluster -g haclient -m 770 /var/log/pacemaker")
 		})
 	}
 	booted.Wait()
@@ -186,6 +190,7 @@ func newSite(t *testing.T) *site {
 		cancel()
 		running.Wait()
 		s.booting.Wait()
+		s.saveLogs()
 	})
 	return s
 }
@@ -228,7 +233,7 @@ func (s *site) doPower(request string) int {
 	}
 	h := s.hosts[plug-1]
 	if action != "status" {
-		s.t.Logf("%s power: %s %s", now(), action, h.Name)
+		s.logf("power: %s %s", action, h.Name)
 	}
 	switch action {
 	case "off":
@@ -343,7 +348,7 @@ func (s *site) run(order []string, scripts map[string]string) {
 func (s *site) until(what string, ok func() bool) {
 	s.t.Helper()
 	limit := patience
-	if *rounds > 0 { // they may run at the lowest priority
+	if searching() { // they may run at the lowest priority
 		limit *= 6
 	}
 	for deadline := time.Now().Add(limit); !ok(); time.Sleep(100 * time.Millisecond) {
@@ -359,17 +364,4 @@ func (s *site) report() {
 			"zodbrepl status --data /srv/zeo/Data.fs --from /mnt/zodb")
 		s.t.Logf("%s:\n%s", h.Name, out)
 	}
-}
-
-// client commits all the time.
-type client struct {
-	cmd  *exec.Cmd
-	mu   sync.Mutex
-	acks []ack
-}
-
-// ack is a commit that the client knows to be durable.
-type ack struct {
-	tid string
-	at  time.Time
 }
