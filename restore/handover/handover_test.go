@@ -38,6 +38,7 @@ type twin struct {
 // newTwin has a as the master, whose transactions so far b has. shared: both hosts have one directory.
 func newTwin(t require.TestingT, dir string, shared bool) *twin {
 	p := restoretest.NewPairIn(t, dir)
+	require.NoError(t, p.G.Close()) // it would look like a file of the server of a, whose lock this process takes
 	w := &twin{Pair: p}
 	w.a = p.Node("a", backend.Dir(restoretest.Mkdir(t, dir, "repo-a")))
 	w.b = p.Node("b", backend.Dir(restoretest.Mkdir(t, dir, "repo-b")))
