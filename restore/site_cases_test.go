@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
+	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/standby"
@@ -236,4 +237,24 @@ func TestTheCheckOfAReplacedMasterShowsTheLastCommonTransactionAfterARefusedProm
 	_, err := s.promote(b)
 	require.ErrorContains(t, err, "epoch 3 has begun")
 	s.requireAll()
+}
+
+// The newest increment records the file of the old master, whose server runs on the same machine.
+func TestAPromotedHostDoesNotBackUpTheOpenFileOfTheOldMaster(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+	defer s.close()
+	s.begin()
+	a, b := s.hosts[0], s.hosts[1]
+	_, err := s.promote(b)
+	require.NoError(t, err)
+	s.commit(a)
+	res, err := node.Backup(t.Context(), incremental.BackupOptions{Data: b.data, Repository: b.repo, Now: s.now(b),
+		Blobs: incremental.BlobOptions{Directory: b.blobs}})
+	require.NoError(t, err)
+	require.NoError(t, res.Damage)
+	require.Equal(t, "none", res.Action)
+	status, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: b.data,
+		Places: []monitor.Place{{Source: b.repo, Local: string(b.repo)}}})
+	require.NoError(t, err)
+	require.Empty(t, status.Condition.Next, status.Condition.Message)
 }
