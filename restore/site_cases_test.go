@@ -2,6 +2,7 @@ package restore_test
 
 import (
 	"context"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
+	"zodbrepl/restore"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -257,4 +259,24 @@ func TestAPromotedHostDoesNotBackUpTheOpenFileOfTheOldMaster(t *testing.T) {
 		Places: []monitor.Place{{Source: b.repo, Local: string(b.repo)}}})
 	require.NoError(t, err)
 	require.Empty(t, status.Condition.Next, status.Condition.Message)
+}
+
+func TestARepositoryThatWasClosedBeforeTheLastIncrementReportsItsGapUntilTheNextFullBackup(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+	defer s.close()
+	s.begin()
+	a, b, c := s.hosts[0], s.hosts[1], s.hosts[2]
+	s.tryPromote(b, "closed")
+	s.cycle(a, false)
+	s.tryPromote(c, "")
+	s.cycle(c, false)
+	require.True(t, s.closedEarly(b))
+	o := restore.RecoverOptions{Source: b.repo, Output: filepath.Join(s.dir, "recovered.fs")}
+	_, err := restore.Recover(t.Context(), o)
+	require.ErrorIs(t, err, fault.Gap)
+	require.NoError(t, s.recoverAsAdvised(b, o.Output+".before", err))
+	s.settle()
+	_, err = restore.Recover(t.Context(), o)
+	require.NoError(t, err)
+	require.Equal(t, s.tids(c.data), s.tids(o.Output))
 }

@@ -23,6 +23,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -243,6 +244,11 @@ func (l *liveRun) recover(h *siteHost) {
 	s, out := l.s, filepath.Join(l.s.dir, "recovered.fs")
 	defer os.Remove(out)
 	_, err := restore.Recover(context.Background(), restore.RecoverOptions{Source: h.repo, Output: out})
+	gap := errors.Is(err, fault.Gap) && s.closedEarly(h)
+	if gap { // it must not call what is before the gap the newest
+		s.outcomes["recover: a gap after a promotion that died"]++
+		err = s.recoverAsAdvised(h, out, err)
+	}
 	require.NoError(s.t, err, "nothing can be recovered from the repository of %s", h.name)
 	b, err := os.ReadFile(out)
 	require.NoError(s.t, err)
@@ -251,7 +257,9 @@ func (l *liveRun) recover(h *siteHost) {
 		known = known || end.Position == int64(len(b)) && all[sum]
 	}
 	require.True(s.t, known, "a recovery from the repository of %s is nobody's past", h.name)
-	l.requireDelivered(h, out)
+	if !gap {
+		l.requireDelivered(h, out)
+	}
 }
 
 // deliveredTo returns what was delivered to a host, and not packed away since. It is nothing as soon as another master

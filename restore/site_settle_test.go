@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -103,16 +104,42 @@ func (s *site) master() (m *siteHost) {
 
 // promoteAsAdvised promotes a host in the repository that the next step of a refusal names.
 func (s *site) promoteAsAdvised(h *siteHost, refusal error) error {
-	from := ""
-	fault.NextStep(refusal).Map(func(c fault.Command) fault.Command {
-		if i := slices.Index(c.Args(), "--from"); c.Name == "promote" && i >= 0 {
-			from = c.Args()[i+1]
-		}
-		return c
-	})
+	from := advised(refusal, "promote", "--from")
 	require.NotEmpty(s.t, from, "no next step makes %s the master: %v", h.name, refusal)
 	_, err := s.promote(h, func(o *standby.PromoteOptions) { o.Source = backend.Dir(from) })
 	return err
+}
+
+// closedEarly reports whether a promotion has closed an epoch in the repository of a host before entries had arrived
+// that led to a later epoch. They can never arrive, since their numbers are taken.
+func (s *site) closedEarly(h *siteHost) bool {
+	epochs := repository.ReadLog(h.repo).Sight(context.Background(), history.Line{}, history.Hint{}).Epochs
+	return slices.ContainsFunc(epochs, func(later history.Epoch) bool {
+		return slices.ContainsFunc(epochs, func(e history.Epoch) bool {
+			return e.Kind.Closes() && e.Head.Epoch == later.Fork.Epoch && e.Head.Number <= later.Fork.Number
+		})
+	})
+}
+
+// recoverAsAdvised recovers the moment that the next step of a refusal names.
+func (s *site) recoverAsAdvised(h *siteHost, out string, refusal error) error {
+	_, option, _ := strings.Cut(fault.Next(refusal), "--at ")
+	tid, _, _ := strings.Cut(option, " ")
+	at, err := restore.ParseMoment(tid)
+	require.NoError(s.t, err, "%s", fault.Explain(refusal))
+	_, err = restore.Recover(context.Background(), restore.RecoverOptions{Source: h.repo, Output: out, At: at})
+	return err
+}
+
+// advised returns the value of an option of a command in the next step of a refusal; "" if it has none.
+func advised(refusal error, command, option string) (value string) {
+	fault.NextStep(refusal).Map(func(c fault.Command) fault.Command {
+		if i := slices.Index(c.Args(), option); c.Name == command && i >= 0 {
+			value = c.Args()[i+1]
+		}
+		return c
+	})
+	return value
 }
 
 // follow makes h a standby of m that is current. A target that holds another history is begun anew. One that was

@@ -217,7 +217,7 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	return true, nil
 }
 
-// askOwnLog returns the refusal of a master that has offered its role or has lost it, by the log of its own repository.
+// askOwnLog returns the refusal of a master that has offered its role or lost it, by the log of its own repository.
 // Source may not show that: it may be another place, or unreachable.
 func (p *promotion) askOwnLog(ctx context.Context) error {
 	if p.Backups == nil || p.offering {
