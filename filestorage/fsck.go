@@ -34,6 +34,8 @@ type FileReport struct {
 	PrevMismatches int64 `json:"prev_mismatch_count"`
 	// PackChanges lists the objects whose current data a pack may change.
 	PackChanges []PackChange `json:"pack_changes"`
+	// BadPointers counts the back pointers that lead to no record of their object.
+	BadPointers int64 `json:"-"`
 	// Transactions whose tid is not greater than the one before.
 	Reversed int64  `json:"reversed_transaction_count"`
 	Problem  string `json:"problem,omitempty"` // the first fault
@@ -233,11 +235,13 @@ func (c *fsck) pointer(rec Record, tid TID) error {
 	target, err := c.file.recordAt(&c.back, int64(rec.Back))
 	switch {
 	case isCorrupt(err):
+		c.BadPointers++
 		c.fault("", rec.Pos, tid, "oid %s: the back pointer leads to %d, which is not a data record",
 			rec.OID, rec.Back)
 	case err != nil:
 		return err
 	case target.OID != rec.OID:
+		c.BadPointers++
 		c.fault("", rec.Pos, tid, "oid %s: the back pointer leads to %d, a record of oid %s",
 			rec.OID, rec.Back, target.OID)
 	}

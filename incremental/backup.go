@@ -46,6 +46,7 @@ type backup struct {
 	files    dirstate.Files         // of the repository's own directory
 	repo     *repository.Repository // nil until the directory had to be listed
 	broken   string                 // why the newest chain cannot be continued
+	missing  string                 // the same, if that is a missing file
 
 	prev     *repository.Increment // that the new one continues; nil for a full
 	reason   string                // why a full is made

@@ -7,6 +7,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
 )
 
 // openFindings reads the record of findings, before the run examines anything.
@@ -43,5 +44,21 @@ func (b *backup) recordDamage(ctx context.Context, err error) {
 		b.found(ctx, finding.DamagedData, finding.Recent, b.live, b.damage)
 	case err == nil:
 		b.found(ctx, finding.DamagedData, b.depth(), b.live, nil)
+	}
+}
+
+// lostFile returns the reason why the chain is broken, and notes that it is a missing file.
+func (b *backup) lostFile(reason string) string {
+	b.missing = reason
+	return reason
+}
+
+// recordLostFile makes a finding of a file that is still missing after the repairs. The full backup that follows
+// protects Data.fs again, but the recovery points of that chain stay lost.
+func (b *backup) recordLostFile(ctx context.Context) {
+	if b.broken != "" && b.broken == b.missing {
+		b.found(ctx, finding.DamagedRepository, finding.Broad, b.Repository.String(),
+			fault.New(fault.Gap, "%s", b.broken).Remedy("for the damaged files and their repair: %s",
+				fault.Run("verify", "-r", b.Repository, "--quick")))
 	}
 }

@@ -58,6 +58,7 @@ func (b *backup) tidy(ctx context.Context) error {
 	err := b.repair(ctx)
 	b.files.Last = b.repo.LastStamp()
 	damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
+	b.recordLostFile(ctx)
 	switch {
 	case damaged && b.Full:
 		b.Log.Warn("the newest chain is damaged and is left unchanged", "repository", b.Repository, "err", err)
@@ -100,7 +101,7 @@ func (b *backup) disorder(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	if len(files) == 0 {
-		return fmt.Sprintf("the chain is broken: %s is missing", b.last.File), nil
+		return b.lostFile(fmt.Sprintf("the chain is broken: %s is missing", b.last.File)), nil
 	}
 	full := repository.StampOf(files[0])
 	for _, f := range files {
@@ -122,7 +123,7 @@ func (b *backup) disorder(ctx context.Context) (string, error) {
 	for _, l := range lines {
 		listed[l.File] = true
 		if !b.repo.Has(l.File) {
-			return fmt.Sprintf("the chain %s is broken: %s is missing", full, l.File), nil
+			return b.lostFile(fmt.Sprintf("the chain %s is broken: %s is missing", full, l.File)), nil
 		}
 		if l.Start != end {
 			return fmt.Sprintf("the chain %s is broken: %s starts at %d, but the previous increment ends at %d", full,

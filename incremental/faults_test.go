@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
@@ -139,7 +140,7 @@ func TestDamageInTheMiddleOfDataFs(t *testing.T) {
 		"bad-trailing.fs", "bad-tloc.fs"} {
 		t.Run(name, func(t *testing.T) {
 			dir := backend.Dir(t.TempDir())
-			data := realFile(t, name)
+			data := fixturetest.Copy(t, name) // the finding is stored beside it
 			_, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
 			require.ErrorIs(t, err, fault.Corrupt)
 			var corrupt *filestorage.CorruptError

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -33,7 +34,8 @@ UNKNOWN. check takes no lock and changes nothing. On any other host,
 With --preflight it prints a line for each repository and each problem. It
 checks the permissions of this account and of the others, the free space for
 the next full backup, the clocks, the connection, the locks, and whether the
-histories match. In each repository it writes a small file, and removes it.
+histories match. It opens the blobs, and sends a test to each configured
+notification. In each repository it writes a small file, and removes it.
 
 With --textfile, for cron, it exits with code 0 when FILE is written,
 whatever the result is. FILE has all databases, and its name ends in .prom.`,
@@ -57,6 +59,9 @@ func (o *checkOptions) flags() []cli.Flag {
 			"before going live: test everything that this host will need, as the master or as a standby"),
 		textFlag(&o.textfile, "textfile", "",
 			"write the result as metrics to `FILE`, for Prometheus' node_exporter, and print nothing"),
+		textFlag(&o.webhook, "webhook", "", "with --preflight: send a test to the webhook at `URL`"),
+		textFlag(&o.notify, "notify", "", "with --preflight: run the notification `COMMAND` with a test"),
+		textFlag(&o.ping, "ping", "", "with --preflight: send a log line to the dead man's switch at `URL`"),
 		o.jsonFlag())...)
 }
 
@@ -139,6 +144,10 @@ func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (checked, 
 	}
 	if o.preflight {
 		return preflight(ctx, &o.nodeOptions, log)
+	}
+	if cmp.Or(o.webhook, o.notify, o.ping) != "" {
+		return checked{}, fault.New(fault.Usage, "check: --webhook, --notify and --ping need --preflight").
+			Remedy("check itself sends no notifications; give these options to backup or watch")
 	}
 	return observed{nodeOptions: &o.nodeOptions, log: log}.read(ctx)
 }

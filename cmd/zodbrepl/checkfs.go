@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -23,10 +24,11 @@ positions, the order of the tids, and back pointers, which must lead to
 records of the same object. It prints the first error with its offset and
 tid, and a summary. It does not read the data of the records.
 
-It takes no lock and changes nothing: a server may be writing. A transaction
+It takes no lock and only reads: a server may be writing. A transaction
 in flight at the end is not an error. Other bytes at the end, for instance
 after a crash of the host, are an error. A record with a wrong pointer to the
-previous record causes only a warning, since packs leave such records.
+previous record causes only a warning, since packs leave such records. An
+error is recorded beside Data.fs as a finding, which check reports.
 
 A pack by ZODB can change the current data of an object if two undos were
 made in one transaction and a later undo goes back to it. check-fs lists such
@@ -51,12 +53,14 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 		return unreadable(err)
 	}
 	defer closer.Close()
+	record := finding.Open(ctx, o.data, nil)
 	tell, done := out.progress("check-fs")
 	h, err := f.CheckFile(ctx, tell)
 	done()
 	if ctx.Err() != nil {
 		return err
 	}
+	record.SettleCheck(ctx, out.logger(), o.data, h, err)
 	return unreadable(cmp.Or(err, out.report(h, func(w io.Writer) { printHealth(w, h) })))
 }
 

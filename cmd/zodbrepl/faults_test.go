@@ -131,3 +131,26 @@ func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckIsNotOKWithoutInodesOrWithABlobThatCannotBeRead(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("it mounts file systems")
+	}
+	const fill = "cp -a $D $D.copy && mount -t tmpfs -o nr_inodes=500 tmpfs $D && cp -a $D.copy/. $D && " +
+		"zodbrepl backup -f master/Data.fs -r repo --blobs master/blobs && " +
+		"i=0; while true 2>/dev/null >$D/fill$i; do i=$((i+1)); done"
+	for _, c := range []struct{ fault, option, want string }{
+		{"D=repo; " + fill, "", `CRITICAL - \S+/repo: its disk has fewer than 100 free inodes`},
+		{"D=master; " + fill, "", `CRITICAL - master: its disk has fewer than 100 free inodes`},
+		{"chmod 000 $(find master/blobs -name '*.blob' | tail -1)", "--preflight", `CRITICAL - a blob cannot be read`},
+	} {
+		dir := t.TempDir()
+		site(t, dir)
+		cmd := exec.Command("unshare", "-m", "sh", "-c", c.fault+"; exec setpriv "+
+			"--bounding-set=-dac_override,-dac_read_search zodbrepl check -f master/Data.fs -r repo "+
+			"--blobs master/blobs --min-free 1 "+c.option)
+		cmd.Dir = dir
+		out, _ := cmd.CombinedOutput()
+		require.Regexp(t, c.want, string(out))
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
+	"zodbrepl/internal/notify"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
 )
@@ -24,6 +25,7 @@ type hookOptions struct {
 	before, after, onFailure                string
 	beforeReplay, afterReplay, afterPromote string
 	webhook, notify, ping                   string
+	sharedPing                              *notify.SharedPing
 	hookTimeout                             time.Duration
 }
 
@@ -82,6 +84,7 @@ func withHooks(ctx context.Context, o options, out *console, work func() (any, e
 		}
 	}
 	countFailure(ctx, o, err)
+	recordDamage(ctx, c, hooks.Log, err)
 	// If another backup or ship is running, the next run from cron follows.
 	busy := fault.ExitCode(err) == 75 && hasWord("backup ship", c.command)
 	if err != nil && !busy {

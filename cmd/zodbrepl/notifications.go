@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -57,9 +58,10 @@ func (c console) notifying(ctx context.Context, o options, byCron bool) *console
 	config := notify.Config{Operation: s.command, Version: version, Webhook: s.webhook, Ping: s.ping,
 		Command: s.notify,
 		Hooks: &hook.Runner{Storage: s.storage, Data: s.data, Repository: s.repository, Timeout: s.hookTimeout,
-			Silent: m.plan},
+			Silent: m.plan || s.command == "check"}, // its options are for tryNotifications
 		Service: m.service, NoStart: s.command == "watch", Terminal: isTerminal(c.stderr), Cron: byCron,
-		ReadRecord: s.readReported, WriteRecord: s.writeReported}
+		Stores: s.reportedStores(), Shared: s.sharedPing}
+	config.Finding = standingFinding(o, func() *slog.Logger { return config.Hooks.Log })
 	if c.logFormat == "json" {
 		config.JSONLog = func(w io.Writer) slog.Handler { return newHandler(w, "json", slog.LevelWarn) }
 	}
@@ -68,6 +70,29 @@ func (c console) notifying(ctx context.Context, o options, byCron bool) *console
 	c.filters = append(slices.Clip(c.filters), c.notifier.Handler)
 	config.Hooks.Log = c.logger()
 	return &c
+}
+
+// sharePings joins the jobs that have the same dead man's switch.
+func sharePings(jobs []job) {
+	byURL := map[string][]job{}
+	for _, j := range jobs {
+		url := j.options.shared().ping
+		byURL[url] = append(byURL[url], j)
+	}
+	for url, sharing := range byURL {
+		if url == "" || len(sharing) == 1 {
+			continue
+		}
+		shared := &notify.SharedPing{}
+		for _, j := range sharing {
+			if err := cmp.Or(j.unresolved, j.invalid); err != nil {
+				shared.Skipped = err
+			} else {
+				shared.Databases++
+			}
+			j.options.shared().sharedPing = shared
+		}
+	}
 }
 
 // newRole returns the role that a command has given to this node, "" if that is no news.

@@ -66,7 +66,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 		return transport.Shares(ctx, transport.ContinueOptions{Repository: backend.Dir(p.Repository), Data: data,
 			Connect: to}, where)
 	}
-	p.Known = configFindings(ctx, &o.common)
+	p.Known = append(configFindings(ctx, &o.common), tryNotifications(ctx, &o.common)...)
 	result.Verdict = monitor.Preflight(ctx, p)
 	mu.Lock()
 	defer mu.Unlock()

@@ -2,60 +2,121 @@ package main
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/notify"
 	"zodbrepl/internal/timeout"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
-// The record of reported problems is a small file beside Data.fs. A command without a Data.fs, or that may not write
-// beside it, keeps it in the hints of its repository.
 const reportedExt = ".zodbrepl-reported"
 
 // reportedLimit is the timeout for a file system that may hang. Tests change it.
 var reportedLimit = 5 * time.Second
 
-func (c *common) readReported(ctx context.Context) ([]byte, error) {
-	return c.onReported(ctx, func(path string, _ func([]byte) error) ([]byte, error) {
-		return durable.ReadFile(path, 1<<20)
-	})
+// reportedStores returns the files for the record of reported problems: one beside Data.fs, and one in the hints of
+// the repository for the time when that cannot be written, and for a command without a Data.fs.
+func (c *common) reportedStores() (stores []notify.Store) {
+	if data := c.data; data != "" {
+		file := data + reportedExt
+		stores = append(stores, reportedStore(file, func() error { return mustHoldNode(data) },
+			func(_ context.Context, b []byte) error { return durable.WriteFile(file, data, b) }))
+	}
+	if repo, name := backend.Dir(transport.LocalDir(c.repository)), "hints/reported"; repo != "" {
+		stores = append(stores, reportedStore(repo.Path(name), func() error { return mustBeRepository(repo) },
+			func(ctx context.Context, b []byte) error { return backend.WriteFile(ctx, repo, name, b) }))
+	}
+	return stores
 }
 
-func (c *common) writeReported(ctx context.Context, record []byte) error {
-	_, err := c.onReported(ctx, func(_ string, write func([]byte) error) ([]byte, error) { return nil, write(record) })
+// mustHoldNode returns an error unless the directory of a Data.fs is writable and has a file of that node. A record in
+// an empty mount point would be hidden by the next mount, and would silence the next outage.
+func mustHoldNode(data string) error {
+	if !slices.ContainsFunc([]string{data, data + ".lock", node.StatePath(data)}, func(file string) bool {
+		_, err := os.Lstat(file)
+		return err == nil
+	}) {
+		return fmt.Errorf("%s does not exist", data)
+	}
+	if err := unix.Access(filepath.Dir(data), unix.W_OK); err != nil {
+		return &os.PathError{Op: "write", Path: filepath.Dir(data), Err: err}
+	}
+	return nil
+}
+
+// mustBeRepository returns an error unless a run has used a directory as a repository. The first one may take hours,
+// and makes hints/ only at its end.
+func mustBeRepository(dir backend.Dir) error {
+	_, err := os.Stat(dir.Path("hints"))
+	if err != nil {
+		if locks, _ := fs.Glob(os.DirFS(string(dir)), "zodbrepl*.lock"); len(locks) > 0 {
+			return nil
+		}
+	}
 	return err
 }
 
-// onReported calls do with the path of the record, and the function that replaces it.
-func (c *common) onReported(ctx context.Context, do func(path string, write func([]byte) error) ([]byte, error)) (
-	[]byte, error) {
-	beside, dir := filepath.Dir(c.data), transport.LocalDir(c.repository)
-	limit := timeout.Limit{Where: backend.Dir(beside), After: reportedLimit}
-	return timeout.Get(ctx, limit, func() ([]byte, error) {
-		if c.data != "" && unix.Access(beside, unix.W_OK) == nil {
-			path := c.data + reportedExt
-			return do(path, func(b []byte) error { return durable.WriteFile(path, c.data, b) })
-		}
-		repo, name := backend.Dir(dir), "hints/reported"
-		if _, err := os.Stat(repo.Path(path.Dir(name))); dir == "" || err != nil && !hasLockFile(dir) {
-			return nil, errors.New("no local repository with a hints/ directory")
-		}
-		return do(repo.Path(name), func(b []byte) error { return backend.WriteFile(ctx, repo, name, b) })
-	}, nil)
+func reportedStore(file string, available func() error, write func(context.Context, []byte) error) notify.Store {
+	disk := &wary{where: filepath.Dir(file)}
+	return notify.Store{
+		Read: func(ctx context.Context) (content []byte, err error) {
+			type result struct {
+				content []byte
+				err     error
+			}
+			r, err := ask(ctx, disk, func() (r result, err error) {
+				if err = available(); err == nil {
+					r.content, r.err = durable.ReadFile(file, 1<<20)
+				}
+				return r, err
+			})
+			if err != nil {
+				return nil, fmt.Errorf("%s is %w: %w", file, notify.ErrUnavailable, err)
+			}
+			return r.content, r.err
+		},
+		Write: func(ctx context.Context, b []byte) error {
+			_, err := ask(ctx, disk, func() (any, error) { return nil, write(ctx, b) })
+			return err
+		},
+	}
 }
 
-// hasLockFile reports whether a run has locked a directory, which shows that it is a repository. Its first run may
-// take hours, and makes hints/ only at its end.
-func hasLockFile(dir string) bool {
-	locks, _ := fs.Glob(os.DirFS(dir), "zodbrepl*.lock")
-	return len(locks) > 0
+// wary is a file system that may hang. While a call that has timed out is still waiting, no other one is made.
+type wary struct {
+	where   string
+	overdue atomic.Pointer[overdueCall]
+}
+
+type overdueCall struct {
+	err   error
+	ended atomic.Bool
+}
+
+// ask calls do, for at most reportedLimit.
+func ask[T any](ctx context.Context, w *wary, do func() (T, error)) (result T, err error) {
+	if last := w.overdue.Load(); last != nil && !last.ended.Load() {
+		return result, last.err
+	}
+	call := &overdueCall{}
+	limit := timeout.Limit{Where: timeout.Path(w.where), After: reportedLimit}
+	result, call.err = timeout.Get(ctx, limit, func() (T, error) {
+		defer call.ended.Store(true)
+		return do()
+	}, nil)
+	if call.err != nil && !call.ended.Load() {
+		w.overdue.Store(call)
+	}
+	return result, call.err
 }

@@ -70,6 +70,7 @@ func (r *request) resolve(v *values) error {
 	for _, storage := range several {
 		r.jobs = append(r.jobs, r.jobFor(v.options.shared().file, storage))
 	}
+	sharePings(r.jobs)
 	return v.options.shared().checkShared()
 }
 

@@ -58,6 +58,9 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 	if c := s.Condition.Name; c != "" && c != "none" && c != s.Role {
 		text += ", " + c
 	}
+	if s.Live != nil && *s.Live {
+		text += ", live backup running"
+	}
 	if runs := runsText(s, now); runs != "" {
 		text += "; " + runs
 	}
@@ -236,6 +239,13 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("lock", "held by process %d", s.LockedBy)
 	case s.Data != "":
 		add("lock", "free: nothing has this Data.fs open for writing")
+	}
+	switch {
+	case s.Live == nil:
+	case *s.Live:
+		add("live", "a live backup is running")
+	default:
+		add("live", "no live backup is running")
 	}
 	if s.Pending > 0 {
 		add("pending", "%s, %s; newest transaction %s", fault.Count(s.Pending, "entry"), units.Bytes(s.PendingBytes),

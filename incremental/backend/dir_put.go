@@ -126,8 +126,9 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 
 // LostBlob returns the error for a blob that a repository lists as stored and does not have.
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
-	return fault.New(fault.Gap, "%s does not have the %s, which is in its blob list", where, id).Because(err).
-		Remedy(bringBlob)
+	return Damaged(where.String(),
+		fault.New(fault.Gap, "%s does not have the %s, which is in its blob list", where, id).Because(err).
+			Remedy(bringBlob))
 }
 
 // bringBlob is the remedy for a blob that is lost, or has another size: both a full and its shipment look for those.

@@ -40,15 +40,24 @@ func LockBeside(data, ext, what string) (*Lock, error) {
 // IsLocked reports whether another process has the lock of a file. Services ask several times a second: while there is
 // no file, it must cost next to nothing.
 func IsLocked(path string) bool {
-	if _, err := os.Lstat(path); err != nil {
-		return false
+	held, _ := ProbeLock(path)
+	return held
+}
+
+// ProbeLock is IsLocked with the reason why the answer is not known.
+func ProbeLock(path string) (held bool, err error) {
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		return false, nil
 	}
 	f, err := durable.Open(path, os.O_RDONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return false
+		return false, err
 	}
 	defer f.Close()
-	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) == unix.EWOULDBLOCK
+	if err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB); err == unix.EWOULDBLOCK {
+		return true, nil
+	}
+	return false, err
 }
 
 func announced(l *Lock, err error) (*Lock, error) {

@@ -285,10 +285,17 @@ func (a *arrival) matches(listed Blob) error {
 	if a.Size == listed.Size && a.SHA256 == listed.SHA256 {
 		return nil
 	}
-	return fault.New(fault.Corrupt, "the %s has %d bytes with the SHA-256 %x; its blob list records %d bytes with %x",
-		a.ID, a.Size, a.SHA256, listed.Size, listed.SHA256).
-		Remedy(bringAgain)
+	return &ContentError{fault.New(fault.Corrupt, "the %s has %d bytes with the SHA-256 %x; its blob list records "+
+		"%d bytes with %x", a.ID, a.Size, a.SHA256, listed.Size, listed.SHA256).Remedy(bringAgain)}
 }
+
+// ContentError is the error of a blob whose content is not the listed one. It is of the kind fault.Corrupt.
+type ContentError struct{ err error }
+
+func (e *ContentError) Error() string { return e.err.Error() }
+
+// Unwrap returns the error with its kind and its next step.
+func (e *ContentError) Unwrap() error { return e.err }
 
 // bringAgain is the remedy for a blob with another content.
 const bringAgain = "if the master backs up to this repository: zodbrepl backup --deep --blobs DIR\n" +

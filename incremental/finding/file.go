@@ -100,8 +100,7 @@ func (f *file) read(ctx context.Context) error {
 	err = json.Unmarshal(b, &doc)
 	switch {
 	case doc.Format > format:
-		return fault.New(nil, "the finding %s has format %d, but this release knows only format %d", where,
-			doc.Format, format).Remedy("upgrade zodbrepl on this host")
+		return fault.Later(nil, where+": a finding", doc.Format, format)
 	case err != nil || doc.Format != format || doc.Kind != f.Kind || doc.Depth != f.Depth:
 		return fault.New(nil, "the finding %s is damaged", where).Because(err).
 			Remedy("repeat the examination that clears this kind of finding; the manual lists them under " +

@@ -152,6 +152,9 @@ func Read(ctx context.Context, repo backend.Source, name string) Hint {
 	return h
 }
 
+// Own returns the hint of this host's backups into a repository.
+func Own(ctx context.Context, repo backend.Source) Hint { return Read(ctx, repo, layout.OwnHint) }
+
 // Write records a hint. A failure costs work of the next run, and is no failure of this one.
 func Write(ctx context.Context, dir backend.Dir, name string, h Hint) error {
 	b, err := json.MarshalIndent(h, "", "  ")

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
 )
 
 // Drill is the evidence of a recovery on trial: the file drills/<stamp>.json of the repository that was recovered. It
@@ -89,25 +90,34 @@ func listDrills(ctx context.Context, src backend.Source) (stamps []Stamp, err er
 }
 
 // ReadDrills returns the newest drill of the repository in src, nil if there is none, and when the newest drill
-// without a fault began, unless a clock was ahead then. A file that cannot be read as a drill is no evidence.
+// without a fault began, unless a clock was ahead then. A file that cannot be read as a drill is no evidence; if it is
+// the newest, it is an error, because it may be that of a failure.
 func ReadDrills(ctx context.Context, src backend.Source) (last *Drill, proven time.Time, err error) {
 	now, nerr := clock.Now()
 	stamps, err := listDrills(ctx, src)
 	if err = errors.Join(nerr, err); err != nil {
 		return nil, proven, err
 	}
+	var unread error
 	for _, stamp := range slices.Backward(stamps[max(0, len(stamps)-readDrills):]) {
 		var d Drill
 		b, err := backend.ReadSmall(ctx, src, stamp.drill(), backend.MaxCreate)
-		if err != nil || json.Unmarshal(b, &d) != nil || d.OK && len(d.Moments) == 0 {
+		if err == nil && (json.Unmarshal(b, &d) != nil || d.OK && len(d.Moments) == 0) {
+			err = errors.New("it is not the result of a drill")
+		}
+		if err != nil {
+			if stamp == stamps[len(stamps)-1] && !errors.Is(err, fs.ErrNotExist) {
+				unread = fault.New(nil, "%s/%s", src, stamp.drill()).Because(err).
+					Remedy("run another drill: %s", fault.Run("drill", "-r", src))
+			}
 			continue
 		}
 		if last == nil {
 			last = &d
 		}
 		if d.OK && !IsAhead(d.Started, now) {
-			return last, d.Started, nil
+			return last, d.Started, unread
 		}
 	}
-	return last, proven, err
+	return last, proven, unread
 }

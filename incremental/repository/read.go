@@ -100,7 +100,8 @@ func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser,
 	stored, err := src.Open(ctx, i.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fault.New(fault.Gap, "%s/%s is missing", src, i.File).Remedy("%s", i.NextStep(src.String()))
+		return nil, backend.Damaged(src.String(),
+			fault.New(fault.Gap, "%s/%s is missing", src, i.File).Remedy("%s", i.NextStep(src.String())))
 	case err != nil:
 		return nil, fmt.Errorf("%s/%s: %w", src, i.File, err)
 	}
@@ -124,8 +125,9 @@ func (i Increment) maxStored() int64 {
 // CorruptError returns an error of kind fault.Corrupt about the stored increment in the repository where, with its
 // NextStep.
 func (i Increment) CorruptError(where string, err error) error {
-	return fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
+	err = fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
 		Remedy("%s", i.NextStep(where))
+	return backend.Damaged(where, err)
 }
 
 // slabsDecoded is the number of slabs by which the slower of the output and the md5 may lag.

@@ -27,7 +27,8 @@ type found struct {
 
 // isDamage reports whether an error shows damage, and not a cause that may pass, such as a lost connection.
 func isDamage(err error) bool {
-	return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, syscall.EIO)
+	return !errors.Is(err, fault.LaterFormat) &&
+		(errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, syscall.EIO))
 }
 
 // openFindings reads the record of findings before the verification begins. It returns nil if none is kept.

@@ -36,6 +36,11 @@ func (h handler) WithGroup(name string) slog.Handler {
 	return handler{h.Handler.WithGroup(name), h.n, h.attrs}
 }
 
+// Enabled includes the warnings that the log leaves out: its level is not that of the notifications.
+func (h handler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.Handler.Enabled(ctx, level) || level >= slog.LevelWarn && h.n.Enabled()
+}
+
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn || !h.n.Cron && !h.n.Enabled() {
 		return h.Handler.Handle(ctx, r)
@@ -45,7 +50,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 		severity = aWarning
 		h.n.collect(report{severity, id, strings.TrimSpace(h.format(ctx, r, withoutHead))})
 	}
-	if h.n.Cron && h.n.isMailed(report{severity, id, h.format(ctx, r, nil)}) {
+	if !h.Handler.Enabled(ctx, r.Level) || h.n.Cron && h.n.isMailed(report{severity, id, h.format(ctx, r, nil)}) {
 		return nil
 	}
 	return h.Handler.Handle(ctx, r)

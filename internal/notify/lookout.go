@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
 )
 
@@ -34,9 +35,11 @@ func (l *Lookout) Ping(ctx context.Context, err error, state string) {
 	if !l.n.Enabled() || time.Since(l.pinged) < LookEvery {
 		return
 	}
-	signal := ""
-	if err != nil {
-		signal = "fail"
+	signal := signalSuccess
+	if finding := l.n.finding(ctx, err); finding != nil {
+		signal, state = signalFail, fault.Explain(finding)
+	} else if err != nil {
+		signal = signalFail
 	}
 	l.pinged = time.Now()
 	l.n.ping(ctx, signal, state)
@@ -45,7 +48,7 @@ func (l *Lookout) Ping(ctx context.Context, err error, state string) {
 // Report notifies of a problem that the record does not have, or with nil of the end of those that it has.
 func (l *Lookout) Report(ctx context.Context, err error) {
 	if l.n.Enabled() {
-		l.n.publish(ctx, news{operation: l.n.Operation, err: err})
+		l.n.publish(ctx, news{operation: l.n.Operation, err: err, finding: l.n.finding(ctx, err)})
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/plain"
 )
@@ -49,10 +50,11 @@ type Config struct {
 	// JSONLog returns a handler in the format of the log if that is JSON. It is nil for text.
 	JSONLog func(io.Writer) slog.Handler
 
-	// ReadRecord and WriteRecord read and atomically replace the record of reported problems. They limit their own
-	// time: no signal ends their context.
-	ReadRecord  func(context.Context) ([]byte, error)
-	WriteRecord func(context.Context, []byte) error
+	Stores []Store // of the record of reported problems, the preferred one first
+	// Finding returns a critical finding about the database that is not cleared, or nil. While there is one, a run
+	// that succeeds is no recovery. May be nil.
+	Finding func(context.Context) error
+	Shared  *SharedPing // nil unless other databases of the command have the same Ping
 
 	PostLimit time.Duration // for a request and its second attempt, if Hooks.Timeout is not shorter; default 5 s
 	PostPause time.Duration // before the second attempt; default 0.5 s
@@ -91,30 +93,30 @@ func (n *Notifier) subject(operation string) string {
 	return operation + " of " + plain.WithoutPassword(cmp.Or(n.Hooks.Storage, n.Hooks.Data, n.Hooks.Repository))
 }
 
-// pingStart is when the start of a run that has not ended is signalled. A run that finds another one running ends
+// startAfter is when the start of a run that has not ended is signalled. A run that finds another one running ends
 // before that, and signals nothing.
-const pingStart = time.Second
+const startAfter = time.Second
 
 // Begin notifies of the beginning of the operation, and returns the function that notifies of its end. role is the new
 // role of the node as the end of a sentence ("has made this node the master"), or "". After a signal finish does
 // nothing: the sender of the signal knows, and the next run may begin at once.
 func (n *Notifier) Begin(ctx context.Context) (finish func(err error, role string)) {
 	if !n.Enabled() {
-		return func(error, string) {}
+		return func(err error, _ string) { n.warnOf(ctx, n.finding(ctx, err)) }
 	}
 	earlier := len(n.warningsSince(0))
 	counts, started := make(chan bool, 1), make(chan struct{})
 	go func() {
 		defer close(started)
 		select {
-		case <-time.After(pingStart):
+		case <-time.After(startAfter):
 		case isRun := <-counts:
 			if !isRun {
 				return
 			}
 		}
 		if !n.Service && !n.NoStart {
-			n.ping(ctx, "start", "")
+			n.pingStart(ctx)
 		}
 	}()
 	return func(err error, role string) {
@@ -129,14 +131,33 @@ func (n *Notifier) Begin(ctx context.Context) (finish func(err error, role strin
 		isPromoted := n.Service && err == nil && role == "" // by promote, or it has handed over: these report it
 		isNews := !isBusy && !isPromoted
 		if counts <- isNews; !isNews {
+			n.pingEnd(ctx, nil)
 			return
 		}
+		if role == "" { // a new role is the news; the next run reports the finding
+			what.finding = n.finding(ctx, err)
+		}
+		defer n.warnOf(ctx, what.finding)
 		var pinged sync.WaitGroup
 		pinged.Go(func() {
 			<-started
-			n.pingEnd(ctx, what.err)
+			n.pingEnd(ctx, &what)
 		})
 		n.publish(ctx, what)
 		pinged.Wait()
+	}
+}
+
+// finding returns Config.Finding after a run that has ended with err. A failure is reported by itself.
+func (n *Notifier) finding(ctx context.Context, err error) error {
+	if err != nil || n.Finding == nil || ctx.Err() != nil {
+		return nil
+	}
+	return n.Finding(ctx)
+}
+
+func (n *Notifier) warnOf(ctx context.Context, finding error) {
+	if finding != nil && ctx.Err() == nil {
+		n.Hooks.Log.Warn("a finding is not cleared", "err", finding, "next", fault.Next(finding))
 	}
 }

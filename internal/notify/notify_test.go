@@ -51,8 +51,8 @@ func newSite(t *testing.T) *site {
 	t.Cleanup(server.Close)
 	s.url = server.URL + "/secret"
 	s.config = Config{Operation: "backup", Webhook: s.url, PostLimit: time.Minute, PostPause: time.Nanosecond,
-		ReadRecord:  func(context.Context) ([]byte, error) { s.reads++; return s.record, nil },
-		WriteRecord: func(_ context.Context, b []byte) error { s.record = b; return nil }}
+		Stores: []Store{{Read: func(context.Context) ([]byte, error) { s.reads++; return s.record, nil },
+			Write: func(_ context.Context, b []byte) error { s.record = b; return nil }}}}
 	return s
 }
 
@@ -176,7 +176,7 @@ func TestOnlyCronGetsLess(t *testing.T) {
 func TestWithoutARecordEverythingIsReportedAgain(t *testing.T) {
 	s := newSite(t)
 	s.config.Cron, s.record = true, []byte(`{"cut`)
-	s.config.WriteRecord = func(context.Context, []byte) error { return errors.New("read-only") }
+	s.config.Stores[0].Write = func(context.Context, []byte) error { return errors.New("read-only") }
 	for range 2 {
 		mail := s.run(ends(fault.New(fault.Busy, "locked")))
 		require.Contains(t, mail, "zodbrepl: locked")

@@ -4,17 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
+	"strings"
 	"time"
 
 	"zodbrepl/internal/clock"
-	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
 )
 
 // CheckURL checks the URL of a webhook or a ping. Its error does not contain the text, which is a secret.
@@ -24,28 +23,6 @@ func CheckURL(text string) error {
 		return errors.New("not a URL that begins with https:// or http://")
 	}
 	return nil
-}
-
-// ping notifies the dead man's switch in the convention of healthchecks.io: a POST to URL/signal, or to the URL itself
-// for success, with a text.
-func (n *Notifier) ping(ctx context.Context, signal, text string) {
-	u, err := url.Parse(n.Ping)
-	if err != nil || u.Host == "" {
-		return // there is none: CheckURL has checked it
-	}
-	if signal != "" {
-		u = u.JoinPath(signal)
-	}
-	_ = n.post(ctx, "ping", u.String(), "text/plain; charset=utf-8", []byte(text))
-}
-
-// pingEnd signals the success of a command, or the exit code of its failure.
-func (n *Notifier) pingEnd(ctx context.Context, err error) {
-	signal, text := "", n.subject(n.Operation)+" is done"
-	if err != nil {
-		signal, text = strconv.Itoa(fault.ExitCode(err)), fault.Explain(err)
-	}
-	n.ping(ctx, signal, text[:min(len(text), hook.MaxOutput)]+"\n")
 }
 
 // post sends a body to the URL of an option, and logs a failure without the URL. It follows no redirection, as another
@@ -78,11 +55,7 @@ func (n *Notifier) postOnce(ctx context.Context, to, kind string, body []byte) e
 		var answer *http.Response
 		if answer, err = client.Do(req); err == nil {
 			defer answer.Body.Close()
-			_, _ = io.CopyN(io.Discard, answer.Body, 4<<10) // so that the connection can be used again
-			if answer.StatusCode/100 != 2 {
-				return fmt.Errorf("the server answers %d %s", answer.StatusCode, http.StatusText(answer.StatusCode))
-			}
-			return nil
+			return refusal(answer)
 		}
 	}
 	if ctx.Err() != nil {
@@ -92,4 +65,24 @@ func (n *Notifier) postOnce(ctx context.Context, to, kind string, body []byte) e
 		return named.Err // without the URL
 	}
 	return err
+}
+
+// refusal returns an error unless an answer confirms a notification. Some servers refuse with the status 200:
+// healthchecks.io with "OK (not found)" or "OK (rate limited)", and the APIs of chat servers in JSON.
+func refusal(answer *http.Response) error {
+	body, err := io.ReadAll(io.LimitReader(answer.Body, 4<<10))
+	text := strings.TrimSpace(string(body))
+	var result struct{ OK, Success *bool }
+	isJSON := json.Unmarshal(body, &result) == nil
+	switch {
+	case answer.StatusCode/100 != 2:
+		return fmt.Errorf("the server answers %d %s", answer.StatusCode, http.StatusText(answer.StatusCode))
+	case err != nil:
+		return fmt.Errorf("the answer of the server is incomplete: %w", err)
+	case strings.HasPrefix(text, "OK (") && strings.HasSuffix(text, ")"):
+		return fmt.Errorf("the server answers %.40q, so it has not recorded the signal", text)
+	case isJSON && (result.OK != nil && !*result.OK || result.Success != nil && !*result.Success):
+		return errors.New("the server answers that it has not accepted the notification")
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"os"
@@ -36,17 +37,22 @@ type Notification struct {
 // news is the outcome of a run, or the present state of a service.
 type news struct {
 	operation string
-	err       error // nil: all is well
+	err       error // nil: it has succeeded
+	finding   error // see Config.Finding; nil if there is an err
 	warnings  []report
 	role      string // the new one as a sentence, "" if it is the same
 }
 
-// problems returns the warnings and the error.
+// failure returns the error or the finding, nil if all is well.
+func (w news) failure() error { return cmp.Or(w.err, w.finding) }
+
+// problems returns the warnings and the failure.
 func (w news) problems() []report {
-	if w.err == nil {
+	err := w.failure()
+	if err == nil {
 		return w.warnings
 	}
-	return append(slices.Clip(w.warnings), report{anError, problem.Of(w.err), w.err.Error()})
+	return append(slices.Clip(w.warnings), report{anError, problem.Of(err), err.Error()})
 }
 
 // event returns what is to be reported after the reports in the record, "" for nothing.
@@ -64,7 +70,7 @@ func (w news) event(way string, r record) (event string, warnings []string) {
 	case event != "":
 	case w.role != "":
 		event = "role"
-	case w.err == nil && r.has(prefix(way, w.operation, anError)):
+	case w.failure() == nil && r.has(prefix(way, w.operation, anError)):
 		event = "recovery"
 	case len(warnings) > 0:
 		event = "warning"
@@ -79,14 +85,22 @@ type delivery struct {
 	late []news // the roles of earlier runs that were sent
 }
 
+// ways returns those by which publish sends.
+func (n *Notifier) ways() (ways []string) {
+	if n.Webhook != "" {
+		ways = append(ways, byWebhook)
+	}
+	if n.Command != "" {
+		ways = append(ways, byCommand)
+	}
+	return ways
+}
+
 // publish sends what is new to the webhook and the command. What could not be sent is new again for the next run.
 func (n *Notifier) publish(ctx context.Context, what news) {
 	var ways []*delivery
-	if n.Webhook != "" {
-		ways = append(ways, &delivery{way: byWebhook})
-	}
-	if n.Command != "" {
-		ways = append(ways, &delivery{way: byCommand})
+	for _, way := range n.ways() {
+		ways = append(ways, &delivery{way: way})
 	}
 	if ways == nil {
 		return
@@ -98,11 +112,11 @@ func (n *Notifier) publish(ctx context.Context, what news) {
 		event, warnings := what.event(d.way, before)
 		all.Go(func() {
 			for _, role := range roles {
-				if n.send(ctx, d.way, role, "role", nil) {
+				if n.send(ctx, d.way, role, "role", nil) == nil {
 					d.late = append(d.late, role)
 				}
 			}
-			d.sent = event == "" || n.send(ctx, d.way, what, event, warnings)
+			d.sent = event == "" || n.send(ctx, d.way, what, event, warnings) == nil
 		})
 	}
 	all.Wait()
@@ -144,25 +158,32 @@ func (d *delivery) enter(r record, what news, now time.Time) {
 	}
 }
 
-// send reports whether it has sent the notification.
-func (n *Notifier) send(ctx context.Context, way string, what news, event string, warnings []string) bool {
+// send sends a notification, and logs the error that it returns.
+func (n *Notifier) send(ctx context.Context, way string, what news, event string, warnings []string) error {
 	host, _ := os.Hostname()
 	verb := map[string]string{"failure": "has failed", "role": what.role, "recovery": "works again",
-		"warning": "warns"}[event]
+		"warning": "warns", "test": "sends this test"}[event]
+	if event == "failure" && what.err == nil {
+		verb = "works, but a finding is not cleared"
+	}
 	doc := Notification{Event: event, Operation: what.operation, Host: host, Storage: n.Hooks.Storage,
 		Data: n.Hooks.Data, Repository: plain.WithoutPassword(n.Hooks.Repository),
 		Summary:  n.subject(what.operation) + " on " + host + " " + verb,
 		ExitCode: fault.ExitCode(what.err), Warnings: warnings, At: time.Now().UTC()}
 	lines := append([]string{doc.Summary}, warnings...)
 	if event == "failure" {
-		doc.Problem, doc.Next = what.err.Error(), fault.Advice(what.err).String()
-		lines = slices.Insert(lines, 1, fault.Explain(what.err))
+		doc.Problem, doc.Next = what.failure().Error(), fault.Advice(what.failure()).String()
+		lines = slices.Insert(lines, 1, fault.Explain(what.failure()))
 	}
 	doc.Text = strings.Join(lines, "\n")
 	if way == byCommand {
 		return n.Hooks.Follow(ctx, hook.Spec{Name: byCommand, Operation: what.operation, Command: n.Command,
-			Result: doc, Err: what.err}) == nil
+			Result: doc, Err: what.err})
 	}
+	doc.Text = forChat(doc.Text)
 	body, err := json.Marshal(doc)
-	return err == nil && n.post(ctx, way, n.Webhook, "application/json", body) == nil
+	if err != nil {
+		return err
+	}
+	return n.post(ctx, way, n.Webhook, "application/json", body)
 }

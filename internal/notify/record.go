@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -22,10 +21,11 @@ import (
 //	busy OPERATION                          since when each run has found another one running
 type record map[string]time.Time
 
-// The ways of a report. The first two are also the names of their options.
+// The ways of a report. The first three are also the names of their options.
 const (
 	byWebhook = "webhook"
 	byCommand = "notify"
+	byPing    = "ping"
 	byCron    = "cron"
 )
 
@@ -74,6 +74,11 @@ func (r record) add(key string, at time.Time) {
 	}
 }
 
+func (r record) holds(key string) bool {
+	_, known := r[key]
+	return known
+}
+
 // has reports whether a key has this beginning.
 func (r record) has(beginning string) bool {
 	for key := range r {
@@ -109,29 +114,6 @@ func (r record) unsent(way string) (all []news) {
 		}
 	}
 	return all
-}
-
-// read returns the record. One that cannot be read counts as empty.
-func (n *Notifier) read(ctx context.Context) (r record) {
-	b, err := n.ReadRecord(context.WithoutCancel(ctx))
-	if err != nil || json.Unmarshal(b, &r) != nil || r == nil {
-		return record{}
-	}
-	return r
-}
-
-// update replaces the record if change alters it.
-func (n *Notifier) update(ctx context.Context, change func(record)) error {
-	r := n.read(ctx)
-	was := maps.Clone(r)
-	if change(r); maps.Equal(r, was) {
-		return nil
-	}
-	b, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
-	return n.WriteRecord(context.WithoutCancel(ctx), append(b, '\n'))
 }
 
 // longBusy is how long each run may find another one running before that is a problem. The first backup of a large

@@ -195,6 +195,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 				d.Repository, d.Problem)
 		})
 	}
+	s.checkDisks(&v)
 	s.checkFindings(&v)
 	v.conclude()
 	return v
@@ -217,7 +218,12 @@ func (s Status) checkStandby(v *Verdict, l Limits, now time.Time) {
 		v.advise(Critical, c.step, "%s: %s", c.Name, c.Message)
 	}
 	for _, c := range s.Copies {
-		v.about(c.Where, func() { v.room(c, l, now) })
+		v.about(c.Where, func() {
+			if c.unlogged == 0 && s.Follows() { // else the condition reports it
+				s.checkProblem(v, c)
+			}
+			v.room(c, l, now)
+		})
 	}
 	if s.LockedBy == 0 {
 		v.advise(Critical, fault.Stepf("start %s", fault.Run("watch")),
@@ -259,6 +265,9 @@ func (v *Verdict) proven(label string, since, now time.Time, limit time.Duration
 
 // room finds out whether the disk of a copy has room.
 func (v *Verdict) room(c Copy, l Limits, now time.Time) {
+	if c.Inodes != nil && *c.Inodes < fewInodes {
+		v.noInodes(c.Where)
+	}
 	next := makeRoom()
 	switch {
 	case c.Free == nil:
@@ -327,6 +336,16 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	}
 }
 
+// checkProblem reports the problem of a copy, if it has one.
+func (s Status) checkProblem(v *Verdict, c Copy) {
+	switch {
+	case c.Unknown:
+		v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
+	case c.Problem != "" && !s.isCondition(c):
+		v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
+	}
+}
+
 // checkCopy judges a copy of the Data.fs of a master.
 func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 	limit, next := l.Age, "check that zodbrepl backup runs, and read its log messages"
@@ -335,12 +354,7 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 			next = "check that zodbrepl watch runs on the standby, and read its log messages" + c.over
 		}
 	}
-	switch {
-	case c.Unknown:
-		v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
-	case c.Problem != "" && !s.isCondition(c):
-		v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
-	}
+	s.checkProblem(v, c)
 	if c.isCounted() {
 		v.late(c.Where, c.Since, now, limit, fault.Text(next), fmt.Sprintf("%s has been missing %s", c.Where,
 			fault.Count(c.Missing, "transaction")))

@@ -39,6 +39,8 @@ type Copy struct {
 	Bytes   int64           `json:"missing_bytes"`             // theirs in Data.fs
 	Since   time.Time       `json:"missing_since,omitzero"`    // when the first of them was committed
 	Free    *int64          `json:"free_bytes,omitempty"`      // on the fuller disk of a local directory
+	// Inodes is the number of files that can still be created there. Absent: there is no limit, or it is not known.
+	Inodes *int64 `json:"free_inode_count,omitempty"`
 	// Full is the stored size of the newest full. The next one takes about as much.
 	Full int64 `json:"full_stored_bytes,omitempty"`
 	// Size is what the increments and the blobs of a local repository take. Absent: it is not known.
@@ -135,6 +137,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			st, repository = s.findOthers(ctx, p.Source, st, false)
 			if sight = repository; sight.Known && p.Local != "" { // else it may not answer
 				s.readRuns(ctx, p, hints.Remembered...)
+				s.readLive(backend.Dir(p.Local))
 			}
 			if s.Role == roleNone && st.Epoch() > 0 { // it has no state, but its log knows it
 				s.Role, s.Lineage, s.Epoch = roleMaster, st.Lineage, st.Epoch()
@@ -169,6 +172,9 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			if dir := places[0].Local; dir != "" && repository.Known && c.isCounted() {
 				live := hints.Delivered(ctx, backend.Dir(dir), sight.Line().At.Name, c.Where)
 				c.LastTID = max(c.LastTID, live)
+			}
+			if c.isCounted() && (s.Live == nil || !*s.Live) {
+				c.readJournal(ctx, sight.Line().At.Name)
 			}
 			if c.unlogged == noBackupYet {
 				s.explainEmpty(ctx, &c, places, i)
@@ -308,7 +314,9 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		if err != nil {
 			return err
 		}
-		c.Free = &facts.Free
+		if c.Free = &facts.Free; facts.Files >= 0 {
+			c.Inodes = &facts.Files
+		}
 		c.Verified = hints.ReadVerified(ctx, backend.Dir(p.Local)).Since
 	}
 	if len(sight.Epochs) == 0 {
@@ -327,8 +335,12 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 	}
 	c.LastTID = newest.Data.LastTID
 	c.newest = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
+	needed := []history.Record{newest}
 	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok {
-		c.Full = full.Data.StoredSize
+		c.Full, needed = full.Data.StoredSize, append(needed, full)
+	}
+	if err := c.findFiles(ctx, p.Source, slices.CompactFunc(needed, sameEntry)); err != nil {
+		return err
 	}
 	if p.Local != "" {
 		if size, err := repository.SizeOf(ctx, p.Source); err == nil {

@@ -62,6 +62,7 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(p.Repo.Path(e.Name.Path()), b, 0o644))
 	}
+	require.NoError(t, os.WriteFile(p.Repo.Path(data.File), nil, 0o644)) // status opens the newest
 }
 
 // copyOf returns what the status of a master tells of its own repository, and how many entries were read for that.

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,7 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -222,5 +226,21 @@ func (m Metrics) SetLive(storage string, l *Live) {
 		}
 		m.set("zodbrepl_copy_live", isLive, "storage", storage, "copy", name)
 		m.setHistogram("zodbrepl_copy_delivery_seconds", p.delays, "storage", storage, "copy", name)
+	}
+}
+
+// readLive finds out whether a live backup into a local repository is running.
+func (s *Status) readLive(repo backend.Dir) {
+	if running, err := repository.IsLive(repo); err == nil {
+		s.Live = &running
+	}
+}
+
+// readJournal adds the commits that a live backup has left in the journal after an entry. Only they show that the
+// master was restored from a snapshot that is newer than the entry. A live backup that runs has examined them itself.
+func (c *Copy) readJournal(ctx context.Context, after history.Name) {
+	last, err := repository.LastInJournal(ctx, c.place, after)
+	if c.LastTID = max(c.LastTID, last); err != nil {
+		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
 	}
 }

@@ -30,6 +30,8 @@ var metrics = []struct{ name, help string }{
 	{"zodbrepl_run_seconds", "Duration of the successful runs of an operation that had work to do."},
 	{"zodbrepl_failed_runs_total", "Runs of an operation that have failed, by the kind of the error."},
 	{"zodbrepl_condition_info", "The condition of zodbrepl status, as a label."},
+	{"zodbrepl_finding_timestamp_seconds", "Time of a finding that is not cleared; 0 if it is not known."},
+	{"zodbrepl_live_backup_running", "1 if a live backup of the database is running, else 0."},
 	{"zodbrepl_data_size_bytes", "Size of Data.fs. On a standby this is its position."},
 	{"zodbrepl_last_transaction_timestamp_seconds", "Time of the last transaction in Data.fs."},
 	{"zodbrepl_lag_seconds", "How long a standby has been behind the repository that it follows."},
@@ -140,6 +142,13 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 	isMaster := s.Role != string(node.Standby)
 	if s.Data != "" { // else the host has only a repository
 		m.setNode(storage, isMaster, s.Epoch, s.Condition.Name, s.Size, s.LastTime)
+	}
+	for _, f := range slices.Backward(s.Findings) { // the deepest of a kind is set last
+		m.set("zodbrepl_finding_timestamp_seconds", float64(max(f.Found.Unix(), 0)), "storage", storage,
+			"kind", string(f.Kind), "subject", f.Subject)
+	}
+	if s.Live != nil {
+		m.set("zodbrepl_live_backup_running", map[bool]float64{true: 1}[*s.Live], "storage", storage)
 	}
 	runs := slices.Clip(s.Runs)
 	if !s.Drilled.IsZero() {

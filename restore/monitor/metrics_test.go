@@ -145,6 +145,7 @@ func TestEveryMetricIsKnownEverywhere(t *testing.T) {
 	s, v := checkMaster(t, p, 0)
 	daily := int64(1)
 	s.Copies[0].Daily, s.Copies[0].FullAt = &daily, time.Now()
+	s.Findings = make([]monitor.RecordedFinding, 1)
 	h := &monitor.Health{Clients: func() node.Clients { return node.Clients{} }}
 	st := p.State()
 	h.Began(st)

@@ -27,7 +27,7 @@ type PreflightOptions struct {
 	Shares func(ctx context.Context, where string) (bool, error)
 	Free   int64         // CRITICAL below so many bytes on a disk
 	Limit  time.Duration // for one repository; then it is UNKNOWN
-	Known  []Finding     // what is wrong with the configuration
+	Known  []Finding     // what the caller has examined: the configuration, the notifications
 }
 
 // Preflight tries everything that a node will need, as the master or as a standby, before it goes live. It changes

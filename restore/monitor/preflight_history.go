@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -76,6 +77,11 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 			v.find(OK, "", "%s has the same history", c.Where)
 		}
 	}
+	if _, err := os.ReadDir(p.Blobs); err != nil && p.Blobs != "" { // checkBlobs has reported it
+		s.disks.blobs = nil
+	}
+	s.checkDisks(v)
+	s.checkFindings(v)
 }
 
 // checkShared compares the history in a repository with Data.fs.

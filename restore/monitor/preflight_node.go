@@ -114,26 +114,55 @@ func (p *preflight) checkBlobs(v *Verdict) {
 	case p.follows:
 		checkWritable(v, p.Blobs)
 	default:
-		p.blobBytes = sizeOf(p.Blobs, p.Limit/4)
+		p.blobBytes = openBlobs(v, p.Blobs, p.Limit/4)
 	}
 }
 
-// sizeOf returns the size of the files below a directory, as far as they can be counted within the limit.
-func sizeOf(dir string, limit time.Duration) (size int64) {
-	end := time.Now().Add(limit)
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if time.Now().After(end) {
+// openBlobs opens the blobs of a blob directory, as many as it can within the limit, and returns their size. It adds a
+// finding for the first one that cannot be read, or else one that says how many it has opened.
+func openBlobs(v *Verdict, dir string, limit time.Duration) (size int64) {
+	root, end, opened, some := dir+"/", time.Now().Add(limit), 0, "all" // the slash follows a link
+	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		name := filepath.Base(path)
+		switch {
+		case time.Now().After(end):
+			some = "the first"
 			return fs.SkipAll
+		case path != root && d.IsDir() && !strings.HasPrefix(name, "0x"): // tmp, lost+found
+			return fs.SkipDir
+		case err == nil && d.Type().IsRegular() && strings.HasSuffix(name, ".blob"):
+			var n int64
+			n, err = readFirstByte(path)
+			opened, size = opened+1, size+n
 		}
-		if err != nil || !d.Type().IsRegular() {
+		if errors.Is(err, fs.ErrNotExist) { // a pack has removed it
 			return nil
 		}
-		if fi, err := d.Info(); err == nil {
-			size += fi.Size()
-		}
-		return nil
+		return err
 	})
+	switch {
+	case err != nil:
+		v.find(Critical, "run the backup as the user that runs ZEO, or as one who may read all blobs",
+			"a blob cannot be read: %s", err)
+	case opened == 0 && some == "all":
+		v.find(OK, "", "%s has no blob yet", dir)
+	default:
+		v.find(OK, "", "%s: %s blobs can be read (%d)", dir, some, opened)
+	}
 	return size
+}
+
+// readFirstByte shows that a file can be read, and returns its size.
+func readFirstByte(path string) (size int64, err error) {
+	f, err := durable.Open(path, os.O_RDONLY, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	if _, err := f.Read(make([]byte, 1)); err != nil && err != io.EOF {
+		return 0, err
+	}
+	return f.Seek(0, io.SeekEnd)
 }
 
 // fullSize returns about what a full of a Data.fs takes, by pieces of it that are compressed.

@@ -83,8 +83,8 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 // checkFree finds out whether the disk of a repository has room for the next backup.
 func (p *preflight) checkFree(v *Verdict, place backend.Place, facts backend.Facts, need int64) {
 	room := makeRoom()
-	if facts.Files == 0 {
-		v.advise(Critical, room, "%s: its disk has no inode left", place)
+	if facts.Files >= 0 && facts.Files < fewInodes {
+		v.noInodes(place.String())
 	}
 	switch {
 	case facts.Free < 0: // the server does not tell

@@ -69,6 +69,8 @@ type Status struct {
 	// Runs are the last runs that have succeeded, as far as they are known: for the first repository of a master, or
 	// the one that a standby follows, if it is on this host. A standby has none of backup and ship.
 	Runs []hints.Run `json:"last_runs,omitempty"`
+	// Live tells whether a live backup of this master is running; nil: it is not known.
+	Live *bool `json:"live_backup_running,omitempty"`
 	// Findings are the faults that commands have recorded. Unread has the reasons why the list may be incomplete.
 	Findings []RecordedFinding `json:"recorded_findings,omitempty"`
 	Unread   []string          `json:"record_problems,omitempty"`
@@ -76,6 +78,7 @@ type Status struct {
 	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations
 	growth  growth
+	disks   disks
 	blobs   string    // StatusOptions.Blobs
 	found   condition // Condition, unless that is the recorded one
 }
@@ -145,6 +148,7 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	if st.Role == node.Promoted {
 		return s, s.readMaster(ctx, f, o, st)
 	}
+	s.readStandbyDisks(ctx, st)
 	if c := node.ReadClients(o.Data); s.LockedBy != 0 && c.Current(time.Now()) {
 		s.Clients = c
 	}
@@ -206,6 +210,7 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 	if err := s.findRewritten(ctx, f, last); err != nil {
 		return err
 	}
+	s.readMasterDisks(ctx, o.Places)
 	if err := s.countOnlyHere(f, last); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"os"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/gentle"
@@ -83,7 +84,11 @@ func (s *File) Swap(ctx context.Context) error {
 		return err
 	}
 	crashpoint.At(ctx, "unindexed")
-	return durable.Rename(s.path, s.data)
+	if err := durable.Rename(s.path, s.data); err != nil {
+		return err
+	}
+	_ = finding.ClearRebuilt(ctx, s.data) // a finding that stays is reported with the command that clears it
+	return nil
 }
 
 // PlaceIndex gives the staged index its name, after Swap.

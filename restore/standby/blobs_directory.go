@@ -82,6 +82,14 @@ func (s *follower) findBlobDirectory(ctx context.Context) error {
 	return s.setState(st)
 }
 
+// CheckBlobDirectory returns an error unless the blob directory of a standby is the one that watch has filled.
+func CheckBlobDirectory(b node.Blobs) error {
+	if id, err := readBlobID(b.Directory); err != nil || id != b.ID {
+		return node.NoBlobDirectory(b.Directory, err)
+	}
+	return nil
+}
+
 // readBlobID returns the id of a blob directory; "" when there is none.
 func readBlobID(dir string) (string, error) {
 	id, err := durable.ReadFile(filepath.Join(dir, idFile), 1<<10)

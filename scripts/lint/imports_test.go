@@ -67,7 +67,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/repository restore/node restore/stage"},
 	{"restore/node", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository"},
-	{"restore/stage", "internal/... filestorage"},
+	{"restore/stage", "internal/... filestorage incremental/finding"},
 	{"restore/standby", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage"},
 	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
@@ -77,7 +77,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
-		"restore/standby"},
+		"restore/standby incremental/blob"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +
@@ -86,7 +86,7 @@ var allowed = []struct{ from, to string }{
 	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
 		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
-		"restore/rejoin restore/standby restore/zeo"},
+		"restore/rejoin restore/standby restore/zeo incremental/finding"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},

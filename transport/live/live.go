@@ -104,6 +104,13 @@ func Run(ctx context.Context, o Options) error {
 			return err
 		}
 	}
+	mark, err := awaitLock(ctx, lockPatience, func() (*backend.Lock, error) {
+		return repository.MarkLive(o.Repository)
+	})
+	if err != nil {
+		return err
+	}
+	defer mark.Close()
 	for {
 		o.awaitHandover(ctx)
 		if err := run(ctx, o); !errors.Is(err, errAside) {

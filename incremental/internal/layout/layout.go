@@ -19,6 +19,7 @@ package layout
 //	findings/                  the faults that commands have found; see package finding
 //	hints/                     what this host remembers; see package hints
 //	zodbrepl.lock              flock'ed by the run that changes the repository
+//	zodbrepl.running.lock      flock'ed while a live backup runs
 //	*.tmp                      left by a run that died; the next run removes it
 //	*.quarantine               data that is no part of the history; prune removes it when it is told to
 //	quarantine-<stamp>/        a repository: that of a target that was begun anew, without its blobs
@@ -28,6 +29,7 @@ const (
 	DatExt           = ".dat"
 	BlobsExt         = ".blobs"
 	LockName         = "zodbrepl.lock"
+	RunningName      = "zodbrepl.running.lock"
 	IndexExt         = ".index"
 	QuarantinePrefix = "quarantine-"
 	EarlierBlobs     = "zodbrepl.earlier-blobs"

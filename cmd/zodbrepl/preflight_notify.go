@@ -1,0 +1,54 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/hook"
+	"zodbrepl/internal/notify"
+	"zodbrepl/restore/monitor"
+)
+
+// tryNotifications sends a test to each receiver that any command would notify about the database, once.
+func tryNotifications(ctx context.Context, o *common) (found []monitor.Finding) {
+	tried := map[string]bool{"": true}
+	once := func(receiver string) string {
+		if tried[receiver] {
+			return ""
+		}
+		tried[receiver] = true
+		return receiver
+	}
+	for _, command := range pinging {
+		other, err := resolve[options](findCommand(command), o)
+		if err != nil {
+			return append(found, monitor.Finding{Level: monitor.Critical, Text: err.Error(), Next: fault.Next(err)})
+		}
+		c := other.shared()
+		config := notify.Config{Operation: "check", Version: version, Terminal: true,
+			Webhook: once(cmp.Or(o.webhook, c.webhook)), Command: once(cmp.Or(o.notify, c.notify)),
+			Ping: once(cmp.Or(o.ping, c.ping)),
+			Hooks: &hook.Runner{Storage: o.storage, Data: o.data, Repository: o.repository, Timeout: c.hookTimeout,
+				Log: slog.New(slog.DiscardHandler)}}
+		adjustLimits(&config)
+		for _, t := range notify.New(ctx, config).Try(ctx) {
+			found = append(found, trialFinding(t, command, o.ping != ""))
+		}
+	}
+	return found
+}
+
+// trialFinding returns the result of a test. isGiven: the ping is that of the command line, and not of a command.
+func trialFinding(t notify.Trial, command string, isGiven bool) monitor.Finding {
+	receiver := map[string]string{"webhook": "the webhook", "notify": "the notify command", "ping": "the ping"}[t.Way]
+	if t.Way == "ping" && !isGiven {
+		receiver += " of " + command
+	}
+	if t.Err != nil {
+		return monitor.Finding{Level: monitor.Critical, Text: receiver + " has failed: " + t.Err.Error(),
+			Next: fault.Next(t.Err)}
+	}
+	return monitor.Finding{Level: monitor.OK, Text: receiver + " has accepted a test"}
+}

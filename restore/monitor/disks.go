@@ -1,0 +1,175 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
+	"zodbrepl/restore/node"
+	"zodbrepl/restore/standby"
+)
+
+const (
+	// fewInodes is the number of free inodes below which a disk is as good as full: each blob takes one, and up to
+	// eight more for its directories.
+	fewInodes = 100
+	// blobsLimit is the time in which the blob directory must answer.
+	blobsLimit = 10 * time.Second
+)
+
+// disks is the state of the disks of the node itself.
+type disks struct {
+	exhausted []string // directories on a disk with fewInodes
+	blobs     error    // of the blob directory
+}
+
+// readDisks reads the inodes of the node's disks, and calls examine for its blob directory, unless dir is "".
+func (s *Status) readDisks(ctx context.Context, dir string, examine func() error) {
+	s.disks.readInodes(filepath.Dir(s.Data))
+	if dir == "" {
+		return
+	}
+	found, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}, func() (disks, error) {
+		d := disks{blobs: cmp.Or(durable.MustBeMounted(dir), examine())}
+		d.readInodes(dir)
+		return d, nil
+	}, nil)
+	s.disks.blobs, s.disks.exhausted = cmp.Or(err, found.blobs), append(s.disks.exhausted, found.exhausted...)
+}
+
+func (d *disks) readInodes(dir string) {
+	var disk unix.Statfs_t
+	if unix.Statfs(dir, &disk) == nil && disk.Files > 0 && disk.Ffree < fewInodes { // Btrfs has no limit
+		d.exhausted = append(d.exhausted, dir)
+	}
+}
+
+func (s Status) checkDisks(v *Verdict) {
+	for _, dir := range s.disks.exhausted {
+		v.noInodes(dir)
+	}
+	switch err := s.disks.blobs; {
+	case err == nil:
+	case errors.Is(err, fault.Unreachable), errors.Is(err, fs.ErrPermission):
+		v.advise(Unknown, fault.Advice(err), "cannot examine the blob directory: %s", err)
+	case s.Condition.Message != err.Error():
+		v.advise(Critical, fault.Advice(err), "%s", err)
+	}
+}
+
+func (v *Verdict) noInodes(where string) {
+	v.advise(Critical, fault.Stepf("remove files that are not needed; df -i shows the inodes of each disk"),
+		"%s: its disk has fewer than %d free inodes", where, fewInodes)
+}
+
+// readStandbyDisks is readDisks for a standby.
+func (s *Status) readStandbyDisks(ctx context.Context, st node.State) {
+	if st.Blobs == nil || st.Blobs.ID == "" { // it has no blob yet
+		s.readDisks(ctx, "", nil)
+		return
+	}
+	s.readDisks(ctx, st.Blobs.Directory, func() error { return standby.CheckBlobDirectory(*st.Blobs) })
+}
+
+// readMasterDisks is readDisks for a master. It looks for a few blobs that are backed up, the newest among them: so it
+// detects a blob directory that is gone, empty or older than Data.fs.
+func (s *Status) readMasterDisks(ctx context.Context, places []Place) {
+	data, dir := s.Data, s.blobs
+	var own Copy
+	var sample []blob.ID
+	if len(places) > 0 && s.Copies[0].isCounted() {
+		hint := hints.Own(ctx, places[0].Source)
+		if own, dir = s.Copies[0], cmp.Or(dir, hint.Look.Directory); dir != "" {
+			sample = own.sampleBlobs(ctx, hint.Sample)
+		}
+	}
+	s.readDisks(ctx, dir, func() error {
+		first, err := firstMissing(dir, sample)
+		next := fault.Text("check the path of the blob directory, and whether its file system is mounted")
+		if sample != nil {
+			next = repository.RestoreBlobsStep(own.Where, dir)
+		}
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return fault.New(nil, "the blob directory %s does not exist", dir).Remedy("%s", next)
+		case err != nil || first == "":
+			return err
+		case !continues(data, own.newest): // a pack replaces Data.fs first, and then removes blobs
+			return nil
+		}
+		return fault.New(nil, "the blob directory %s is missing blobs that Data.fs refers to, for example %s", dir,
+			first).Remedy("%s", next)
+	})
+}
+
+// sampleBlobs returns some blobs of the newest chain that the repository has got from the blob directory: those of the
+// hint, or else the first of the newest increment and of its full backup.
+func (c Copy) sampleBlobs(ctx context.Context, hinted hints.BlobSample) (sample []blob.ID) {
+	log := repository.ReadLog(c.place)
+	newest, err := log.Read(ctx, c.newest.Entry.Name)
+	if err != nil || newest.Data == nil {
+		return nil // measure has read it a moment ago
+	}
+	if hinted.Covers(newest) {
+		return hinted.Blobs
+	}
+	records := []history.Record{newest}
+	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok && full.Name != newest.Name {
+		records = append(records, full)
+	}
+	for _, r := range records {
+		inc, err := repository.IncrementOf(r)
+		if err != nil {
+			continue
+		}
+		for b, err := range repository.Blobs(ctx, c.place, inc) {
+			if err == nil && b.State == blob.Stored {
+				sample = append(sample, b.ID)
+			}
+			break // a long list may have no stored blob at all
+		}
+	}
+	return sample
+}
+
+// firstMissing returns the path of the first of some blobs that a blob directory does not have, or "".
+func firstMissing(dir string, ids []blob.ID) (string, error) {
+	tree, err := blob.OpenDirectory(dir)
+	if err != nil {
+		return "", err
+	}
+	defer tree.Close()
+	for _, id := range ids {
+		if _, err := os.Stat(tree.Path(id)); errors.Is(err, fs.ErrNotExist) {
+			return tree.Path(id), nil
+		} else if err != nil {
+			return "", err
+		}
+	}
+	return "", nil
+}
+
+// continues reports whether the file that is named data now has the bytes of the newest increment.
+func continues(data string, newest repository.Boundary) bool {
+	f, closer, err := filestorage.Open(data)
+	if err != nil {
+		return false
+	}
+	defer closer.Close()
+	holds, err := newest.Holds(f)
+	return holds && err == nil
+}
