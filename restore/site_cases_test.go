@@ -225,8 +225,8 @@ func TestAnOfferThatIsOvertakenByAPromotionThatDiesLeavesAWayToAMaster(t *testin
 	}
 }
 
-// A refused promotion records its refusal, which does not tell where the histories have parted.
-func TestTheCheckOfAReplacedMasterShowsTheLastCommonTransactionAfterARefusedPromotion(t *testing.T) {
+// A refused promotion records its refusal, in other words than those of the status.
+func TestTheCheckOfAReplacedMasterReportsItsSuccessorAfterARefusedPromotion(t *testing.T) {
 	s := newSite(t, t.TempDir(), 1, "a", "b", "c")
 	defer s.close()
 	s.begin()

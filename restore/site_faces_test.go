@@ -119,7 +119,13 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 	}
 	require.Equal(s.t, monitor.Worst(levels...), v.Level)
 	for i, c := range status.Copies {
-		require.Contains(s.t, all.String(), c.Problem)
+		shown := c.Problem
+		was := s.state(h).Condition
+		if was.Name == node.ConditionSuperseded && was.Message == status.Condition.Message &&
+			strings.Contains(shown, "no longer the master") {
+			shown = was.Message // one finding, in the words of the promotion that was refused
+		}
+		require.Contains(s.t, all.String(), shown)
 		if i == 0 && c.Problem == "" && c.Missing == 0 {
 			s.requireBackedUp(h)
 		}

@@ -122,7 +122,6 @@ func (c Copy) isCounted() bool { return c.newest.Position != 0 && !c.apart }
 // readCopies asks each place, and the standbys that follow it, how much it has of the Data.fs of this master. The
 // first place is the master's own repository.
 func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) error {
-	recorded := s.Condition.Next != "" && s.Condition != s.found.Condition
 	host, err := os.Hostname()
 	if err != nil {
 		return err
@@ -148,11 +147,8 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		default:
 			sight = s.judgeTarget(ctx, places[0].Source, repository, p.Source, st)
 		}
-		if recorded && s.Condition.Name == own.Name { // the log shows more than an earlier run has recorded
-			s.Condition.Since, s.found.Since, own.Next = own.Since, own.Since, ""
-		}
 		if own.Next == "" && concernsMaster(s.Condition.Name, i == 0) {
-			own, recorded = s.condition(), false
+			own = s.condition()
 			s.showNoCopy()
 		}
 		if s.Condition.Name == conditionUndelivered { // that keeps nothing from arriving
