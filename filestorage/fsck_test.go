@@ -193,7 +193,8 @@ func TestCheckFileFollowsPointers(t *testing.T) {
 			require.EqualValues(t, 15, h.Transactions, "it continues after the fault")
 			r, rerr := filestorage.Reindex(context.Background(), path, nil)
 			require.NoError(t, rerr, "FileStorage does not look there when it makes its index")
-			h.OK, h.Problem = true, ""
+			require.Equal(t, c.want != "", h.BadPointers == 1)
+			h.OK, h.Problem, h.BadPointers = true, "", 0
 			require.Equal(t, h, r)
 			if c.want == "" {
 				require.NoError(t, err)

@@ -64,7 +64,8 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	if !o.help && o.backup && (err == nil || fault.ExitCode(err) == 75) && !atTerminal && notify.ByCron() {
 		// A long run is no reason for a mail each minute. Programs that wrap repozo expect every other error.
 		record := &common{data: o.file, repository: o.repository}
-		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, Stores: record.reportedStores(), Hooks: &hook.Runner{Data: o.file}}).End(ctx, err, failure, text)
+		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, Stores: record.reportedStores(),
+			Hooks: &hook.Runner{Data: o.file}}).End(ctx, err, failure, text)
 	} else if err != nil {
 		fmt.Fprint(failure, text(err))
 	}

@@ -44,7 +44,7 @@ func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
 		"a Data.fs that is a text": {[]string{"-B", "-r", at("empty"), "-f", at("text")},
 			"not a FileStorage file"},
 		"a Data.fs that is damaged": {[]string{"-B", "-r", at("empty"), "-f",
-			fixturetest.Path(t, "bad-tloc.fs")}, "corrupt at offset"},
+			fixturetest.Copy(t, "bad-tloc.fs")}, "corrupt at offset"},
 		"nothing to recover": {[]string{"-R", "-r", at("empty"), "-o", at("Data.fs")},
 			"holds nothing"},
 		"nothing to verify": {[]string{"-V", "-r", at("empty")}, "holds no increment"},
