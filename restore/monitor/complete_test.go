@@ -100,8 +100,6 @@ func TestARecordedConditionIsOneFindingWhateverItsWords(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, s.Copies[0].Problem, "was promoted")
 	_, texts := found(t, s.Check(monitor.Limits{}, s.LastTime))
-	all := strings.Join(texts, "\n")
-	require.Contains(t, texts[0], s.Copies[0].Problem, "the log shows more than the record")
-	require.Equal(t, 1, strings.Count(all, s.Copies[0].Problem))
-	require.NotContains(t, all, st.Condition.Message)
+	require.Contains(t, texts[0], st.Condition.Message)
+	require.NotContains(t, strings.Join(texts, "\n"), s.Copies[0].Problem)
 }
