@@ -123,7 +123,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 // run makes one backup. Unless somebody else has changed the repository, it reads the hint, the head of the log and
 // what is new in Data.fs, however long the history is.
 func (b *backup) run(ctx context.Context) (BackupResult, error) {
-	for _, step := range []func(context.Context) error{b.settle, b.findServer, b.tidy, b.choose} {
+	for _, step := range []func(context.Context) error{b.settle, b.ownFindings, b.findServer, b.tidy, b.choose} {
 		if err := step(ctx); err != nil {
 			return BackupResult{}, err
 		}

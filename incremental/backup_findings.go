@@ -16,6 +16,12 @@ func (b *backup) openFindings(ctx context.Context) {
 	b.recalled.MoveFindings(ctx, b.Repository, layout.OwnHint, b.findings)
 }
 
+// ownFindings leaves out the findings about earlier masters. It is called after settle, which finds the epoch.
+func (b *backup) ownFindings(context.Context) error {
+	b.findings.For(finding.Master{Epoch: b.head.Epoch, Data: b.Node.Path})
+	return nil
+}
+
 // found records the result of an examination: its problem, or nil.
 func (b *backup) found(ctx context.Context, kind finding.Kind, depth finding.Depth, subject string, problem error) {
 	b.findings.Settle(ctx, b.Log, kind, depth, subject, problem)

@@ -13,7 +13,7 @@ import (
 // Released views of single findings. Package finding has all of them, and reports a record that cannot be read.
 
 func findingIn(ctx context.Context, repo backend.Dir, kind finding.Kind) (finding.Finding, bool) {
-	record := finding.Open(ctx, "", repo)
+	record := hints.OpenFindings(ctx, "", repo)
 	record.Include(hints.Findings(ctx, repo)...)
 	return record.Get(kind)
 }

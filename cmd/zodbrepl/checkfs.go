@@ -5,11 +5,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -53,14 +55,20 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 		return unreadable(err)
 	}
 	defer closer.Close()
-	record := finding.Open(ctx, o.data, nil)
+	data, err := filepath.EvalSymlinks(o.data)
+	if err != nil {
+		return unreadable(err)
+	}
+	record := finding.Open(ctx, data, nil)
 	tell, done := out.progress("check-fs")
 	h, err := f.CheckFile(ctx, tell)
 	done()
 	if ctx.Err() != nil {
 		return err
 	}
-	record.SettleCheck(ctx, out.logger(), o.data, h, err)
+	if repository.StampOf(filepath.Base(data)) == "" { // verify answers for an increment
+		record.SettleCheck(ctx, out.logger(), data, h, unreadable(err))
+	}
 	return unreadable(cmp.Or(err, out.report(h, func(w io.Writer) { printHealth(w, h) })))
 }
 

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
@@ -56,7 +57,9 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		}
 		if err == nil {
 			defer warnOfForeignFiles(r.log)()
-			err = r.run(ctx)
+			if err = r.run(ctx); o.recover && r.hasLog() {
+				recordDamage(ctx, &common{command: "repozo", repository: r.dir.String()}, r.log, err)
+			}
 		}
 	}
 	failure := journald.At(stderr, slog.LevelError)
@@ -225,9 +228,16 @@ func (r *repozo) makeData(ctx context.Context) error {
 }
 
 func (r *repozo) verifyAll(ctx context.Context) error {
-	res, err := verify.Repository(ctx, r.dir, verify.Options{Quick: r.quick})
+	res, err := verify.Repository(ctx, r.dir, verify.Options{Quick: r.quick, Record: r.hasLog(), Log: r.log})
 	if err != nil || r.verbose {
 		printVerification(r.stderr, res, r.verbose)
 	}
 	return err
+}
+
+// hasLog reports whether zodbrepl backs up into the repository. One that only repozo uses gets no findings: like
+// repozo, a command that only reads leaves it unchanged.
+func (r *repozo) hasLog() bool {
+	_, err := os.Lstat(r.dir.Path(history.Dir))
+	return err == nil
 }

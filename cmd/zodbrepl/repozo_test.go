@@ -347,7 +347,11 @@ func TestRepozoVerifyFindsDamage(t *testing.T) {
 				stdout, stderr = repozoRun(t, 1, flags, "-r", repo)
 				require.Empty(t, stdout)
 				require.Contains(t, stderr, file)
-				require.Equal(t, before, everyFile(t, repo), "verification changes nothing")
+				if adopted {
+					require.DirExists(t, filepath.Join(repo, "findings"))
+					require.NoError(t, os.RemoveAll(filepath.Join(repo, "findings")))
+				}
+				require.Equal(t, before, everyFile(t, repo), "verification changes nothing else")
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/problem"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
@@ -136,6 +137,10 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	ended, hooks := notifySystemd(ctx, health, log), out.notifier.Hooks
 	replays, lookedOut := replayed{health, hooks.Trail(ctx), o.afterReplay}, lookOut(ctx, out.notifier, health)
 	w.Source, w.Log, w.Observer = place, log, replays
+	if !o.once { // else its error is recorded like that of any command
+		record := func(err error) { recordDamage(ctx, &o.common, log, err) }
+		w.Observer = damageObserver{replays, record, new(problem.Tracker)}
+	}
 	if o.beforeReplay != "" {
 		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.beforeReplay) }
 	}

@@ -59,10 +59,18 @@ type Finding struct {
 	Found   time.Time `json:"found_at,omitzero"` // zero: not known
 	Host    string    `json:"host,omitempty"`
 	Problem string    `json:"problem"`
+	Master            // for a kind that IsOfNode, in a repository; zero: not known
 	// TID is, for LostTransactions, one that the repository has and Data.fs does not: the last one, if that is so.
 	TID filestorage.TID `json:"tid,omitzero"`
 
 	next fault.Step
+}
+
+// Master identifies the node that a finding in a repository is about: after a failover, another node may back up into
+// the same repository. An epoch has one master, whatever its host is called.
+type Master struct {
+	Epoch int    `json:"epoch,omitempty"`
+	Data  string `json:"data,omitempty"` // with Finding.Host, it identifies the same node in a later epoch
 }
 
 // New returns the finding for an error, with its next step.

@@ -28,6 +28,7 @@ type Record struct {
 	data, repo directory // without a place: there is none
 	files      []file
 	err        error // of a directory
+	master     Master
 }
 
 // Open reads the findings about the Data.fs at the path data, and those in a repository. Either may be missing: "" and
@@ -35,12 +36,14 @@ type Record struct {
 func Open(ctx context.Context, data string, repo backend.Source) *Record {
 	r := &Record{repo: directory{repo, layout.FindingsDir}}
 	if data != "" {
-		r.data = directory{backend.Dir(filepath.Dir(data)), filepath.Base(data) + dataExt}
+		r.data = beside(data)
 	}
 	dirs := []directory{r.repo}
 	// The directory of Data.fs is not opened without need: an account may be able to search it, but not to read it.
-	if _, err := os.Lstat(data + dataExt); data != "" && !errors.Is(err, fs.ErrNotExist) {
-		dirs = []directory{r.data, r.repo}
+	for _, name := range namesOf(data) {
+		if _, err := os.Lstat(name + dataExt); !errors.Is(err, fs.ErrNotExist) {
+			dirs = slices.Insert(dirs, 0, beside(name))
+		}
 	}
 	for _, d := range dirs {
 		if d.place != nil {
@@ -49,6 +52,35 @@ func Open(ctx context.Context, data string, repo backend.Source) *Record {
 		}
 	}
 	return r
+}
+
+func beside(data string) directory {
+	return directory{backend.Dir(filepath.Dir(data)), filepath.Base(data) + dataExt}
+}
+
+// namesOf returns the path of a Data.fs, and that of its target if it is a symbolic link: a command may have been
+// given either.
+func namesOf(data string) []string {
+	if data == "" {
+		return nil
+	}
+	if fi, err := os.Lstat(data); err == nil && fi.Mode()&fs.ModeSymlink != 0 {
+		if target, err := filepath.EvalSymlinks(data); err == nil {
+			return []string{data, target}
+		}
+	}
+	return []string{data}
+}
+
+// For makes this the record of one master of the repository: it leaves out the findings about other masters, which
+// are then neither returned nor cleared, and marks those that it adds. A Master without an epoch leaves out none.
+func (r *Record) For(m Master) {
+	host, _ := os.Hostname()
+	r.master = m
+	r.files = slices.DeleteFunc(r.files, func(f file) bool {
+		isThisNode := f.Host == host && f.Data == m.Data && m.Data != ""
+		return m.Epoch != 0 && f.Epoch != 0 && f.Epoch != m.Epoch && !isThisNode
+	})
 }
 
 // Err returns the first reason why All may be incomplete, or nil.
@@ -106,7 +138,7 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 	if now, err := clock.Now(); err == nil {
 		found.Found = now.UTC().Truncate(time.Second)
 	}
-	found.Host, _ = os.Hostname() // only for people
+	found.Host, _ = os.Hostname()
 	added, err := r.write(ctx, found)
 	if err != nil {
 		return err
@@ -128,6 +160,9 @@ func (r *Record) write(ctx context.Context, found Finding) (file, error) {
 	for _, d := range dirs {
 		if d.place == nil {
 			continue
+		}
+		if d.name == r.repo.name && found.Kind.IsOfNode() {
+			found.Master = r.master
 		}
 		f, err := d.write(ctx, found)
 		if err == nil {

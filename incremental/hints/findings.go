@@ -3,6 +3,8 @@ package hints
 import (
 	"context"
 	"maps"
+	"path/filepath"
+	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -25,6 +27,17 @@ const (
 func Findings(ctx context.Context, repo backend.Dir) []finding.Finding {
 	own, verified := Read(ctx, repo, layout.OwnHint), Read(ctx, repo, layout.VerifiedHint)
 	return append(own.findings(repo), verified.findings(repo)...)
+}
+
+// OpenFindings returns the findings about a Data.fs, which may be "", and those in a repository that are about the
+// repository or about this host as its last backup there knew itself.
+func OpenFindings(ctx context.Context, data string, repo backend.Source) *finding.Record {
+	record := finding.Open(ctx, data, repo)
+	if slices.ContainsFunc(record.All(), func(f finding.Finding) bool { return f.Epoch != 0 }) {
+		path, _ := filepath.Abs(data) // a path that differs leaves the decision to the epoch
+		record.For(finding.Master{Epoch: Own(ctx, repo).Log.Head.Epoch, Data: path})
+	}
+	return record
 }
 
 // MoveFindings stores the findings of a hint in the record, and then writes the hint without them. After a failure the

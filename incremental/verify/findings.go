@@ -66,6 +66,10 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 			_ = hints.Write(ctx, v.Local, layout.VerifiedHint, h) // else readAllSince keeps the finding
 		}
 	}
+	if n := len(v.past.Increments); n > 0 && v.past.Increments[n-1].Entry != nil {
+		newest := v.past.Increments[n-1].Entry
+		record.For(finding.Master{Epoch: newest.Name.Epoch, Data: newest.Entry.Path})
+	}
 	dir, err := filepath.Abs(v.Blobs)
 	if !v.found.compared || err != nil || !v.isBackedUp(ctx, record) {
 		return

@@ -191,8 +191,12 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	}
 	if d := s.Drill; d != nil && !d.OK {
 		v.about(d.Repository, func() {
-			v.advise(Critical, cmp.Or(fault.Text(d.Next), runDrill()), "%s: the last drill has failed: %s",
-				d.Repository, d.Problem)
+			next := runDrill()
+			if d.Next != "" {
+				next = fault.Stepf("%s\nafter the repair, clear this result: %s", fault.Text(d.Next),
+					fault.Run("drill", "-r", d.Repository))
+			}
+			v.advise(Critical, next, "%s: the last drill has failed: %s", d.Repository, d.Problem)
 		})
 	}
 	s.checkDisks(&v)

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
@@ -58,6 +57,7 @@ type Copy struct {
 	Verified time.Time `json:"verified_since,omitzero"`
 
 	place    backend.Source      // nil: it is a standby
+	followed bool                // by this node, whose condition shows whether a file is missing that it needs
 	apart    bool                // it has a transaction that Data.fs lacks, and no pack explains it
 	updated  time.Time           // when a standby reported this
 	follows  string              // the repository that a standby follows
@@ -331,18 +331,17 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 	}
 	c.LastTID = newest.Data.LastTID
 	c.newest = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
-	needed := []history.Record{newest}
 	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok {
-		c.Full, needed = full.Data.StoredSize, append(needed, full)
-	}
-	if err := c.findFiles(ctx, p.Source, slices.CompactFunc(needed, sameEntry)); err != nil {
-		return err
+		c.Full = full.Data.StoredSize
+		if err := c.findFiles(ctx, p.Source, full, newest); err != nil {
+			return err
+		}
 	}
 	if p.Local != "" {
 		if size, err := repository.SizeOf(ctx, p.Source); err == nil {
 			c.Size = &size
 		}
-		if err := incremental.FindBlobProblem(ctx, backend.Dir(p.Local), newest); err != nil {
+		if err := hints.CheckSample(ctx, backend.Dir(p.Local), newest); err != nil {
 			c.fail(err)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
+	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -11,20 +13,37 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-func sameEntry(a, b history.Record) bool { return a.Name == b.Name }
-
-// findFiles makes it the problem of a copy if the data file of one of some entries is missing. An entry alone does not
-// show that a repository has its transactions.
-func (c *Copy) findFiles(ctx context.Context, src backend.Source, entries []history.Record) error {
-	for _, e := range entries {
-		inc, err := repository.IncrementOf(e)
-		if err != nil || inc.Empty() {
+// findFiles makes it the problem of a copy if a data file of its newest chain is missing. An entry alone does not show
+// that a repository has its transactions. The .dat has the names, so that the entries in between need not be read.
+func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest history.Record) error {
+	if c.followed {
+		return nil
+	}
+	needed := []string{full.Data.File}
+	lines, _ := repository.ReadDat(ctx, src, repository.StampOf(full.Data.File)) // a backup or shipment mends it
+	for _, l := range lines {
+		if l.End > l.Start && l.End < newest.Data.Position {
+			needed = append(needed, l.File)
+		}
+	}
+	if !newest.Data.Empty() {
+		needed = append(needed, newest.Data.File)
+	}
+	entries, err := src.List(ctx, "")
+	if err != nil {
+		return err
+	}
+	byName := func(e fs.DirEntry, name string) int { return strings.Compare(e.Name(), name) }
+	for _, file := range needed {
+		if _, isListed := slices.BinarySearchFunc(entries, file, byName); isListed {
 			continue
 		}
-		f, err := src.Open(ctx, inc.File)
+		f, err := src.Open(ctx, file) // the listing may be older than the file
 		if errors.Is(err, fs.ErrNotExist) {
-			c.fail(fault.New(fault.Gap, "%s is missing, although %s refers to it", inc.File, e.Name.Path()).
-				Remedy("%s", inc.NextStep(src.String())))
+			c.fail(fault.New(fault.Gap, "%s is missing from the newest chain", file).
+				Remedy("if another copy of the repository has the file, copy it from there\n"+
+					"if no copy has the file, make a new full backup on the master: %s",
+					fault.Run("backup", "--full")))
 			return nil
 		}
 		if err != nil {

@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -35,8 +37,18 @@ func (s *Status) readEvidence(ctx context.Context, p Place, isOwn bool) {
 	if p.Local != "" {
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
 	}
+	master := finding.Master{Epoch: s.Epoch}
+	if s.Data != "" {
+		path, _ := incremental.ResolveData(s.Data) // a path that differs leaves the decision to the epoch
+		master.Data = history.Printable(path)
+	}
+	record.For(master)
 	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool { return isOwn || !f.Kind.IsOfNode() })
-	_, s.Copies[len(s.Copies)-1].BlobsOut = record.Get(finding.BlobsLeftOut)
+	c := &s.Copies[len(s.Copies)-1]
+	_, c.BlobsOut = record.Get(finding.BlobsLeftOut)
+	if f, ok := record.Get(finding.UnsavedBlobs); ok && isOwn && c.Problem == "" {
+		c.fail(fault.New(nil, "the last backup has failed").Because(f.Err()))
+	}
 }
 
 // readDataFindings adds the findings that are stored beside Data.fs.
@@ -73,7 +85,10 @@ func (s Status) checkFindings(v *Verdict) {
 	for _, u := range s.unread {
 		v.about(u.where, func() { v.advise(Unknown, fault.Advice(u.err), "%s", u.err) })
 	}
-	for _, f := range s.Findings {
+	for i, f := range s.Findings {
+		if i > 0 && f.Kind == finding.DamagedData && s.Findings[i-1].Kind == f.Kind {
+			continue // a deeper examination has found the first damage
+		}
 		isShown := slices.ContainsFunc(v.Findings, func(o Finding) bool { return strings.Contains(o.Text, f.Problem) })
 		if isShown || f.Kind == finding.LostTransactions && s.Condition.Name == node.ConditionDiverged {
 			continue
@@ -109,6 +124,8 @@ func (f RecordedFinding) nextStep(s Status) fault.Step {
 		clears = fault.Run("verify", "-r", f.Repository)
 	case f.Kind == finding.DamagedBlobs && f.Depth == finding.Thorough:
 		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject)
+	case f.Kind == finding.DamagedBlobs:
+		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject, "--quick")
 	case f.Kind.IsOfData() && f.Repository == "" && (isStandby || f.Depth > finding.Recent):
 		clears = fault.Run("check-fs", "-f", s.Data)
 	case f.Kind == finding.DamagedData && f.Depth > finding.Recent:
@@ -116,6 +133,14 @@ func (f RecordedFinding) nextStep(s Status) fault.Step {
 	default:
 		return repair
 	}
-	return fault.Stepf("%s\nafter the repair, clear this finding: %s",
+	step := fault.Stepf("%s\nafter the repair, clear this finding: %s",
 		cmp.Or(repair, fault.Stepf("repair %s", f.Subject)), clears)
+	switch {
+	case f.Kind == finding.DamagedData && f.Depth > finding.Recent && s.Role != string(node.Standby):
+		return fault.Stepf("do not restart the ZEO server: it may cut Data.fs off at the damage\n%s", step)
+	case f.Kind == finding.DamagedRepository:
+		return fault.Stepf("%s\nif no copy has the file, verify finds the damage until prune has removed that chain; "+
+			"to accept it until then, remove the finding from %s after each verify", step, f.Repository+"/findings")
+	}
+	return step
 }

@@ -125,8 +125,8 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		}
 		return s, cmp.Or(unmounted, error(fault.New(nil, "neither a Data.fs nor a state file").
 			Because(err).
-			Remedy("check the path of Data.fs (--data, or data in the configuration)\n"+
-				"on a new standby, start %s", fault.Run("watch"))))
+			Remedy("check the path of Data.fs (--data, or data in the configuration), and that its disk is mounted\n"+
+				"only on a new standby, start %s", fault.Run("watch"))))
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
 		return s, err
 	}
@@ -268,7 +268,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		if p.Local != "" {
 			s.readRuns(ctx, p, hints.Remembered[2:]...)
 		}
-		c := Copy{Where: src.String()}
+		c := Copy{Where: src.String(), followed: true}
 		if err := s.measure(ctx, &c, p, sight); err != nil {
 			return err
 		}

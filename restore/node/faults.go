@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -55,8 +57,13 @@ func LockRefusal(data string, err error) error {
 // Diverged returns the divergence of the Data.fs at the path data from its state. how completes the sentence
 // "Data.fs does not match its state file:".
 func Diverged(data string, st State, how string) error {
-	return fault.New(fault.Diverged, "%s does not match its state file: %s", data, how).
-		Keeping("Data.fs is unchanged").
+	e := fault.New(fault.Diverged, "%s does not match its state file: %s", data, how).Keeping("Data.fs is unchanged")
+	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
+		return e.Remedy("if the disk of Data.fs is not mounted, mount it, and start watch again\n"+
+			"if the file is lost, build it again: %s",
+			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "DIR")))
+	}
+	return e.
 		Remedy("to see the transactions that were written: %s\n"+
 			"to save the transactions that only this host has, and make it a standby again: %s\n"+
 			"if the master and its repositories are lost, promote this host with these transactions: %s",
