@@ -148,9 +148,11 @@ func (f *File) TailRemedy(e Extent) string {
 		for shift := 56; shift >= 0; shift -= 8 {
 			fmt.Fprintf(&b, `\%03o`, byte(e.Length>>shift))
 		}
+		// Without a pipe: check cannot print a bar.
 		return fmt.Sprintf("do not restart the server: it would discard this transaction. Only the transaction's "+
-			"length field is damaged. Keep a copy of the file, then repair it: printf '%s' | dd of=%s bs=1 seek=%d "+
-			"conv=notrunc", &b, fault.Quote(f.name), e.End+8)
+			"length field is damaged. Keep a copy of the file, then repair it: printf '%s' > %s && "+
+			"dd if=%[2]s of=%s bs=1 seek=%d conv=notrunc && rm %[2]s",
+			&b, fault.Quote(f.name+".length"), fault.Quote(f.name), e.End+8)
 	}
 	return fmt.Sprintf("FileStorage does not open such a file, or reads damaged data: stop the server, keep a copy "+
 		"of the file, then truncate it after the last complete transaction, which discards the damaged one: "+

@@ -104,7 +104,7 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 		}
 	}
 	if err != nil {
-		fmt.Fprint(&plain.Writer{W: stdout}, "ZODBREPL UNKNOWN - ", strings.ReplaceAll(failure.String(), "|", "/"))
+		fmt.Fprint(&plain.Writer{W: stdout}, "ZODBREPL UNKNOWN - ", withoutBars(failure.String()))
 		return int(monitor.Unknown)
 	}
 	level := monitor.OK
@@ -176,9 +176,23 @@ func writeTextfile(path string, results []checked, checkErr error) error {
 	return nil
 }
 
+// withoutBars replaces each bar, which would begin the measures. A next step has one only in a word that fault.Quote
+// has quoted, and there the shell must still get it: otherwise the command would be about another file.
+func withoutBars(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		bar := "/"
+		if strings.HasPrefix(strings.TrimSpace(line), "next: ") {
+			bar = `'"$(printf '\174')"'`
+		}
+		b.WriteString(strings.ReplaceAll(line, "|", bar))
+	}
+	return b.String()
+}
+
 // printChecked writes the output of a plug-in: a line with the gravest problem and the measures, then the problems.
 func printChecked(w io.Writer, level monitor.Level, all []checked) {
-	text := func(s string) string { return strings.ReplaceAll(plain.Line(s), "|", "/") } // a | begins the measures
+	text := func(s string) string { return withoutBars(plain.Line(s)) }
 	var summary, measures, details []string
 	for _, r := range all {
 		name := ""
@@ -204,7 +218,7 @@ func printChecked(w io.Writer, level monitor.Level, all []checked) {
 		for _, f := range r.Findings {
 			details = append(details, fmt.Sprintf("%s%s - %s", name, f.Level, text(f.Text)))
 			for _, line := range nextLines(f.Next) {
-				details = append(details, "  next: "+text(line))
+				details = append(details, text("  next: "+line))
 			}
 		}
 	}

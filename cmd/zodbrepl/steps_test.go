@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,9 +30,14 @@ func success(t *testing.T, args ...string) {
 // typeStep gives a shell the rest of the line of output that begins with the word.
 func typeStep(t *testing.T, output, word string) {
 	t.Helper()
+	typeStepIn(t, "bash", output, word)
+}
+
+func typeStepIn(t *testing.T, shell, output, word string) {
+	t.Helper()
 	line := regexp.MustCompile(`: (` + word + ` .*)`).FindStringSubmatch(output)
 	require.NotNil(t, line, output)
-	out, err := exec.Command("bash", "-c", line[1]).CombinedOutput()
+	out, err := exec.Command(shell, "-c", line[1]).CombinedOutput()
 	require.NoError(t, err, "%s: %s", line[1], out)
 }
 
@@ -75,6 +81,35 @@ func TestAShellCommandInANextStepTouchesOnlyTheFileThatItIsAbout(t *testing.T) {
 		typeStep(t, failure(t, backup...), "mkdir")
 		success(t, backup...)
 	})
+}
+
+// In the output of a plug-in a bar begins the measures, so a next step of check cannot have one.
+func TestARepairWorksAsCheckPrintsIt(t *testing.T) {
+	for _, data := range []string{"Data.fs", "a|b.fs"} {
+		for _, shell := range []string{"sh", "bash"} {
+			t.Run(data+" in "+shell, func(t *testing.T) {
+				t.Chdir(t.TempDir())
+				require.NoError(t, os.Mkdir("repo", 0o755))
+				require.NoError(t, grow(data, true, 3, 300, "", false))
+				before, err := os.Stat(data)
+				require.NoError(t, err)
+				require.NoError(t, grow(data, false, 1, 300, "", false))
+				want, err := os.ReadFile(data)
+				require.NoError(t, err)
+				file := bytes.Clone(want)
+				file[before.Size()+14] ^= 0x40
+				require.NoError(t, os.WriteFile(data, file, 0o644))
+				failure(t, "backup", "--no-blobs", "-f", data, "-r", "repo")
+
+				_, details, _ := strings.Cut(failure(t, "check", "-f", data, "-r", "repo"), "\n")
+				require.NotContains(t, details, "|")
+				typeStepIn(t, shell, details, "printf")
+				file, err = os.ReadFile(data)
+				require.NoError(t, err)
+				require.Equal(t, want, file)
+			})
+		}
+	}
 }
 
 // A finding keeps the commands of its next step, so that check can complete them.

@@ -75,7 +75,7 @@ func TestCommitsIntoAReplacedDataFsAreNoticedAndRescued(t *testing.T) {
 			}
 			require.Contains(t, zodbrepl(t, "recover", "-r", repo, "--dry-run"), last, "the backup has saved them")
 
-			advice := tryAt(t, "", with("backup")...).stderr
+			advice := tryAt(t, "", with("check")...).stdout
 			rescue := exec.Command("sh", "-c", suggested(t, advice, `\{`))
 			require.NoError(t, rescue.Start())
 			t.Cleanup(func() { _ = rescue.Process.Kill() })
