@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // dataFiles are a Data.fs and its lock file as the directory has them now.
@@ -53,6 +54,14 @@ func (f openFile) is(other fs.FileInfo) bool {
 	}
 	fi, err := os.Stat(f.path)
 	return err == nil && os.SameFile(fi, other)
+}
+
+// sharesDevice reports whether the file is on the device of one of the others, which may be nil.
+func (f openFile) sharesDevice(others ...fs.FileInfo) bool {
+	fi, err := os.Stat(f.path)
+	return err == nil && slices.ContainsFunc(others, func(other fs.FileInfo) bool {
+		return other != nil && other.Sys().(*syscall.Stat_t).Dev == fi.Sys().(*syscall.Stat_t).Dev
+	})
 }
 
 // isData reports whether the file is a Data.fs, and passes a test.
@@ -114,6 +123,15 @@ func (s serverSearch) examine(pid int, files dataFiles) (found Server, ok bool) 
 		path = strings.TrimSuffix(locks[own].name, lockExt)
 	} else if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil {
 		path = filepath.Join(dir, files.name)
+	}
+	if own < 0 {
+		// A snapshot has the inode numbers, the content and the pid of the live files, but is another device. A file on
+		// another device was this Data.fs only if a mount has taken its path away from the process.
+		dir, _ := os.Stat(filepath.Dir(path))
+		seen, _ := os.Stat(filepath.Join(s.proc, strconv.Itoa(pid), "root", path))
+		written = slices.DeleteFunc(written, func(f openFile) bool {
+			return !f.sharesDevice(dir, files.data, files.lock) && (f.name != path || f.is(seen))
+		})
 	}
 	isKnown := func(inode uint64, data *File) bool { return inode == s.known.Inode && s.known.Is(data) }
 	isAny := func(uint64, *File) bool { return true }

@@ -5,6 +5,7 @@ package filestorage
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -79,5 +80,44 @@ func TestAServerIsAstrayOnlyIfItHasAnotherFileOpen(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// A snapshot has the inode numbers and the content of the live files, and so the pid of their server.
+func TestTheServerOfTheLiveFileIsNotThatOfASnapshot(t *testing.T) {
+	device := func(path string) any {
+		fi, err := os.Stat(path)
+		require.NoError(t, err)
+		return fi.Sys().(*syscall.Stat_t).Dev
+	}
+	live, snapshot := filepath.Join(t.TempDir(), "Data.fs"), ""
+	for _, parent := range []string{"/dev/shm", "/var/tmp"} {
+		if dir, err := os.MkdirTemp(parent, "snapshot"); err == nil {
+			defer os.RemoveAll(dir)
+			if device(dir) != device(filepath.Dir(live)) {
+				snapshot = filepath.Join(dir, "Data.fs")
+			}
+		}
+	}
+	if snapshot == "" {
+		t.Skip("there is no second file system")
+	}
+	lock, err := AcquireLock(live)
+	require.NoError(t, err)
+	defer lock.Release()
+	own, err := os.Create(live)
+	require.NoError(t, err)
+	defer own.Close()
+	_, err = own.WriteString("FS30")
+	require.NoError(t, err)
+	require.NoError(t, os.CopyFS(filepath.Dir(snapshot), os.DirFS(filepath.Dir(live))))
+	fi, err := own.Stat()
+	require.NoError(t, err)
+
+	for _, with := range []string{"its lock file", "no lock file"} {
+		found, err := FindServer(t.Context(), snapshot, KnownFile{inodeOf(fi), func(*File) bool { return true }})
+		require.NoError(t, err)
+		require.Zero(t, found, with)
+		require.NoError(t, os.RemoveAll(snapshot+lockExt))
 	}
 }
