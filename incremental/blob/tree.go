@@ -86,6 +86,18 @@ func OpenDirectory(path string) (*Tree, error) {
 	return Open(path, layout)
 }
 
+// IsBare reports whether a blob directory has no entry, like a mount point or a new file system. No pack leaves it
+// so: the marker of the layout stays.
+func IsBare(path string) bool {
+	d, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	names, err := d.Readdirnames(2)
+	return err == io.EOF || err == nil && len(names) == 1 && names[0] == "lost+found"
+}
+
 // Close closes the directory.
 func (t *Tree) Close() error { return t.root.Close() }
 

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"strings"
 	"sync"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
@@ -193,6 +195,9 @@ func (c *blobCheck) read(ctx context.Context) error {
 				"server may keep running): %s",
 				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
 		c.found.blobContent = err
+		if !c.found.compared { // a pack explains the missing blobs, but not these
+			c.found.compared, c.found.blobSizes = true, err
+		}
 		c.failBlobs(err)
 	}
 	return nil
@@ -221,7 +226,7 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 // compareDirectory checks that the blob directory has the blobs that the newest chain names, with their size: those of
 // the Data.fs that was backed up last.
 func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chain) error {
-	count := 0
+	count, onlyGone := 0, true
 	var first error
 	for b, err := range repository.AllBlobs(ctx, c.repo.Source(), newest.Increments) {
 		if err != nil {
@@ -235,6 +240,8 @@ func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chai
 			return err
 		}
 		if !has {
+			_, err := os.Lstat(c.directory.Path(b.ID))
+			onlyGone = onlyGone && errors.Is(err, fs.ErrNotExist)
 			if count++; first == nil {
 				first = fmt.Errorf("the first is %s", c.directory.Path(b.ID))
 			}
@@ -245,9 +252,27 @@ func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chai
 			"different size or are unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
 			Remedy("if Data.fs was packed since the last backup, make a backup first\n%s",
 				repository.RestoreBlobsStep(c.repo.Source().String(), c.Blobs))
-		c.found.blobSizes = err
 		c.failBlobs(err)
+		if onlyGone && !blob.IsBare(c.Blobs) && wasPackedSince(newest.Last()) {
+			return nil // this shows neither damage nor that there is none
+		}
+		c.found.blobSizes = err
 	}
 	c.found.compared = true
 	return nil
+}
+
+// wasPackedSince reports whether the Data.fs of an increment can be read, and no longer ends that increment with the
+// same bytes. A pack replaces Data.fs first, and then removes blobs.
+func wasPackedSince(inc repository.Increment) bool {
+	if inc.Entry == nil {
+		return false
+	}
+	data, closer, err := filestorage.Open(inc.Entry.Entry.Path)
+	if err != nil {
+		return false
+	}
+	defer closer.Close()
+	holds, err := inc.Boundary().Holds(data)
+	return !holds && err == nil
 }
