@@ -1,0 +1,121 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+)
+
+// findForeign finds the repositories that hold another database than Data.fs: no transaction is in both, and this host
+// and path have written nothing there, so Data.fs was not replaced by a new one. Nothing else that is said about such
+// a repository is true, least of all a way to recover Data.fs from it.
+func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
+	for i := range s.Copies {
+		c := &s.Copies[i]
+		refused := s.Condition.Name == node.ConditionRefused && s.isCondition(*c)
+		if c.place == nil || !c.apart && !refused {
+			continue
+		}
+		m, err := node.OfMaster(ctx, s.Data, repository.ReadLog(c.place))
+		if err != nil || m.Last.Entry != nil {
+			continue // the problem is what it is
+		}
+		repo, err := repository.Open(ctx, c.place)
+		if err != nil {
+			continue
+		}
+		shares, err := repo.Shares(ctx, f, slog.New(slog.DiscardHandler))
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil || shares {
+			continue
+		}
+		another := conditionOf(repository.AnotherDatabase(s.Data, c.Where))
+		shown := s.isCondition(*c)
+		if c.setProblem(another.Message, another.step); shown {
+			s.showNoCopy()
+			s.replace(another)
+			c.shownAs = another.Name
+		}
+	}
+	return nil
+}
+
+// findApart finds the copies that Data.fs does not continue, by the judge of backup: it was replaced or went back. The
+// copies were read before it.
+func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filestorage.Transaction) error {
+	end := int64(filestorage.MagicSize)
+	if last.TID != 0 {
+		end = last.End()
+	}
+	var wentBack condition
+	refused := s.recorded(finding.LostTransactions).TID // a pack since then explains nothing
+	for i := range s.Copies {                           // a repository comes before the standbys that follow it
+		c := &s.Copies[i]
+		if c.LastTID == 0 {
+			continue
+		}
+		has, packed, err := repository.KeepsBefore(ctx, f, end, c.LastTID)
+		if err != nil {
+			return err
+		}
+		superseded := s.Condition.Name == node.ConditionSuperseded
+		c.apart = !has && (!packed || c.LastTID == refused) || superseded && c.newest.Entry.Epoch > s.Epoch
+		if !c.apart || c.Problem != "" {
+			continue
+		}
+		if superseded { // the successor has written there, and may lack commits of this host
+			c.setProblem(s.Condition.Message, s.condition().step)
+			c.shownAs = s.Condition.Name
+			continue
+		}
+		if wentBack.Name == "" && !c.Standby {
+			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, c.LastTID))
+			if s.Condition.Next == "" {
+				s.replace(wentBack)
+			}
+		}
+		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
+			c.setProblem(fmt.Sprintf("the standby has transaction %s, which is missing from %s and was not removed "+
+				"by a pack", c.LastTID, s.Data), fault.Text("run zodbrepl status on the standby"))
+		} else if s.found == wentBack {
+			c.shownAs = wentBack.Name
+		}
+	}
+	return s.findForeign(ctx, f)
+}
+
+// countMissing walks back through Data.fs from its last transaction, and counts for each copy the transactions that it
+// lacks. A copy that has nothing, or is of another Data.fs, is not counted. asked was the last transaction before the
+// copies were read: a copy may have got each later one meanwhile.
+func (s *Status) countMissing(f *filestorage.File, last filestorage.Transaction, asked filestorage.TID) error {
+	if last.TID == 0 {
+		return nil
+	}
+	for t, err := range f.Backwards(last.End()) {
+		if err != nil {
+			return err
+		}
+		if t.TID > asked {
+			continue
+		}
+		missing := false
+		for i := range s.Copies {
+			if c := &s.Copies[i]; c.isCounted() && t.TID > c.LastTID {
+				c.Missing, c.Bytes, c.Since = c.Missing+1, c.Bytes+t.End()-t.Pos, t.TID.Time()
+				missing = true
+			}
+		}
+		if !missing {
+			return nil
+		}
+	}
+	return nil
+}
