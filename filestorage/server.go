@@ -5,7 +5,6 @@ package filestorage
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,7 +15,6 @@ import (
 
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
 )
 
@@ -188,40 +186,4 @@ func (s serverSearch) readStaged() staging {
 		return stagedNext
 	}
 	return stagedElsewhere
-}
-
-// Err returns the problem of a server that is astray, of the kind fault.Corrupt, and otherwise nil. data is the path
-// of the Data.fs.
-func (s Server) Err(data string) error {
-	if !s.Astray {
-		return nil
-	}
-	const keep = "do not stop the server or pack: the commits since then would be lost\n"
-	if s.File == "" {
-		return fault.New(fault.Corrupt, "%s was replaced or deleted while its server runs: the server commits into "+
-			"another file, which this user cannot read", data).
-			Remedy(keep+"to save the commits, and to see how to put the file back, run as root on the server's "+
-				"host: %s", fault.Run("backup"))
-	}
-	// The redirection keeps the file after the server has closed it, so the copy has the very last commit. It gets its
-	// name only when it is complete.
-	rescued := s.rescued(data)
-	return fault.New(fault.Corrupt, "%s was replaced or deleted while its server runs: process %d commits into "+
-		"another file, %s", data, s.PID, s.File).
-		Remedy(keep+"first, as the server's user, start this copy, which waits for the server to stop: %s\n"+
-			"then stop the server, and keep it from restarting; after the copy has ended, put it in place: %s\n"+
-			"if Data.fs was replaced on purpose, restart the server instead, which loses these commits; then: %s",
-			fault.Text(fmt.Sprintf("{ while test -e %s; do sleep 1; done; cat; } < %[1]s > %s && mv %[2]s %s",
-				s.File, fault.Quote(rescued+".part"), fault.Quote(rescued))),
-			s.putInPlace(data), fault.Run("backup", "--replaced"))
-}
-
-func (s Server) rescued(data string) string { return fmt.Sprintf("%s.rescued-%d", data, s.PID) }
-
-// putInPlace returns the shell command that makes the rescued copy Data.fs. The index may be of either file. The
-// command has no bar, which check cannot print.
-func (s Server) putInPlace(data string) fault.Step {
-	return fault.Text(fmt.Sprintf("rm -f %s && test -s %s && if test -e %s; then mv %[3]s %s; fi && mv %[2]s %[3]s",
-		fault.Quote(data+".index"), fault.Quote(s.rescued(data)), fault.Quote(data),
-		fault.Quote(fmt.Sprintf("%s.replaced-%d", data, s.PID))))
 }

@@ -125,8 +125,8 @@ func (s serverSearch) examine(pid int, files dataFiles) (found Server, ok bool) 
 		path = filepath.Join(dir, files.name)
 	}
 	if own < 0 {
-		// A snapshot has the inode numbers, the content and the pid of the live files, but is another device. A file on
-		// another device was this Data.fs only if a mount has taken its path away from the process.
+		// A snapshot has the inode numbers, the content and the pid of the live files, but is another device. A file
+		// on another device was this Data.fs only if a mount has taken its path away from the process.
 		dir, _ := os.Stat(filepath.Dir(path))
 		seen, _ := os.Stat(filepath.Join(s.proc, strconv.Itoa(pid), "root", path))
 		written = slices.DeleteFunc(written, func(f openFile) bool {

@@ -129,6 +129,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 		}
 	}
 	b.found(ctx, finding.LostTransactions, finding.Recent, b.live, nil)
+	b.settleAstray(ctx)
 	b.warnOfServer()
 	start := int64(0)
 	if b.prev != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
@@ -24,8 +25,8 @@ func (b *backup) findServer(ctx context.Context) (err error) {
 	if b.server, err = filestorage.FindServer(ctx, b.live, known); err != nil {
 		return err
 	}
-	if !b.server.Unexamined {
-		b.found(ctx, finding.ReplacedUnderServer, finding.Recent, b.live, b.server.Err(b.live))
+	if b.server.Astray {
+		b.recordAstray(ctx)
 	}
 	if b.server.File == "" {
 		return nil
@@ -40,6 +41,41 @@ func (b *backup) findServer(ctx context.Context) (err error) {
 		return err
 	}
 	return b.identify()
+}
+
+// recordAstray makes the finding of a server that is astray. If that of an earlier server is still there, a rescue
+// cannot save the commits of both, so the new finding is deeper than what a rescue clears.
+func (b *backup) recordAstray(ctx context.Context) {
+	depth := finding.Recent
+	if f, ok := b.findings.Get(finding.ReplacedUnderServer); ok {
+		if depth = f.Depth; filestorage.LastStart(b.live).Truncate(time.Second).After(f.Found) {
+			depth = finding.Broad
+		}
+	}
+	b.found(ctx, finding.ReplacedUnderServer, depth, b.live, b.server.Aftermath(b.live))
+}
+
+// settleAstray clears the finding of a server that was astray, if its file was rescued since or the operator accepts
+// the loss, and otherwise warns once. It is called when the run has accepted Data.fs.
+//
+// Nothing else shows that Data.fs has the last commit of that server: not that the server has stopped, nor
+// Data.fs.tmp, which may be a copy, or that of the next server.
+func (b *backup) settleAstray(ctx context.Context) {
+	switch f, ok := b.findings.Get(finding.ReplacedUnderServer); {
+	case b.server.Astray:
+		return
+	case b.Replaced:
+		b.found(ctx, finding.ReplacedUnderServer, finding.Broad, b.live, nil)
+	case ok && !f.Found.IsZero() && filestorage.LastRescue(b.live).After(f.Found):
+		b.found(ctx, finding.ReplacedUnderServer, finding.Recent, b.live, nil)
+	}
+	f, stays := b.findings.Get(finding.ReplacedUnderServer)
+	reason := ""
+	if stays {
+		reason = fmt.Sprint(f.Found.Unix())
+	}
+	b.hint.Warn(b.Log, "astray", reason, "Data.fs was replaced or deleted under its server, and may be missing "+
+		"commits", "data", b.Data, "next", fault.Next(f.Err()))
 }
 
 // withoutData returns the result of a run that could not open Data.fs, for the reason err. If the server still has the

@@ -25,7 +25,7 @@ const (
 	UnsavedBlobs      Kind = "unsaved-blobs"     // neither the blob directory nor the repository has them
 	BlobsLeftOut      Kind = "blobs-left-out"    // the backup was not given the blob directory
 
-	// ReplacedUnderServer: the server commits into a file that is no longer Data.fs.
+	// ReplacedUnderServer: a server commits, or has committed, into a file that is no longer Data.fs.
 	ReplacedUnderServer Kind = "replaced-under-server"
 )
 

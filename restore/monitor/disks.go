@@ -108,7 +108,7 @@ func (s *Status) readMasterDisks(ctx context.Context, places []Place) {
 			return fault.New(nil, "the blob directory %s does not exist", dir).Remedy("%s", next)
 		case err != nil || first == "":
 			return err
-		case !continues(data, own.newest) && !blob.IsBare(dir): // a pack replaces Data.fs first, and then removes blobs
+		case !continues(data, own.newest) && !blob.IsBare(dir): // a pack replaces Data.fs, then removes blobs
 			return nil
 		}
 		return fault.New(nil, "the blob directory %s is missing blobs that Data.fs refers to, for example %s", dir,

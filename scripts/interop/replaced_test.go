@@ -95,6 +95,81 @@ func TestCommitsIntoAReplacedDataFsAreNoticedAndRescued(t *testing.T) {
 	}
 }
 
+func TestCommitsThatWereLostUnderAReplacedDataFsStayAFinding(t *testing.T) {
+	t.Parallel()
+	p, dir := newPeer(t, ".venv"), t.TempDir()
+	data, repo := filepath.Join(dir, "Data.fs"), mkdir(t, dir, "repo")
+	try := func(code int, args ...string) string {
+		t.Helper()
+		r := tryAt(t, "", append(args, "-f", data, "-r", repo)...)
+		require.Equal(t, code, r.code, "%s: %s%s", args, r.stdout, r.stderr)
+		return r.stdout + r.stderr
+	}
+	commit := func() { p.do("commit", call{"data": data, "steps": []string{"plain"}}) }
+	replace := func() (advice string) {
+		shell(t, dir, "cp Data.fs copy; mv copy Data.fs")
+		advice = try(4, "backup")
+		commit()
+		return advice
+	}
+	rescue := func(advice, limit string) error {
+		cmd := exec.Command("sh", "-c", limit+suggested(t, advice, `\{`))
+		require.NoError(t, cmd.Start())
+		t.Cleanup(func() { _ = cmd.Process.Kill() })
+		until(t, "the rescue has opened the file", func() bool {
+			found, _ := filepath.Glob(data + ".rescued-*")
+			return len(found) > 0
+		})
+		p.do("release", call{"data": data})
+		return cmd.Wait()
+	}
+	p.do("hold", call{"data": data})
+	commit()
+	try(0, "backup")
+
+	// The disk fills up during the rescue, so its copy must not be put in place.
+	advice := replace()
+	require.Error(t, rescue(advice, "ulimit -f 1; "))
+	require.Error(t, exec.Command("sh", "-c", suggested(t, advice, "rm")).Run())
+	shell(t, dir, "rm Data.fs.rescued-*")
+	require.Contains(t, try(0, "backup"), "may be missing commits")
+	try(2, "check")
+
+	// Neither a new server nor its backups bring the commit back.
+	p.do("hold", call{"data": data})
+	commit()
+	try(0, "backup")
+	shell(t, dir, filepath.Dir(binary)+"/"+suggested(t, try(2, "check"), "zodbrepl backup --replaced"))
+	try(0, "check")
+
+	// check has the rest of the rescue after the server has stopped.
+	require.NoError(t, rescue(replace(), ""))
+	try(0, "backup")
+	shell(t, dir, suggested(t, try(2, "check"), "rm"))
+	try(0, "backup")
+	try(0, "check")
+	if testing.Short() {
+		return
+	}
+
+	// A rescue is evidence only for its own server: not for a later one, nor for an earlier one.
+	shell(t, dir, "touch -d '1 hour ago' Data.fs.zodbrepl-rescued")
+	p.do("hold", call{"data": data})
+	replace()
+	p.do("release", call{"data": data})
+	try(0, "backup")
+	try(2, "check")
+	p.do("hold", call{"data": data})
+	shell(t, dir, "touch -d '1 hour' Data.fs.lock")
+	advice = replace()
+	require.NoError(t, rescue(advice, ""))
+	shell(t, dir, suggested(t, advice, "rm"))
+	try(0, "backup")
+	try(2, "check")
+	try(0, "backup", "--replaced")
+	try(0, "check")
+}
+
 // This user can see neither the server's open files nor take a lease.
 func TestCommitsIntoAReplacedDataFsAreNoticedByAnotherUser(t *testing.T) {
 	t.Parallel()
