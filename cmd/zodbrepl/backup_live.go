@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -106,9 +107,13 @@ func (b *backup) runLive(ctx context.Context) error {
 func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(context.Context,
 	history.Boundary) error {
 	var pruning sync.Mutex
+	var begun atomic.Bool // --replaced and --adopt are the consent to what the first backup finds
 	return func(ctx context.Context, delivered history.Boundary) error {
 		o := b.base
 		for o.Delivered = delivered; ; {
+			if begun.Load() {
+				o.Replaced, o.Adopt = false, false
+			}
 			res, err := node.Backup(ctx, o)
 			if ctx.Err() == nil {
 				hooks.Add(hook.Spec{Name: "after", Operation: "backup", Command: b.after,
@@ -120,6 +125,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 				}
 				return err
 			}
+			begun.Store(true)
 			tellFull(o.Log, res)
 			if res.Due.Reason != "" && o.Due.Reason == "" {
 				o.Due = res.Due
