@@ -181,7 +181,7 @@ func (d *Decoder) header(b []byte) (n int, err error) {
 	}
 	var h Header
 	if err := strictjson.Decode(b[len(magic):headerSize], &h); err != nil {
-		if strictjson.HasUnknownKey[Header](b[len(magic):headerSize]) { // the hash shows that it was written so
+		if strictjson.IsUnknownKey(err) { // the hash shows that it was written so
 			return 0, fmt.Errorf("%w: %w", err, fault.LaterFormat)
 		}
 		return 0, err

@@ -127,7 +127,7 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 	}
 	if err != nil {
 		next := fault.Text("remove the file: a running watch writes it again")
-		if strictjson.HasUnknownKey[StandbyStatus](b) {
+		if strictjson.IsUnknownKey(err) {
 			next = fault.PerhapsLater(next)
 		}
 		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).Remedy("%s", next)

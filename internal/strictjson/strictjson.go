@@ -23,6 +23,9 @@ func Decode(doc []byte, v any) error {
 		if err == io.EOF {
 			return io.ErrUnexpectedEOF
 		}
+		if json.Unmarshal(doc, v) == nil { // package json has no type for this error
+			return unknownKey{err}
+		}
 		return err
 	}
 	if rest := bytes.TrimSpace(doc[dec.InputOffset():]); len(rest) > 0 {
@@ -45,12 +48,10 @@ func Format(doc []byte) int {
 	return version.Format
 }
 
-// HasUnknownKey reports whether doc would decode into a T, were it not for a key that T does not have.
-func HasUnknownKey[T any](doc []byte) bool {
-	dec := json.NewDecoder(bytes.NewReader(doc))
-	dec.DisallowUnknownFields()
-	return json.Unmarshal(doc, new(T)) == nil && dec.Decode(new(T)) != nil
-}
+type unknownKey struct{ error }
+
+// IsUnknownKey reports whether Decode has refused a document only for a key that its value does not have.
+func IsUnknownKey(err error) bool { return errors.As(err, new(unknownKey)) }
 
 // noKeyTwice reads one value, whose nesting is known to be bounded.
 func noKeyTwice(dec *json.Decoder) error {

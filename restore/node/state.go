@@ -141,7 +141,7 @@ func ReadState(data string) (s State, ok bool, err error) {
 	}
 	next := fault.Text("if this host should be a standby, move the state file away and start watch, " +
 		"which keeps Data.fs if it matches the beginning of the chain")
-	if strictjson.HasUnknownKey[State](b) {
+	if strictjson.IsUnknownKey(err) {
 		next = fault.PerhapsLater(next)
 	}
 	return State{}, false, fault.New(nil, "state file %s", StatePath(data)).Because(err).
