@@ -111,7 +111,7 @@ func TestNoCommandWaitsForAFIFOInThePlaceOfADataFs(t *testing.T) {
 		"repozo -B -f fifo -r share", "repozo -R -r repo -o fifo"} {
 		p := s.start(t, nil, line)
 		until(t, line, func() bool { return len(p.ended) > 0 })
-		require.NotZero(t, p.ProcessState.ExitCode(), line)
+		require.Error(t, <-p.ended, line)
 	}
 }
 
