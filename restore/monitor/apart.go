@@ -62,12 +62,13 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		if c.LastTID == 0 {
 			continue
 		}
-		has, packed, err := repository.KeepsBefore(ctx, f, end, c.LastTID)
+		newest := max(c.LastTID, c.journaled)
+		has, packed, err := repository.KeepsBefore(ctx, f, end, newest)
 		if err != nil {
 			return err
 		}
 		superseded := s.Condition.Name == node.ConditionSuperseded
-		c.apart = !has && (!packed || c.LastTID == refused) || superseded && c.newest.Entry.Epoch > s.Epoch
+		c.apart = !has && (!packed || newest == refused) || superseded && c.newest.Entry.Epoch > s.Epoch
 		if !c.apart || c.Problem != "" {
 			continue
 		}
@@ -77,14 +78,14 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
-			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, c.LastTID))
+			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, newest))
 			if s.Condition.Next == "" {
 				s.replace(wentBack)
 			}
 		}
 		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
 			c.setProblem(fmt.Sprintf("the standby has transaction %s, which is missing from %s and was not removed "+
-				"by a pack", c.LastTID, s.Data), fault.Text("run zodbrepl status on the standby"))
+				"by a pack", newest, s.Data), fault.Text("run zodbrepl status on the standby"))
 		} else if s.found == wentBack {
 			c.shownAs = wentBack.Name
 		}

@@ -54,16 +54,19 @@ type Copy struct {
 	// Verified is the time since which this host has read all that a local repository had then, without a fault.
 	Verified time.Time `json:"verified_since,omitzero"`
 
-	place    backend.Source      // nil: it is a standby
-	followed bool                // by this node, whose condition shows whether a file is missing that it needs
-	apart    bool                // it has a transaction that Data.fs lacks, and no pack explains it
-	updated  time.Time           // when a standby reported this
-	follows  string              // the repository that a standby follows
-	over     string              // what to do if a standby is no more
-	newest   repository.Boundary // that it has
-	step     fault.Step          // Next with its commands
-	shownAs  string              // the name of the Status.Condition that reports the Problem; "": none does
-	unlogged unlogged            // the Problem, if it is that the repository has no logged increment
+	place    backend.Source // nil: it is a standby
+	followed bool           // by this node, whose condition shows whether a file is missing that it needs
+	// journaled is the last transaction of a journal that was left there. Data.fs must have it, but it does not count
+	// as backed up: the journal is not verified.
+	journaled filestorage.TID
+	apart     bool                // it has a transaction that Data.fs lacks, and no pack explains it
+	updated   time.Time           // when a standby reported this
+	follows   string              // the repository that a standby follows
+	over      string              // what to do if a standby is no more
+	newest    repository.Boundary // that it has
+	step      fault.Step          // Next with its commands
+	shownAs   string              // the name of the Status.Condition that reports the Problem; "": none does
+	unlogged  unlogged            // the Problem, if it is that the repository has no logged increment
 }
 
 // unlogged is the content of a repository without a logged increment. The zero value: it has one, or another problem.

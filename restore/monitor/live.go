@@ -236,11 +236,11 @@ func (s *Status) readLive(repo backend.Dir) {
 	}
 }
 
-// readJournal adds the commits that a live backup has left in the journal after an entry. Only they show that the
-// master was restored from a snapshot that is newer than the entry. A live backup that runs has examined them itself.
+// readJournal finds the last commit that a live backup has left in the journal after an entry. Only it shows that the
+// master was restored from a snapshot that is newer than the entry. A live backup that runs has examined it itself.
 func (c *Copy) readJournal(ctx context.Context, after history.Name) {
 	last, err := repository.LastInJournal(ctx, c.place, after)
-	if c.LastTID = max(c.LastTID, last); err != nil {
+	if c.journaled = last; err != nil {
 		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
 	}
 }
