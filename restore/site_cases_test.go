@@ -2,12 +2,15 @@ package restore_test
 
 import (
 	"context"
+	"maps"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -279,4 +282,65 @@ func TestARepositoryThatWasClosedBeforeTheLastIncrementReportsItsGapUntilTheNext
 	_, err = restore.Recover(t.Context(), o)
 	require.NoError(t, err)
 	require.Equal(t, s.tids(c.data), s.tids(o.Output))
+}
+
+// A server is started on a standby whose watch has died. status judges its Data.fs as the next watch would.
+func TestStatusFindsACommitOnAStandbyWhoseWatchHasDied(t *testing.T) {
+	for _, c := range []struct {
+		name, point string
+		pack        bool
+	}{
+		{"before a delta, with a clock that is behind", "intended", false},
+		{"before a full is swapped in", "unindexed", true},
+		{"after a full is swapped in", "swapped", true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newSite(t, t.TempDir(), 1, "a", "b")
+			defer s.close()
+			s.begin()
+			a, b := s.hosts[0], s.hosts[1]
+			if c.pack {
+				s.pack(a)
+			}
+			for range 8 {
+				s.commit(a)
+			}
+			s.cycle(a, false)
+			s.watchDies(b, c.point)
+			require.NotNil(t, s.state(b).Next)
+			condition := func() string {
+				status, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: b.data, Source: b.repo})
+				require.NoError(t, err)
+				return status.Condition.Name
+			}
+			require.Equal(t, node.ConditionBehind, condition())
+			b.skew = -time.Hour
+			require.True(t, s.mistake(b))
+			require.Equal(t, node.ConditionDiverged, condition())
+			s.settle()
+		})
+	}
+}
+
+// Nothing distinguishes such a Data.fs from that of another database, so the operator decides.
+func TestAFormerMasterWhoseTransactionsWereAllPackedAwayCanFollow(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b")
+	defer s.close()
+	s.begin()
+	a, b := s.hosts[0], s.hosts[1]
+	s.stopZEO(a)
+	_, err := s.promote(b)
+	require.NoError(t, err)
+	s.startZEO(b)
+	own := s.tids(a.data)
+	for shares := true; shares; {
+		s.pack(b)
+		s.cycle(b, false)
+		shares = slices.ContainsFunc(slices.Collect(maps.Keys(s.tids(b.data))),
+			func(tid filestorage.TID) bool { return own[tid] })
+	}
+	_, err = s.rejoin(a)
+	require.ErrorContains(t, err, "shares no transaction")
+	s.settle()
+	s.requirePromises()
 }

@@ -162,6 +162,7 @@ func (s *site) tryCancel(from, to *siteHost) {
 	o := s.handoverOptions(from, to)
 	var err error
 	calmly(func() { _, err = handover.Cancel(context.Background(), o) })
+	from.hadOtherRuns()
 	s.told("handover --cancel", err)
 }
 

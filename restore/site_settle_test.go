@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
+	"zodbrepl/restore/diff"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -173,6 +174,11 @@ func (s *site) follow(m, h *siteHost) {
 		}
 		if _, err = s.rejoin(h, func(o *rejoin.Options) { o.YieldPromotion = true }); err == nil {
 			h.touched = false
+			_, err = s.watch(h)
+		} else if strings.Contains(err.Error(), "shares no transaction") {
+			require.Contains(s.t, fault.Next(err), "rename "+h.data+" and keep it")
+			require.NoError(s.t, os.Rename(h.data, h.data+diff.DivergedExt))
+			h.own = nil
 			_, err = s.watch(h)
 		}
 		if !errors.Is(err, fault.Gap) {

@@ -10,7 +10,7 @@ import (
 
 // Compare exports compare to the tests: they call it with a state that a watch has replaced since.
 func (s *Status) Compare(f *filestorage.File, unreadable error, st node.State) error {
-	return s.compare(context.Background(), f, unreadable, st)
+	return s.compare(context.Background(), f, unreadable, st, nil)
 }
 
 // MetricNames returns the names of all metrics.

@@ -79,6 +79,7 @@ type Status struct {
 	tallies map[hints.Operation]hints.Tally // of the same operations
 	growth  growth
 	disks   disks
+	server  filestorage.Server
 	blobs   string    // StatusOptions.Blobs
 	found   condition // Condition, unless that is the recorded one
 }
@@ -158,7 +159,7 @@ func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		s.replace(c)
 		return s, nil
 	}
-	if err := s.compare(ctx, f, unreadable, st); err != nil {
+	if err := s.compare(ctx, f, unreadable, st, o.Source); err != nil {
 		return s, err
 	}
 	if s.Condition.Name == node.ConditionDiverged {
@@ -224,39 +225,36 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 }
 
 // compare sets the condition to diverged unless Data.fs agrees with the state. unreadable is the error of opening it,
-// or nil.
-func (s *Status) compare(ctx context.Context, f *filestorage.File, unreadable error, st node.State) error {
-	why := ""
+// or nil. src may be nil.
+func (s *Status) compare(ctx context.Context, f *filestorage.File, unreadable error, st node.State,
+	src backend.Source) error {
+	var diverged error
 	switch {
-	case st.Applied.Position == 0 || st.Next != nil && (st.Next.Whole || f == nil):
-		return nil // nothing is applied yet, or a full is being applied
-	case st.Next != nil: // a delta, of which any part may be there
-		has, err := f.Committed(ctx, st.Applied.Position)
-		if err != nil || has.Last <= st.Next.LastTID {
-			return ctx.Err()
+	case st.Applied.Position == 0 || st.Next != nil && f == nil:
+		return nil // nothing is applied yet, or the file is being exchanged
+	case st.Next != nil: // any part of a delta may be there, and either file of a full
+		if s.LockedBy != 0 { // a watch has compared them when it started, and its increment may be large
+			src = nil
 		}
-		why = fmt.Sprintf("it has transaction %s, which is in no increment", has.Last)
+		if diverged = standby.Compare(ctx, s.Data, st, f, src); !errors.Is(diverged, fault.Diverged) {
+			return ctx.Err() // a watch may have cut the file meanwhile
+		}
 	case unreadable != nil:
-		why = unreadable.Error()
+		diverged = node.Diverged(s.Data, st, unreadable.Error())
 	case s.Size != st.Applied.Position:
-		why = fmt.Sprintf("it has %d bytes, not %d", s.Size, st.Applied.Position)
+		diverged = node.Diverged(s.Data, st, fmt.Sprintf("it has %d bytes, not %d", s.Size, st.Applied.Position))
 	default:
-		holds, err := st.Applied.Holds(f)
-		if err != nil {
+		if holds, err := st.Applied.Holds(f); holds || err != nil {
 			return err
 		}
-		if !holds {
-			why = fmt.Sprintf("its bytes before position %d are not those that were applied", st.Applied.Position)
-		}
-	}
-	if why == "" {
-		return nil
+		diverged = node.Diverged(s.Data, st, fmt.Sprintf("its bytes before position %d are not those that were applied",
+			st.Applied.Position))
 	}
 	again, _, err := node.ReadState(s.Data)
 	if err == nil && (again.Applied != st.Applied || !reflect.DeepEqual(again.Next, st.Next)) {
 		return nil // a watch applied an increment between the two reads
 	}
-	s.set(conditionOf(node.Diverged(s.Data, st, why)))
+	s.set(conditionOf(diverged))
 	return nil
 }
 

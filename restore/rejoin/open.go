@@ -102,7 +102,7 @@ func (r *rejoin) follows(ctx context.Context) (bool, error) {
 	if st.Applied.Position == 0 {
 		return r.size == 0, nil
 	}
-	err := standby.Sound(ctx, r.Data, st, r.file, r.Source)
+	err := standby.Compare(ctx, r.Data, st, r.file, r.Source)
 	if errors.Is(err, fault.Diverged) {
 		r.Log.Info("this standby has left the history of the source", "data", r.Data, "err", err)
 		return false, nil

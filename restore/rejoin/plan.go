@@ -245,9 +245,12 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 	}
 	if res.Way == Full && res.Common.LastTID == 0 && r.stateless && r.ext.End > filestorage.MagicSize {
 		return 0, fault.New(fault.Diverged, "%s shares no transaction with %s, which holds %s of host %s: these are "+
-			"different databases", r.Data, r.Source, r.newest.Entry.Path, r.newest.Host).
+			"different databases, unless packs have removed all that they shared", r.Data, r.Source,
+			r.newest.Entry.Path, r.newest.Host).
 			Keeping("nothing was changed").
-			Remedy("point --from at the repository of this database")
+			Remedy("if these are different databases, point --from at the repository of this one\n"+
+				"if they are the same, rename %s and keep it; then start %s", r.Data,
+				fault.Run("watch", "--from", r.Source, "--data", r.Data))
 	}
 	return own, r.count(ctx)
 }
