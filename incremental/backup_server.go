@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
@@ -26,7 +25,7 @@ func (b *backup) findServer(ctx context.Context) (err error) {
 		return err
 	}
 	if b.server.Astray {
-		b.recordAstray(ctx)
+		b.findings.KeepAstray(ctx, b.Log, b.live, b.server)
 	}
 	if b.server.File == "" {
 		return nil
@@ -41,18 +40,6 @@ func (b *backup) findServer(ctx context.Context) (err error) {
 		return err
 	}
 	return b.identify()
-}
-
-// recordAstray makes the finding of a server that is astray. If that of an earlier server is still there, a rescue
-// cannot save the commits of both, so the new finding is deeper than what a rescue clears.
-func (b *backup) recordAstray(ctx context.Context) {
-	depth := finding.Recent
-	if f, ok := b.findings.Get(finding.ReplacedUnderServer); ok {
-		if depth = f.Depth; filestorage.LastStart(b.live).Truncate(time.Second).After(f.Found) {
-			depth = finding.Broad
-		}
-	}
-	b.found(ctx, finding.ReplacedUnderServer, depth, b.live, b.server.Aftermath(b.live))
 }
 
 // settleAstray clears the finding of a server that was astray, if its file was rescued since or the operator accepts

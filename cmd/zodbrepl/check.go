@@ -28,8 +28,8 @@ then each problem with its next step. On a master it compares Data.fs with
 its repository, with each target and with the standbys that follow them. On a
 standby it compares Data.fs with the repository that watch follows. At half
 of a limit, the result is WARNING. If a repository cannot be read, it is
-UNKNOWN. check takes no lock and changes nothing. On any other host,
---repository alone checks that repository.
+UNKNOWN. check takes no lock, and writes nothing but a finding. On any other
+host, --repository alone checks that repository.
 
 With --preflight it prints a line for each repository and each problem. It
 checks the permissions of this account and of the others, the free space for

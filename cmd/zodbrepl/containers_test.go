@@ -29,6 +29,7 @@ type container struct {
 func newContainer(t *testing.T, prefix string) container {
 	c := container{newAccounts(t, 0o022), strings.Fields(prefix)}
 	if out, err := exec.Command(c.prefix[0], append(c.prefix[1:], "true")...).CombinedOutput(); err != nil {
+		require.Empty(t, os.Getenv("TEST_NAMESPACES"), "TEST_NAMESPACES is set: %s", out)
 		t.Skipf("this host has no such containers: %s", out)
 	}
 	for _, name := range []string{"one", "two", "one/repo", "two/repo", "one/Data.fs"} {

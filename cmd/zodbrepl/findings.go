@@ -1,14 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -16,9 +14,6 @@ import (
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
-
-// vouching are the commands whose success people take for a sign that the data is well.
-const vouching = "backup watch verify drill"
 
 // recordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
 func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
@@ -68,75 +63,3 @@ func (o damageObserver) Polled(st node.State, err error) {
 }
 
 func isDamage(err error) bool { return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) }
-
-// standingFinding returns the function by which the notifications read the record of findings: see
-// notify.Config.Finding. It is nil for a command that does not report them.
-func standingFinding(o options, log func() *slog.Logger) func(context.Context) error {
-	c := o.shared()
-	if !hasWord(vouching, c.command) || o.mode().plan {
-		return nil
-	}
-	disks, advisor := &wary{where: cmp.Or(c.data, c.repository)}, c.advisor()
-	return func(ctx context.Context) error {
-		if c.repository != "" && transport.LocalDir(c.repository) == "" {
-			place, err := c.openBriefly(ctx, c.repository, nil, log())
-			if err != nil {
-				return err
-			}
-			defer place.Close()
-			return firstCritical(finding.Open(ctx, "", place), false, advisor)
-		}
-		_, err := ask(ctx, disks, func() (any, error) {
-			if c.repository == "" {
-				return nil, firstCritical(finding.Open(ctx, c.data, nil), true, advisor)
-			}
-			own := hints.OpenFindings(ctx, c.data, backend.Dir(transport.LocalDir(c.repository)))
-			err := firstCritical(own, c.command == "backup", advisor)
-			for _, target := range localTargets(o) {
-				err = cmp.Or(err, firstCritical(finding.Open(ctx, "", target), false, advisor))
-			}
-			return nil, err
-		})
-		return err
-	}
-}
-
-// localTargets returns the targets of a backup that can be read without a connection.
-func localTargets(o options) (dirs []backend.Dir) {
-	if b, ok := o.(*backupOptions); ok {
-		for _, target := range b.targets {
-			if dir := transport.LocalDir(target); dir != "" {
-				dirs = append(dirs, backend.Dir(dir))
-			}
-		}
-	}
-	return dirs
-}
-
-// firstCritical returns a critical finding of a record as an error, or else the reason why it could not be read.
-// ofNode: the findings about the node count too, and not only those about the repository.
-func firstCritical(record *finding.Record, ofNode bool, a advisor) error {
-	for _, f := range record.All() {
-		if f.Kind.IsWarning() || f.Kind.IsOfNode() && !ofNode {
-			continue
-		}
-		status := fault.Run("status").With(a.node()...)
-		if !f.Kind.IsOfNode() && a.storage == "" {
-			status = fault.Run("status", "-r", f.Subject)
-		}
-		return a.explain(fault.New(nil, "%s", f.Problem).About(string(f.Kind)).
-			Remedy("for the repair, see %s", status))
-	}
-	return record.Err()
-}
-
-// node returns the options with which status shows the database of a command that has no configuration.
-func (a advisor) node() (args []any) {
-	if a.storage == "" && a.data != "" {
-		args = append(args, "-f", a.data)
-	}
-	if a.storage == "" && a.repository != "" {
-		args = append(args, "-r", a.repository)
-	}
-	return args
-}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
@@ -106,6 +107,9 @@ func (o observed) read(ctx context.Context) (checked, error) {
 		result.err, result.Verdict = err, monitor.UnreadableVerdict(err)
 	} else {
 		result.status, result.Verdict = &s, s.Check(limits, at)
+		if dir := transport.LocalDir(o.repository); dir != "" && hasWord("check status", o.command) {
+			s.KeepFindings(ctx, o.log, backend.Dir(dir))
+		}
 	}
 	result.MapCommands(o.advisor().complete)
 	return result, nil

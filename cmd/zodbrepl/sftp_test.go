@@ -219,3 +219,22 @@ func TestASiteWithBlobsIsRecoveredFromAnotherHost(t *testing.T) {
 	require.NoFileExists(t, "refused/Data.fs")
 	require.NoDirExists(t, "refused/blobs")
 }
+
+func TestTheNotificationsOfABackupReadTheFindingsOfAnotherHost(t *testing.T) {
+	p := newPair(t, sshtest.Options{})
+	backup := []string{"backup", "-f", "Data.fs", "-r", "repo", "--ship", p.url(), "--notify",
+		"echo $ZODBREPL_RESULT_EVENT >>events"}
+	p.run(0, backup...)
+	full, err := filepath.Glob(filepath.Join(p.server.Dir, "*.fsz"))
+	require.NoError(t, err)
+	good := restoretest.Read(t, full[0])
+	require.NoError(t, os.WriteFile(full[0], make([]byte, len(good)), 0o644))
+	p.run(4, "verify", "-r", p.server.Dir) // on that host
+
+	_, stderr := p.run(0, backup...)
+	require.Contains(t, stderr, "a finding is not cleared")
+	require.NoError(t, os.WriteFile(full[0], good, 0o644))
+	p.run(0, "verify", "-r", p.server.Dir)
+	p.run(0, backup...)
+	require.Equal(t, "failure\nrecovery\n", string(restoretest.Read(t, "events")))
+}

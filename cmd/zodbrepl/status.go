@@ -23,7 +23,7 @@ func statusCommand() *command {
 it shows the role, the last transaction, the condition, and the entries of
 the repository that are not applied yet. For several databases it shows one
 line each, and one for each copy; --storage shows the details of one. It
-takes no lock and changes nothing.
+takes no lock, and writes nothing but a finding.
 
 On a master it shows how much of Data.fs is in the repository, in each
 target, and on the standbys that follow them. Without --data it shows the

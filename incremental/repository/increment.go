@@ -96,7 +96,7 @@ func (i Increment) Remedy(where string) string { return i.NextStep(where).String
 // NextStep returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
 func (i Increment) NextStep(where string) fault.Step {
 	copies := fault.Stepf("if another copy of the repository has the file, copy it from there\n"+
-		"if no copy has the file, make a new full backup: %s\n"+
+		"if no copy has the file, make a new full backup on the master: %s\n"+
 		"if Data.fs is lost too,", fault.Run("backup", "--full"))
 	switch {
 	case i.Kind == history.Full:

@@ -14,20 +14,14 @@ import (
 )
 
 // findFiles makes it the problem of a copy if a data file of its newest chain is missing. An entry alone does not show
-// that a repository has its transactions. The .dat has the names, so that the entries in between need not be read.
+// that a repository has its transactions.
 func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest history.Record) error {
 	if c.followed {
 		return nil
 	}
-	needed := []string{full.Data.File}
-	lines, _ := repository.ReadDat(ctx, src, repository.StampOf(full.Data.File)) // a backup or shipment mends it
-	for _, l := range lines {
-		if l.End > l.Start && l.End < newest.Data.Position {
-			needed = append(needed, l.File)
-		}
-	}
-	if !newest.Data.Empty() {
-		needed = append(needed, newest.Data.File)
+	needed, err := filesOf(ctx, src, full, newest)
+	if err != nil {
+		return err
 	}
 	entries, err := src.List(ctx, "")
 	if err != nil {
@@ -52,4 +46,30 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 		f.Close()
 	}
 	return nil
+}
+
+// filesOf returns the data files of a chain. Its .dat has the names, so only the entries after the lines of that are
+// read: all of them if it is lost, until a backup or a shipment mends it.
+func filesOf(ctx context.Context, src backend.Source, full, newest history.Record) ([]string, error) {
+	files, end := []string{full.Data.File}, full.Data.Position
+	lines, _ := repository.ReadDat(ctx, src, repository.StampOf(full.Data.File))
+	for _, l := range lines {
+		if l.Start == end && l.End > l.Start && l.End < newest.Data.Position {
+			files, end = append(files, l.File), l.End
+		}
+	}
+	log := repository.ReadLog(src)
+	for r := newest; r.Compare(full.Name) > 0; {
+		if r.Data != nil && !r.Data.Empty() {
+			files = append(files, r.Data.File)
+		}
+		if r.Previous == nil || r.Data != nil && r.Data.Start <= end {
+			break
+		}
+		var err error
+		if r, err = log.Read(ctx, r.Previous.Name); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
 }

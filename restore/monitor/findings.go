@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -37,18 +39,35 @@ func (s *Status) readEvidence(ctx context.Context, p Place, isOwn bool) {
 	if p.Local != "" {
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
 	}
-	master := finding.Master{Epoch: s.Epoch}
-	if s.Data != "" {
-		path, _ := incremental.ResolveData(s.Data) // a path that differs leaves the decision to the epoch
-		master.Data = history.Printable(path)
-	}
-	record.For(master)
+	record.For(s.master())
 	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool { return isOwn || !f.Kind.IsOfNode() })
 	c := &s.Copies[len(s.Copies)-1]
 	_, c.BlobsOut = record.Get(finding.BlobsLeftOut)
 	if f, ok := record.Get(finding.UnsavedBlobs); ok && isOwn && c.Problem == "" {
 		c.fail(fault.New(nil, "the last backup has failed").Because(f.Err()))
 	}
+}
+
+// master identifies this node in the findings of a repository.
+func (s Status) master() finding.Master {
+	m := finding.Master{Epoch: s.Epoch}
+	if s.Data != "" {
+		path, _ := incremental.ResolveData(s.Data) // a path that differs leaves the decision to the epoch
+		m.Data = history.Printable(path)
+	}
+	return m
+}
+
+// KeepFindings records in the master's own repository what the next reading may not see although it is not repaired: a
+// server that commits into another file than Data.fs leaves no trace when it stops.
+func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend.Dir) {
+	data, err := filepath.Abs(s.Data)
+	if err != nil || !s.server.Astray || len(s.Copies) == 0 || s.Copies[0].newest.Position == 0 {
+		return // only a backup makes a directory a repository
+	}
+	record := finding.Open(ctx, "", repo)
+	record.For(s.master())
+	record.KeepAstray(ctx, log, data, s.server)
 }
 
 // readDataFindings adds the findings that are stored beside Data.fs.

@@ -3,8 +3,10 @@ package monitor_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -33,8 +35,8 @@ func (c counting) Open(ctx context.Context, name string) (io.ReadCloser, error) 
 	return c.Dir.Open(ctx, name)
 }
 
-// grow adds deltas of a MiB to a master's repository, one every so often until now. It writes the log only,
-// whose last entry ends where Data.fs does.
+// grow adds deltas of a MiB to a master's repository, one every so often until now. It writes the log, whose last
+// entry ends where Data.fs does, the .dat, and empty data files.
 func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 	t.Helper()
 	first := p.Clock.Truncate(time.Second).Add(every)
@@ -48,6 +50,9 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 	require.NoError(t, err)
 	end, err := repository.BoundaryOf(bytes.NewReader(restoretest.Read(t, p.G.Path())), p.G.Size(), p.G.LastTID())
 	require.NoError(t, err)
+	dats, err := filepath.Glob(p.Repo.Path("*.dat"))
+	require.NoError(t, err)
+	dat := restoretest.Read(t, dats[0])
 	for i := range count {
 		at := e.Ref()
 		e.Name, e.Previous, e.Kind, e.Data = at.Next(), &at, history.Delta, &data
@@ -61,8 +66,10 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 		b, err := e.Encode()
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(p.Repo.Path(e.Name.Path()), b, 0o644))
+		require.NoError(t, os.WriteFile(p.Repo.Path(data.File), nil, 0o644))
+		dat = fmt.Appendf(dat, "%s %d %d %032d\n", data.File, data.Start, data.Position, 0)
 	}
-	require.NoError(t, os.WriteFile(p.Repo.Path(data.File), nil, 0o644)) // status opens the newest
+	require.NoError(t, os.WriteFile(dats[0], dat, 0o644))
 }
 
 // copyOf returns what the status of a master tells of its own repository, and how many entries were read for that.

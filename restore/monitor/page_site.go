@@ -67,6 +67,13 @@ func viewOf(s Site, now time.Time) siteView {
 	if st.Lineage != "" {
 		v.Notes = append(v.Notes, "lineage "+clip(st.Lineage))
 	}
+	switch {
+	case st.Live == nil:
+	case *st.Live:
+		v.Notes = append(v.Notes, "a live backup is running")
+	default:
+		v.Notes = append(v.Notes, "no live backup is running")
+	}
 	if st.Role == string(node.Standby) {
 		v.Facts = standbyFacts(st, at)
 	} else {

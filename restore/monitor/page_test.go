@@ -96,6 +96,15 @@ func TestASummaryWithoutATransactionHasNoTime(t *testing.T) {
 }
 
 // A long history and many standbys neither make the page long nor slow.
+func TestThePageShowsThatALiveBackupRuns(t *testing.T) {
+	for _, runs := range []bool{true, false} {
+		status := monitor.Status{Data: "Data.fs", Live: &runs}
+		page, err := monitor.Page("host", monitor.Sites{Databases: []monitor.Site{{Status: &status}}}, time.Now())
+		require.NoError(t, err)
+		require.Contains(t, string(page), map[bool]string{true: "a", false: "no"}[runs]+" live backup is running")
+	}
+}
+
 func TestThePageOfALongHistoryIsSmall(t *testing.T) {
 	now := time.Now()
 	past := monitor.Past{}

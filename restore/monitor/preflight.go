@@ -35,7 +35,7 @@ type PreflightOptions struct {
 func Preflight(ctx context.Context, o PreflightOptions) Verdict {
 	p := &preflight{PreflightOptions: o}
 	v := Verdict{Findings: slices.Clone(o.Known)}
-	if v.within(o.Limit, o.Data, p.checkNode) {
+	if v.within(o.Limit, o.Data, func(v *Verdict) { p.checkNode(ctx, v) }) {
 		p.sites = p.uses()
 		p.checkSites(ctx, &v)
 		v.within(2*o.Limit, "one of the repositories", func(v *Verdict) { p.checkHistory(ctx, v) })

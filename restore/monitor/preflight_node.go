@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -23,7 +23,7 @@ import (
 )
 
 // checkNode finds out the role of the node, and whether this account can do its work on this host.
-func (p *preflight) checkNode(v *Verdict) {
+func (p *preflight) checkNode(ctx context.Context, v *Verdict) {
 	var err error
 	if p.state, p.known, err = node.ReadState(p.Data); err != nil {
 		v.fail(err)
@@ -48,7 +48,7 @@ func (p *preflight) checkNode(v *Verdict) {
 		p.checkServer(v)
 	}
 	p.checkAccount(v)
-	p.checkBlobs(v)
+	p.checkBlobs(ctx, v)
 }
 
 // checkServer finds out whether a server has the Data.fs of a standby open for writing.
@@ -98,71 +98,6 @@ func checkWritable(v *Verdict, path string) {
 		v.find(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path,
 			err)
 	}
-}
-
-// checkBlobs finds out whether the blob directory can be used, and on a master how large it is.
-func (p *preflight) checkBlobs(v *Verdict) {
-	if p.Blobs == "" {
-		return
-	}
-	_, err := os.ReadDir(p.Blobs)
-	switch {
-	case p.follows && errors.Is(err, fs.ErrNotExist): // watch makes it
-	case err != nil:
-		v.find(Critical, "check that the blob directory is mounted, and that the user who runs ZEO may read it",
-			"the blob directory cannot be read: %s", err)
-	case p.follows:
-		checkWritable(v, p.Blobs)
-	default:
-		p.blobBytes = openBlobs(v, p.Blobs, p.Limit/4)
-	}
-}
-
-// openBlobs opens the blobs of a blob directory, as many as it can within the limit, and returns their size. It adds a
-// finding for the first one that cannot be read, or else one that says how many it has opened.
-func openBlobs(v *Verdict, dir string, limit time.Duration) (size int64) {
-	root, end, opened, some := dir+"/", time.Now().Add(limit), 0, "all" // the slash follows a link
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		name := filepath.Base(path)
-		switch {
-		case time.Now().After(end):
-			some = "the first"
-			return fs.SkipAll
-		case path != root && d.IsDir() && !strings.HasPrefix(name, "0x"): // tmp, lost+found
-			return fs.SkipDir
-		case err == nil && d.Type().IsRegular() && strings.HasSuffix(name, ".blob"):
-			var n int64
-			n, err = readFirstByte(path)
-			opened, size = opened+1, size+n
-		}
-		if errors.Is(err, fs.ErrNotExist) { // a pack has removed it
-			return nil
-		}
-		return err
-	})
-	switch {
-	case err != nil:
-		v.find(Critical, "run the backup as the user that runs ZEO, or as one who may read all blobs",
-			"a blob cannot be read: %s", err)
-	case opened == 0 && some == "all":
-		v.find(OK, "", "%s has no blob yet", dir)
-	default:
-		v.find(OK, "", "%s: %s blobs can be read (%d)", dir, some, opened)
-	}
-	return size
-}
-
-// readFirstByte shows that a file can be read, and returns its size.
-func readFirstByte(path string) (size int64, err error) {
-	f, err := durable.Open(path, os.O_RDONLY, 0)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	if _, err := f.Read(make([]byte, 1)); err != nil && err != io.EOF {
-		return 0, err
-	}
-	return f.Seek(0, io.SeekEnd)
 }
 
 // fullSize returns about what a full of a Data.fs takes, by pieces of it that are compressed.

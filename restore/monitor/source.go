@@ -23,7 +23,7 @@ func (s *Status) findAstray(ctx context.Context) (bool, error) {
 		}
 	}
 	server, err := filestorage.FindServer(ctx, s.Data, known)
-	s.ServerUnexamined = server.Unexamined
+	s.server, s.ServerUnexamined = server, server.Unexamined
 	if astray := server.Err(s.Data); astray != nil {
 		s.set(newCondition(node.ConditionFailed, astray.Error(), fault.NextStep(astray)))
 	}

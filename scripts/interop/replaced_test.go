@@ -148,6 +148,16 @@ func TestCommitsThatWereLostUnderAReplacedDataFsStayAFinding(t *testing.T) {
 	shell(t, dir, suggested(t, try(2, "check"), "rm"))
 	try(0, "backup")
 	try(0, "check")
+
+	// Only check has seen the server before it stopped.
+	p.do("hold", call{"data": data})
+	shell(t, dir, "rm Data.fs.zodbrepl-rescued; cp Data.fs copy; mv copy Data.fs")
+	commit()
+	try(2, "check")
+	p.do("release", call{"data": data})
+	try(0, "backup")
+	try(2, "check")
+	try(0, "backup", "--replaced")
 	if testing.Short() {
 		return
 	}
