@@ -192,7 +192,7 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 		Boundary:   history.Boundary{Position: inc.End, LastTID: ext.Last, EndHash: tail.EndHash()},
 	}
 	in.Sum.Sum(d.StoredSHA256[:0])
-	if b.transformed = b.transformed || blobs.Transformed(); blobs.Len() > 0 { // the next increment brings them
+	if b.transformed = b.transformed || blobs.Transformed(); blobs.Len() > 0 { // the next increment copies them
 		listed := blobs.Described(b.knownOfAdopted(ctx, string(inc.Stamp)+layout.BlobsExt))
 		d.Blobs, err = b.writeList(ctx, string(inc.Stamp)+layout.BlobsExt, "", listed)
 	}

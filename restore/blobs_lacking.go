@@ -48,7 +48,7 @@ func (r *recovery) lacks(id blob.ID, err error) {
 	if r.res.LackingBlobs++; !packed {
 		r.lost++
 	}
-	// No repair brings back a blob that a person has given up: it would fail every drill.
+	// No repair restores a blob that a person has given up: it would fail every drill.
 	if packed && r.Blobs.SkipPacked || r.scratch != "" && errors.Is(err, repository.ErrGivenUp) {
 		r.excused++
 		level = slog.LevelInfo

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
 )
 
@@ -23,7 +24,7 @@ func standingFinding(o options, log func() *slog.Logger) func(context.Context) e
 	if !hasWord(vouching, c.command) || o.mode().plan {
 		return nil
 	}
-	s := standing{common: c, advice: c.advisor(), log: log, disks: &wary{where: cmp.Or(c.data, c.repository)}}
+	s := standing{common: c, advice: c.advisor(), log: log, disks: new(timeout.Wary)}
 	if b, ok := o.(*backupOptions); ok {
 		s.targets = b.targets
 	}
@@ -36,7 +37,7 @@ type standing struct {
 	targets []string
 	advice  advisor
 	log     func() *slog.Logger
-	disks   *wary
+	disks   *timeout.Wary
 }
 
 // read returns the first critical finding as an error, or else the reason why a record could not be read.
@@ -45,7 +46,7 @@ func (s standing) read(ctx context.Context) error {
 	if s.repository != "" && transport.LocalDir(s.repository) == "" {
 		err = s.readRemote(ctx, s.repository)
 	} else {
-		_, err = ask(ctx, s.disks, func() (any, error) { return nil, s.readLocal(ctx) })
+		err = s.disks.Do(ctx, briefly(cmp.Or(s.data, s.repository)), func() error { return s.readLocal(ctx) })
 	}
 	// Another connection in each run is worth its time only if somebody is notified.
 	isHeard := cmp.Or(s.ping, s.webhook, s.notify) != ""

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -68,55 +67,28 @@ func mustBeRepository(dir backend.Dir) error {
 }
 
 func reportedStore(file string, available func() error, write func(context.Context, []byte) error) notify.Store {
-	disk := &wary{where: filepath.Dir(file)}
+	var disk timeout.Wary
 	return notify.Store{
-		Read: func(ctx context.Context) (content []byte, err error) {
-			type result struct {
-				content []byte
-				err     error
-			}
-			r, err := ask(ctx, disk, func() (r result, err error) {
+		Read: func(ctx context.Context) ([]byte, error) {
+			var content []byte // of an abandoned call, neither is looked at
+			var unread error
+			if err := disk.Do(ctx, briefly(filepath.Dir(file)), func() (err error) {
 				if err = available(); err == nil {
-					r.content, r.err = durable.ReadFile(file, 1<<20)
+					content, unread = durable.ReadFile(file, 1<<20)
 				}
-				return r, err
-			})
-			if err != nil {
+				return err
+			}); err != nil {
 				return nil, fmt.Errorf("%s is %w: %w", file, notify.ErrUnavailable, err)
 			}
-			return r.content, r.err
+			return content, unread
 		},
 		Write: func(ctx context.Context, b []byte) error {
-			_, err := ask(ctx, disk, func() (any, error) { return nil, write(ctx, b) })
-			return err
+			return disk.Do(ctx, briefly(filepath.Dir(file)), func() error { return write(ctx, b) })
 		},
 	}
 }
 
-// wary is a file system that may hang. While a call that has timed out is still waiting, no other one is made.
-type wary struct {
-	where   string
-	overdue atomic.Pointer[overdueCall]
-}
-
-type overdueCall struct {
-	err   error
-	ended atomic.Bool
-}
-
-// ask calls do, for at most reportedLimit.
-func ask[T any](ctx context.Context, w *wary, do func() (T, error)) (result T, err error) {
-	if last := w.overdue.Load(); last != nil && !last.ended.Load() {
-		return result, last.err
-	}
-	call := &overdueCall{}
-	limit := timeout.Limit{Where: timeout.Path(w.where), After: reportedLimit}
-	result, call.err = timeout.Get(ctx, limit, func() (T, error) {
-		defer call.ended.Store(true)
-		return do()
-	}, nil)
-	if call.err != nil && !call.ended.Load() {
-		w.overdue.Store(call)
-	}
-	return result, call.err
+// briefly returns the limit for a file system that the notifications use.
+func briefly(where string) timeout.Limit {
+	return timeout.Limit{Where: timeout.Path(where), After: reportedLimit}
 }

@@ -28,23 +28,10 @@ const (
 )
 
 // askBlobs runs do, which uses the blob directory, and returns an error when nothing has moved there for the limit:
-// the directory hangs. do then keeps a thread in the kernel, so nobody asks again before it has ended.
+// the directory hangs.
 func (s *follower) askBlobs(ctx context.Context, limit time.Duration, moved <-chan struct{}, do func() error) error {
-	if s.owed != nil {
-		select {
-		case <-s.owed:
-		default:
-			return s.silence
-		}
-	}
-	owed := make(chan struct{})
-	s.owed = owed
 	dir := timeout.Path(s.state.Blobs.Directory)
-	s.silence = timeout.Do(ctx, timeout.Limit{Where: dir, After: limit, Moved: moved}, func() error {
-		defer close(owed)
-		return do()
-	})
-	return s.silence
+	return s.blobDisk.Do(ctx, timeout.Limit{Where: dir, After: limit, Moved: moved}, do)
 }
 
 // findBlobDirectory refuses a blob directory that is not the one that was filled before. It makes and marks a new one

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -59,14 +60,13 @@ type follower struct {
 	patience  time.Duration // how long the source may take to show an increment that was being applied; 0: a day
 
 	blobs       BlobOptions
-	owed        chan struct{} // closed when the blob directory has answered; nil: it was not asked
-	silence     error         // why the wait for that has ended
-	brought     *node.Blobs   // the blob directory when the increments are applied whose blobs were brought last
-	lacking     int64         // blobs that a promotion went on without
-	blobsFail   error         // why it brings no more
-	blobsShared bool          // the rights of the blob directory's marks were checked
-	single      bool          // a blob could not be brought: the increments before its own are applied one by one
-	retired     time.Time     // when removeRetired has looked
+	blobDisk    timeout.Wary
+	brought     *node.Blobs // the blob directory when the increments are applied whose blobs were brought last
+	lacking     int64       // blobs that a promotion went on without
+	blobsFail   error       // why it copies no more
+	blobsShared bool        // the rights of the blob directory's marks were checked
+	single      bool        // a blob could not be brought: the increments before its own are applied one by one
+	retired     time.Time   // when removeRetired has looked
 
 	problems problem.Tracker // that were logged
 

@@ -228,7 +228,7 @@ type master struct {
 	chain   history.Name // of head
 	magic   string       // of that chain
 	size    int64        // bytes of Data.fs in the journal
-	busy    bool         // Options.Backup is at work
+	busy    bool         // Options.Backup is running
 }
 
 // run alternates between backups and the journal.
