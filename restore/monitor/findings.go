@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -62,8 +63,11 @@ func (s Status) master() finding.Master {
 // server that commits into another file than Data.fs leaves no trace when it stops.
 func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend.Dir) {
 	data, err := filepath.Abs(s.Data)
-	if err != nil || !s.server.Astray || len(s.Copies) == 0 || s.Copies[0].newest.Position == 0 {
-		return // only a backup makes a directory a repository
+	if err != nil || !s.server.Astray {
+		return
+	}
+	if len(repository.ReadLog(repo).Sight(ctx, history.Line{}, history.Hint{}).Epochs) == 0 {
+		return // it may be an empty mount point
 	}
 	record := finding.Open(ctx, "", repo)
 	record.For(s.master())
@@ -158,8 +162,12 @@ func (f RecordedFinding) nextStep(s Status) fault.Step {
 	case f.Kind == finding.DamagedData && f.Depth > finding.Recent && s.Role != string(node.Standby):
 		return fault.Stepf("do not restart the ZEO server: it may cut Data.fs off at the damage\n%s", step)
 	case f.Kind == finding.DamagedRepository:
+		accept := "remove the files " + string(f.Kind) + ".* from " + f.Repository + "/findings"
+		if filepath.IsAbs(f.Repository) {
+			accept = "rm " + fault.Quote(filepath.Join(f.Repository, "findings", string(f.Kind))) + ".*"
+		}
 		return fault.Stepf("%s\nif no copy has the file, verify finds the damage until prune has removed that chain; "+
-			"to accept it until then, remove the finding from %s after each verify", step, f.Repository+"/findings")
+			"to accept it until then, after each verify: %s", step, accept)
 	}
 	return step
 }

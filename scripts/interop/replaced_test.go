@@ -150,14 +150,18 @@ func TestCommitsThatWereLostUnderAReplacedDataFsStayAFinding(t *testing.T) {
 	try(0, "check")
 
 	// Only check has seen the server before it stopped.
-	p.do("hold", call{"data": data})
-	shell(t, dir, "rm Data.fs.zodbrepl-rescued; cp Data.fs copy; mv copy Data.fs")
-	commit()
-	try(2, "check")
-	p.do("release", call{"data": data})
-	try(0, "backup")
-	try(2, "check")
-	try(0, "backup", "--replaced")
+	for _, loss := range []string{"cp copy new; mv new Data.fs", "rm Data.fs"} {
+		p.do("hold", call{"data": data})
+		commit()
+		shell(t, dir, "rm -f Data.fs.zodbrepl-rescued; cp Data.fs copy; "+loss)
+		commit()
+		try(2, "check")
+		p.do("release", call{"data": data})
+		shell(t, dir, "rm -f Data.fs.index; mv copy Data.fs")
+		try(0, "backup")
+		try(2, "check")
+		try(0, "backup", "--replaced")
+	}
 	if testing.Short() {
 		return
 	}
