@@ -64,7 +64,8 @@ func (s standing) readLocal(ctx context.Context) error {
 		return s.firstCritical(finding.Open(ctx, s.data, nil), true)
 	}
 	own := backend.Dir(transport.LocalDir(s.repository))
-	err := cmp.Or(s.firstCritical(hints.OpenFindings(ctx, s.data, own), s.command == "backup"), s.failedDrill(ctx, own))
+	record := hints.OpenFindings(ctx, s.data, own)
+	err := cmp.Or(s.firstCritical(record, s.command == "backup"), s.failedDrill(ctx, own))
 	for _, target := range s.targets {
 		if dir := transport.LocalDir(target); dir != "" {
 			err = cmp.Or(err, s.readOther(ctx, backend.Dir(dir)))
@@ -111,7 +112,7 @@ func (s standing) failedDrill(ctx context.Context, repo backend.Source) error {
 	return s.explain("the last drill has failed: "+last.Problem, "drill", repo.String())
 }
 
-// explain returns the error for a problem of a kind. repo is the repository that it is about; "": it is about the node.
+// explain returns the error for a problem of a kind. It is about the repository repo, or with "" about the node.
 func (s standing) explain(problem, kind, repo string) error {
 	status := fault.Run("status").With(s.advice.node()...)
 	if repo != "" && s.storage == "" {

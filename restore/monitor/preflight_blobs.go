@@ -81,8 +81,8 @@ func (p *preflight) checkNoBlobs(ctx context.Context, v *Verdict) {
 	}
 }
 
-// hasBlobs reports whether a record of the Data.fs at a path names a blob. It is not known if a record is encrypted, or
-// if the file cannot be read to its last commit.
+// hasBlobs reports whether a record of the Data.fs at a path names a blob. It is not known if a record is encrypted,
+// or if the file cannot be read to its last commit.
 func hasBlobs(ctx context.Context, path string) (has, known bool) {
 	f, closer, err := filestorage.Open(path)
 	if err != nil {

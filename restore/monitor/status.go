@@ -247,8 +247,8 @@ func (s *Status) compare(ctx context.Context, f *filestorage.File, unreadable er
 		if holds, err := st.Applied.Holds(f); holds || err != nil {
 			return err
 		}
-		diverged = node.Diverged(s.Data, st, fmt.Sprintf("its bytes before position %d are not those that were applied",
-			st.Applied.Position))
+		diverged = node.Diverged(s.Data, st,
+			fmt.Sprintf("its bytes before position %d are not those that were applied", st.Applied.Position))
 	}
 	again, _, err := node.ReadState(s.Data)
 	if err == nil && (again.Applied != st.Applied || !reflect.DeepEqual(again.Next, st.Next)) {
