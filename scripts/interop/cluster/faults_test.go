@@ -178,10 +178,17 @@ func (s *site) cutWithoutFencing(m *host, outage time.Duration) tids {
 // retransmit: it waits for the reply.
 func (s *site) hold(m *host) {
 	s.t.Helper()
-	s.ok(m, "systemctl kill -s STOP zeo")
 	s.until("the client waits for a reply", func() bool {
-		unread, _ := m.sh("ss -Htn state established sport 8100")
-		return unread != "" && !strings.HasPrefix(unread, "0 ") && s.acknowledged()
+		s.ok(m, "systemctl kill -s STOP zeo")
+		for end := time.Now().Add(500 * time.Millisecond); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+			unread, _ := m.sh("ss -Htn state established sport 8100")
+			if unread != "" && !strings.HasPrefix(unread, "0 ") && s.acknowledged() {
+				return true
+			}
+		}
+		// ZEO had read the request already, which no socket shows. A longer wait would be a failure of its own.
+		s.ok(m, "systemctl kill -s CONT zeo")
+		return false
 	})
 }
 
