@@ -317,6 +317,7 @@ func (s *site) watchDies(h *siteHost, point string) {
 	if h.own != nil {
 		return
 	}
+	s.excuse(h)
 	died := dies(point, 1, func(ctx context.Context) {
 		var err error
 		calmly(func() { _, err = standby.Watch(ctx, s.watchOptions(h)) })
