@@ -16,6 +16,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
+	"zodbrepl/restore/diff"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
@@ -265,23 +266,29 @@ func TestAPromotedHostDoesNotBackUpTheOpenFileOfTheOldMaster(t *testing.T) {
 }
 
 func TestARepositoryThatWasClosedBeforeTheLastIncrementReportsItsGapUntilTheNextFullBackup(t *testing.T) {
-	s := newSite(t, t.TempDir(), 1, "a", "b", "c")
-	defer s.close()
-	s.begin()
-	a, b, c := s.hosts[0], s.hosts[1], s.hosts[2]
-	s.tryPromote(b, "closed")
-	s.cycle(a, false)
-	s.tryPromote(c, "")
-	s.cycle(c, false)
-	require.True(t, s.closedEarly(b))
-	o := restore.RecoverOptions{Source: b.repo, Output: filepath.Join(s.dir, "recovered.fs")}
-	_, err := restore.Recover(t.Context(), o)
-	require.ErrorIs(t, err, fault.Gap)
-	require.NoError(t, s.recoverAsAdvised(b, o.Output+".before", err))
-	s.settle()
-	_, err = restore.Recover(t.Context(), o)
-	require.NoError(t, err)
-	require.Equal(t, s.tids(c.data), s.tids(o.Output))
+	for _, withIncrement := range []bool{true, false} { // of the new master; without one, only its promotion tells
+		s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+		defer s.close()
+		s.begin()
+		a, b, c := s.hosts[0], s.hosts[1], s.hosts[2]
+		s.tryPromote(b, "closed")
+		s.cycle(a, false)
+		s.tryPromote(c, "")
+		if s.tryShip(c, b, 0); withIncrement {
+			s.cycle(c, false)
+		}
+		require.True(t, s.closedEarly(b))
+		o := restore.RecoverOptions{Source: b.repo, Output: filepath.Join(s.dir, "recovered.fs")}
+		_, err := restore.Recover(t.Context(), o)
+		require.ErrorIs(t, err, fault.Gap)
+		require.NoError(t, s.recoverAsAdvised(b, o.Output+".before", err))
+		_, err = diff.OpenRepository(t.Context(), b.repo)
+		require.ErrorIs(t, err, fault.Gap)
+		s.settle()
+		_, err = restore.Recover(t.Context(), o)
+		require.NoError(t, err)
+		require.Equal(t, s.tids(c.data), s.tids(o.Output))
+	}
 }
 
 // A server is started on a standby whose watch has died. status judges its Data.fs as the next watch would.

@@ -160,6 +160,8 @@ type Past struct {
 	Problems []Problem
 
 	named map[string]bool // files that an entry names, also one that is being removed
+	// unjoined are the promotions on the timeline that follow an entry which this log does not have.
+	unjoined []*history.Entry
 }
 
 // Mentions reports whether an entry names a file, also a stale entry or one that is being removed.
@@ -218,6 +220,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	}
 	p.Increments = make([]Increment, 0, len(listing.Entries))
 	var before history.Ref
+	ends := map[history.Ref]bool{} // the last entries of the timeline's epochs that were read
 	for read := range r.log.Entries(ctx, listing.Entries) {
 		name, e, err := read.Name, read.Record, read.Err
 		removed := listing.Removed(name)
@@ -237,6 +240,12 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		}
 		if before = e.Ref(); e.Kind.Closes() {
 			before = history.Ref{} // an entry behind it came across a hole
+		}
+		if slices.Contains(p.Timeline, e.Ref()) {
+			ends[e.Ref()] = true
+		}
+		if e.Kind == history.Promoted && p.Timeline.Has(name) && !ends[*e.Previous] {
+			p.unjoined = append(p.unjoined, e.Entry)
 		}
 		if e.Data == nil {
 			continue
