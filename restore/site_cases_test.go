@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
@@ -350,4 +351,19 @@ func TestAFormerMasterWhoseTransactionsWereAllPackedAwayCanFollow(t *testing.T) 
 	require.ErrorContains(t, err, "shares no transaction")
 	s.settle()
 	s.requirePromises()
+}
+
+// The node has applied the promotion of its successor there, which its own repository does not have.
+func TestAPromotionThatDiedInAnotherRepositoryIsCompletedThere(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b")
+	defer s.close()
+	s.begin()
+	a, b := s.hosts[0], s.hosts[1]
+	s.stopZEO(a)
+	s.tryPromote(b, "")
+	s.tryPromote(a, "begun", func(o *standby.PromoteOptions) { o.Source = backend.Dir(s.line(a, b)) })
+	_, err := s.promote(a)
+	require.ErrorIs(t, err, fault.Gap)
+	s.settle()
+	require.Equal(t, node.Promoted, s.state(a).Role)
 }

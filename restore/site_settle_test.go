@@ -99,6 +99,12 @@ func (s *site) master() (m *siteHost) {
 		_, err = handover.Cancel(context.Background(), s.handoverOptions(m, s.hosts[to]))
 		err = s.promoteAsAdvised(m, err)
 	}
+	if strings.Contains(fault.Next(err), "use that repository as the source") { // its promotion has died there
+		later := slices.MaxFunc(s.hosts, func(a, b *siteHost) int {
+			return s.newest(a).Head.Compare(s.newest(b).Head.Name)
+		})
+		_, err = s.promote(m, func(o *standby.PromoteOptions) { o.Source = backend.Dir(s.line(m, later)) })
+	}
 	require.NoError(s.t, err, "nobody is the master, and %s cannot be promoted", m.name)
 	return m
 }
