@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,6 +55,7 @@ func (s *site) requireNothingLost(h *siteHost) {
 	for tid := range h.acked {
 		if !there[tid] && stored == nil {
 			stored = s.stored(h)
+			maps.Copy(stored, s.journaled(h)) // rejoin cuts off what watch applies again from there
 		}
 		require.True(
 			s.t,
