@@ -232,7 +232,8 @@ func (s *site) finishHandovers() {
 			s.tryCancel(from, to)
 			e := s.newest(from)
 			offer, err := repository.ReadLog(from.repo).Read(context.Background(), e.Before.Name)
-			if e.Kind == history.Taken && err == nil && offer.Entry.Path == from.data {
+			isOwn := err == nil && offer.Entry.Path == from.data && offer.Epoch >= s.state(from).Epoch()
+			if e.Kind == history.Taken && isOwn { // else a master that was promoted since would begin a new handover
 				o := s.handoverOptions(from, to)
 				o.Wait = time.Second
 				s.finishHandover(from, o)
