@@ -181,10 +181,9 @@ func (s *site) follow(m, h *siteHost) {
 		if _, err = s.rejoin(h, func(o *rejoin.Options) { o.YieldPromotion = true }); err == nil {
 			h.touched = false
 			_, err = s.watch(h)
-		} else if strings.Contains(err.Error(), "shares no transaction") {
-			require.Contains(s.t, fault.Next(err), "rename "+h.data+" and keep it")
-			require.NoError(s.t, os.Rename(h.data, h.data+diff.DivergedExt))
-			h.own = nil
+		} else if next := fault.Next(err); strings.Contains(next, "rename "+h.data+" and keep it") ||
+			strings.Contains(next, "move the standby's Data.fs and state file away") {
+			s.moveAway(h)
 			_, err = s.watch(h)
 		}
 		if !errors.Is(err, fault.Gap) {
@@ -193,6 +192,18 @@ func (s *site) follow(m, h *siteHost) {
 		require.Contains(s.t, fault.Next(err), "backup --full")
 	}
 	require.NoError(s.t, err, "%s rejoins %s, after: %v", h.name, m.name, why)
+}
+
+// moveAway lets a host begin with nothing, and keeps what it had. Packs have removed all that it shared with the
+// master, which only a database of few objects allows.
+func (s *site) moveAway(h *siteHost) {
+	kept := h.data + diff.DivergedExt
+	require.NoError(s.t, os.Rename(h.data, kept))
+	require.NoError(s.t, os.RemoveAll(node.StatePath(h.data)))
+	if h.blobs != "" {
+		require.NoError(s.t, os.Rename(h.blobs, kept+".blobs"))
+	}
+	h.own, h.epoch, h.touched = nil, 0, false
 }
 
 // shipPatiently ships, and again after the ten minutes for which a file of another master, whose shipment was cut
