@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -154,6 +156,14 @@ func (s *site) requireOneMaster() {
 				from.name, h.name, err)
 		}
 	}
+}
+
+// isWithdrawn reports whether a repository has the withdrawal of an offer. The target gets it first.
+func (s *site) isWithdrawn(offer history.Ref) bool {
+	return slices.ContainsFunc(s.hosts, func(h *siteHost) bool {
+		r, err := repository.ReadLog(h.repo).Read(context.Background(), offer.Next())
+		return err == nil && r.Kind == history.Withdrawn && *r.Previous == offer
+	})
 }
 
 func (s *site) tryCancel(from, to *siteHost) {

@@ -352,7 +352,7 @@ func (s *site) tryPromote(h *siteHost, point string, change ...func(*standby.Pro
 		require.Greater(s.t, res.Epoch, st.Epoch())
 		require.Equal(s.t, node.Promoted, s.state(h).Role)
 	}
-	if e := s.newest(h); err == nil && e.Head.Epoch == res.Epoch {
+	if e := s.newest(h); err == nil && e.Head.Epoch == res.Epoch && !s.isWithdrawn(e.Head) {
 		require.NotEqual(s.t, history.Offered, e.Kind, "%s may start its server while its offer is open", h.name)
 	}
 	if h.touched {
