@@ -153,7 +153,13 @@ func advised(refusal error, command, option string) (value string) {
 // closed by a promotion that died is taken over by promoting the master there.
 func (s *site) follow(m, h *siteHost) {
 	err := s.shipPatiently(m, h)
-	if errors.Is(err, fault.Refused) && s.newest(h).Kind.Closes() {
+	refused := errors.Is(err, fault.Refused)
+	died := refused && !s.newest(h).Kind.Closes() && s.state(m).Promoting != nil
+	if died { // the promotion there is its own, which rejoin finds out
+		require.Contains(s.t, fault.Next(err), "rejoin")
+		_, err = s.rejoin(m)
+	}
+	if died || refused && s.newest(h).Kind.Closes() {
 		err = s.promoteAsAdvised(m, err)
 		require.NoError(s.t, err, "%s is promoted in the repository of %s", m.name, h.name)
 		_, err = s.backup(m)
