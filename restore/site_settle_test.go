@@ -99,7 +99,8 @@ func (s *site) master() (m *siteHost) {
 		_, err = handover.Cancel(context.Background(), s.handoverOptions(m, s.hosts[to]))
 		err = s.promoteAsAdvised(m, err)
 	}
-	if strings.Contains(fault.Next(err), "use that repository as the source") { // its promotion has died there
+	if next := fault.Next(err); strings.Contains(next, "use that repository as the source") ||
+		strings.Contains(next, "in which the promotion began") { // its promotion has died there
 		later := slices.MaxFunc(s.hosts, func(a, b *siteHost) int {
 			return s.newest(a).Head.Compare(s.newest(b).Head.Name)
 		})

@@ -144,6 +144,9 @@ func (v View) resume() Verdict {
 		}
 		return v.by(LostRace, RecordStandby, won.Zero, won)
 	}
+	if n.Promotion != "" && e.Head.Epoch > n.Epoch { // the log begins behind that epoch, or has skipped it
+		return v.by(LostRace, RecordStandby, e.Zero, e)
+	}
 	if e.Head.Epoch < n.At.Epoch {
 		return v.about(StaleSource, Stop, e.Head)
 	}

@@ -282,7 +282,12 @@ var sentences = map[Rule]sentence{
 func (v Verdict) OK() bool { s := sentences[v.Rule]; return s.kind == nil && !s.fails }
 
 // Text returns the one sentence of the verdict.
-func (v Verdict) Text() string { return v.fill(sentences[v.Rule].what) }
+func (v Verdict) Text() string {
+	if v.Rule == Diverged && v.Entry == (Ref{}) {
+		return v.fill("{place} has no entry of the epoch of this node: what the node has applied may be stale")
+	}
+	return v.fill(sentences[v.Rule].what)
+}
 
 // Next returns the way on, "" when there is nothing for a person to do.
 func (v Verdict) Next() string { return v.NextStep().String() }

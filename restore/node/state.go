@@ -259,6 +259,9 @@ func (s State) View(acceptance string) history.Node {
 	}
 	if p := s.Promoting; p != nil {
 		n.Promotion, n.Epoch, n.Taking = p.ID, p.Epoch, p.Taking
+		if p.Entry != nil { // in the states of earlier releases the two can differ
+			n.Epoch = p.Entry.Epoch
+		}
 	}
 	return n
 }

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -25,6 +24,9 @@ import (
 //	entry kept  the state has the bytes of the promoted entry, and nothing more is applied
 //	begun       the log has the promoted entry: this node is the master, though its state does not say so yet
 //	promoted    the state says so. If it was a watch, the next one starts the ZEO server
+//
+// A promotion may be continued in another repository, whose newest epoch is a different one. Until its entry is kept,
+// it then aims at the next epoch of that repository. Afterwards it cannot change: a log may have the entry.
 
 // begin gives a promotion to an epoch its id.
 func (s *follower) begin(ctx context.Context, epoch int, taking bool) error {
@@ -40,12 +42,37 @@ func (s *follower) begin(ctx context.Context, epoch int, taking bool) error {
 	return nil
 }
 
+// aimsAt reports whether the state has a promotion to that epoch.
+func (s *follower) aimsAt(epoch int) bool {
+	return s.state.Promoting != nil && s.state.View("").Epoch == epoch
+}
+
+// aim makes the state have a promotion to that epoch, before anything is written to the log: the epoch tells the judge
+// whether another host was faster.
+func (s *follower) aim(ctx context.Context, epoch int, taking bool) error {
+	st := s.state
+	if st.Promoting == nil {
+		return s.begin(ctx, epoch, taking)
+	}
+	p := *st.Promoting
+	if p.Entry != nil {
+		return fault.New(fault.Refused, "this node is being promoted to epoch %d, but the next epoch in %s is %d",
+			p.Entry.Epoch, s.src, epoch).
+			Keeping("nothing was written").
+			Remedy("promote with the repository in which the promotion began, even if that repository is lost: %s",
+				fault.Run("promote", "--data", s.data, "--from", "DIR"))
+	}
+	p.Epoch = epoch
+	st.Promoting = &p
+	return s.setState(st)
+}
+
 // closeEpoch ends the newest epoch in the log, with a closed entry, or with a taken one where the master has offered
 // its role. Nothing can follow there, so what is applied then is all that there is. The master withdraws an offer with
 // the same number: one of the two wins.
 func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.Verdict, sight history.Sight) error {
-	if s.state.Promoting == nil {
-		return s.begin(ctx, v.Entry.Epoch+1, kind == history.Taken)
+	if !s.aimsAt(v.Entry.Epoch + 1) {
+		return s.aim(ctx, v.Entry.Epoch+1, kind == history.Taken)
 	}
 	e := s.entry(kind, v.Entry.Name, sight.Epochs[len(sight.Epochs)-1].Head)
 	e.Promotion = &history.Promotion{ID: s.state.Promoting.ID}
@@ -59,10 +86,10 @@ func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.
 // beginEpoch creates the promoted entry, which was kept in the state before: a lost answer cannot become a second
 // promotion.
 func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight history.Sight) error {
-	switch p := s.state.Promoting; {
-	case p == nil:
-		return s.begin(ctx, v.Entry.Epoch, false)
-	case p.Entry == nil:
+	if !s.aimsAt(v.Entry.Epoch) {
+		return s.aim(ctx, v.Entry.Epoch, false)
+	}
+	if s.state.Promoting.Entry == nil {
 		if !s.noDrain { // nothing follows in the log, and the journal may have more
 			if _, err := s.applyJournalTo(ctx, math.MaxInt64); err != nil {
 				s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err", err)
@@ -72,12 +99,6 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 		view.NoDrain = false
 		drained := view.Node.Role == history.Standby && history.Judge(history.Promote, view).Step == v.Step
 		return s.keepEntry(ctx, v.Entry.Name, drained)
-	case p.Entry.Name != v.Entry.Name:
-		return fault.New(fault.Refused, "this node is being promoted to epoch %d, but the next epoch in %s is %d",
-			p.Entry.Epoch, s.src, v.Entry.Epoch).
-			Keeping("nothing was written").
-			Remedy("run promote with the repository in which the promotion began: %s",
-				cmp.Or(s.state.Source, "--from DIR"))
 	}
 	if err := s.publish(ctx, s.state.Promoting.Entry); err != nil {
 		return err
@@ -108,7 +129,7 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 	}
 	e.Promotion.Led = e.Promotion.Led[max(0, len(e.Promotion.Led)-mostLed):]
 	p := *st.Promoting
-	p.Entry = e
+	p.Entry, p.Epoch = e, name.Epoch
 	st.Promoting = &p
 	if err := s.setState(st); err != nil {
 		return err
