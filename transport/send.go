@@ -134,6 +134,9 @@ func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 	}
 	for head.Number == 0 && head.Epoch > 1 {
 		zero, err := s.log.Read(ctx, head.Name)
+		if errors.Is(err, fs.ErrNotExist) { // the repository begins behind that epoch, and the target never had it
+			return nil
+		}
 		if err != nil {
 			return err
 		}
