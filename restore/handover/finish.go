@@ -3,8 +3,6 @@ package handover
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -105,21 +103,8 @@ func cutTail(data string, end int64) error {
 	if err != nil || size == end {
 		return err
 	}
-	tail := make([]byte, size-end)
-	if _, err := f.ReadAt(tail, end); err != nil {
+	if _, err := durable.KeepTail(f, data, end); err != nil {
 		return err
-	}
-	for n := 0; ; n++ {
-		path := fmt.Sprintf("%s.tr%d", data, n)
-		if _, err := os.Lstat(path); err == nil {
-			continue
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if err := durable.WriteFile(path, data, tail); err != nil {
-			return err
-		}
-		break
 	}
 	return errors.Join(f.Truncate(end), f.Sync())
 }

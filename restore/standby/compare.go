@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
 )
 
@@ -19,6 +17,9 @@ import (
 // nil, has the increment of such a run. Compare changes nothing, and needs no lock.
 func Compare(ctx context.Context, data string, st node.State, file *filestorage.File, src backend.Source) error {
 	_, err := comparison{data: data, state: st, file: file, src: src}.sound(ctx)
+	if errors.Is(err, errUnproven) {
+		return nil
+	}
 	return err
 }
 
@@ -38,7 +39,7 @@ type comparison struct {
 }
 
 // sound returns what is applied: what the state claims, or the full that it was about to swap in. It refuses a Data.fs
-// that has neither, and cannot get it by being cut. It changes nothing.
+// that has neither, and cannot get it by being cut; see also errUnproven. It changes nothing.
 func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 	at, next := c.state.Applied, c.state.Next
 	if c.file == nil {
@@ -69,76 +70,6 @@ func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 			size-at.Position, at.Position))
 	}
 	return at, c.foreignTail(ctx, size)
-}
-
-// foreignTail refuses when the bytes behind the position are not those of a run that died while it appended: a server
-// has opened the file since and committed to it.
-func (c comparison) foreignTail(ctx context.Context, size int64) error {
-	at, next := c.state.Applied, c.state.Next
-	ext, err := c.file.Committed(ctx, at.Position)
-	if _, torn := errors.AsType[*filestorage.CorruptError](err); err != nil && !torn {
-		return err
-	}
-	if size > next.Position {
-		return c.diverged(fmt.Sprintf("it has %d bytes, but the increment that was being applied ends at %d", size,
-			next.Position))
-	}
-	if ext.Last > next.LastTID {
-		return c.committed(ext.Last)
-	}
-	// The server's clock may be behind the master's, so its tids may be smaller. Tids are compared, not bytes: after a
-	// power failure a transaction may have its header and its end, and a hole between.
-	ours := make(map[filestorage.TID]bool)
-	for _, tid := range c.state.NextTIDs {
-		ours[tid] = true
-	}
-	if len(ours) == 0 {
-		ours = c.tidsBetween(ctx, at.Entry, next.Entry)
-	}
-	if ours == nil {
-		return ctx.Err()
-	}
-	for t, err := range c.file.Transactions(at.Position) {
-		if err != nil {
-			break // torn
-		}
-		if !ours[t.TID] {
-			return c.committed(t.TID)
-		}
-	}
-	return nil
-}
-
-func (c comparison) committed(tid filestorage.TID) error {
-	return c.diverged(fmt.Sprintf("it has transaction %s (%s) after position %d, which zodbrepl did not apply", tid,
-		node.TimeText(tid), c.state.Applied.Position))
-}
-
-// tidsBetween returns the tids of the increments of the source behind the entry from up to the entry to, which is all
-// that one step may have had; nil when they cannot be read.
-func (c comparison) tidsBetween(ctx context.Context, from, to history.Ref) map[filestorage.TID]bool {
-	if c.src == nil || to == (history.Ref{}) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.patience, 24*time.Hour))
-	defer cancel()
-	tids := make(map[filestorage.TID]bool)
-	add := func(tid filestorage.TID) error {
-		tids[tid] = true
-		return nil
-	}
-	log := repository.ReadLog(c.src)
-	for at := to; at != from; {
-		r, err := log.Read(ctx, at.Name)
-		if err != nil || r.Ref() != at || r.Previous == nil || at.Name.Compare(from.Name) <= 0 {
-			return nil
-		}
-		if r.Data != nil && transactionsOf(ctx, c.src, r, add) != nil {
-			return nil
-		}
-		at = *r.Previous
-	}
-	return tids
 }
 
 // transactionsOf calls each with the tid of every transaction of a stored increment, until that fails.

@@ -197,12 +197,15 @@ func TestTransactionsOfAServerInATornFileAreNotCutOff(t *testing.T) {
 				require.NoError(t, g.Close())
 				before := restoretest.Tree(t, filepath.Dir(p.Data))
 				if !source {
-					if !c.sourceless {
-						continue
-					}
 					require.NoError(t, os.RemoveAll(string(p.Shipped)))
 				}
+				committed := p.StandbyBytes()
 				_, err = p.Watch()
+				if !source && !c.sourceless { // nothing tells whose they are; the server has written .tr0
+					restoretest.RequireSame(t, old, p.StandbyBytes())
+					restoretest.RequireSame(t, committed[len(old):], restoretest.Read(t, p.Data+".tr1"))
+					continue
+				}
 				require.ErrorIs(t, err, fault.Diverged)
 				require.ErrorContains(t, err, "zodbrepl did not apply")
 				p.RequireUntouched(before)

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -17,6 +18,9 @@ func (s *follower) reconcile(ctx context.Context) error {
 	applied, err := s.comparison().sound(ctx)
 	if s.noDrain && errors.Is(err, fault.Diverged) {
 		return s.keepForeign(err)
+	}
+	if errors.Is(err, errUnproven) {
+		err = s.keepTail()
 	}
 	if err != nil || s.state.Next == nil {
 		return err
@@ -32,6 +36,17 @@ func (s *follower) reconcile(ctx context.Context) error {
 	s.logger.Warn("an earlier run was interrupted while applying an increment: truncating the incomplete part",
 		"data", s.data, "position", applied.Position)
 	return s.cut()
+}
+
+// keepTail saves the bytes behind what is applied, before they are cut off. After a crash they are saved once more.
+func (s *follower) keepTail() error {
+	kept, err := durable.KeepTail(s.osf, s.data, s.state.Applied.Position)
+	if err != nil {
+		return s.unwritable(err)
+	}
+	s.logger.Warn("cannot compare an interrupted increment with the repository, so its bytes are saved: they matter "+
+		"only if a server has committed to this standby since", "data", s.data, "saved", kept)
+	return nil
 }
 
 // keepForeign lets a promotion that applies nothing keep what a server has committed to the standby's Data.fs by
