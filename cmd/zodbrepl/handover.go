@@ -68,7 +68,8 @@ func (o *handoverOptions) flags() []cli.Flag {
 		textFlag(&o.to, "to", "", "the `TARGET` that the standby follows; by default the first --target whose "+
 			"standby accepts a handover, else the repository"),
 		listFlag(&o.targets, "target", "a `TARGET` of the backups"),
-		textFlag(&o.standby, "standby", "", "the `HOST` that takes over, if several standbys accept a handover"),
+		textFlag(&o.standby, "standby", "",
+			"the `HOST`, or HOST:DATA.FS, that takes over, if several standbys accept a handover"),
 		timeFlag(&o.wait, "wait", handover.DefaultWait,
 			"wait at most `TIME` for the standby, then withdraw the offer"),
 		boolFlag(&o.cancel, "cancel", "withdraw an offer that the standby has not accepted yet"),

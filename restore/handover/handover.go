@@ -33,7 +33,7 @@ type Options struct {
 	// Alone makes the live backup of the repository stop, and keeps others from beginning until release is called;
 	// nil: there is none.
 	Alone func(context.Context) (release func(), err error)
-	// Standby is the host that takes over, when several would.
+	// Standby is the host that takes over, when several would; or HOST:DATA.FS.
 	Standby string
 	// Wait is how long to wait for the standby; 0 is DefaultWait. After it the offer is withdrawn.
 	Wait time.Duration

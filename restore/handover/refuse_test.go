@@ -89,6 +89,17 @@ func (w *twin) reports(change func(*repository.StandbyStatus)) {
 	require.NoError(w.T, repository.WriteStandbyStatus(context.Background(), w.standby().Shipped, a))
 }
 
+func TestOfTwoStandbysOnOneHostThePathChooses(t *testing.T) {
+	w := newTwin(t, t.TempDir(), false)
+	w.willing()
+	w.reports(func(a *repository.StandbyStatus) { a.Node, a.Data = uuid.NewString(), "/srv/other/Data.fs" })
+	st := w.standby().State()
+	_, err := w.handOver(func(o *handover.Options) { o.DryRun, o.Standby = true, st.Host })
+	require.ErrorContains(t, err, "2 standbys")
+	_, err = w.handOver(func(o *handover.Options) { o.DryRun, o.Standby = true, st.Host+":"+st.Data })
+	require.NoError(t, err)
+}
+
 func TestADryRunOfAHandoverNamesTheSuccessorAndChangesNothing(t *testing.T) {
 	w := newTwin(t, t.TempDir(), false)
 	w.willing()

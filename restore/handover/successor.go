@@ -36,7 +36,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			why = "is not current (condition " + a.Condition + ")"
 		case a.Acceptance == "":
 			why = "does not accept a handover (its watch was not started with --accept-handover)"
-		case h.Standby != "" && a.Host != h.Standby:
+		case h.Standby != "" && a.Host != h.Standby && a.Host+":"+a.Data != h.Standby:
 			why = "is not the host given with --standby"
 		default:
 			willing = append(willing, a)
@@ -49,7 +49,8 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	}
 	if len(willing) > 1 {
 		return repository.StandbyStatus{}, fault.New(fault.Gap, "%d standbys at %s are ready to take over",
-			len(willing), h.Place).Keeping("nothing was handed over").Remedy("choose one with --standby HOST")
+			len(willing), h.Place).Keeping("nothing was handed over").
+			Remedy("choose one with --standby HOST, or HOST:DATA.FS")
 	}
 	e := fault.New(fault.Gap, "no standby at %s is ready to take over", h.Place).Keeping("nothing was handed over")
 	if len(others) > 0 {
