@@ -347,8 +347,10 @@ func TestAFormerMasterWhoseTransactionsWereAllPackedAwayCanFollow(t *testing.T) 
 		shares = slices.ContainsFunc(slices.Collect(maps.Keys(s.tids(b.data))),
 			func(tid filestorage.TID) bool { return own[tid] })
 	}
-	_, err = s.rejoin(a)
+	blobs := filepath.Join(s.dir, "blobs")
+	_, err = s.rejoin(a, func(o *rejoin.Options) { o.Blobs = blobs })
 	require.ErrorContains(t, err, "shares no transaction")
+	require.Contains(t, fault.Next(err), "rename "+a.data+" and "+blobs+", and keep both")
 	s.settle()
 	s.requirePromises()
 }

@@ -188,7 +188,7 @@ func (s *site) follow(m, h *siteHost) {
 		if _, err = s.rejoin(h, func(o *rejoin.Options) { o.YieldPromotion = true }); err == nil {
 			h.touched = false
 			_, err = s.watch(h)
-		} else if next := fault.Next(err); strings.Contains(next, "rename "+h.data+" and keep it") ||
+		} else if next := fault.Next(err); strings.Contains(next, "rename "+h.data+" and ") ||
 			strings.Contains(next, "move the standby's Data.fs and state file away") {
 			s.moveAway(h)
 			_, err = s.watch(h)

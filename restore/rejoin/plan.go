@@ -1,6 +1,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -249,7 +250,8 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 			r.newest.Entry.Path, r.newest.Host).
 			Keeping("nothing was changed").
 			Remedy("if these are different databases, point --from at the repository of this one\n"+
-				"if they are the same, rename %s and keep it; then start %s", r.Data,
+				"if they are the same, rename %s and %s, and keep both; then start %s", r.Data,
+				cmp.Or(r.Blobs, "its blob directory, if it has one"),
 				fault.Run("watch", "--from", r.Source, "--data", r.Data))
 	}
 	return own, r.count(ctx)
