@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -34,7 +35,8 @@ const (
 // lookAtBlobs warns of blobs that the repository has and the master does not. ZODB does not make blobs durable: a
 // power failure leaves the newest ones empty. And a host may have been promoted, or started, without the mount.
 //
-// It looks once after each boot, in each epoch and in each chain; and while blobs are missing, when the first is back.
+// It looks once after each boot, in each epoch and in each chain; when verify has missed blobs; and while blobs are
+// missing, when the first is back.
 func (b *backup) lookAtBlobs(ctx context.Context) {
 	if b.Blobs.Directory == "" || b.last == nil {
 		b.hint.Look = hints.BlobLook{}
@@ -59,7 +61,10 @@ func (b *backup) lookAtBlobs(ctx context.Context) {
 	isGone := last.Larger && !from.hasAny(last.First)
 	_, isFound := b.findings.Get(finding.DamagedBlobs)
 	isCleared := last.Lacking > 0 && !isFound // by another command, or by hand
-	if last.Covers(look) && !isBack && !isGone && !isCleared && !b.Blobs.Deep {
+	isOfOther := last.Lacking == 0 && slices.ContainsFunc(b.findings.All(), func(f finding.Finding) bool {
+		return f.Kind == finding.DamagedBlobs && f.Depth == finding.Broad
+	})
+	if last.Covers(look) && !isBack && !isGone && !isCleared && !isOfOther && !b.Blobs.Deep {
 		return
 	}
 	all, err := b.compareBlobs(ctx, from, &look)

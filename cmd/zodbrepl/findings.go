@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -63,3 +65,36 @@ func (o damageObserver) Polled(st node.State, err error) {
 }
 
 func isDamage(err error) bool { return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) }
+
+// standbyOfBlobs returns the Data.fs on this host whose watch has filled the blob directory dir, and the entry that it
+// has applied unless it was promoted since. It is the configured one, which may be "", or one that the repository
+// names. data is "" if there is none.
+func standbyOfBlobs(ctx context.Context, dir, configured string, repo backend.Source) (data string,
+	applied history.Name) {
+	given, err := os.Stat(dir)
+	if err != nil {
+		return "", applied
+	}
+	paths, log := []string{configured}, repository.ReadLog(repo)
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, repo) // verify reports a repository that cannot be read
+	for _, s := range statuses {
+		paths = append(paths, s.Data)
+	}
+	for _, e := range log.Sight(ctx, history.Line{}, history.Hint{}).Epochs {
+		paths = append(paths, e.Path)
+	}
+	for _, path := range paths {
+		st, ok, err := node.ReadState(path)
+		if path == "" || !ok || err != nil || st.Blobs == nil {
+			continue
+		}
+		if filled, err := os.Stat(st.Blobs.Directory); err != nil || !os.SameFile(given, filled) {
+			continue
+		}
+		if st.Role == node.Standby && st.Blobs.Whole {
+			applied = st.Applied.Entry.Name
+		}
+		return path, applied
+	}
+	return "", applied
+}

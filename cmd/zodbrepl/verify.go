@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"path/filepath"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -70,9 +71,15 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	if limit < 0 || limit > 0 && local == "" {
 		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
 	}
+	if o.blobs != "" { // the next step of a finding is typed in another directory
+		if o.blobs, err = filepath.Abs(o.blobs); err != nil {
+			return err
+		}
+	}
 	tell, done := out.progress("verify")
+	standby, applied := standbyOfBlobs(ctx, o.blobs, o.data, source)
 	res, err := verify.Repository(ctx, source,
-		verify.Options{Quick: o.quick, Blobs: o.blobs, Jobs: o.jobs,
+		verify.Options{Quick: o.quick, Blobs: o.blobs, StandbyData: standby, StandbyEntry: applied, Jobs: o.jobs,
 			Local: local, MaxTime: limit, Progress: tell, Record: true, Log: out.logger()})
 	done()
 	if res.Repository == "" {

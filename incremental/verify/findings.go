@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
@@ -66,15 +67,32 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 			_ = hints.Write(ctx, v.Local, layout.VerifiedHint, h) // else readAllSince keeps the finding
 		}
 	}
+	var newest history.Name
 	if n := len(v.past.Increments); n > 0 && v.past.Increments[n-1].Entry != nil {
-		newest := v.past.Increments[n-1].Entry
-		record.For(finding.Master{Epoch: newest.Name.Epoch, Data: newest.Entry.Path})
+		e := v.past.Increments[n-1].Entry
+		newest = e.Name
+		record.For(finding.Master{Epoch: newest.Epoch, Data: e.Entry.Path})
 	}
-	dir, err := filepath.Abs(v.Blobs)
-	if !v.found.compared || err != nil || !v.isBackedUp(ctx, record) {
+	if !v.found.compared {
 		return
 	}
-	record.Settle(ctx, log, finding.DamagedBlobs, finding.Broad, dir, v.found.blobSizes)
+	if v.isBackedUp(ctx, record) {
+		v.recordBlobs(ctx, log, record, true)
+	}
+	if v.StandbyData != "" {
+		v.recordBlobs(ctx, log, finding.Open(ctx, v.StandbyData, nil), v.StandbyEntry.Compare(newest) >= 0)
+	}
+}
+
+// recordBlobs records the result for the blob directory. Unless it isCurrent, blobs may still be on their way.
+func (v *verifier) recordBlobs(ctx context.Context, log *slog.Logger, record *finding.Record, isCurrent bool) {
+	dir, err := filepath.Abs(v.Blobs)
+	if err != nil {
+		dir = v.Blobs
+	}
+	if isCurrent || v.found.blobSizes == nil {
+		record.Settle(ctx, log, finding.DamagedBlobs, finding.Broad, dir, v.found.blobSizes)
+	}
 	readAll := !v.Quick && !v.turn.cut && !v.turn.continued && v.found.blobSizes == nil
 	if v.found.blobContent != nil || readAll {
 		record.Settle(ctx, log, finding.DamagedBlobs, finding.Thorough, dir, v.found.blobContent)

@@ -34,6 +34,10 @@ type Options struct {
 	// Blobs is a blob directory that must have the blobs of the newest chain, and unless Quick with the content that
 	// the repository lists; "": none is checked.
 	Blobs string
+	// StandbyData is the Data.fs of the standby whose watch has filled Blobs, or "". The findings about Blobs are then
+	// stored beside it. Blobs are missing there only if StandbyEntry, which it has applied, is the newest increment.
+	StandbyData  string
+	StandbyEntry history.Name
 	// MaxTime is the time after which no further increment or blob is read. The next run with a limit continues there.
 	// 0: all are read.
 	MaxTime time.Duration

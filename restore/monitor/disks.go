@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
@@ -111,23 +112,49 @@ func (s *Status) readMasterDisks(ctx context.Context, places []Place) {
 		case !continues(data, own.newest) && !blob.IsBare(dir): // a pack replaces Data.fs, then removes blobs
 			return nil
 		}
-		return fault.New(nil, "the blob directory %s is missing blobs that Data.fs refers to, for example %s", dir,
-			first).Remedy("%s", next)
+		return missingBlobs(dir, first, next)
 	})
+}
+
+// sampleStandbyBlobs looks for a few of the blobs that a standby has got from the repository that it follows.
+func (s *Status) sampleStandbyBlobs(ctx context.Context, src backend.Source, st node.State) {
+	if st.Blobs == nil || st.Blobs.ID == "" || !st.Blobs.Whole || st.Next != nil || s.disks.blobs != nil {
+		return
+	}
+	applied, ok, err := repository.ReadLog(src).NewestIncrement(ctx, st.Applied.Entry)
+	if !ok || err != nil {
+		return // its condition reports a repository that cannot be followed
+	}
+	data, dir := s.Data, st.Blobs.Directory
+	sample := firstBlobs(ctx, src, applied)
+	limit := timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}
+	first, err := timeout.Get(ctx, limit, func() (string, error) { return firstMissing(dir, sample) }, nil)
+	if s.disks.blobs = err; first != "" && continues(data, st.Applied.Boundary) { // and no full has come between
+		s.disks.blobs = missingBlobs(dir, first, repository.RestoreBlobsStep(src.String(), dir))
+	}
+}
+
+func missingBlobs(dir, first string, next fault.Step) error {
+	return fault.New(nil, "the blob directory %s is missing blobs that Data.fs refers to, for example %s", dir, first).
+		Remedy("%s", next)
 }
 
 // sampleBlobs returns some blobs of the newest chain that the repository has got from the blob directory: those of the
 // hint, or else the first of the newest increment and of its full backup.
-func (c Copy) sampleBlobs(ctx context.Context, hinted hints.BlobSample) (sample []blob.ID) {
-	log := repository.ReadLog(c.place)
-	newest, err := log.Read(ctx, c.newest.Entry.Name)
+func (c Copy) sampleBlobs(ctx context.Context, hinted hints.BlobSample) []blob.ID {
+	newest, err := repository.ReadLog(c.place).Read(ctx, c.newest.Entry.Name)
 	if err != nil || newest.Data == nil {
 		return nil // measure has read it a moment ago
 	}
 	if hinted.Covers(newest) {
 		return hinted.Blobs
 	}
-	records := []history.Record{newest}
+	return firstBlobs(ctx, c.place, newest)
+}
+
+// firstBlobs returns the first blob of an increment and that of its full backup, if the repository has them.
+func firstBlobs(ctx context.Context, src backend.Source, newest history.Record) (sample []blob.ID) {
+	log, records := repository.ReadLog(src), []history.Record{newest}
 	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok && full.Name != newest.Name {
 		records = append(records, full)
 	}
@@ -136,7 +163,7 @@ func (c Copy) sampleBlobs(ctx context.Context, hinted hints.BlobSample) (sample 
 		if err != nil {
 			continue
 		}
-		for b, err := range repository.Blobs(ctx, c.place, inc) {
+		for b, err := range repository.Blobs(ctx, src, inc) {
 			if err == nil && b.State == blob.Stored {
 				sample = append(sample, b.ID)
 			}

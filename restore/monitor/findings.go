@@ -142,6 +142,11 @@ func (f RecordedFinding) about() string {
 func (f RecordedFinding) nextStep(s Status) fault.Step {
 	repair := fault.NextStep(f.Err())
 	var clears fault.Command
+	if f.Kind == finding.DamagedBlobs && f.Repository == "" { // of a standby
+		if f.Repository = "REPOSITORY"; len(s.Copies) > 0 {
+			f.Repository = s.Copies[0].Where
+		}
+	}
 	switch isStandby := s.Role == string(node.Standby); {
 	case f.Kind == finding.DamagedRepository && f.Depth > finding.Recent:
 		clears = fault.Run("verify", "-r", f.Repository)

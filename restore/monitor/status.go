@@ -275,6 +275,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		}
 		s.Copies = append(s.Copies, c)
 		s.readEvidence(ctx, p, false)
+		s.sampleStandbyBlobs(ctx, src, st)
 	}
 	s.Newest = st.Applied.Boundary
 	err := standby.Refusal(v, st)
