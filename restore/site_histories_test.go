@@ -308,7 +308,7 @@ func (s *site) tryWatch(h *siteHost) error {
 func (s *site) excuse(h *siteHost) {
 	if p := s.state(h).Promoting; p != nil && p.Entry != nil {
 		zero, err := repository.ReadLog(h.repo).Read(context.Background(), p.Entry.Name)
-		h.touched = h.touched && (err != nil || zero.Ref() != p.Entry.Ref())
+		h.touched = h.touched && (err != nil || zero.Ref() != p.Entry.Ref() || s.newest(h).Head.Epoch > zero.Epoch)
 	}
 }
 

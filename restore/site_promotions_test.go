@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
 )
@@ -112,5 +113,56 @@ func TestAPromotionHasLostInARepositoryThatBeginsBehindItsEpoch(t *testing.T) {
 			s.settle()
 			require.Equal(t, node.Standby, s.state(c).Role)
 		})
+	}
+}
+
+// The log has the promotion, the state of the node does not yet, and then another host is promoted.
+func TestAPromotionThatDiedInItsLastStepIsNotCompletedAfterALaterOne(t *testing.T) {
+	for _, who := range []string{"the master", "a standby", "a standby with a commit"} {
+		for _, with := range []string{"promote", "watch", "rejoin"} {
+			t.Run(who+", "+with, func(t *testing.T) {
+				s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+				defer s.close()
+				s.begin()
+				a, b, c := s.hosts[0], s.hosts[1], s.hosts[2]
+				s.stopZEO(a)
+				stale, source := b, b.repo
+				if who == "the master" {
+					stale, source = a, backend.Dir(s.line(a, b))
+					s.tryPromote(b, "closed")
+				}
+				there := func(o *standby.PromoteOptions) { o.Source = source }
+				s.tryPromote(stale, "begun", there)
+				if who == "a standby with a commit" {
+					require.True(t, s.mistake(b))
+				}
+				_, err := s.promote(c, s.inRepositoryOf(c, b))
+				require.NoError(t, err)
+				require.Equal(t, 3, s.state(c).Epoch())
+				had := s.tids(stale.data)
+
+				switch with {
+				case "promote":
+					_, err = s.promote(stale, there)
+					require.ErrorContains(t, err, "was promoted")
+				case "watch":
+					o := s.watchOptions(stale)
+					o.Source = source
+					calmly(func() { _, err = standby.Watch(t.Context(), o) })
+					require.Equal(t, who == "a standby", err == nil, "%v", err)
+				case "rejoin":
+					_, err = s.rejoin(stale, func(o *rejoin.Options) { o.Source = source })
+					require.NoError(t, err)
+				}
+				if with != "rejoin" {
+					require.Equal(t, had, s.tids(stale.data))
+				}
+				st := s.state(stale)
+				require.False(t, st.Role == node.Promoted && st.Epoch() == 2, "a second master")
+				s.settle()
+				require.Equal(t, node.Promoted, s.state(c).Role)
+				s.requirePromises()
+			})
+		}
 	}
 }

@@ -138,13 +138,10 @@ func (v View) resume() Verdict {
 		return v.say(Emptied, Stop)
 	}
 	e := log.newest()
-	if won, ok := log.epoch(n.Epoch); n.Promotion != "" && ok {
-		if won.Promotion == n.Promotion {
-			return v.about(Assumed, RecordPromoted, won.Zero)
-		}
-		return v.by(LostRace, RecordStandby, won.Zero, won)
-	}
-	if n.Promotion != "" && e.Head.Epoch > n.Epoch { // the log begins behind that epoch, or has skipped it
+	switch {
+	case v.hasWon():
+		return v.about(Assumed, RecordPromoted, e.Zero)
+	case n.Promotion != "" && e.Head.Epoch >= n.Epoch: // also after it had won: then it has been replaced since
 		return v.by(LostRace, RecordStandby, e.Zero, e)
 	}
 	if e.Head.Epoch < n.At.Epoch {
@@ -166,6 +163,12 @@ func (v View) resume() Verdict {
 	d := v.about(MustPromote, CreatePromoted, Ref{Name: Name{e.Head.Epoch + 1, 0}})
 	d.Promotion = n.Promotion
 	return d
+}
+
+// hasWon reports whether the newest epoch of the log, which has one, began with the promotion that is under way.
+func (v View) hasWon() bool {
+	n, e := v.Node, v.Log.newest()
+	return n.Promotion != "" && e.Head.Epoch == n.Epoch && e.Promotion == n.Promotion
 }
 
 // drain returns what is to be done before the node has all that the closed log had. Role Master has nothing to
@@ -209,8 +212,8 @@ func (v View) rejoin() Verdict {
 		return v.say(Emptied, Stop)
 	}
 	e := log.newest()
-	if won, ok := log.epoch(n.Epoch); ok && n.Promotion != "" && won.Promotion == n.Promotion {
-		return v.about(Assumed, RecordPromoted, won.Zero) // the node is the master, and did not know it
+	if v.hasWon() {
+		return v.about(Assumed, RecordPromoted, e.Zero) // the node is the master, and did not know it
 	}
 	if e.Head.Epoch < n.At.Epoch {
 		return v.about(StaleSource, Stop, e.Head)

@@ -140,7 +140,9 @@ func (p *promotion) judge(view history.View) history.Verdict {
 	v := history.Judge(history.Promote, view)
 	switch {
 	case v.Rule == history.Superseded && p.s.state.Promoting != nil:
-		return history.Judge(history.Rejoin, view) // perhaps by this very promotion
+		if own := history.Judge(history.Rejoin, view); own.Rule == history.Assumed { // by this very promotion
+			return own
+		}
 	case p.s.noDrain || view.Node.Role != history.Standby:
 		return v
 	case v.Rule == history.NothingApplied && p.Source != nil:

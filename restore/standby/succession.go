@@ -192,7 +192,11 @@ func (s *follower) recordStandby(v history.Verdict) error {
 	s.logger.Warn("a promotion of this node has ended without effect", "data", s.data, "reason", v.Text())
 	st := s.state
 	st.Promoting = nil
-	return s.setState(st)
+	if err := s.setState(st); err != nil || !s.ownTail {
+		return err
+	}
+	s.ownTail = false // what its server has committed as the master is a divergence now
+	return s.unchanged()
 }
 
 // announce reports to the source that the node is the master. A failure is only logged.
