@@ -409,7 +409,7 @@ func (s *site) promoteIn(
 	h *siteHost,
 	change ...func(*standby.PromoteOptions),
 ) (res standby.PromoteResult, err error) {
-	o := standby.PromoteOptions{Data: h.data, Source: h.repo, Backups: h.repo, Now: s.now(h)}
+	o := standby.PromoteOptions{Data: h.data, Source: h.repo, Backups: h.repo, Blobs: h.blobs, Now: s.now(h)}
 	for _, c := range change {
 		c(&o)
 	}

@@ -47,7 +47,7 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		"another Data.fs": {advisor{storage: "main", data: "/a.fs"}, fault.Run("promote", "--data", "/b.fs"),
 			"promote --data /b.fs"},
 		"a Data.fs that the error does not know": {backup, fault.Run("promote", "--data", "DATA.FS", "--from", "/x"),
-			"promote --from /x -f /srv/Data.fs"},
+			"promote --from /x -f /srv/Data.fs --blobs '/srv/my blobs'"},
 		"one that the configuration knows": {advisor{storage: "main"},
 			fault.Run("promote", "--data", "DATA.FS", "--from", "/x"), "promote --from /x --storage main"},
 		"another database": {advisor{storage: "main"}, fault.Run("log", "-r", "/x"), "log -r /x"},

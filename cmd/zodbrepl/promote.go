@@ -57,6 +57,7 @@ func (o *promoteOptions) flags() []cli.Flag {
 		o.dataFlag("the standby's `DATA.FS`"),
 		textFlag(&o.from, "from", "",
 			"first apply everything in this `REPOSITORY`; by default the one that watch followed"),
+		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of this host, if no watch has filled one"),
 		boolFlag(&o.noDrain, "no-drain",
 			"promote the standby as it is: apply nothing, and keep the transactions that a ZEO server has committed "+
 				"to it by mistake"),
@@ -73,7 +74,7 @@ func (o *promoteOptions) flags() []cli.Flag {
 
 func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, error) {
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
-		Version: version, Log: out.logger()}
+		Blobs: o.blobs, Version: version, Log: out.logger()}
 	from, err := o.followed()
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ var settings = append([]setting{
 	{"repository", "backup ship handover status check serve recover drill verify list log prune", nil},
 	{"from", "watch promote rejoin check", transport.CheckTarget},
 	{"targets", "backup:ship ship:to status:target check:target serve:target handover:target", transport.CheckTarget},
-	{"blobs", "backup handover watch rejoin status check serve", nil},
+	{"blobs", "backup handover watch promote rejoin status check serve", nil},
 	{"no-blobs", "backup handover watch recover drill", nil},
 	{"blob-link", onBackup, nil},
 	{"blob-grace", "watch", nil},

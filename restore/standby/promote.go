@@ -30,6 +30,9 @@ type PromoteOptions struct {
 	// Backups is the repository that the node backs up into when it is the master; nil: not known. A master that must
 	// not back up there is refused, unless its epoch was closed in Source: its server must not be started.
 	Backups backend.Source
+	// Blobs is the blob directory of a node whose watch has filled none, such as one without a state. It gets the
+	// blobs of what the promotion applies. "": they are left out.
+	Blobs string
 	// NoDrain promotes the standby as it is: what Source has beyond it is not applied, and what a server has committed
 	// to it by mistake is kept.
 	NoDrain bool
@@ -134,6 +137,9 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	before, there, err := node.ReadState(o.Data)
 	if err != nil {
 		return res, err
+	}
+	if before.Blobs == nil {
+		s.blobs.Directory = o.Blobs
 	}
 	master, err := p.findMaster(ctx, before, there)
 	if err != nil {
