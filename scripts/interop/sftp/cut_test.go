@@ -104,6 +104,9 @@ func TestALargeFileThatIsBrokenOff(t *testing.T) {
 			to := []string{"ship", "-r", m.repo, "--to", s.URLAt(p.Addr), "--json"}
 			ship := start(t, command(h, to...))
 			underWay(t, s.Dir, "*.fs.*.tmp", size/3)
+			if testing.Short() { // or the next connection would be broken off too
+				until(t, "the line is silent", func() bool { return p.Up() >= size/2 })
+			}
 			c.what(t, s, p, ship)
 			p.Rate(0)
 			first := ship.wait()
