@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"sync"
 	"time"
 
@@ -306,6 +307,9 @@ func (m *master) begin(ctx context.Context) error {
 	m.hint = sight.Hint()
 	head := sight.Line().At
 	if head != m.head {
+		if err := m.mustHaveWritten(ctx, log, head); err != nil {
+			return err
+		}
 		r, ok, err := log.NewestIncrement(ctx, head)
 		if err != nil {
 			return err
@@ -337,6 +341,27 @@ func (m *master) begin(ctx context.Context) error {
 		return nil
 	}
 	m.stream.ship()
+	return nil
+}
+
+// mustHaveWritten refuses an entry of another host or path: a promotion can arrive just after a backup, and one that
+// fails may not have read the log. Readers take a journal for that of the host whose entry it follows.
+func (m *master) mustHaveWritten(ctx context.Context, log *history.Log, head history.Ref) error {
+	r, err := log.Read(ctx, head.Name)
+	if err != nil {
+		return err
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	path, err := incremental.ResolveData(m.Data)
+	if err != nil {
+		return err
+	}
+	if r.Host != history.Printable(host) || r.Entry.Path != history.Printable(path) {
+		return fault.New(nil, "the newest entry, %s, was written by %s:%s", head.Name, r.Host, r.Entry.Path)
+	}
 	return nil
 }
 
