@@ -161,7 +161,7 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 		shown = append(shown, "<dd>everything</dd><dd>last run ")
 	}
 	for _, text := range shown {
-		require.True(s.t, strings.Contains(page, text), "the page lacks %q", text)
+		require.True(s.t, strings.Contains(page, text), "the page of %s lacks %q: %v", of.Storage, text, of.Findings)
 	}
 	wrong := "Standby"
 	if of.Status.Role == string(node.Standby) {

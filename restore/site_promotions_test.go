@@ -166,3 +166,20 @@ func TestAPromotionThatDiedInItsLastStepIsNotCompletedAfterALaterOne(t *testing.
 		}
 	}
 }
+
+func TestAMasterWhoseOwnPromotionDiedInItsLastStepStaysTheMaster(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b")
+	defer s.close()
+	s.begin()
+	a, b := s.hosts[0], s.hosts[1]
+	s.stopZEO(a)
+	s.tryPromote(b, "closed")
+	s.tryPromote(a, "begun", s.inRepositoryOf(a, b))
+	_, err := s.ship(b, a, 0)
+	require.NoError(t, err)
+	require.Equal(t, s.state(a).Promoting.ID, s.newest(a).Promotion)
+
+	s.settle()
+	require.Equal(t, node.Promoted, s.state(a).Role)
+	require.Equal(t, 2, s.state(a).Epoch())
+}

@@ -76,6 +76,10 @@ func (s *site) begunAnew(h *siteHost) {
 // transaction when no host is a master, other than one that has been replaced.
 func (s *site) master() (m *siteHost) {
 	for _, h := range s.hosts {
+		if p := s.state(h).Promoting; p != nil && h.own != nil && s.newest(h).Promotion == p.ID {
+			_, err := s.rejoin(h) // its own promotion died in the last step, which rejoin finds out
+			require.NoError(s.t, s.promoteAsAdvised(h, err))
+		}
 		replaced := s.newest(h).Head.Epoch > max(1, s.state(h).Epoch())
 		if h.own != nil && !replaced && (m == nil || s.state(h).Epoch() > s.state(m).Epoch()) {
 			m = h
