@@ -179,7 +179,12 @@ func TestAMasterWhoseOwnPromotionDiedInItsLastStepStaysTheMaster(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, s.state(a).Promoting.ID, s.newest(a).Promotion)
 
-	s.settle()
+	_, err = s.backup(a)
+	require.ErrorIs(t, err, fault.Refused)
+	require.Contains(t, fault.Next(err), "rejoin")
+	_, err = s.rejoin(a)
+	require.NoError(t, s.promoteAsAdvised(a, err))
 	require.Equal(t, node.Promoted, s.state(a).Role)
 	require.Equal(t, 2, s.state(a).Epoch())
+	s.settle()
 }

@@ -76,11 +76,22 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	if !v.found.compared {
 		return
 	}
-	if v.isBackedUp(ctx, record) {
+	isMasters, isCurrent := v.isBackedUp(ctx, record), v.StandbyEntry.Compare(newest) >= 0
+	if isMasters {
 		v.recordBlobs(ctx, log, record, true)
 	}
 	if v.StandbyData != "" {
-		v.recordBlobs(ctx, log, finding.Open(ctx, v.StandbyData, nil), v.StandbyEntry.Compare(newest) >= 0)
+		v.recordBlobs(ctx, log, finding.Open(ctx, v.StandbyData, nil), isCurrent)
+	}
+	const unrecorded = "this result is not recorded as a finding, so check does not report it"
+	switch {
+	case isMasters:
+	case v.StandbyData == "" && (v.found.blobSizes != nil || v.found.blobContent != nil):
+		log.Warn(unrecorded, "directory", v.Blobs, "reason", "no master or standby is known to use the directory",
+			"next", "if it is a standby's, run verify with the --storage of that standby")
+	case !isCurrent && v.found.blobSizes != nil && v.found.blobContent == nil:
+		log.Warn(unrecorded, "directory", v.Blobs, "reason", "the standby may have yet to get these blobs",
+			"next", "run verify again when the standby is current")
 	}
 }
 
