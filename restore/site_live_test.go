@@ -45,6 +45,7 @@ type liveRun struct {
 	cancel context.CancelFunc
 	killed atomic.Bool
 	held   atomic.Bool // no increment arrives
+	busy   atomic.Bool // backups fail before they read the log
 	torn   atomic.Int64
 	ended  chan error
 	// turn is taken by whoever uses the site: the step of the history, but while time passes, or a backup.
@@ -68,6 +69,7 @@ func (s *site) live(t *rapid.T) {
 	}
 	h := masters[rapid.IntRange(0, len(masters)-1).Draw(t, "master")]
 	s.startZEO(h)
+	journals := s.journalsOfOthers(h)
 	var l *liveRun
 	var failed any // a panic must not end in the bubble: rapid waits for it
 	restoretest.Simulate(s.test, func(*testing.T) {
@@ -87,6 +89,7 @@ func (s *site) live(t *rapid.T) {
 	if failed != nil {
 		panic(failed)
 	}
+	require.Subset(s.t, journals, s.journalsOfOthers(h), "%s has written the journal of another host", h.name)
 	h.hadOtherRuns()
 	for _, other := range s.hosts {
 		if rapid.Bool().Draw(t, "recover") {
@@ -96,6 +99,27 @@ func (s *site) live(t *rapid.T) {
 			l.watch(other)
 		}
 	}
+}
+
+// journalsOfOthers returns the path and the size of each journal that follows an entry of another host, by the entry
+// that its header names.
+func (s *site) journalsOfOthers(h *siteHost) (all []string) {
+	for _, at := range s.hosts {
+		paths, err := filepath.Glob(at.repo.Path(journal.Dir + "/?????-??????????"))
+		require.NoError(s.t, err)
+		for _, path := range paths {
+			b, err := os.ReadFile(path)
+			require.NoError(s.t, err)
+			var dec journal.Decoder
+			_, _, err = dec.Next(b)
+			require.NoError(s.t, err)
+			r, err := repository.ReadLog(at.repo).Read(context.Background(), dec.Header.Entry.Name)
+			if err == nil && r.Ref() == dec.Header.Entry && r.Entry.Path != h.data {
+				all = append(all, fmt.Sprint(path, " ", len(b)))
+			}
+		}
+	}
+	return all
 }
 
 func (s *site) startLive(h *siteHost) *liveRun {
@@ -109,6 +133,9 @@ func (s *site) startLive(h *siteHost) *liveRun {
 		defer func() { <-l.turn }()
 		if l.killed.Load() {
 			return errCrashed
+		}
+		if l.busy.Load() {
+			return fault.New(fault.Busy, "a prune has the lock")
 		}
 		_, err := s.backup(h, func(o *incremental.BackupOptions) { o.Delivered = had })
 		return s.told("live backup", err)
@@ -186,14 +213,17 @@ func (l *liveRun) event(t *rapid.T) {
 	s := l.s
 	other := s.some(t, "with")
 	switch what := rapid.SampledFrom([]string{"commit", "commit", "an increment", "an increment does not arrive",
-		"all arrive", "watch", "watch", "promote", "pack"}).Draw(t, "event"); what {
+		"backups fail", "all arrive", "watch", "watch", "promote", "pack"}).Draw(t, "event"); what {
 	case "an increment", "an increment does not arrive":
 		l.held.Store(what != "an increment")
 		l.commit()
 		l.pass(liveEvery + livePoll)
 		l.commit()
+	case "backups fail":
+		l.busy.Store(true)
 	case "all arrive":
 		l.held.Store(false)
+		l.busy.Store(false)
 	case "watch":
 		l.watch(other)
 	case "promote":
