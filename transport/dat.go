@@ -48,7 +48,8 @@ func (s *shipment) recallDat(ctx context.Context) error {
 	for ok && r.Data.Empty() {
 		r, ok, err = s.own.NewestIncrement(ctx, *r.Previous)
 	}
-	if ok {
+	// The own .dat may have the lines of a later epoch in the place of a stale increment.
+	if ok && r.Name.Compare(s.from.Line().Anchor(r.Epoch).Name) <= 0 {
 		s.dat = unlisted{records: []history.Record{r}, whole: true}
 	}
 	return err
