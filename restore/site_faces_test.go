@@ -114,6 +114,7 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 	var all strings.Builder
 	for _, f := range v.Findings {
 		require.NotEmpty(s.t, f.Next, "%s: %s", h.name, f.Text)
+		require.NotContains(s.t, f.Text, "was replaced or rolled back", "nothing does that to %s", h.name)
 		levels = append(levels, f.Level)
 		all.WriteString(f.Text + "\n")
 	}

@@ -152,8 +152,10 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			own = s.condition()
 			s.showNoCopy()
 		}
-		if s.Condition.Name == conditionUndelivered { // that keeps nothing from arriving
-			s.Condition = node.Condition{}
+		// A stale master may have gone on where the promotion is not recorded. That is no part of this history.
+		head, undelivered := sight.Line().At, s.Condition.Name == conditionUndelivered
+		if undelivered { // that keeps nothing from arriving
+			head, s.Condition = lastShared(sight.Line(), st.Line()), node.Condition{}
 		}
 		c := Copy{place: p.Source, Where: p.Source.String(), Unknown: !sight.Known}
 		c.setProblem(s.Condition.Message, s.condition().step)
@@ -163,15 +165,15 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			c.shownAs = own.Name
 		}
 		if c.Problem == "" {
-			if err := s.measure(ctx, &c, p, sight); err != nil {
+			if err := s.measure(ctx, &c, p, head); err != nil {
 				return err
 			}
 			if dir := places[0].Local; dir != "" && repository.Known && c.isCounted() {
-				live := hints.Delivered(ctx, backend.Dir(dir), sight.Line().At.Name, c.Where)
+				live := hints.Delivered(ctx, backend.Dir(dir), head.Name, c.Where)
 				c.LastTID = max(c.LastTID, live)
 			}
-			if c.isCounted() && (s.Live == nil || !*s.Live) {
-				c.readJournal(ctx, sight.Line().At.Name)
+			if c.isCounted() && !undelivered && (s.Live == nil || !*s.Live) {
+				c.readJournal(ctx, head.Name)
 			}
 			if c.unlogged == noBackupYet {
 				s.explainEmpty(ctx, &c, places, i)
@@ -292,8 +294,8 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 
 // measure finds what a repository has, and what room there is. If it cannot be read, this is the problem of the copy,
 // and also if its mount or that of its blobs is missing: then nothing is written there.
-func (s *Status) measure(ctx context.Context, c *Copy, p Place, sight history.Sight) error {
-	if err := c.measure(ctx, p, sight); err != nil {
+func (s *Status) measure(ctx context.Context, c *Copy, p Place, head history.Ref) error {
+	if err := c.measure(ctx, p, head); err != nil {
 		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
 	}
 	if p.Local != "" {
@@ -304,8 +306,8 @@ func (s *Status) measure(ctx context.Context, c *Copy, p Place, sight history.Si
 	return s.growth.forecast(ctx, c, p)
 }
 
-// measure finds what a repository has, and what room there is.
-func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error {
+// measure finds what a repository has up to an entry, which is zero without a log, and what room there is.
+func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 	if p.Local != "" {
 		facts, err := backend.Dir(p.Local).Facts(ctx, "")
 		if err != nil {
@@ -316,12 +318,12 @@ func (c *Copy) measure(ctx context.Context, p Place, sight history.Sight) error 
 		}
 		c.Verified = hints.ReadVerified(ctx, backend.Dir(p.Local)).Since
 	}
-	if len(sight.Epochs) == 0 {
+	if head == (history.Ref{}) {
 		c.setUnlogged(noBackupYet, runBackup())
 		return nil
 	}
 	log := repository.ReadLog(p.Source)
-	newest, ok, err := log.NewestIncrement(ctx, sight.Line().At)
+	newest, ok, err := log.NewestIncrement(ctx, head)
 	if err != nil {
 		return err
 	}

@@ -150,3 +150,18 @@ func (s Status) onlyHere() string {
 	}
 	return fmt.Sprintf("; only this host has %s after that", fault.Count(*s.Others[i].OnlyHere, "transaction"))
 }
+
+// lastShared returns the last entry of a log's line that is on the line of this node as well. It is the head of the
+// log if they share no epoch.
+func lastShared(log, own history.Line) history.Ref {
+	for _, t := range slices.Backward(log.Turns) {
+		if slices.ContainsFunc(own.Turns, func(o history.Turn) bool { return o.Zero == t.Zero }) {
+			there, here := log.Anchor(t.Zero.Epoch), own.Anchor(t.Zero.Epoch)
+			if here.Compare(there.Name) < 0 {
+				return here
+			}
+			return there
+		}
+	}
+	return log.At
+}

@@ -18,7 +18,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		c := Copy{Where: p.Source.String()}
 		if !sight.Known {
 			c.setUnreadable(sight.Err, fault.Text("check the path of the repository"))
-		} else if err := s.measure(ctx, &c, p, sight); err != nil {
+		} else if err := s.measure(ctx, &c, p, sight.Line().At); err != nil {
 			return err
 		}
 		if i == 0 && c.unlogged == noBackupYet {

@@ -267,7 +267,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 			s.readRuns(ctx, p, hints.Remembered[2:]...)
 		}
 		c := Copy{Where: src.String(), followed: true}
-		if err := s.measure(ctx, &c, p, sight); err != nil {
+		if err := s.measure(ctx, &c, p, sight.Line().At); err != nil {
 			return err
 		}
 		if c.unlogged == noIncrement { // a standby cannot back up; its condition shows whether it can follow
