@@ -57,3 +57,32 @@ func TestCheckAdvisesNoRecoveryForTheCommitsOfAStaleMaster(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckAdvisesNoRecoveryForTheCommitsOfASecondMaster(t *testing.T) {
+	s := newSite(t, t.TempDir(), 1, "a", "b", "c")
+	defer s.close()
+	s.begin()
+	a, b, c := s.hosts[0], s.hosts[1], s.hosts[2]
+	s.stopZEO(a)
+	for _, h := range []*siteHost{b, c} {
+		_, err := s.promote(h)
+		require.NoError(t, err)
+	}
+	s.startZEO(b)
+	s.commit(b)
+	_, err := s.backup(b)
+	require.NoError(t, err)
+	_, err = s.ship(b, a, 0)
+	require.NoError(t, err)
+
+	own := monitor.Place{Source: a.repo, Local: string(a.repo)}
+	status, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: c.data, Source: own.Source,
+		Local: own.Local, Places: []monitor.Place{own, {Source: b.repo}}})
+	require.NoError(t, err)
+	require.Equal(t, "split-brain", status.Condition.Name)
+	v := status.Check(monitor.Limits{Age: time.Hour, Lag: time.Hour}, s.clock)
+	require.Equal(t, monitor.Critical, v.Level)
+	for _, f := range v.Findings {
+		require.NotContains(t, f.Next, "zodbrepl recover", f.Text)
+	}
+}

@@ -77,6 +77,12 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			c.shownAs = s.Condition.Name
 			continue
 		}
+		if s.rival.Name != "" { // what is missing may be the commits of that master
+			if c.setProblem(s.rival.Message, s.rival.step); s.found == s.rival {
+				c.shownAs = s.rival.Name
+			}
+			continue
+		}
 		if wentBack.Name == "" && !c.Standby {
 			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, newest))
 			if s.Condition.Next == "" {

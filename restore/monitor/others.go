@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -110,7 +111,9 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 	if o.CommonTID != 0 {
 		text += fmt.Sprintf("; both hosts have the same history up to transaction %s", o.CommonTID)
 	}
-	s.set(newCondition(relation, text, v.NextStep()))
+	rival := newCondition(relation, text, v.NextStep())
+	s.set(rival)
+	s.rival = cmp.Or(s.rival, rival)
 }
 
 // countOnlyHere counts what only this host has, for each other master. It costs as much as there is. If a pack has

@@ -82,6 +82,7 @@ type Status struct {
 	server  filestorage.Server
 	blobs   string    // StatusOptions.Blobs
 	found   condition // Condition, unless that is the recorded one
+	rival   condition // reports the first of the Others
 }
 
 // The roles of a Status without a state file. The log of its repository shows a master.
