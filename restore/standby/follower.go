@@ -49,6 +49,7 @@ type follower struct {
 	wasCurrent bool // this run has seen that nothing was missing
 
 	tail tail // of the source
+	late tail // of applyLateJournal
 
 	index      *filestorage.Index // of Data.fs up to indexed; nil until it is needed
 	indexed    int64

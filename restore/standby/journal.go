@@ -23,7 +23,7 @@ import (
 
 // tail is the journal behind the last entry that is applied, as far as it was read, or one that continues it.
 type tail struct {
-	entry history.Ref // that is applied
+	entry history.Ref // behind which it began
 	of    history.Ref // behind which the journal is
 	dec   journal.Decoder
 	at    int64     // offset in the journal
@@ -42,12 +42,49 @@ const doubtFor = 2 * time.Second
 // A master does not learn at once that its epoch was closed. The node that closes it reads the journal after that, and
 // what comes later is no part of the history. So bytes count only if the log still ended here after they were read.
 func (s *follower) applyJournal(ctx context.Context) (there bool, err error) {
-	return s.applyFrom(ctx, math.MaxInt64, s.endsHere)
+	if err := s.applyLateJournal(ctx); err != nil {
+		return true, err
+	}
+	return s.applyFrom(ctx, &s.tail, s.state.Applied.Entry, math.MaxInt64, s.endsHere)
 }
 
 // applyJournalTo is applyJournal up to a position of Data.fs, for an epoch that was closed.
 func (s *follower) applyJournalTo(ctx context.Context, limit int64) (there bool, err error) {
-	return s.applyFrom(ctx, limit, func(context.Context) (bool, error) { return true, nil })
+	return s.applyFrom(ctx, &s.tail, s.state.Applied.Entry, limit,
+		func(context.Context) (bool, error) { return true, nil })
+}
+
+// applyLateJournal applies what a promoted host had of the journal before its promotion, if that reaches the source
+// after the promotion was applied here. The host may be lost before its first backup brings the same transactions.
+func (s *follower) applyLateJournal(ctx context.Context) error {
+	at := s.state.Applied
+	behind, limit := at.Entry, int64(math.MaxInt64)
+	for _, z := range slices.Backward(s.state.Led()) {
+		if z.Kind != history.Promoted || z.Name != behind.Name {
+			break
+		}
+		behind, limit = *z.Previous, min(limit, z.Promotion.Boundary.Position)
+	}
+	if behind == at.Entry || at.Position >= limit {
+		return nil
+	}
+	_, err := s.applyFrom(ctx, &s.late, behind, limit, s.isRecoverable)
+	return err
+}
+
+// isRecoverable reports whether a recovery would use the journal. A promoted host may have had other transactions.
+func (s *follower) isRecoverable(ctx context.Context) (bool, error) {
+	head := s.state.Applied.Entry
+	r, ok, err := s.log.NewestIncrement(ctx, head)
+	if err != nil || !ok {
+		return false, unreadable(ctx, err)
+	}
+	last, err := repository.IncrementOf(r)
+	if err != nil {
+		return false, unreadable(ctx, err)
+	}
+	inc, err := repository.JournalAfter(ctx, s.log, s.src, head, last)
+	return err == nil && !inc.Empty(), ctx.Err()
 }
 
 // endsHere reports whether the log has no entry behind the one that is applied, nor behind the one of the journal.
@@ -60,25 +97,25 @@ func (s *follower) endsHere(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-func (s *follower) applyFrom(ctx context.Context, limit int64, counts func(context.Context) (bool, error)) (there bool,
-	err error) {
-	at := s.state.Applied
-	if s.log == nil || s.file == nil || at.Position == 0 || s.ownTail {
+// applyFrom applies the journal behind an entry, up to a position. t is how far it was read.
+func (s *follower) applyFrom(ctx context.Context, t *tail, behind history.Ref, limit int64,
+	counts func(context.Context) (bool, error)) (there bool, err error) {
+	if s.log == nil || s.file == nil || s.state.Applied.Position == 0 || s.ownTail {
 		return false, nil
 	}
-	if s.tail.entry != at.Entry {
-		s.tail = tail{entry: at.Entry, of: at.Entry}
+	if t.entry != behind {
+		*t = tail{entry: behind, of: behind}
 	}
-	for t := &s.tail; ; {
+	for {
 		b, err := s.src.Tail(ctx, journal.Name(t.of.Name), t.at)
 		switch {
-		case errors.Is(err, fs.ErrNotExist) && t.of != at.Entry: // it is about to begin
+		case errors.Is(err, fs.ErrNotExist) && t.of != behind: // it is about to begin
 			return false, nil
 		case errors.Is(err, fs.ErrNotExist):
-			s.tail = tail{}
+			*t = tail{}
 			return false, nil
 		case errors.Is(err, backend.ErrShort): // it was begun anew
-			s.tail = tail{entry: at.Entry, of: t.of}
+			*t = tail{entry: behind, of: t.of}
 			return true, nil
 		case err != nil:
 			return false, unreadable(ctx, err)
@@ -91,7 +128,7 @@ func (s *follower) applyFrom(ctx context.Context, limit int64, counts func(conte
 		t.at += int64(len(b))
 		t.rest = append(t.rest, b...)
 		if err := s.applyFrames(ctx, t, limit); err != nil {
-			s.tail = tail{} // what was read and not applied is read again
+			*t = tail{} // what was read and not applied is read again
 			return true, err
 		}
 		if !t.doubt.IsZero() {
