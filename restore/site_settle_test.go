@@ -51,7 +51,10 @@ func (s *site) settle() {
 		require.NoError(s.t, err, "the master %s", m.name)
 		for _, h := range s.hosts {
 			if h != m {
-				s.follow(m, h)
+				if s.follow(m, h); s.state(h).Role == node.Promoted { // its watch could continue a promotion only now
+					s.settle()
+					return
+				}
 				s.requireSameFile(m, h)
 			}
 		}
