@@ -26,6 +26,10 @@ func (b *backup) mustKeepHistory(ctx context.Context, newest filestorage.TID) er
 	if errors.Is(err, fault.Diverged) && !b.server.Astray { // else the next step must not be to stop the server
 		f := finding.New(finding.LostTransactions, finding.Recent, b.live, err)
 		f.TID = newest
+		before, ok := b.findings.Get(f.Kind)
+		if ok && before.TID == newest && !errors.Is(err, repository.ErrWentBack) {
+			f = before // it may have evidence of a loss, which packs have removed since
+		}
 		b.findings.Keep(ctx, b.Log, f)
 	}
 	return err

@@ -13,15 +13,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )
 
-// rolledBack is the report of a Data.fs that lacks a transaction of a copy.
-const rolledBack = "was replaced or rolled back"
+// The reports of a Data.fs that has lost a backed-up transaction, and of one from which packs have removed them all.
+const (
+	rolledBack    = "was replaced or rolled back"
+	sharesNothing = "shares no transaction"
+)
 
 // requireFaces: status, check, the metrics and the page tell the same of a host, and what the site knows of it.
 func (s *site) requireFaces(h *siteHost) {
@@ -118,10 +120,7 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 	var all strings.Builder
 	for _, f := range v.Findings {
 		require.NotEmpty(s.t, f.Next, "%s: %s", h.name, f.Text)
-		if strings.Contains(f.Text, rolledBack) { // no step does that, but packs may leave no proof
-			refusal, _ := finding.Open(context.Background(), h.data, h.repo).Get(finding.LostTransactions)
-			require.Contains(s.t, refusal.Problem, "shares no transaction", f.Text)
-		}
+		require.NotContains(s.t, f.Text, rolledBack, "nothing does that to %s", h.name)
 		levels = append(levels, f.Level)
 		all.WriteString(f.Text + "\n")
 	}
@@ -165,7 +164,7 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 	}
 	isMaster := of.Status.Role != string(node.Standby) && len(of.Status.Copies) > 0
 	hasAll := isMaster && of.Status.Copies[0].LastTID != 0 && of.Status.Copies[0].Missing == 0 &&
-		!strings.Contains(of.Status.Copies[0].Problem, rolledBack) // requireVerdict examines that
+		!strings.Contains(of.Status.Copies[0].Problem, sharesNothing)
 	if hasAll && !of.Status.Copies[0].Unknown && !of.Status.Run(hints.Backups).Began.IsZero() {
 		shown = append(shown, "<dd>everything</dd><dd>last run ")
 	}

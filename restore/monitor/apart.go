@@ -56,8 +56,9 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		end = last.End()
 	}
 	var wentBack condition
-	refused := s.recorded(finding.LostTransactions).TID // a pack since then explains nothing
-	for i := range s.Copies {                           // a repository comes before the standbys that follow it
+	refusal := s.recorded(finding.LostTransactions) // a pack since then explains nothing
+	superseded := s.Condition.Name == node.ConditionSuperseded
+	for i := range s.Copies { // a repository comes before the standbys that follow it
 		c := &s.Copies[i]
 		if c.LastTID == 0 {
 			continue
@@ -67,24 +68,25 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		if err != nil {
 			return err
 		}
-		superseded := s.Condition.Name == node.ConditionSuperseded
-		c.apart = !has && (!packed || newest == refused) || superseded && c.newest.Entry.Epoch > s.Epoch
+		c.apart = !has && (!packed || newest == refusal.TID) || superseded && c.newest.Entry.Epoch > s.Epoch
 		if !c.apart || c.Problem != "" {
 			continue
 		}
-		if superseded { // the successor has written there, and may lack commits of this host
-			c.setProblem(s.Condition.Message, s.condition().step)
-			c.shownAs = s.Condition.Name
-			continue
+		other := s.rival
+		if superseded {
+			other = s.condition()
 		}
-		if s.rival.Name != "" { // what is missing may be the commits of that master
-			if c.setProblem(s.rival.Message, s.rival.step); s.found == s.rival {
-				c.shownAs = s.rival.Name
+		if other.Name != "" { // what is missing may be the commits of another master
+			if c.setProblem(other.Message, other.step); superseded || s.found == other {
+				c.shownAs = other.Name
 			}
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
 			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, newest))
+			if packed { // only the refusal shows whether anything was lost
+				wentBack = newCondition(node.ConditionDiverged, refusal.Problem, fault.NextStep(refusal.Err()))
+			}
 			if s.Condition.Next == "" {
 				s.replace(wentBack)
 			}
