@@ -55,7 +55,7 @@ func (s *follower) applyJournalTo(ctx context.Context, limit int64) (there bool,
 }
 
 // applyLateJournal applies what a promoted host had of the journal before its promotion, if that reaches the source
-// after the promotion was applied here. The host may be lost before its first backup brings the same transactions.
+// after the promotion was applied here. The host may be lost before its first backup has copied those commits.
 func (s *follower) applyLateJournal(ctx context.Context) error {
 	at := s.state.Applied
 	behind, limit := at.Entry, int64(math.MaxInt64)
@@ -84,6 +84,9 @@ func (s *follower) isRecoverable(ctx context.Context) (bool, error) {
 		return false, unreadable(ctx, err)
 	}
 	inc, err := repository.JournalAfter(ctx, s.log, s.src, head, last)
+	if err != nil && ctx.Err() == nil {
+		s.leaveJournal(&s.late, err)
+	}
 	return err == nil && !inc.Empty(), ctx.Err()
 }
 

@@ -68,8 +68,12 @@ func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error
 // One that could not be used is read again from its beginning. A reader may come across bytes that are about to be
 // replaced: after a power failure of the source, or before all of a write has arrived at a file server.
 func (w *watcher) follow(ctx context.Context) error {
-	if w.follower.tail.bad && time.Since(w.reread) >= rereadEvery {
-		w.follower.tail, w.reread = tail{}, time.Now()
+	if time.Since(w.reread) >= rereadEvery {
+		for _, t := range []*tail{&w.follower.tail, &w.follower.late} {
+			if t.bad {
+				*t, w.reread = tail{}, time.Now()
+			}
+		}
 	}
 	there, err := w.follower.applyJournal(ctx)
 	if there {
