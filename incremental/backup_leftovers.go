@@ -141,7 +141,12 @@ func (b *backup) disorder(ctx context.Context) (string, error) {
 	if b.last == nil || b.last.File != last && !b.last.Empty() || b.last.End != end {
 		return fmt.Sprintf("the chain %s ends with %s, which is not the newest increment of the log", full, last), nil
 	}
-	return "", nil
+	// Another chain can end at the same position. An entry that cannot be read is for hole and verify to report.
+	r, err := b.log.Read(ctx, b.last.Entry.Data.Chain)
+	if err == nil && r.Data != nil && repository.StampOf(r.Data.File) != full {
+		return fmt.Sprintf("%s is not the newest full backup of the log", files[0]), nil
+	}
+	return "", ctx.Err()
 }
 
 // hole returns which entry of the newest chain the log lacks, "" for none: a standby could not follow across it.

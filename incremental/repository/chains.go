@@ -70,9 +70,23 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 		for at > 0 && chains[at-1].Stamp > stamp {
 			at--
 		}
+		if newer := r.ContinuedIn(ctx, stamp, chains); newer >= 0 {
+			at = min(at, newer)
+		}
 		add(at, c)
 	}
 	return chains, others, nil
+}
+
+// ContinuedIn returns the index of the first chain of the log that has a delta in the .dat of another full backup, or
+// -1. That delta is newer than the other full backup, which a run left without an entry.
+func (r *Repository) ContinuedIn(ctx context.Context, other Stamp, chains []Chain) int {
+	lines, _, _ := r.Dat(ctx, other) // its error is among the chain's problems
+	lines = slices.DeleteFunc(slices.Clone(lines), func(l DatLine) bool { return !r.past.named[l.File] })
+	return slices.IndexFunc(chains, func(c Chain) bool {
+		return len(lines) > 0 && c.Stamp != other &&
+			slices.ContainsFunc(c.Increments, func(inc Increment) bool { return lines.Lists(inc.File) })
+	})
 }
 
 // chain builds the chain of entries that name the same full, and of what only the .dat lists, because repozo has
