@@ -298,8 +298,8 @@ func (e *ContentError) Error() string { return e.err.Error() }
 func (e *ContentError) Unwrap() error { return e.err }
 
 // bringAgain is the remedy for a blob with another content.
-const bringAgain = "if the master backs up to this repository: zodbrepl backup --deep --blobs DIR\n" +
-	"otherwise, copy the file from another repository"
+const bringAgain = "if this is the master's own repository: zodbrepl backup --deep --blobs DIR\n" +
+	"if this is a target, copy the file to the same path from the master's repository or another target"
 
 // buffers are as large as most blobs.
 var buffers = streams.Pool[[]byte]{Make: func() []byte { return make([]byte, 256<<10) }}

@@ -87,8 +87,9 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	switch {
 	case isMasters:
 	case v.StandbyData == "" && (v.found.blobSizes != nil || v.found.blobContent != nil):
-		log.Warn(unrecorded, "directory", v.Blobs, "reason", "no master or standby is known to use the directory",
-			"next", "if it is a standby's, run verify with the --storage of that standby")
+		log.Warn(unrecorded, "directory", v.Blobs, "reason", "the directory is not known to be backed up into this "+
+			"repository, nor to be a standby's", "next", "if it is the master's, verify it with the master's own "+
+			"repository, not a target; if it is a standby's, give the --storage of that standby")
 	case !isCurrent && v.found.blobSizes != nil && v.found.blobContent == nil:
 		log.Warn(unrecorded, "directory", v.Blobs, "reason", "the standby may have yet to get these blobs",
 			"next", "run verify again when the standby is current")

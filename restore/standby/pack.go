@@ -39,8 +39,8 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 		seg.inc.File, lost, node.TimeText(lost)).
 		Remedy("if you can put the master's correct Data.fs back, do so and back it up\n"+
 			"if the master's Data.fs is lost, make this host the master: %s\n"+
-			"if the master was reset to an older state on purpose, rejoin, which moves the transactions that only "+
-			"this standby has to a separate file and lists them: %s",
+			"if the master was backed up with --replaced or reset to an older state on purpose, rejoin, which moves "+
+			"the transactions that only this standby has to a separate file and lists them: %s",
 			fault.Run("promote", "--data", s.data), s.rejoin(s.src)))
 }
 
