@@ -25,10 +25,8 @@ func (b *backup) mustKeepHistory(ctx context.Context, newest filestorage.TID) er
 	}
 	if errors.Is(err, fault.Diverged) && !b.server.Astray { // else the next step must not be to stop the server
 		f := finding.New(finding.LostTransactions, finding.Recent, b.live, err)
-		f.TID = newest
-		before, ok := b.findings.Get(f.Kind)
-		if ok && before.TID == newest && !errors.Is(err, repository.ErrWentBack) {
-			f = before // it may have evidence of a loss, which packs have removed since
+		if errors.Is(err, repository.ErrWentBack) {
+			f.TID = newest
 		}
 		b.findings.Keep(ctx, b.Log, f)
 	}
@@ -40,22 +38,16 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 		return nil
 	}
 	has, packed, err := repository.Keeps(ctx, b.data, newest)
+	refused, _ := b.findings.Get(finding.LostTransactions)
 	switch {
 	case err != nil:
 		return b.unreadable(err)
 	case has:
 		return nil
-	case packed:
-		err := b.mustShareHistory(ctx)
-		if errors.Is(err, fault.Diverged) {
-			err = fault.New(nil, "").Because(err).
-				Remedy("if this is another database, %s\n"+
-					"if this is the same database, start a new chain from this Data.fs: %s", fault.NextStep(err),
-					fault.Run("backup", "--replaced"))
-		}
-		if refused, _ := b.findings.Get(finding.LostTransactions); err != nil || newest != refused.TID {
-			return err
-		}
+	case packed && refused.TID == 0:
+		return b.mustShareAfterPack(ctx)
+	case packed && refused.TID != newest:
+		return nil // findDropped looks for the refused transaction
 	}
 	lost := newest
 	if newest == b.last.Entry.Data.LastTID {
@@ -64,6 +56,19 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 		}
 	}
 	return b.wentBack(lost)
+}
+
+// mustShareAfterPack refuses a packed Data.fs without any backed-up transaction: no evidence shows whose it is.
+func (b *backup) mustShareAfterPack(ctx context.Context) error {
+	err := b.mustShareHistory(ctx)
+	if !errors.Is(err, fault.Diverged) {
+		return err
+	}
+	return fault.New(fault.Diverged, "%s shares no transaction with the repository %s: it is another database, or "+
+		"packs have removed every backed-up transaction", b.Data, b.Repository).Keeping("nothing was backed up").
+		Remedy("if this is another database, %s\n"+
+			"if this is the same database, start a new chain; each standby must then rejoin: %s", fault.NextStep(err),
+			fault.Run("backup", "--replaced"))
 }
 
 func (b *backup) wentBack(lost filestorage.TID) error {

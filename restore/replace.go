@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -107,9 +108,14 @@ func (r *recovery) isAnother(ctx context.Context, old *filestorage.File) bool {
 	return err == nil && !shares
 }
 
-// continues reports whether a Data.fs has the last transaction that is backed up, or a pack may have removed it.
-// It does so, too, when that is not known.
+// continues reports whether a Data.fs has the last transaction that is backed up, or a pack may have removed it, and
+// has the one that is recorded as lost. It does so, too, when that is not known.
 func (r *recovery) continues(ctx context.Context, f *filestorage.File) bool {
+	if lost, _ := finding.Open(ctx, "", r.Source).Get(finding.LostTransactions); lost.TID != 0 {
+		if has, _, err := repository.Keeps(ctx, f, lost.TID); err == nil && !has {
+			return false
+		}
+	}
 	newest, err := r.spanOf(ctx, r.all[len(r.all)-1])
 	if err != nil || newest.last == 0 {
 		return true

@@ -48,6 +48,8 @@ func TestCheckAdvisesNoRecoveryAfterPacksThatLeaveNoSharedTransaction(t *testing
 	for range 2 {
 		_, err := s.backup(a)
 		require.ErrorContains(t, err, sharesNothing)
+		require.NotContains(t, err.Error(), "holds another database", "that is not known")
+		require.Contains(t, fault.Next(err), "each standby must then rejoin")
 		f := s.onlyFinding(a)
 		require.Contains(t, f.Text, sharesNothing)
 		require.Equal(t, fault.Next(err), f.Next)
@@ -74,6 +76,6 @@ func TestPacksDoNotHideARollbackThatABackupHasRefused(t *testing.T) {
 
 	s.packAway(a)
 	_, err = s.backup(a)
-	require.ErrorIs(t, err, fault.Diverged)
+	require.ErrorContains(t, err, rolledBack)
 	require.Contains(t, s.onlyFinding(a).Text, rolledBack)
 }

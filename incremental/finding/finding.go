@@ -61,6 +61,7 @@ type Finding struct {
 	Problem string    `json:"problem"`
 	Master            // for a kind that IsOfNode, in a repository; zero: not known
 	// TID is, for LostTransactions, one that the repository has and Data.fs does not: the last one, if that is so.
+	// It is 0 if packs may have removed them all.
 	TID filestorage.TID `json:"tid,omitzero"`
 
 	next fault.Step

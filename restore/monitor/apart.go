@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
@@ -57,6 +58,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 	}
 	var wentBack condition
 	refusal := s.recorded(finding.LostTransactions) // a pack since then explains nothing
+	sharesNothing := refusal.Kind != "" && refusal.TID == 0
 	superseded := s.Condition.Name == node.ConditionSuperseded
 	for i := range s.Copies { // a repository comes before the standbys that follow it
 		c := &s.Copies[i]
@@ -68,7 +70,12 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		if err != nil {
 			return err
 		}
-		c.apart = !has && (!packed || newest == refusal.TID) || superseded && c.newest.Entry.Epoch > s.Epoch
+		if has && newest == refusal.TID && c.Where == refusal.Repository {
+			c.regained = newest
+			s.Findings = slices.DeleteFunc(s.Findings, func(f RecordedFinding) bool { return f == refusal })
+		}
+		c.apart = !has && (!packed || newest == refusal.TID || sharesNothing) ||
+			superseded && c.newest.Entry.Epoch > s.Epoch
 		if !c.apart || c.Problem != "" {
 			continue
 		}
@@ -83,9 +90,10 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
-			wentBack = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, newest))
-			if packed { // only the refusal shows whether anything was lost
+			if packed && sharesNothing { // nothing is known to be lost
 				wentBack = newCondition(node.ConditionDiverged, refusal.Problem, fault.NextStep(refusal.Err()))
+			} else {
+				wentBack, c.lost = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, newest)), newest
 			}
 			if s.Condition.Next == "" {
 				s.replace(wentBack)

@@ -60,6 +60,8 @@ type Copy struct {
 	// as backed up: the journal is not verified.
 	journaled filestorage.TID
 	apart     bool                // it has a transaction that Data.fs lacks, and no pack explains it
+	lost      filestorage.TID     // its last transaction, if Data.fs was rolled back to before that
+	regained  filestorage.TID     // its last transaction, if that is recorded as lost and Data.fs has it again
 	updated   time.Time           // when a standby reported this
 	follows   string              // the repository that a standby follows
 	over      string              // what to do if a standby is no more

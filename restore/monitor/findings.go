@@ -60,10 +60,15 @@ func (s Status) master() finding.Master {
 }
 
 // KeepFindings records in the master's own repository what the next reading may not see although it is not repaired: a
-// server that commits into another file than Data.fs leaves no trace when it stops.
+// server that commits into another file than Data.fs leaves no trace when it stops, and a pack hides a rollback. It
+// clears a rollback that is repaired.
 func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend.Dir) {
+	var own Copy
+	if i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.Where == repo.String() }); i >= 0 {
+		own = s.Copies[i]
+	}
 	data, err := filepath.Abs(s.Data)
-	if err != nil || !s.server.Astray {
+	if err != nil || !s.server.Astray && own.lost == 0 && own.regained == 0 {
 		return
 	}
 	if len(repository.ReadLog(repo).Sight(ctx, history.Line{}, history.Hint{}).Epochs) == 0 {
@@ -71,7 +76,19 @@ func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend
 	}
 	record := finding.Open(ctx, "", repo)
 	record.For(s.master())
-	record.KeepAstray(ctx, log, data, s.server)
+	if s.server.Astray {
+		record.KeepAstray(ctx, log, data, s.server)
+		return
+	}
+	switch recorded, _ := record.Get(finding.LostTransactions); {
+	case own.lost != 0 && recorded.TID == 0:
+		f := finding.New(finding.LostTransactions, finding.Recent, data,
+			repository.WentBack(data, own.Where, s.blobs, own.lost))
+		f.TID = own.lost
+		record.Keep(ctx, log, f)
+	case own.regained != 0 && recorded.TID == own.regained:
+		record.Settle(ctx, log, finding.LostTransactions, finding.Recent, data, nil)
+	}
 }
 
 // readDataFindings adds the findings that are stored beside Data.fs.

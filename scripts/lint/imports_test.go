@@ -63,8 +63,8 @@ var allowed = []struct{ from, to string }{
 	{"transport/ssh", "internal/..."},
 	{"transport/placetest", "internal/... filestorage incremental/backend incremental/blob"},
 
-	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/history " +
-		"incremental/repository restore/node restore/stage"},
+	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/finding " +
+		"incremental/history incremental/repository restore/node restore/stage"},
 	{"restore/node", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository"},
 	{"restore/stage", "internal/... filestorage incremental/finding"},
