@@ -1,13 +1,17 @@
 package restore_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
@@ -55,6 +59,34 @@ func TestCheckAdvisesNoRecoveryForTheCommitsOfAStaleMaster(t *testing.T) {
 			require.NoError(t, err, "as check has advised")
 			s.requireBackedUp(promoted)
 		})
+	}
+}
+
+// A host that is the master again still has the hint of its live backup as a stale master, about a target that has got
+// nothing since. That target may or may not have the entry at which the successor was promoted.
+func TestCheckAdvisesNoRecoveryForWhatALiveBackupDeliveredInAnEarlierEpoch(t *testing.T) {
+	for _, later := range []int{0, 1} {
+		s := newSite(t, t.TempDir(), 1, "a", "b")
+		defer s.close()
+		s.begin()
+		a, b := s.hosts[0], s.hosts[1]
+		target, entry := backend.Dir(t.TempDir()+"/target"), s.newest(a).Head.Name
+		restoretest.CopyDir(t, string(a.repo), string(target))
+		for range later {
+			s.cycle(a, false)
+		}
+		_, err := s.promote(b)
+		require.NoError(t, err)
+		s.commit(a)
+		require.NoError(t, hints.RecordDelivered(t.Context(), b.repo, entry,
+			map[string]filestorage.TID{target.String(): a.g.LastTID()}))
+
+		own := monitor.Place{Source: b.repo, Local: string(b.repo)}
+		status, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: b.data, Source: own.Source,
+			Local: own.Local, Places: []monitor.Place{own, {Source: target}}})
+		require.NoError(t, err)
+		i := slices.IndexFunc(status.Copies, func(c monitor.Copy) bool { return c.Where == target.String() })
+		assert.Empty(t, status.Copies[i].Problem, "%d later entries", later)
 	}
 }
 

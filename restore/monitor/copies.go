@@ -154,10 +154,15 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			own = s.condition()
 			s.showNoCopy()
 		}
-		// A stale master may have gone on where the promotion is not recorded. That is no part of this history.
-		head, undelivered := sight.Line().At, s.Condition.Name == conditionUndelivered
-		if undelivered { // that keeps nothing from arriving
-			head, s.Condition = lastShared(sight.Line(), st.Line()), node.Condition{}
+		// A stale master, perhaps this host, may have gone on where a promotion is not recorded. Its entries, journals
+		// and hints are no part of this history.
+		head := sight.Line().At
+		outdated := head.Epoch < st.Epoch()
+		if s.Condition.Name == conditionUndelivered { // that keeps nothing from arriving
+			outdated, s.Condition = true, node.Condition{}
+		}
+		if outdated {
+			head = lastShared(sight.Line(), st.Line())
 		}
 		c := Copy{place: p.Source, Where: p.Source.String(), Unknown: !sight.Known}
 		c.setProblem(s.Condition.Message, s.condition().step)
@@ -170,11 +175,11 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			if err := s.measure(ctx, &c, p, head); err != nil {
 				return err
 			}
-			if dir := places[0].Local; dir != "" && repository.Known && c.isCounted() {
+			if dir := places[0].Local; dir != "" && repository.Known && c.isCounted() && !outdated {
 				live := hints.Delivered(ctx, backend.Dir(dir), head.Name, c.Where)
 				c.LastTID = max(c.LastTID, live)
 			}
-			if c.isCounted() && !undelivered && (s.Live == nil || !*s.Live) {
+			if c.isCounted() && !outdated && (s.Live == nil || !*s.Live) {
 				c.readJournal(ctx, head.Name)
 			}
 			if c.unlogged == noBackupYet {
