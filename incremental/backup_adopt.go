@@ -29,7 +29,7 @@ func (b *backup) adopt(ctx context.Context) error {
 		return nil
 	}
 	c := chains[i]
-	if c.Increments[0].Entry == nil && b.repo.ContinuedIn(ctx, c.Stamp, chains) >= 0 {
+	if b.repo.FirstNewer(ctx, c, chains) >= 0 {
 		return nil // its entry would follow newer ones: a full follows
 	}
 	first := len(c.Increments)

@@ -70,7 +70,7 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 		for at > 0 && chains[at-1].Stamp > stamp {
 			at--
 		}
-		if newer := r.ContinuedIn(ctx, stamp, chains); newer >= 0 {
+		if newer := r.FirstNewer(ctx, c, chains); newer >= 0 {
 			at = min(at, newer)
 		}
 		add(at, c)
@@ -78,14 +78,20 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 	return chains, others, nil
 }
 
-// ContinuedIn returns the index of the first chain of the log that has a delta in the .dat of another full backup, or
-// -1. That delta is newer than the other full backup, which a run left without an entry.
-func (r *Repository) ContinuedIn(ctx context.Context, other Stamp, chains []Chain) int {
-	lines, _, _ := r.Dat(ctx, other) // its error is among the chain's problems
-	lines = slices.DeleteFunc(slices.Clone(lines), func(l DatLine) bool { return !r.past.named[l.File] })
+// FirstNewer returns the index of the first chain whose entries show that it went on after a chain without entries, or
+// -1. A run that died leaves such a chain. The evidence is a logged delta in its .dat, or a later file of a promoted
+// host: the run may have been a stale master's. A later file alone is none, because repozo's clock may be behind.
+func (r *Repository) FirstNewer(ctx context.Context, unlogged Chain, chains []Chain) int {
+	if len(unlogged.Increments) == 0 || unlogged.Increments[0].Entry != nil {
+		return -1
+	}
+	lines, _, _ := r.Dat(ctx, unlogged.Stamp) // its error is among the chain's problems
+	logged := slices.DeleteFunc(slices.Clone(lines), func(l DatLine) bool { return !r.past.named[l.File] })
+	isNewer := func(inc Increment) bool {
+		return inc.Entry != nil && (logged.Lists(inc.File) || inc.Entry.Epoch > 1 && inc.Stamp > unlogged.Last().Stamp)
+	}
 	return slices.IndexFunc(chains, func(c Chain) bool {
-		return len(lines) > 0 && c.Stamp != other &&
-			slices.ContainsFunc(c.Increments, func(inc Increment) bool { return lines.Lists(inc.File) })
+		return c.Stamp != unlogged.Stamp && slices.ContainsFunc(c.Increments, isNewer)
 	})
 }
 
