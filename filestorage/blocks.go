@@ -14,8 +14,8 @@ const (
 	blockCount = 4
 )
 
-// check writes the bytes from the position of c up to the commit boundary to into c, and closes it.
-func (f *File) check(ctx context.Context, c *Checker, to int64) error {
+// Feed writes the bytes from the position of c up to the commit boundary to into c, and closes it.
+func (f *File) Feed(ctx context.Context, c *Checker, to int64) error {
 	for b, err := range f.blocks(ctx, c.pos, to) {
 		if err == nil {
 			_, err = c.Write(b)

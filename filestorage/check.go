@@ -30,6 +30,8 @@ type Checker struct {
 	// OnRecord is called for every data record of a transaction that is not undone. head is the first HeadSize bytes
 	// of its data, or fewer, and empty for a back pointer. head is valid until OnRecord returns. Optional.
 	OnRecord func(r Record, head []byte) error
+	// OnData is called after OnRecord with all data of that record, in pieces, each valid until it returns. Optional.
+	OnData func(piece []byte) error
 	// OnEnd is called after every whole transaction, with the commit boundary after it. Optional.
 	OnEnd func(end int64) error
 	// NoHeads makes head nil, which saves copying it.
@@ -51,6 +53,7 @@ type Checker struct {
 	have     int    // bytes in buf
 	need     int    // bytes in buf at which step is called
 	skip     int64  // bytes to skip first
+	inData   bool   // those are the data of a record
 	txn      TxnHeader
 	txnPos   int64
 	rec      Record
@@ -95,6 +98,9 @@ func (c *Checker) Write(p []byte) (int, error) {
 	for len(p) > 0 && c.err == nil && c.behind == nil {
 		if c.skip > 0 {
 			n := min(c.skip, int64(len(p)))
+			if c.inData && c.OnData != nil {
+				c.err = c.OnData(p[:n])
+			}
 			c.skip -= n
 			c.pos += n
 			p = p[n:]
@@ -167,7 +173,7 @@ func (c *Checker) step(b []byte) error {
 
 func (c *Checker) transaction(b []byte) error {
 	c.txn.Decode(b)
-	c.txnPos = c.pos
+	c.txnPos, c.inData = c.pos, false
 	if c.StopAfter != 0 && c.txn.TID > c.StopAfter {
 		c.lookBehind(b)
 		return nil
@@ -270,6 +276,11 @@ func (c *Checker) record(b []byte) error {
 func (c *Checker) recordDone(head []byte, end int64) error {
 	if c.OnRecord != nil {
 		if err := c.OnRecord(c.rec, head); err != nil {
+			return err
+		}
+	}
+	if c.inData = true; c.OnData != nil && len(head) > 0 {
+		if err := c.OnData(head); err != nil {
 			return err
 		}
 	}

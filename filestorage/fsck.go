@@ -172,7 +172,7 @@ func (c *fsck) stream(ctx context.Context, to int64) error {
 		return nil
 	}
 	check.OnEnd = c.transaction
-	return c.file.check(ctx, check, to)
+	return c.file.Feed(ctx, check, to)
 }
 
 // transaction checks a transaction that was read whole and ends at end.

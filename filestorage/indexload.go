@@ -128,5 +128,5 @@ func (f *File) ExtendIndex(ctx context.Context, x *Index, from, to int64) error 
 		x.Set(r.OID, r.Pos)
 		return nil
 	}
-	return f.check(ctx, c, to)
+	return f.Feed(ctx, c, to)
 }

@@ -253,7 +253,7 @@ func (s *scanner) next() (Transaction, error) {
 			s.size = 0
 			continue
 		}
-		after, found, err := s.file.findCommitted(s.pos+1, s.last, s.size)
+		after, found, err := s.file.findCommitted(s.pos+1, s.size, s.last, s.size)
 		if err != nil {
 			return t, err
 		}

@@ -49,17 +49,26 @@ func (f *File) Committed(ctx context.Context, from int64) (Extent, error) {
 	}
 }
 
-// findCommitted searches the bytes from pos to size for a committed transaction with a tid after last. It reads all of
-// them, so call it only after damage.
-func (f *File) findCommitted(pos int64, last TID, size int64) (Transaction, bool, error) {
-	const chunk = 1 << 20
+// FindCommitted searches for the first whole, committed transaction that begins at the position from or after it, and
+// before to. It reads all of these bytes, so call it only where they are damaged.
+func (f *File) FindCommitted(from, to int64) (t Transaction, ok bool, err error) {
+	size, err := f.Size()
+	if err != nil {
+		return t, false, err
+	}
+	return f.findCommitted(from, to, 0, size)
+}
+
+// findCommitted is FindCommitted for a tid after last, in a file of that size.
+func (f *File) findCommitted(pos, to int64, last TID, size int64) (Transaction, bool, error) {
+	chunk := min(1<<20, max(to-pos, 0))
 	buf := make([]byte, chunk+TxnHeaderSize)
-	for ; pos+TxnHeaderSize+trailerSize <= size; pos += chunk {
+	for ; pos < to && pos+TxnHeaderSize+trailerSize <= size; pos += chunk {
 		n, err := readAt(f.r, buf[:min(int64(len(buf)), size-pos)], pos)
 		if err != nil && err != io.ErrUnexpectedEOF {
 			return Transaction{}, false, fmt.Errorf("%s: at %d: %w", f.name, pos, err)
 		}
-		for i := 0; i < chunk && i+TxnHeaderSize <= n; i++ {
+		for i := 0; i < int(min(chunk, to-pos)) && i+TxnHeaderSize <= n; i++ {
 			if !committedStatus(buf[i+16]) {
 				continue
 			}

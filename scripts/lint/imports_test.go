@@ -31,6 +31,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/web", "internal/fault internal/timeout"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
+	{"filestorage/objects", "internal/... filestorage"},
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
 		"incremental/backend incremental/repository incremental/hints incremental/verify " +

@@ -1,0 +1,183 @@
+package objects
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/klauspost/compress/zlib"
+
+	"zodbrepl/filestorage"
+)
+
+// The data of a record is two pickles with one memo (ZODB: serialize.py). The first has the class, the second the
+// state. A reference to another object is a persistent id:
+//
+//	class      C  |  (C, arguments)  |  ((module, name), arguments)
+//	strong     oid  |  (oid, C)  |  (oid, (module, name))
+//	weak       [oid]  |  ['w', (oid,)]  |  ['w', (oid, database)]
+//	foreign    ['m', (database, oid, C)]  |  ['n', (database, oid)]
+//
+// A storage wrapper marks the data that it has transformed with a dot and a letter.
+
+// MaxRecord is the size of the largest record that is examined, in bytes, also after decompression.
+const MaxRecord = 16 << 20
+
+// ErrNotExamined is matched by the error about a record that may be whole: it is encrypted, or past a limit.
+var ErrNotExamined = errors.New("not examined")
+
+var errTooLarge = fmt.Errorf("%w: it is larger than %d MiB", ErrNotExamined, MaxRecord>>20)
+
+// Class is the name of a Python class. It is empty if it is not known, and valid until the next Parse.
+type Class struct{ Module, Name []byte }
+
+func (c Class) String() string {
+	if len(c.Name) == 0 {
+		return ""
+	}
+	return strings.ToValidUTF8(fmt.Sprintf("%.200s.%.200s", c.Module, c.Name), "\uFFFD")
+}
+
+// IsBlob reports whether the objects of the class have their content in a file.
+func (c Class) IsBlob() bool { return string(c.Module) == "ZODB.blob" && string(c.Name) == "Blob" }
+
+// Reference leads from a record to another object. It is valid until the next Parse.
+type Reference struct {
+	OID      filestorage.OID
+	Class    Class  // as the reference states it
+	Weak     bool   // a pack may remove the object
+	Database []byte // the name of the database of the object; nil: the same one
+}
+
+// Parser reads records. The zero value is ready, and is for one goroutine.
+type Parser struct {
+	machine
+	inflater io.ReadCloser
+	inflated bytes.Buffer
+}
+
+// Parse walks the opcodes of a record's data, calls each with its references, and returns its class. each may be nil.
+// The error matches ErrNotExamined, or says why ZODB cannot load the record. The class may be known all the same.
+func (p *Parser) Parse(data []byte, each func(Reference)) (class Class, err error) {
+	if data, err = p.plain(data); err != nil {
+		return class, err
+	}
+	p.begin(data, func(id value) error {
+		r, err := p.reference(id)
+		if err == nil && each != nil {
+			each(r)
+		}
+		return err
+	})
+	first, err := p.load()
+	if err != nil {
+		return class, err
+	}
+	if first.kind != isGlobal && first.kind != isNamed && first.kind != isTuple && first.kind != isBuilt {
+		return class, errors.New("the first pickle is not a class")
+	}
+	if class = p.class(first); class.Name == nil && len(p.items(first)) > 0 {
+		class = p.class(p.items(first)[0])
+	}
+	_, err = p.load()
+	return class, err
+}
+
+// plain returns the pickles of a record.
+func (p *Parser) plain(data []byte) (_ []byte, err error) {
+	switch {
+	case len(data) > MaxRecord:
+		return nil, errTooLarge
+	case len(data) < 2 || data[0] != '.' || data[1] < 'a' || data[1] > 'z':
+		return data, nil
+	case data[1] != 'z':
+		return nil, fmt.Errorf("%w: a storage wrapper has transformed it (%s)", ErrNotExamined, data[:2])
+	}
+	if in := bytes.NewReader(data[2:]); p.inflater == nil {
+		p.inflater, err = zlib.NewReader(in)
+	} else {
+		err = p.inflater.(zlib.Resetter).Reset(in, nil)
+	}
+	if p.inflated.Reset(); err == nil {
+		err = p.inflate()
+	}
+	if err != nil && err != errTooLarge {
+		return nil, fmt.Errorf("the record cannot be decompressed: %w", err)
+	}
+	return p.inflated.Bytes(), err
+}
+
+// inflate reads the inflater to its end. A buffer that is let grow by itself would reach twice the limit.
+func (p *Parser) inflate() error {
+	const usual = 1 << 20
+	n, err := p.inflated.ReadFrom(io.LimitReader(p.inflater, usual))
+	if err != nil || n < usual {
+		return err
+	}
+	p.inflated.Grow(MaxRecord + 2*bytes.MinRead - usual)
+	if n, err = p.inflated.ReadFrom(io.LimitReader(p.inflater, MaxRecord+1-usual)); n > MaxRecord-usual {
+		return errTooLarge
+	}
+	return err
+}
+
+func (p *Parser) class(v value) Class {
+	items := p.items(v)
+	switch {
+	case v.kind == isGlobal:
+		module, name, _ := bytes.Cut(p.text(v), []byte("\n"))
+		return Class{module, name}
+	case len(items) == 2 && items[0].isString() && items[1].isString():
+		return Class{p.text(items[0]), p.text(items[1])}
+	}
+	return Class{}
+}
+
+var errReference = errors.New("a persistent id is not a reference of ZODB")
+
+// reference interprets a persistent id.
+func (p *Parser) reference(id value) (r Reference, err error) {
+	items := p.items(id)
+	switch {
+	case id.kind == isTuple && len(items) == 2:
+		id, r.Class = items[0], p.class(items[1])
+	case id.kind == isList && len(items) == 1:
+		id, r.Weak = items[0], true
+	case id.kind == isList && len(items) == 2 && items[0].isString():
+		switch form, args := string(p.text(items[0])), p.items(items[1]); {
+		case form == "w" && len(args) == 1:
+			id, r.Weak = args[0], true
+		case form == "w" && len(args) == 2 && args[1].isString():
+			id, r.Weak, r.Database = args[0], true, p.text(args[1])
+		case form == "n" && len(args) == 2 && args[0].isString():
+			id, r.Database = args[1], p.text(args[0])
+		case form == "m" && len(args) == 3 && args[0].isString():
+			id, r.Database, r.Class = args[1], p.text(args[0]), p.class(args[2])
+		}
+	}
+	r.OID, err = p.oid(id)
+	return r, err
+}
+
+func (p *Parser) oid(v value) (filestorage.OID, error) {
+	if v.kind == isBuilt {
+		return 0, fmt.Errorf("%w: only Python can compute one of its references", ErrNotExamined)
+	}
+	if !v.isString() {
+		return 0, errReference
+	}
+	b := p.text(v)
+	if v.kind == isLatin1 {
+		b = make([]byte, 0, 8)
+		for _, c := range string(p.text(v)) {
+			b = append(b, byte(c))
+		}
+	}
+	if len(b) != 8 {
+		return 0, errReference
+	}
+	return filestorage.OID(binary.BigEndian.Uint64(b)), nil
+}
