@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -21,6 +22,7 @@ var (
 // value stands for a Python object, with only what a class or a reference may need of it.
 type value struct {
 	kind     kind
+	noKey    bool   // a tuple that cannot be hashed
 	from, to uint32 // its text in the record, or its items in machine.kept; equal: none are known
 }
 
@@ -28,26 +30,29 @@ type kind uint8
 
 const (
 	isUnset  kind = iota
-	isScalar      // None, a number, or a string in quotes
+	isScalar      // None, a number, a frozenset, or a string in quotes
 	isText        // bytes or a string
 	isLatin1      // bytes, as Python 3 writes them with protocols 1 and 2
 	isGlobal      // its text is the module, a line feed and the name
 	isNamed       // a global whose items are the module and the name
 	isTuple
 	isList
-	isCollection // a dict, a set, or a list whose items are not known
-	isBuilt      // the result of a call
+	isLongList // a list whose items are not known
+	isDict
+	isSet
+	isBuilt // the result of a call
 )
 
-func (v value) isString() bool   { return v.kind == isText || v.kind == isLatin1 }
-func (v value) isCallable() bool { return v.kind == isGlobal || v.kind == isNamed || v.kind == isBuilt }
-func (v value) isMutable() bool  { return v.kind >= isList }
+func (v value) isString() bool     { return v.kind == isText || v.kind == isLatin1 }
+func (v value) isCallable() bool   { return v.kind == isGlobal || v.kind == isNamed || v.kind == isBuilt }
+func (v value) isUnhashable() bool { return v.noKey || v.kind >= isList && v.kind <= isSet }
 
 // machine runs pickles as Python's unpickler does, and builds no object. It keeps its memory for the next record.
 type machine struct {
 	pickle.Reader
 	data       []byte
 	persistent func(id value) error
+	protocol   byte // that the current pickle states; 0: none
 
 	stack []value
 	marks []uint32 // heights of the stack
@@ -72,13 +77,14 @@ func (m *machine) items(v value) []value {
 
 // load runs the next pickle and returns its value.
 func (m *machine) load() (value, error) {
-	for {
+	for m.protocol = 0; ; {
 		at := m.Offset()
 		op, arg := m.Next()
 		if op == pickle.OpStop && len(m.stack) == 1 && len(m.marks) == 0 {
 			return m.pop(), nil
 		}
-		if m.Err() == nil {
+		// ZODB's own unpickler knows no opcode after protocol 3, so only a pickle that announces them may have one.
+		if m.require(op < pickle.OpShortBinUnicode || m.protocol >= 4, pickle.ErrOpcode); m.Err() == nil {
 			m.do(op, arg)
 		}
 		if err := m.Err(); errors.Is(err, ErrNotExamined) {
@@ -141,27 +147,40 @@ func (m *machine) takeMarked() []value {
 // argument returns the value whose text is the argument that was just read, before a line feed if there is one.
 func (m *machine) argument(k kind, arg []byte, feeds int64) value {
 	end := uint32(m.Offset() - feeds)
-	return value{k, end - uint32(len(arg)), end}
+	return value{kind: k, from: end - uint32(len(arg)), to: end}
 }
 
 // sequence returns a tuple or a list. It keeps the items only if they may be a class or a reference.
 func (m *machine) sequence(k kind, items []value) value {
+	v := value{kind: k, noKey: k == isTuple && slices.ContainsFunc(items, value.isUnhashable)}
 	if len(items) == 0 || len(items) > 3 || items[0].kind == isScalar {
-		return value{kind: k}
+		return v
 	}
 	m.require(len(m.kept) < maxValues, errTooMany)
 	m.kept = append(m.kept, items...)
-	return value{k, uint32(len(m.kept) - len(items)), uint32(len(m.kept))}
+	v.from, v.to = uint32(len(m.kept)-len(items)), uint32(len(m.kept))
+	return v
 }
 
 // do runs the opcodes of scalars and of the memo.
 func (m *machine) do(op byte, arg []byte) {
 	switch op {
 	case pickle.OpNone, pickle.OpNewTrue, pickle.OpNewFalse, pickle.OpBinInt, pickle.OpBinInt1, pickle.OpBinInt2,
-		pickle.OpLong1, pickle.OpLong4, pickle.OpBinFloat, pickle.OpFloat, pickle.OpString, pickle.OpUnicode:
+		pickle.OpLong1, pickle.OpLong4, pickle.OpBinFloat, pickle.OpUnicode:
+		m.push(value{kind: isScalar})
+	case pickle.OpFloat:
+		_, err := strconv.ParseFloat(string(arg), 64)
+		m.require(err == nil, errNumber)
+		m.push(value{kind: isScalar})
+	case pickle.OpString:
+		m.require(len(arg) >= 2 && (arg[0] == '\'' || arg[0] == '"') && arg[len(arg)-1] == arg[0], errQuotes)
 		m.push(value{kind: isScalar})
 	case pickle.OpInt, pickle.OpLong:
-		m.require(len(arg) > 0 && len(bytes.Trim(arg, "-0123456789L")) == 0, errNumber)
+		digits := bytes.TrimPrefix(arg, []byte("-"))
+		if op == pickle.OpLong {
+			digits = bytes.TrimSuffix(digits, []byte("L"))
+		}
+		m.require(len(digits) > 0 && len(bytes.Trim(digits, "0123456789")) == 0, errNumber)
 		m.push(value{kind: isScalar})
 	case pickle.OpBinUnicode, pickle.OpShortBinUnicode, pickle.OpBinUnicode8:
 		m.require(isUnicode(arg), errUnicode)
@@ -183,7 +202,8 @@ func (m *machine) do(op byte, arg []byte) {
 			m.get(n)
 		}
 	case pickle.OpProto:
-		m.require(arg[0] <= 5, errProtocol)
+		m.protocol = arg[0]
+		m.require(m.protocol <= 5, errProtocol)
 	case pickle.OpFrame:
 		m.require(pickle.Uint(arg) <= uint64(int64(len(m.data))-m.Offset()), pickle.ErrTruncated)
 	default:
@@ -193,6 +213,8 @@ func (m *machine) do(op byte, arg []byte) {
 
 var (
 	errNumber   = errors.New("a number has other characters than digits")
+	errQuotes   = errors.New("a string lacks its quotes")
+	errKey      = errors.New("a key cannot be hashed")
 	errUnicode  = errors.New("a string is not UTF-8")
 	errProtocol = errors.New("unknown pickle protocol")
 	errMemo     = errors.New("an opcode fetches a value that was not saved")
@@ -263,34 +285,56 @@ func (m *machine) collect(op byte, arg []byte) {
 	case pickle.OpList:
 		m.push(m.sequence(isList, m.takeMarked()))
 	case pickle.OpAppend:
-		m.extend(m.take(1), 1)
-	case pickle.OpAppends, pickle.OpAddItems:
-		m.extend(m.takeMarked(), 1)
+		m.extend(isList, m.take(1))
+	case pickle.OpAppends:
+		m.extend(isList, m.takeMarked())
+	case pickle.OpAddItems:
+		m.extend(isSet, m.takeMarked())
 	case pickle.OpSetItem:
-		m.extend(m.take(2), 2)
+		m.extend(isDict, m.take(2))
 	case pickle.OpSetItems:
-		m.extend(m.takeMarked(), 2)
-	case pickle.OpDict, pickle.OpFrozenSet:
-		m.takeMarked()
+		m.extend(isDict, m.takeMarked())
+	case pickle.OpDict:
+		m.requireKeys(m.takeMarked(), 2)
 		fallthrough
-	case pickle.OpEmptyDict, pickle.OpEmptySet:
-		m.push(value{kind: isCollection})
+	case pickle.OpEmptyDict:
+		m.push(value{kind: isDict})
+	case pickle.OpEmptySet:
+		m.push(value{kind: isSet})
+	case pickle.OpFrozenSet:
+		m.requireKeys(m.takeMarked(), 1)
+		m.push(value{kind: isScalar})
 	default:
 		m.build(op, arg)
 	}
 }
 
-// extend adds items, in groups of that size, to the value on the top of the stack.
-func (m *machine) extend(items []value, group int) {
+// extend adds items to the value on the top of the stack, which is a container of that kind or an instance.
+func (m *machine) extend(k kind, items []value) {
 	v := m.pop()
-	m.require(v.isMutable() && len(items)%group == 0, errStack)
 	switch {
-	case v == value{kind: isList}:
+	case v.kind == isBuilt: // its class decides what it takes for a key
+		m.require(k != isDict || len(items)%2 == 0, errStack)
+	case k == isList && v == value{kind: isList}:
 		v = m.sequence(isList, items)
-	case v.kind == isList:
-		v = value{kind: isCollection}
+	case k == isList && (v.kind == isList || v.kind == isLongList):
+		v = value{kind: isLongList}
+	case v.kind != k:
+		m.Fail(errStack)
+	case k == isDict:
+		m.requireKeys(items, 2)
+	default:
+		m.requireKeys(items, 1)
 	}
 	m.push(v)
+}
+
+// requireKeys fails unless the items are whole groups of that size, each of which begins with a key.
+func (m *machine) requireKeys(items []value, group int) {
+	m.require(len(items)%group == 0, errStack)
+	for i := 0; i < len(items); i += group {
+		m.require(!items[i].isUnhashable(), errKey)
+	}
 }
 
 // build runs the opcodes of classes, instances and persistent ids.
@@ -312,10 +356,11 @@ func (m *machine) build(op byte, arg []byte) {
 		fallthrough
 	case pickle.OpReduce, pickle.OpNewObj:
 		call := m.take(2)
-		m.require(call[0].isCallable() && call[1].kind == isTuple, errStack)
+		// An instance may be of a subclass of tuple.
+		m.require(call[0].isCallable() && (call[1].kind == isTuple || call[1].kind == isBuilt), errStack)
 		if args := m.items(call[1]); len(args) == 2 && args[0].kind == isText {
 			if c := call[0]; c.kind == isGlobal && string(m.text(c)) == "_codecs\nencode" {
-				result = value{isLatin1, args[0].from, args[0].to}
+				result = value{kind: isLatin1, from: args[0].from, to: args[0].to}
 			}
 		}
 	case pickle.OpBuild:

@@ -173,6 +173,9 @@ func (p *Parser) oid(v value) (filestorage.OID, error) {
 	if v.kind == isLatin1 {
 		b = make([]byte, 0, 8)
 		for _, c := range string(p.text(v)) {
+			if c > 0xff {
+				return 0, errReference
+			}
 			b = append(b, byte(c))
 		}
 	}
