@@ -92,7 +92,7 @@ race: ## the packages with concurrency (FULL=1: all) under the race detector, wh
 
 .PHONY: interop
 interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
-	scripts/venv.sh .venv $(if $(FULL),.venv58)
+	scripts/venv.sh .venv $(if $(FULL),.venv58 .venvplone)
 	$(if $(FULL),scripts/python2.sh)
 	scripts/debian.sh strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto)

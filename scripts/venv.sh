@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Makes the Python environments for the tests, for fixtures/make.py and for make lint:
 #
-#   .venv     today's ZODB, ZEO and zc.zlibstorage                    (requirements.txt)
-#   .venv58   ZODB 5.8.1, which many sites still use, and zodbtools,
-#             whose last version does not run with ZODB 6             (requirements-5.8.txt)
-#   .tools    ruff and mypy, for make lint                            (requirements-lint.txt)
+#   .venv       today's ZODB, ZEO and zc.zlibstorage                    (requirements.txt)
+#   .venv58     ZODB 5.8.1, which many sites still use, and zodbtools,
+#               whose last version does not run with ZODB 6             (requirements-5.8.txt)
+#   .venvplone  Plone, to write the database of a real application      (requirements-plone.txt)
+#   .tools      ruff and mypy, for make lint                            (requirements-lint.txt)
 #
-# Usage: scripts/venv.sh [.venv|.venv58|.tools]...        (the first two by default)
+# Usage: scripts/venv.sh [.venv|.venv58|.venvplone|.tools]...        (the first two by default)
 #
 # PYTHON names the interpreter (python3 by default). A complete environment has a stamp with the hash of its
 # requirements, so that a second run costs nothing. An incomplete environment is made again.
@@ -87,9 +88,10 @@ for name; do
 	.venv58) make "$name" requirements-5.8.txt \
 		'import ZODB.FileStorage, ZODB.DB, ZODB.scripts.repozo, zc.zlibstorage, zodbtools.zodbdump
 ZODB.DB(None).close()' ;;
+	.venvplone) make "$name" requirements-plone.txt 'import Products.CMFPlone, Zope2' ;;
 	.tools) make "$name" requirements-lint.txt 'import mypy.main, ruff' ;;
 	*)
-		echo "usage: $0 [.venv|.venv58|.tools]..." >&2
+		echo "usage: $0 [.venv|.venv58|.venvplone|.tools]..." >&2
 		exit 2
 		;;
 	esac
