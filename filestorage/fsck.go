@@ -42,6 +42,12 @@ type FileReport struct {
 	OK       bool   `json:"ok"`
 }
 
+// IsDamaged reports whether the fault of the report, if it has one, keeps FileStorage from reading a committed
+// transaction or an object.
+func (r FileReport) IsDamaged() bool {
+	return r.Tail == "" || r.Tail == TailDamaged.String() || r.BadPointers > 0
+}
+
 // String returns "clean", "in-flight", "torn" or "damaged".
 func (s TailState) String() string { return [...]string{"clean", "in-flight", "torn", "damaged"}[s] }
 

@@ -1,6 +1,7 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,6 +66,8 @@ type backup struct {
 	// oldLists are the paths of lists of blobs that runs before this one have not published.
 	oldLists []string
 
+	scrubbing
+
 	announce func() // of the lock, before the first change
 }
 
@@ -111,9 +114,14 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 		}
 	}
 	defer func() { b.file.Close() }() // findServer may exchange it
+	defer func() { b.report.Close() }()
 	res, err := b.run(ctx)
 	b.recordDamage(ctx, err)
-	res.Damage = b.damage
+	if res.Damage = b.damage; err == nil {
+		res.Damage = cmp.Or(b.alteredError(), b.damage)
+	} else if b.report != nil && !errors.Is(err, fault.Diverged) && ctx.Err() == nil {
+		err = fault.New(nil, "the backup has failed (%s)", err).Because(b.report.Err()).Keeping("%s", fault.Kept(err))
+	}
 	if res, err = b.withServer(res, err); err == nil && res.Damage == nil {
 		hints.Backups.Succeeded(ctx, b.Repository, b.now, time.Since(started), res.Action != "none")
 	}
@@ -123,10 +131,23 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 // run makes one backup. Unless somebody else has changed the repository, it reads the hint, the head of the log and
 // what is new in Data.fs, however long the history is.
 func (b *backup) run(ctx context.Context) (BackupResult, error) {
-	for _, step := range []func(context.Context) error{b.settle, b.ownFindings, b.findServer, b.tidy, b.choose} {
+	for _, step := range []func(context.Context) error{b.settle, b.ownFindings, b.findServer, b.tidy} {
 		if err := step(ctx); err != nil {
 			return BackupResult{}, err
 		}
+	}
+	res, err := b.save(ctx)
+	if b.maybeDamaged(err) {
+		b.suspect = true
+		return b.save(ctx)
+	}
+	return res, err
+}
+
+// save stores what is new in Data.fs, in a delta or in a full.
+func (b *backup) save(ctx context.Context) (BackupResult, error) {
+	if err := b.choose(ctx); err != nil {
+		return BackupResult{}, err
 	}
 	b.found(ctx, finding.LostTransactions, finding.Recent, b.live, nil)
 	b.settleAstray(ctx)
@@ -186,7 +207,7 @@ func (b *backup) run(ctx context.Context) (BackupResult, error) {
 	b.lookAtStore(ctx)
 	b.remember(ctx)
 	d := inc.Entry.Data
-	if b.KillOld && inc.Kind == history.Full {
+	if b.KillOld && inc.Kind == history.Full && b.likeness != altered {
 		if err := retention.RemoveBefore(ctx, b.Repository, inc, b.Log); err != nil {
 			return BackupResult{}, fmt.Errorf("the full backup %s was made, but the earlier chains could not be "+
 				"removed: %w", inc.File, err)

@@ -57,12 +57,15 @@ func openLive(ctx context.Context, path string, moved func()) (f *os.File, data 
 
 // readLive returns an open file as the Data.fs of that name. It closes the file if that fails.
 func readLive(ctx context.Context, f *os.File, name string, moved func()) (*filestorage.File, error) {
-	r := observedReader{crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(f)), moved}
-	data, err := filestorage.NewFile(r, name)
+	data, err := filestorage.NewFile(observed(ctx, f, moved), name)
 	if err != nil {
 		f.Close()
 	}
 	return data, err
+}
+
+func observed(ctx context.Context, f *os.File, moved func()) filestorage.Reader {
+	return observedReader{crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(f)), moved}
 }
 
 // observedReader reports each read.
@@ -108,8 +111,9 @@ func (b *backup) unreadable(err error) error {
 	e := fault.New(nil, "backup of %s", b.Data).Because(err).Keeping("the repository is unchanged")
 	switch {
 	case errors.As(err, &corrupt):
-		return e.Remedy("inspect Data.fs: %s; every backup so far can still be recovered",
-			fault.Run("check-fs", "-f", b.Data))
+		return e.Remedy("inspect Data.fs: %s; every backup so far can still be recovered\n"+
+			"if the damaged bytes are backed up, stop the ZEO server and restore them: %s",
+			fault.Run("check-fs", "-f", b.Data), fault.Run("repair", "-f", b.Data, "-r", b.Repository))
 	case errors.As(err, &shrunk):
 		return e.Remedy("find out which program truncated Data.fs during the backup; the next backup reads the file " +
 			"again")

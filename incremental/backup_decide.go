@@ -2,10 +2,12 @@ package incremental
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -14,44 +16,8 @@ import (
 // choose decides between a delta and a full, and refuses a full that would lose transactions. Before a full it saves
 // what Data.fs.old has.
 func (b *backup) choose(ctx context.Context) (err error) {
-	if b.magic, err = b.data.Magic(); err != nil {
-		return b.unreadable(err)
-	}
-	b.prev, b.reason, b.unasked = nil, "", false
-	switch {
-	case b.Full:
-		b.reason = "asked for"
-	case b.last == nil:
-		b.reason = "the repository has no increment of this history"
-	case b.broken != "":
-		b.reason, b.unasked = b.broken, true
-	default:
-		same, why, err := b.unchanged(ctx, *b.last)
-		if same && err == nil {
-			same, why, err = b.sameMagic(ctx)
-		}
-		if same && err == nil {
-			same, err = b.continuesJournal()
-			why = fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: it was packed "+
-				"or replaced", b.last.End)
-		}
-		if err != nil {
-			return err
-		}
-		switch {
-		case !same:
-			b.reason, b.unasked = why, true
-		case b.Due.Reason != "" && b.last.Kind == history.Delta:
-			b.reason = b.Due.Reason
-			if err := b.beginDue(ctx); err != nil {
-				return err
-			}
-		default:
-			b.prev = b.last
-		}
-	}
-	if b.last == nil {
-		return nil
+	if err := b.decide(ctx); err != nil || b.last == nil {
+		return err
 	}
 	if b.Replaced {
 		left := repository.LeftJournals{Data: b.Data, Blobs: b.Blobs.Directory, Replaced: true, Log: b.Log}
@@ -69,61 +35,117 @@ func (b *backup) choose(ctx context.Context) (err error) {
 	if b.broken == "" {
 		b.old = b.saveOld(ctx)
 	}
-	return b.mustKeepHistory(ctx, max(newest, b.last.Entry.Data.LastTID))
+	if err := b.mustKeepHistory(ctx, max(newest, b.last.Entry.Data.LastTID)); err != nil || b.likeness != unlike {
+		return err
+	}
+	defer b.recordAltered(ctx)
+	return b.scrubPacked(ctx)
 }
 
-// unchanged reports whether Data.fs still begins with what is backed up, and if not, why not. The cheap proof takes
-// constant time: the same inode, no shorter than it was, the last transaction where it was, and the same bytes
+// decide sets prev for a delta, and the reason for a full.
+func (b *backup) decide(ctx context.Context) error {
+	b.prev, b.reason, b.unasked = nil, "asked for", false
+	if b.last == nil {
+		if !b.Full {
+			b.reason = "the repository has no increment of this history"
+		}
+		return b.mustHaveMagic()
+	}
+	_, isInherited := b.goodChain(ctx)
+	isDue := b.Due.Reason != "" && b.last.Kind == history.Delta
+	// The hashes of such a chain vouch for its damage. If no finding says that it is still there, it was repaired.
+	b.suspect = b.suspect || isInherited && (b.Full || isDue || b.broken != "" || !b.isKnownAltered())
+	why, err := b.whyNoDelta(ctx)
+	if b.recordAltered(ctx); err != nil {
+		return err
+	}
+	isCurable := isInherited && b.likeness >= intact && b.good == history.Name{}
+	switch {
+	case b.likeness == altered && why == "" && !isCurable:
+		b.prev, b.reason = b.last, ""
+	case b.Full:
+	case why != "":
+		b.reason, b.unasked = why, true
+	case b.Replaced && (isInherited || b.isKnownAltered()):
+		b.reason = "Data.fs was accepted as it is"
+	case isCurable:
+		b.reason = "the chain has damage, of which the good bytes are known"
+	case isDue:
+		b.reason = b.Due.Reason
+		return b.beginDue(ctx)
+	default:
+		b.prev, b.reason = b.last, ""
+	}
+	return nil
+}
+
+// whyNoDelta returns why no delta can continue the chain, "" if one can.
+func (b *backup) whyNoDelta(ctx context.Context) (why string, err error) {
+	if why, err = b.changed(ctx); err == nil {
+		err = b.mustHaveMagic()
+	}
+	if why = cmp.Or(b.broken, why); why != "" || err != nil || b.Full && b.likeness != altered {
+		return why, err
+	}
+	if same, why, err := b.sameMagic(ctx); !same || err != nil {
+		return why, err
+	}
+	if same, err := b.continuesJournal(); !same || err != nil {
+		return fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: it was packed "+
+			"or replaced", b.last.End), err
+	}
+	return "", nil
+}
+
+// changed returns why Data.fs does not begin with what is backed up, "" if it does, and sets likeness. The cheap proof
+// takes constant time: the same inode, no shorter than it was, the last transaction where it was, and the same bytes
 // before its end. An inode that another file had before is as good when a run has compared that file whole. Without
-// this proof, or with Deep, every increment of the chain is compared.
-func (b *backup) unchanged(ctx context.Context, last repository.Increment) (same bool, why string, err error) {
+// this proof, or with Deep, every increment of the chain is compared; a full backup does that on the way.
+func (b *backup) changed(ctx context.Context) (why string, err error) {
+	b.likeness = unlike
+	last, boundary := *b.last, b.last.Boundary()
 	size, err := b.data.Size()
 	if err != nil {
-		return false, "", err
+		return "", err
 	}
 	if size < last.End {
-		return false, fmt.Sprintf("Data.fs has %d bytes, %d were backed up: it was packed or replaced", size,
-			last.End), nil
+		return fmt.Sprintf("Data.fs has %d bytes, %d were backed up: it was packed or replaced", size, last.End), nil
 	}
-	boundary := last.Boundary()
-	holds, err := boundary.Holds(b.data)
-	if err != nil {
-		return false, "", fmt.Errorf("%s: %w", b.Data, err)
-	}
-	if !holds {
-		return false, fmt.Sprintf("the bytes of Data.fs before position %d are not those that were backed up: it was "+
-			"packed or replaced", last.End), nil
+	holds, err := b.holdsEnd()
+	if err != nil && !errors.Is(err, syscall.EIO) {
+		return "", fmt.Errorf("%s: %w", b.Data, err)
 	}
 	// The device is not asked for: its number changes when a host starts, on LVM and NFS say.
 	read := last.Entry.Data.Source
 	known := read != nil && read.Inode == b.src.Inode && b.wrote(last.Entry.Host, last.Entry.Entry.Path)
 	compared := b.hint.Boundary == boundary && b.hint.Compared.Inode == b.src.Inode &&
 		b.hint.Compared.Path == b.src.Path
-	if (known || compared) && !b.Deep {
-		return true, "", nil
+	if holds && !b.suspect && ((known || compared) && !b.Deep || b.Full || b.broken != "") {
+		b.likeness = presumed
+		return "", nil
 	}
-	if same, why, err = b.samePrefix(ctx, last); same && err == nil {
+	if why, err = b.scrub(ctx); err != nil {
+		return "", err
+	}
+	if holds, err = boundary.Holds(b.data); err != nil {
+		return "", fmt.Errorf("%s: %w", b.Data, err)
+	}
+	if !holds {
+		return fmt.Sprintf("the bytes of Data.fs before position %d are not those that were backed up: it was "+
+			"packed or replaced", last.End), nil
+	}
+	if b.likeness == intact {
 		b.hint.Compared, b.hint.Boundary = b.src, boundary
 	}
-	return same, why, err
+	return why, nil
 }
 
-// samePrefix compares Data.fs with every increment of last's chain.
-func (b *backup) samePrefix(ctx context.Context, last repository.Increment) (same bool, why string, err error) {
-	chain, missing, err := repository.ChainTo(ctx, b.log, last)
-	if err != nil || missing != "" {
-		return false, missing, err
+// holdsEnd reports whether Data.fs has the end of the last increment, and the journal after it.
+func (b *backup) holdsEnd() (bool, error) {
+	if holds, err := b.last.Boundary().Holds(b.data); !holds || err != nil {
+		return false, err
 	}
-	b.Log.Info("comparing Data.fs with all backed-up data", "data", b.Data, "bytes", last.End)
-	i, err := repository.FirstDifferent(ctx, b.data, chain, b.Progress)
-	if err != nil {
-		return false, "", err
-	}
-	if i >= 0 {
-		return false, fmt.Sprintf("Data.fs differs from the backup between positions %d and %d: it was packed or "+
-			"replaced", chain[i].Start, chain[i].End), nil
-	}
-	return true, "", nil
+	return b.continuesJournal()
 }
 
 // continuesJournal reports whether Data.fs has what a live backup has brought behind its last increment. A pack may

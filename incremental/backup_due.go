@@ -84,7 +84,7 @@ func (b *backup) weigh(ctx context.Context) error {
 
 // findDue returns the full that is due now. It costs nothing without a FullPolicy.
 func (b *backup) findDue(ctx context.Context) DueFull {
-	if b.Policy.Every == (retention.Age{}) && b.Policy.Above == 0 || b.damage != nil {
+	if b.Policy.Every == (retention.Age{}) && b.Policy.Above == 0 || b.damage != nil || b.report != nil {
 		return DueFull{}
 	}
 	err := b.weigh(ctx)

@@ -30,13 +30,13 @@ func (b *backup) found(ctx context.Context, kind finding.Kind, depth finding.Dep
 // depth returns how much of Data.fs the run examines. A deep comparison counts as much as a full backup: the bytes
 // whose hashes it compares had their structure checked when they were backed up.
 func (b *backup) depth() finding.Depth {
-	if b.prev == nil || b.Deep {
+	if (b.prev == nil || b.Deep) && b.likeness != altered {
 		return finding.Broad
 	}
 	return finding.Recent
 }
 
-// recordDamage records what a run that has ended with err has found in the structure of Data.fs.
+// recordDamage records what a run that has ended with err has found in Data.fs.
 func (b *backup) recordDamage(ctx context.Context, err error) {
 	corrupt, isCorrupt := errors.AsType[*filestorage.CorruptError](err)
 	switch {
@@ -50,6 +50,10 @@ func (b *backup) recordDamage(ctx context.Context, err error) {
 		b.found(ctx, finding.DamagedData, finding.Recent, b.live, b.damage)
 	case err == nil:
 		b.found(ctx, finding.DamagedData, b.depth(), b.live, nil)
+	}
+	isGuarded := b.prev == nil && (b.likeness == presumed || b.Replaced)
+	if err == nil && b.last != nil && (b.likeness == intact || isGuarded) {
+		b.found(ctx, finding.AlteredData, finding.Broad, b.live, nil)
 	}
 }
 

@@ -20,7 +20,8 @@ func (b *backup) sameMagic(ctx context.Context) (same bool, why string, err erro
 		} else if err != nil {
 			return false, "", err
 		}
-		b.hint.Magic = hints.ChainMagic{Chain: chain, Magic: magic}
+		good, _ := b.goodChain(ctx)
+		b.hint.Magic = hints.ChainMagic{Chain: chain, Magic: magic, Good: good}
 	}
 	if stored := b.hint.Magic.Magic; stored != b.magic {
 		why = fmt.Sprintf("Data.fs begins with %s, and the chain with %s: it was converted", b.magic, stored)

@@ -19,11 +19,7 @@ import (
 // A crash leaves the delta as write does, and the journal. The next run publishes the delta or makes it again, and
 // then the full. A live backup removes the journal when the full is published.
 func (b *backup) saveOld(ctx context.Context) (file string) {
-	has, err := b.last.Boundary().Holds(b.data)
-	if has && err == nil {
-		has, err = b.continuesJournal()
-	}
-	if has || err != nil {
+	if has, err := b.holdsEnd(); has || err != nil {
 		return "" // Data.fs has what follows
 	}
 	live := *b
@@ -31,10 +27,14 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 	defer func() {
 		b.Data, b.now, b.file, b.data, b.src, b.judge = live.Data, live.now, live.file, live.data, live.src, nil
 		b.prev, b.reason, b.unstored = nil, live.reason, idlist.List{}
+		b.report.Close()
+		b.scrubbing = live.scrubbing
 	}()
+	b.scrubbing = scrubbing{}
 	if b.Data = live.Data + ".old"; b.openData(ctx) == nil {
 		defer b.file.Close()
-		same, _, err := b.unchanged(ctx, *b.last)
+		why, err := b.changed(ctx)
+		same := why == ""
 		if same && err == nil { // no standby may get other transactions than the journal has brought
 			same, err = b.continuesJournal()
 		}

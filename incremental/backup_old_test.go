@@ -158,11 +158,10 @@ func TestAFullIsMadeWhenDataFsOldCannotBeUsed(t *testing.T) {
 		},
 		"it is of the pack before": func(_ *testing.T, w *world) { w.overwrite(2); w.pack() },
 		"it is another file": func(t *testing.T, w *world) {
-			b, err := os.ReadFile(w.data + ".old")
-			require.NoError(t, err)
-			b[len(b)/4] ^= 1
 			require.NoError(t, os.Remove(w.data+".old"))
-			require.NoError(t, os.WriteFile(w.data+".old", b, 0o600))
+			other := newWorld(t)
+			other.growBy(1 << 20)
+			require.NoError(t, os.Link(other.data, w.data+".old"))
 		},
 		"it cannot be read": func(t *testing.T, w *world) { require.NoError(t, os.Truncate(w.data+".old", 100)) },
 		"its end is damaged": func(t *testing.T, w *world) {

@@ -31,7 +31,7 @@ type BackupOptions struct {
 	// Delivered is where that ends which a live backup has brought to others ahead of the increments. If Data.fs does
 	// not have it any more, a full is made.
 	Delivered history.Boundary
-	Replaced  bool // back up a Data.fs that lacks backed-up transactions, although no pack explains it
+	Replaced  bool // back up a Data.fs that lacks or has altered backed-up transactions, as it is
 
 	// Node is this host by its own state; the zero Node is a master that never was a standby. Its Host and Path are
 	// set by Backup. Zeros led to a promoted node.
@@ -70,7 +70,7 @@ type BackupResult struct {
 	BlobBytes    int64 `json:"blob_bytes"`      // of those that the repository has
 	// ServerUnexamined: Data.fs is another file than at the last backup, and it is not known which one the server has.
 	ServerUnexamined bool `json:"server_unexamined,omitempty"`
-	// Damage is the error of a backup that has saved what it could: the last transaction of Data.fs is damaged, or the
+	// Damage is the error of a backup that has saved what it could: Data.fs is damaged, or the
 	// server commits into another file.
 	Damage error `json:"-"`
 	// Due is a full that the FullPolicy asks for now. Ship what there is, then make it with another Backup.

@@ -74,6 +74,8 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 	d.Position, d.LastTID = ext.End, ext.Last
 	if b.prev != nil {
 		e.Kind, d.Chain = history.Delta, b.prev.Entry.Data.Chain
+	} else if b.good != (history.Name{}) {
+		d.MarkDamaged(b.good)
 	}
 	e.Data, d.File = d, repository.FileName(stamp, e.Kind, b.codec)
 	b.announce()
@@ -93,7 +95,7 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 	if err == nil {
 		b.listsPublished(inc)
 		if b.prev == nil {
-			b.hint.Magic = hints.ChainMagic{Chain: d.Chain, Magic: b.magic}
+			b.hint.Magic = hints.ChainMagic{Chain: d.Chain, Magic: b.magic, Good: b.good}
 		}
 	}
 	return inc, err

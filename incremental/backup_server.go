@@ -66,7 +66,7 @@ func (b *backup) settleAstray(ctx context.Context) {
 }
 
 // withoutData returns the result of a run that could not open Data.fs, for the reason err. If the server still has the
-// deleted file, the run goes on with that, and the result is nil.
+// deleted file, or if only the magic may be damaged, the run goes on, and the result is nil.
 func (b *backup) withoutData(ctx context.Context, err error) error {
 	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
 		return err
@@ -78,10 +78,12 @@ func (b *backup) withoutData(ctx context.Context, err error) error {
 			}
 		}
 	}
-	if failed := b.findServer(ctx); failed != nil || b.server.File == "" {
-		return err
+	switch failed := b.findServer(ctx); {
+	case failed != nil:
+	case b.server.File != "", b.last != nil && errors.Is(err, filestorage.ErrNotFileStorage) && b.openHeadless(ctx):
+		return nil
 	}
-	return nil
+	return err
 }
 
 // withServer adds what is known of the server to the result of a run. The next step of any other error may be to stop

@@ -33,6 +33,10 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	if d.Empty() {
 		return b.storeBlobsAlone(ctx, stamp, d)
 	}
+	guard, err := b.guard(ctx)
+	if err != nil {
+		return err
+	}
 	f, err := b.create(b.temporary(d.File))
 	if err != nil {
 		return err
@@ -46,7 +50,6 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	defer into.Close()
 	sum, storedSum := md5.New(), streams.NewHash(sha256.New())
 	defer storedSum.Close()
-	var tree streams.Tree
 	out := &streams.Sink{W: into, Sum: storedSum}
 	enc := b.codec.NewWriter(out, codec.Effort{Level: b.Level, Jobs: b.Jobs})
 	check := filestorage.NewChecker(b.Data, d.Start)
@@ -58,11 +61,13 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	if b.codec == (codec.None{}) {
 		slabs = slabsStored
 	}
-	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc), sum, &tree)
+	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc), sum, guard)
 	err = errors.Join(err, enc.Close())
 	switch {
 	case out.Err != nil:
 		return b.unwritable(out.Err)
+	case guard.Differs:
+		return errDiffers
 	case err != nil:
 		return b.unreadable(err)
 	case n != d.Position-d.Start:
@@ -77,7 +82,7 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	if err := b.describe(ctx, d, check); err != nil {
 		return err
 	}
-	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum.Sum(nil)), tree.Sum()
+	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum.Sum(nil)), guard.Tree.Sum()
 	d.StoredSize = out.N
 	storedSum.Sum(d.StoredSHA256[:0])
 	if d.EndHash, err = repository.HashEnd(b.data, d.Position); err != nil {

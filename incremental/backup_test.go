@@ -140,10 +140,8 @@ func TestDeepComparesEverythingAndTheCheapProofDoesNot(t *testing.T) {
 	require.NoError(t, f.Close())
 	require.Equal(t, "none", w.backup().Action)
 	res := w.backup(deep)
-	require.Equal(t, "full", res.Action)
-	require.True(t, res.Unasked)
-	require.Contains(t, res.Reason, "differs from the backup between positions 0 and")
-	w.whole()
+	require.Equal(t, "none", res.Action)
+	require.ErrorContains(t, res.Damage, "positions 5000 to 5003")
 }
 
 func TestTheCheapProofSeesChangedBytesNearTheEnd(t *testing.T) {
@@ -157,9 +155,8 @@ func TestTheCheapProofSeesChangedBytesNearTheEnd(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 	res := w.backup()
-	require.Equal(t, "full", res.Action)
-	require.Contains(t, res.Reason, "the bytes of Data.fs before position")
-	w.whole()
+	require.Equal(t, "none", res.Action)
+	require.ErrorIs(t, res.Damage, fault.Corrupt)
 }
 
 func TestDataFsOfAnotherInodeIsComparedAsAWhole(t *testing.T) {

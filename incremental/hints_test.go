@@ -135,7 +135,7 @@ func TestAChangeBehindTheHintIsFound(t *testing.T) {
 	require.NoError(t, f.Close())
 	res, err := w.try()
 	require.NoError(t, err)
-	require.Equal(t, "full", res.Action, "the copy is another file than the one that was compared")
+	require.ErrorContains(t, res.Damage, "differs", "the copy is another file than the one that was compared")
 }
 
 func TestARecordThatCannotBeWrittenIsNoFailure(t *testing.T) {

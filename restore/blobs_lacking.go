@@ -73,8 +73,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	}
 	var remedy, nearest fault.Step
 	if r.lost > 0 {
-		remedy = fault.Text("if another copy of the repository or a blob directory has the missing blobs, copy them " +
-			"from there\n")
+		remedy = fault.Stepf("%s\n", fault.FromCopy(r.Source.String()))
 	}
 	without := fault.Stepf("recover all transactions without them: %s", r.again(ctx, "--skip-missing-blobs"))
 	if r.scratch != "" {

@@ -168,8 +168,7 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 		e := fault.New(fault.Gap, "the chain %s is broken after position %d", c.Stamp, c.End()).
 			Because(p).
 			Keeping("nothing was written")
-		restore := fault.UnlessLater(p, fault.Text("if another copy of the repository has the file, copy it from "+
-			"there"))
+		restore := fault.UnlessLater(p, fault.FromCopy(r.Source.String()))
 		// No date ends before an entry or a journal, which have no stamp.
 		if last := c.Last(); last.Entry != nil || last.Stamp == "" || repository.StampOf(p.File) == "" {
 			whole, err := r.spanOf(ctx, last)

@@ -30,14 +30,16 @@ type DrillOptions struct {
 	Place   backend.Place // the repository, which also gets the evidence
 	Scratch string        // a directory with room for the database and its blobs
 	Python  string        // that also opens the Data.fs, with ZODB; "": none
+	// AcceptDangling makes the references to missing objects that the drill finds no fault, now and later.
+	AcceptDangling bool
 	// CompleteCommand adds the options that select the database to a command in the next step of the evidence. The
 	// evidence holds text, which its readers cannot complete. May be nil.
 	CompleteCommand func(fault.Command) fault.Command
 }
 
 // Drill recovers the newest moment, and a random earlier one, to a scratch directory, and checks what [Recover] does
-// not: the structure of the Data.fs, its index, and that it has the end hash of the log and of each standby's status.
-// Then it removes the files, and writes the evidence to the repository.
+// not: the structure of the Data.fs, its index, its objects, and that it has the end hash of the log and of each
+// standby's status. Then it removes the files, and writes the evidence to the repository.
 //
 // The error is that of the first fault, as Recover returns it. A drill that could not be made, for instance because
 // the scratch directory has no room, proves nothing: then there is no evidence, and the result has no Problem.
@@ -63,6 +65,9 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	if d.standbys, _, err = repository.ReadStandbyStatuses(ctx, o.Place); err != nil {
 		return res, err
 	}
+	if last, _, _ := repository.ReadDrills(ctx, o.Place); last != nil { // without it, more is reported
+		d.dangling = last.Dangling
+	}
 	err = d.recoverBoth(ctx, &res)
 	for errors.Is(err, repository.ErrPruned) || d.first.PrunedUnder(ctx, err) { // that is no fault
 		o.Log.Info("the repository was pruned meanwhile: starting again", "repository", o.Place)
@@ -77,7 +82,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	if res.OK = err == nil; !res.OK {
 		res.Problem, res.Next = err.Error(), fault.NextStep(err).Map(d.complete).String()
 	}
-	res.Seconds = time.Since(started).Seconds()
+	res.Seconds, res.Dangling = time.Since(started).Seconds(), d.dangling
 	if werr := repository.WriteDrill(ctx, o.Place, res); werr != nil {
 		err = errors.Join(err, fault.New(nil, "the result of the drill could not be recorded").Because(werr))
 	}
@@ -90,6 +95,7 @@ type drill struct {
 	standbys []repository.StandbyStatus
 	all      []repository.Increment // of all chains
 	first    *repository.Repository // as it was when the earlier moment was chosen
+	dangling *repository.KnownDangling
 }
 
 // complete returns a command of the evidence as the operator can type it.
@@ -129,8 +135,12 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 // earlier returns the end of a random increment with transactions before tid, and the zero Moment if there is none.
 func (d *drill) earlier(tid filestorage.TID) Moment {
 	var ends []filestorage.TID
+	isDamaged := false // that was reported when its chain was the newest
 	for _, inc := range d.all {
-		if inc.Entry != nil && inc.Entry.Data.Transactions > 0 && inc.Entry.Data.LastTID < tid {
+		if inc.Start == 0 {
+			_, isDamaged = inc.GoodChain()
+		}
+		if !isDamaged && inc.Entry != nil && inc.Entry.Data.Transactions > 0 && inc.Entry.Data.LastTID < tid {
 			ends = append(ends, inc.Entry.Data.LastTID)
 		}
 	}
@@ -183,7 +193,11 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 	if err := d.compare(f, r.increments, &m); err != nil {
 		return m, err
 	}
-	return m, d.open(ctx, o.Output, &m)
+	isNewest := at == Moment{}
+	if err := d.examine(ctx, f, isNewest, &m); err != nil {
+		return m, err
+	}
+	return m, d.open(ctx, o.Output, isNewest, &m)
 }
 
 // hasRoom fails unless the scratch directory has room for a recovery, and a tenth more for the index and what else

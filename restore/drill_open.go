@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,8 +27,9 @@ const (
 )
 
 // open lets the Python of the site open a recovered Data.fs, if one is given. A Data.fs that it cannot read is
-// fault.Corrupt. Any other error proves nothing about the repository.
-func (d *drill) open(ctx context.Context, data string, m *repository.DrilledMoment) error {
+// fault.Corrupt. Any other error proves nothing about the repository. Only the newest moment is unpickled: the master
+// may have repaired an object since an earlier one.
+func (d *drill) open(ctx context.Context, data string, isNewest bool, m *repository.DrilledMoment) error {
 	if d.Python == "" {
 		return nil
 	}
@@ -37,6 +39,9 @@ func (d *drill) open(ctx context.Context, data string, m *repository.DrilledMome
 	}
 	var out, said bytes.Buffer
 	cmd := exec.CommandContext(ctx, d.Python, script, data)
+	if isNewest {
+		cmd.Args = append(cmd.Args, "unpickle")
+	}
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &said, time.Second
 	err := cmd.Run()
 	if ctx.Err() != nil {
@@ -59,14 +64,17 @@ func (d *drill) open(ctx context.Context, data string, m *repository.DrilledMome
 		return fault.New(nil, "the Data.fs could not be opened with %s", d.Python).Because(errors.Join(err, because)).
 			Remedy("give the Python of the site with --python")
 	}
+	lines := strings.Split(strings.TrimSpace(out.String()), "\n") // modules may print when they are imported
+	result, missing, _ := strings.Cut(lines[len(lines)-1], "; missing classes ")
 	var objects int64
-	if _, err := fmt.Sscan(out.String(), &objects); err != nil {
+	if _, err := fmt.Sscan(result, &objects); err != nil {
 		return fmt.Errorf("unexpected output of %s: %.200q: %w", d.Python, out.String(), err)
 	}
 	if objects != m.Objects {
 		return fault.New(fault.Corrupt, "ZODB finds %d objects in the recovered Data.fs, but zodbrepl finds %d",
 			objects, m.Objects).Remedy("report this as a bug in zodbrepl")
 	}
-	_, m.OpenedBy, _ = strings.Cut(strings.TrimSpace(out.String()), " ")
+	_, m.OpenedBy, _ = strings.Cut(result, " ")
+	m.MissingClasses, _ = strconv.ParseInt(missing, 10, 64) // none are named if there are none
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -241,8 +242,11 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 			restore.DrillOptions{Place: s.Repo, Scratch: t.TempDir(), CompleteCommand: complete})
 		require.ErrorIs(t, err, fault.Corrupt)
 		require.Equal(t, fault.NextStep(err).Map(func(c fault.Command) fault.Command {
+			if complete == nil && slices.Contains(c.Args(), "-r") {
+				return c
+			}
 			return c.With("OPTIONS")
-		}).String(), strings.ReplaceAll(res.Next, options, "OPTIONS"))
+		}).String(), regexp.MustCompile(`(?m)`+regexp.QuoteMeta(options)+`$`).ReplaceAllString(res.Next, "OPTIONS"))
 		require.Regexp(t, `zodbrepl drill --scratch \S+ --skip-missing-blobs `+regexp.QuoteMeta(options),
 			res.Next)
 	}

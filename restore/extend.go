@@ -20,6 +20,9 @@ import (
 // Nothing is written before the whole result was verified and the existing bytes were compared with it. The appended
 // bytes are therefore read twice.
 func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
+	if r.inherited() != nil { // the file must get its finding before its bytes
+		return false, nil
+	}
 	f, err := durable.Open(r.Output, os.O_RDWR|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return false, nil //nolint:nilerr // no output that can be extended: it is built anew

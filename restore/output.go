@@ -98,7 +98,7 @@ func (r *recovery) describes(inc repository.Increment, check *filestorage.Checke
 	err := inc.Describes(check)
 	if err != nil {
 		err = fault.New(fault.Corrupt, "%s", inc.File).Because(err).
-			Remedy("restore the increment and its log entry from another copy of the repository")
+			Remedy("%s", fault.FromCopy(r.Source.String()))
 	}
 	return err
 }
@@ -261,6 +261,7 @@ func (r *recovery) build(ctx context.Context) (err error) {
 		return r.unwritable(err)
 	}
 	defer out.End(&err)
+	out.Damage = r.inherited()
 	index, into := &filestorage.Index{}, &streams.Sink{W: out}
 	ext, err := r.copyTo(ctx, into, index)
 	if into.Err != nil {

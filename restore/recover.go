@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +70,8 @@ type RecoverResult struct {
 //
 // The error is of kind Gap when the repository does not hold the moment, Corrupt when an increment is damaged, Busy
 // when a server holds the lock of the output, Refused when the output is a standby, and Diverged when it has committed
-// transactions that the repository does not have. In these cases the output is unchanged.
+// transactions that the repository does not have. In these cases the output is unchanged. The error is also Corrupt,
+// after the output was written, if the chain is known to have been made of a damaged Data.fs.
 //
 // The blobs that the moment names are in the blob directory before the output names them. Only then those that the
 // output does not name any more are moved out. So the output has all its blobs at any time.
@@ -151,7 +153,29 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 		r.Log.Warn("no transaction that is backed up has this tid: recovering up to the last earlier transaction",
 			"tid", r.At.TID)
 	}
-	return err
+	return cmp.Or(err, r.reportInherited())
+}
+
+// inherited returns the damage that the chain is known to have, or nil.
+func (r *recovery) inherited() error {
+	data := r.Output
+	if data == "" || r.scratch != "" {
+		data = "DATA.FS"
+	}
+	return r.chain[0].Inherited(r.Source.String(), data)
+}
+
+// reportInherited returns the error of a recovery that has written damage.
+func (r *recovery) reportInherited() error {
+	switch err := r.inherited(); {
+	case err == nil, r.Output == "" && r.Stdout == nil && !r.DryRun:
+		return nil
+	case r.DryRun:
+		r.Log.Warn("the recovered Data.fs would be damaged", "err", err, "next", fault.Next(err))
+		return nil
+	default:
+		return fault.New(nil, "").Because(err).Keeping("the recovery is complete, with that damage")
+	}
 }
 
 type recovery struct {

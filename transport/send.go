@@ -217,9 +217,8 @@ func (s *shipment) lack(ctx context.Context, name history.Name, err error) error
 	if ctx.Err() != nil || s.from.Chain.Compare(name) <= 0 {
 		return fault.New(nil, "cannot send %s (the target has all earlier entries)", name).Because(err).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf(
-				"if another copy of the repository has the increment: restore it from there\n"+
-					"otherwise make a full backup (the missing increment stays lost): %s",
-				fault.Run("backup", "--full"))))
+				"%s\notherwise make a full backup (the missing increment stays lost): %s",
+				fault.FromCopy(s.Repository.String()), fault.Run("backup", "--full"))))
 	}
 	s.Log.Warn("an increment cannot be sent; a later full backup replaces it", "target", s.where, "entry", name,
 		"err", err)

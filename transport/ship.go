@@ -37,6 +37,8 @@ type ShipOptions struct {
 	// Statuses reads the statuses of the standbys in any case. Otherwise they are read when something was shipped,
 	// and every 10 minutes.
 	Statuses bool
+	// Findings makes Ship fail if a target is known to be damaged. The result of that target has no Error.
+	Findings bool
 	Log      *slog.Logger // nil: discarded
 	// Progress receives the progress of each target: one call at a time for a target, but several at once for
 	// different targets. nil: none.
@@ -95,7 +97,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 		return nil, err
 	}
 	results := make([]TargetResult, len(o.Targets))
-	errs := make([]error, len(o.Targets))
+	errs, damage := make([]error, len(o.Targets)), make([]error, len(o.Targets))
 	var wg sync.WaitGroup
 	var mine sync.Mutex
 	for i, where := range o.Targets {
@@ -107,7 +109,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 				s.res.Error = errs[i].Error()
 				errs[i] = fault.New(nil, "ship to %s", where).Because(errs[i])
 			}
-			results[i] = s.res
+			results[i], damage[i] = s.res, s.damage
 		})
 	}
 	wg.Wait()
@@ -115,7 +117,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 		isNews := slices.ContainsFunc(results, func(r TargetResult) bool { return len(r.Increments) > 0 })
 		hints.Shipments.Succeeded(ctx, o.Repository, now, time.Since(started), isNews)
 	}
-	return results, err
+	return results, errors.Join(err, errors.Join(damage...))
 }
 
 // sourceHint is the hint about the repository that is shipped.

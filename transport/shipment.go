@@ -49,6 +49,7 @@ type shipment struct {
 	settled   func() error // waits for settleJournals
 	reporting sync.Mutex   // held by report
 	res       TargetResult
+	damage    error // see ShipOptions.Findings
 }
 
 // ship locks the target against other runs of this host, and remembers what it learned.
@@ -72,7 +73,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	s.log = repository.OpenLog(s.target)
-	recalled := hints.Read(ctx, s.Repository, "target-"+id)
+	recalled := hints.Read(ctx, s.Repository, hints.TargetPrefix+id)
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	if err = s.run(ctx); err == nil {
@@ -94,7 +95,10 @@ func (s *shipment) ship(ctx context.Context) error {
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
 		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept ||
 		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
-		remember(ctx, s.ShipOptions, "target-"+id, s.hint)
+		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)
+	}
+	if err == nil && s.Findings {
+		s.damage = s.knownDamage(ctx)
 	}
 	return err
 }

@@ -199,9 +199,18 @@ func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool
 		}
 		args = append(args, option, known[name])
 	}
-	takesBlobs := findFlag(flags, "blobs") != nil && !hasWord("verify recover", command)
+	takesBlobs := findFlag(flags, "blobs") != nil && !hasWord("verify recover check-fs repair", command)
 	if args != nil && a.blobs != "" && takesBlobs && !given["blobs"] {
 		args = append(args, "--blobs", a.blobs)
 	}
 	return args
+}
+
+// ofComparison returns the advisor of a command that compares a Data.fs with a repository, which may be a copy.
+func (c *common) ofComparison() advisor {
+	a := c.advisor()
+	if a.data = c.data; a.storage == "" && c.data != "" {
+		return a.afterRecovery()
+	}
+	return a
 }

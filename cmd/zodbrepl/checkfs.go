@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -10,21 +11,30 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
+	"zodbrepl/transport"
 )
 
 func checkFSCommand() *command {
 	return &command{
 		name:  "check-fs",
-		usage: "check the structure of a Data.fs",
+		usage: "check the structure and the objects of a Data.fs",
 		text: `Reads every header and applies the rules of ZODB's fstest and more: lengths,
 positions, the order of the tids, and back pointers, which must lead to
 records of the same object. It prints the first error with its offset and
-tid, and a summary. It does not read the data of the records.
+tid, and a summary.
+
+With --objects it also reads the current record of every object, without
+Python. It lists pickles that cannot be read, references to missing or deleted
+objects and, with --blobs, missing blob files; with a repository, also the
+newest recovery point at which each object was whole. Encrypted records, and
+those over 16 MiB, are counted as not examined. Damage that leaves a valid
+pickle is found only by the command verify, with -f.
 
 It takes no lock and only reads: a server may be writing. A transaction
 in flight at the end is not an error. Other bytes at the end, for instance
@@ -37,22 +47,41 @@ made in one transaction and a later undo goes back to it. check-fs lists such
 objects, and the earliest pack time that is safe. This is not an error.`,
 		example: "zodbrepl check-fs -f /srv/zeo/Data.fs",
 		codes:   []int{4},
-		usual:   "data json",
+		usual:   "data objects blobs repository json",
 		options: func() options { return &checkFSOptions{} },
 		run:     each(runCheckFS),
 	}
 }
 
-type checkFSOptions struct{ common }
+type checkFSOptions struct {
+	common
+	objects bool
+}
 
 func (o *checkFSOptions) flags() []cli.Flag {
-	return []cli.Flag{o.dataFlag("the `DATA.FS` to check"), o.jsonFlag()}
+	return o.withPlace(o.dataFlag("the `DATA.FS` to check"),
+		boolFlag(&o.objects, "objects", "also examine the pickle and the references of every object"),
+		textFlag(&o.blobs, "blobs", "", "with --objects, look for the file of every blob in the blob directory `DIR`"),
+		textFlag(&o.repository, "repository r", "",
+			"the `REPOSITORY` with the backups of DATA.FS; it is read only for damaged objects"),
+		o.jsonFlag())
+}
+
+// checkFSDocument is the result of check-fs in JSON.
+type checkFSDocument struct {
+	filestorage.FileReport
+	ObjectCheck *objects.Report `json:"object_check,omitempty"`
 }
 
 func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
+	if o.repository != "" { // it is opened only if there is damage
+		if err := transport.CheckTarget(o.repository); err != nil {
+			return err
+		}
+	}
 	f, closer, err := filestorage.Open(o.data)
 	if err != nil {
-		return unreadable(err)
+		return unreadable(o.advise(err))
 	}
 	defer closer.Close()
 	data, err := filepath.EvalSymlinks(o.data)
@@ -61,15 +90,52 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	}
 	record := finding.Open(ctx, data, nil)
 	tell, done := out.progress("check-fs")
-	h, err := f.CheckFile(ctx, tell)
-	done()
-	if ctx.Err() != nil {
+	var doc checkFSDocument
+	doc.FileReport, err = f.CheckFile(ctx, tell)
+	if done(); ctx.Err() != nil {
 		return err
 	}
-	if repository.StampOf(filepath.Base(data)) == "" { // verify answers for an increment
-		record.SettleCheck(ctx, out.logger(), data, h, unreadable(err))
+	if err = unreadable(o.advise(err)); repository.StampOf(filepath.Base(data)) != "" {
+		record = nil // verify answers for an increment
+	} else {
+		record.SettleCheck(ctx, out.logger(), data, doc.FileReport, err)
 	}
-	return unreadable(cmp.Or(err, out.report(h, func(w io.Writer) { printHealth(w, h) })))
+	if o.objects && !doc.IsDamaged() {
+		report, failed := o.checkObjects(ctx, f, doc.End, out)
+		if failed != nil {
+			return unreadable(failed)
+		}
+		doc.ObjectCheck = &report
+		if problem := o.settleObjects(ctx, out, record, data, report); problem != nil {
+			doc.OK, doc.Problem, err = false, cmp.Or(doc.Problem, problem.Error()), cmp.Or(err, problem)
+		}
+	}
+	return cmp.Or(err, out.report(doc, func(w io.Writer) {
+		printHealth(w, doc.FileReport)
+		printObjects(w, doc.ObjectCheck)
+	}))
+}
+
+// repair returns the command that restores damaged bytes of the file from its backups.
+func (o *checkFSOptions) repair() fault.Command {
+	return fault.Run("repair", "-f", absolute(o.data), "-r", o.backups())
+}
+
+// backups returns the repository for a next step, which may be typed in another directory.
+func (o *checkFSOptions) backups() string { return cmp.Or(absolute(o.repository), "REPOSITORY") }
+
+// advise adds the next step to an error about damage that has none.
+func (o *checkFSOptions) advise(err error) error {
+	switch {
+	case errors.Is(err, filestorage.ErrNotFileStorage):
+		return fault.New(nil, "").Because(err).
+			Remedy("%s\nif this is a Data.fs whose beginning is damaged: %s", fault.NextStep(err), o.repair())
+	case errors.Is(err, fault.Corrupt) && fault.Next(err) == "":
+		return fault.New(nil, "").Because(err).
+			Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+
+				"to list the transactions after the damage, use zodbrepl inspect --tail", o.repair())
+	}
+	return err
 }
 
 // shownChanges is the number of objects that a pack changes which are printed.

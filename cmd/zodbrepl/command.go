@@ -30,7 +30,7 @@ func allCommands() []*command {
 	return []*command{
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
 		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), drillCommand(), verifyCommand(),
-		listCommand(), logCommand(), pruneCommand(), waitCommand(),
+		repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
 		configCommand(), versionCommand(),
 	}

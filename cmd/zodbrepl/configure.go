@@ -105,7 +105,7 @@ func (v *values) configure() (several []config.Storage, err error) {
 		return nil, err
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
-	case hasWord(forAll, v.command.name):
+	case hasWord(forAll, v.command.name), v.command.name == "recover" && isDirectory(v.text("output")):
 		return selected, v.setFrom(file, selected[0], "parallel")
 	}
 	var names []string
@@ -154,7 +154,7 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 func (v *values) withFollowed(s config.Storage) (config.Storage, error) {
 	from, follows := s.Settings["from"]
 	data := first(s, "data")
-	if !hasWord("verify drill", v.command.name) || data == "" || !follows {
+	if !hasWord("verify drill repair check-fs", v.command.name) || data == "" || !follows {
 		return s, nil
 	}
 	st, _, err := node.ReadState(data)

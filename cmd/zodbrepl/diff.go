@@ -32,9 +32,9 @@ sftp://user@host/path), of which the newest chain is compared.
 
 diff prints the last common transaction and its position. It lists every
 transaction that only one side has ("<" for A, ">" for B) with its oids, and
-every object that was changed since: by A, by B, or by both. It compares
-headers, and reads data only where the headers do not explain a difference.
-Transactions in flight are ignored: a server may be writing.
+every object that was changed since: by A, by B, or by both. It also
+compares the data of the transactions that both have, so it reads all of a
+Data.fs. Transactions in flight are ignored: a server may be writing.
 
 If one side was packed, positions cannot be compared. Then transactions are
 compared by their tids, and objects by their current revisions; "?" marks
@@ -121,7 +121,7 @@ func (d *comparison) run(ctx context.Context) (res diff.Result, err error) {
 		}
 		defer sides[i].Close()
 	}
-	return diff.Compare(ctx, diff.Options{A: sides[0], B: sides[1], Transaction: d.transaction,
+	return diff.Compare(ctx, diff.Options{A: sides[0], B: sides[1], Data: true, Transaction: d.transaction,
 		Object: d.object})
 }
 
@@ -237,8 +237,8 @@ func (d *comparison) end(r diff.Result) error {
 	plain.Fprintf(w, "only in A: %s; only in B: %s; changed in both: %s\n", onlyText(r.A), onlyText(r.B),
 		fault.Count(r.Both, "object"))
 	if r.Altered > 0 {
-		plain.Fprintf(w, "%d TRANSACTIONS WITH THE SAME TID HAVE DIFFERENT RECORDS, and no pack explains it: see "+
-			"zodbrepl check-fs\n", r.Altered)
+		plain.Fprintf(w, "%d TRANSACTIONS WITH THE SAME TID HAVE DIFFERENT RECORDS, and no pack explains it: "+
+			"zodbrepl verify -f DATA.FS -r REPOSITORY finds damage\n", r.Altered)
 	}
 	printPacked(w, "A", r.A, r.B, r.Packed)
 	printPacked(w, "B", r.B, r.A, r.Packed)

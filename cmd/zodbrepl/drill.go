@@ -22,9 +22,13 @@ func drillCommand() *command {
 		text: `Recovers the newest recovery point with its blobs, and then a random earlier
 one. It checks every blob, the structure of the Data.fs and its index, and
 compares the Data.fs with the log and with the standbys that follow the
-repository. With --python, ZODB also opens it and reads every object. Then
-drill removes the files. If DIR has too little free space, nothing is
-recovered.
+repository. It examines every object as check-fs --objects does; with --python,
+ZODB also unpickles every object. Then drill removes the files. If DIR has too
+little free space, nothing is recovered.
+
+A reference to a missing object that the oldest backup has too is reported
+once, and then only counted. A new one fails every drill until it is repaired,
+or accepted with --accept-dangling.
 
 The result and the duration of the recovery are recorded in a small file in
 drills/ in the repository. zodbrepl status and check show them.
@@ -43,6 +47,7 @@ type drillOptions struct {
 	common
 	scratch, python, nice     string
 	noBlobs, skipMissingBlobs bool
+	acceptDangling            bool
 }
 
 func (o *drillOptions) flags() []cli.Flag {
@@ -51,7 +56,9 @@ func (o *drillOptions) flags() []cli.Flag {
 		textFlag(&o.scratch, "scratch", "/var/tmp",
 			"recover to a new directory in `DIR`, which needs free space for the database and its blobs"),
 		textFlag(&o.python, "python", "",
-			"also open the Data.fs with ZODB, using the site's `PYTHON`, and read every object"),
+			"also open the Data.fs with ZODB, using the site's `PYTHON`, and unpickle every object"),
+		boolFlag(&o.acceptDangling, "accept-dangling",
+			"only count the references to missing objects that this drill finds, now and in later drills"),
 		boolFlag(&o.noBlobs, "no-blobs", "do not recover blobs: another tool backs them up"),
 		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
 			"skip blobs that are missing from the repository, and count them"),
@@ -69,7 +76,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 		return err
 	}
 	tell, tellBlobs, done := out.siteProgress("drill")
-	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python}
+	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python, AcceptDangling: o.acceptDangling}
 	drill.CompleteCommand = o.advisor().complete
 	drill.Jobs, drill.Log, drill.Progress = o.jobs, out.logger(), tell
 	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,
@@ -91,8 +98,13 @@ func printDrill(w io.Writer, d repository.Drill) {
 		if m.LackingBlobs > 0 {
 			plain.Fprintf(w, "  missing from the repository: %s\n", fault.Count(m.LackingBlobs, "blob"))
 		}
+		plain.Fprintf(w, "  %s examined, %d not examined, %d unreadable, %d missing\n",
+			fault.Count(m.Examined, "object"), m.Unexamined, m.Unreadable, m.Missing)
 		if m.OpenedBy != "" {
 			plain.Fprintf(w, "  opened by %s\n", m.OpenedBy)
+		}
+		if m.MissingClasses > 0 {
+			plain.Fprintf(w, "  classes that this Python cannot import: %d\n", m.MissingClasses)
 		}
 		if m.Standbys > 0 {
 			plain.Fprintf(w, "  it has the transactions that %s applied\n", fault.Count(m.Standbys, "standby"))

@@ -48,6 +48,7 @@ var unchanged = map[string]string{
 	"rejoin":   "no transaction of Data.fs was lost",
 	"recover":  "the repository is unchanged, and no transaction of an existing output was lost",
 	"drill":    "every backup is unchanged",
+	"repair":   "every byte that was written is verified, and no other was changed",
 	"index":    "Data.fs is unchanged",
 	"repozo":   "Data.fs and the newest backup are unchanged",
 }

@@ -31,7 +31,9 @@ const (
 
 // unusedOptions are those of each command.
 var unusedOptions = map[string][]unused{
-	"backup": {{forHTTP, "requires --http", without("http")}},
+	"backup":   {{forHTTP, "requires --http", without("http")}},
+	"check-fs": {{"blobs", "requires --objects", func(v *values) bool { return !v.isOn("objects") }}},
+	"repair":   {{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
 	"watch": {
 		{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},
 		{forHTTP, "requires --http", without("http")},

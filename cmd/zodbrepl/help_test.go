@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -152,7 +153,7 @@ func TestExamplesAreCommandLines(t *testing.T) {
 				for i, a := range args {
 					args[i] = strings.Trim(a, "'")
 					if filepath.IsAbs(args[i]) {
-						args[i] = "missing"
+						args[i] = "missing" + strconv.Itoa(i)
 					}
 				}
 				if strings.Contains(line, "sftp://") { // the host of an example is never contacted
@@ -235,7 +236,7 @@ func TestOptionsBehindArgumentsAreExplained(t *testing.T) {
 // Where a command works on one Data.fs, the flag has the same name everywhere; recover writes one, inspect and diff
 // take a file of several kinds as an argument.
 func TestTheDataFsHasOneFlag(t *testing.T) {
-	without := map[string]bool{"ship": true, "recover": true, "drill": true, "verify": true, "list": true, "log": true,
+	without := map[string]bool{"ship": true, "recover": true, "drill": true, "list": true, "log": true,
 		"prune": true, "inspect": true, "diff": true, "version": true, "config": true}
 	for _, c := range commands() {
 		names := [][]string{}

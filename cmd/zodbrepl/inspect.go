@@ -121,8 +121,10 @@ func unreadable(err error) error {
 	case err == nil || fault.Next(err) != "":
 		return err
 	case errors.Is(err, fault.Corrupt):
-		return e.Remedy("keep this file and recover a good one: %s\n"+
+		return e.Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+
+			"otherwise keep this file and recover a good one: %s\n"+
 			"to list the transactions after the damage, use zodbrepl inspect --tail",
+			fault.Run("repair", "-f", "DATA.FS", "-r", "REPOSITORY"),
 			fault.Run("recover", "-r", "REPOSITORY", "-o", "OTHER-FILE"))
 	case errors.As(err, new(*filestorage.ShrunkError)):
 		return e.Remedy("a pack or a restore may have replaced the file meanwhile: try again")

@@ -59,3 +59,8 @@ func cleanFile(path string) (string, error) {
 	}
 	return cleanPath(path)
 }
+
+func isDirectory(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && fi.IsDir()
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -35,7 +36,8 @@ func TestATargetOnAnotherHostIsPrunedOnceADay(t *testing.T) {
 		lists.Store(0)
 		files.Store(0)
 		_, stderr := p.run(0, append([]string{"ship", "-r", "repo", "--to", target}, options...)...)
-		require.Empty(t, stderr)
+		require.Empty(t, regexp.MustCompile(`.*whether the target is known to be damaged.*\n`).
+			ReplaceAllString(stderr, ""), "only a cut line is worth a word")
 		return [2]int64{lists.Load(), files.Load()}
 	}
 	day := func(days int) {
@@ -65,7 +67,7 @@ func TestATargetOnAnotherHostIsPrunedOnceADay(t *testing.T) {
 	require.Equal(t, 2, chains(), "not again today")
 	day(1)
 	p.server.SetRule(func(r sshtest.Request) sshtest.Verdict {
-		if r.Op == "opendir" { // a quiet shipment lists nothing
+		if r.Op == "opendir" { // a quiet shipment lists only the findings
 			return sshtest.CutBefore
 		}
 		return count(r)

@@ -44,13 +44,18 @@ differs from its backup is renamed to *.quarantine, but an empty backup
 replaces no file.
 
 If DATA.FS is the configured Data.fs, DIR is by default the configured blob
-directory. The blob directory of another configured database is refused.`,
+directory. The blob directory of another configured database is refused.
+
+If the configuration has several databases and the output is a directory,
+all are recovered to the same MOMENT, each into NAME/Data.fs and NAME/blobs
+there. If a reference between them leads to a missing object, recover exits
+with code 4. After replacing one configured Data.fs, it warns of those.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},
 		usual:   "repository output at blobs",
 		options: func() options { return &recoverOptions{} },
-		run:     eachWithResult(runRecover),
+		run:     runRecoveries,
 	}
 }
 
@@ -129,7 +134,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	if o.isAsking(out) {
+	if out.storage == "" && o.isAsking(out) {
 		if at, err = askMoment(ctx, source, out.resultWriter()); err != nil {
 			return nil, err
 		}
@@ -155,6 +160,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		return nil, err
 	}
 	warnOfRoot(r, res)
+	o.warnOfMisfit(ctx, out.logger())
 	if toStdout && !dry {
 		printRecovery(&plain.Writer{W: out.stderr}, res)
 		return nil, nil

@@ -177,7 +177,7 @@ func TestRepozoBackup(t *testing.T) {
 }
 
 func TestRepozoComparesAllOfDataFsWithoutQuick(t *testing.T) {
-	for flags, full := range map[string]bool{"-B": true, "-BQ": false} {
+	for flags, code := range map[string]int{"-B": 1, "-BQ": 0} {
 		t.Run(flags, func(t *testing.T) {
 			dir := t.TempDir()
 			repo, data := filepath.Join(dir, "repo"), filepath.Join(dir, "Data.fs")
@@ -199,14 +199,13 @@ func TestRepozoComparesAllOfDataFsWithoutQuick(t *testing.T) {
 			require.NoError(t, err)
 			commitSome(t, g)
 			clockAt(t, "2024-03-01T02:00:00Z")
-			_, stderr := repozoRun(t, 0, flags, "-r", repo, "-f", data)
-			if !full {
+			_, stderr := repozoRun(t, code, flags, "-r", repo, "-f", data)
+			require.FileExists(t, repo+"/2024-03-01-02-00-00.deltafs")
+			if code == 0 {
 				require.Empty(t, stderr)
-				require.FileExists(t, repo+"/2024-03-01-02-00-00.deltafs")
-				return
+			} else {
+				require.Contains(t, stderr, "differs from its backup")
 			}
-			require.Contains(t, stderr, "packed or replaced")
-			require.FileExists(t, repo+"/2024-03-01-02-00-00.fs")
 		})
 	}
 }

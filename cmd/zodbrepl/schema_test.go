@@ -21,11 +21,11 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/incremental/verify"
 	"zodbrepl/restore"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/rejoin"
+	"zodbrepl/restore/repair"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
@@ -46,7 +46,7 @@ var sources = func() string {
 var documents = map[string][]any{
 	"backup":   {backupDocument{}},
 	"check":    {checked{}},
-	"check-fs": {filestorage.FileReport{}},
+	"check-fs": {checkFSDocument{}},
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
 	"drill":    {repository.Drill{}},
@@ -61,11 +61,12 @@ var documents = map[string][]any{
 	"prune":    {retention.Result{}},
 	"recover":  {restore.RecoverResult{}},
 	"rejoin":   {rejoin.Result{}},
+	"repair":   {repair.Result{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},
 	"ship":     {[]transport.TargetResult{}},
 	"status":   {monitor.Status{}},
-	"verify":   {verify.Result{}},
+	"verify":   {verifyDocument{}},
 	"version":  {versionDocument{}},
 	"wait":     {waitDocument{}},
 	"watch":    {standby.WatchResult{}},
@@ -112,8 +113,9 @@ func (r *reflection) value(t reflect.Type) object {
 }
 
 // releasedNames gives a type the name that it has in the released schemas.
-var releasedNames = strings.NewReplacer("main.", "", "repository.", "incremental.", "hints.", "incremental.",
-	"verify.Result", "incremental.VerifyResult", "verify.", "incremental.",
+var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
+	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
+	"verify.", "incremental.",
 	"retention.Result", "incremental.PruneResult", "retention.", "incremental.")
 
 // object adds the definition of a struct, under the name of its package and type.

@@ -26,7 +26,8 @@ type setting struct {
 }
 
 const (
-	onPlaces = "backup ship watch promote handover rejoin status check serve recover drill verify list log prune"
+	onPlaces = "backup ship watch promote handover rejoin status check serve recover drill verify list log prune " +
+		"repair check-fs"
 	onBackup = "backup handover"
 	onHTTP   = "watch serve backup"
 	onZEO    = "watch serve"
@@ -35,17 +36,17 @@ const (
 // settings are all that a file may have. Options that are meant for one run, or that give something up, are no
 // settings.
 var settings = append([]setting{
-	{"data", "backup watch promote handover rejoin status check serve check-fs index", nil},
-	{"repository", "backup ship handover status check serve recover drill verify list log prune", nil},
+	{"data", "backup watch promote handover rejoin status check serve check-fs index repair", nil},
+	{"repository", "backup ship handover status check serve recover drill verify list log prune repair check-fs", nil},
 	{"from", "watch promote rejoin check", transport.CheckTarget},
 	{"targets", "backup:ship ship:to status:target check:target serve:target handover:target", transport.CheckTarget},
-	{"blobs", "backup handover watch promote rejoin status check serve", nil},
+	{"blobs", "backup handover watch promote rejoin status check serve repair check-fs", nil},
 	{"no-blobs", "backup handover watch recover drill", nil},
 	{"blob-link", onBackup, nil},
 	{"blob-grace", "watch", nil},
 	{"codec", "backup", func(name string) error { _, err := codec.ByName(name); return err }},
 	{"level", "backup", nil},
-	{"jobs", "backup recover drill verify prune", nil},
+	{"jobs", "backup recover drill verify prune repair", nil},
 	{"parallel", forSeveral, nil},
 	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(level); return err }},
 	{"full-every", "backup", isAge},

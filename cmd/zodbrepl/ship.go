@@ -28,7 +28,8 @@ func shipCommand() *command {
 The data of an increment is sent before its entry, so that a target never
 shows an incomplete increment. A partly sent file is resumed. All targets are
 served at the same time: a slow or dead target does not delay the others. The
-output shows the status of each standby that follows a target.
+output shows the status of each standby that follows a target. If a target
+is known to be damaged, ship sends what is new, and exits with code 4.
 
 If another host was promoted, the log of the target shows it. Then ship
 copies the promotion into this repository, which refuses backups from then
@@ -85,7 +86,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return nil, err
 	}
 	results, err := ship(ctx, out, transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all,
-		Anew: o.anew})
+		Anew: o.anew, Findings: true})
 	if results == nil {
 		return nil, err
 	}

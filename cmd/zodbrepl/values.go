@@ -128,10 +128,16 @@ func (v *values) isMoot(option string) bool {
 		return v.command.name == "check" && !v.isOn("preflight") // it asks the one that watch follows
 	case "http", "zeo":
 		return v.isOn("once")
+	case "data":
+		return v.isRepairOfRepository()
 	case "blobs", "blob-link":
-		return v.isOn("no-blobs")
+		return v.isOn("no-blobs") || v.isRepairOfRepository()
 	case "no-blobs":
 		return v.text("blobs") != ""
 	}
 	return false
+}
+
+func (v *values) isRepairOfRepository() bool {
+	return v.command.name == "repair" && v.isSet("from") && !v.isSet("data")
 }

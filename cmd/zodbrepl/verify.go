@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path/filepath"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/scrub"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -21,19 +21,24 @@ import (
 func verifyCommand() *command {
 	return &command{
 		name:  "verify",
-		usage: "verify every increment of a repository",
+		usage: "verify a repository, or a Data.fs against it",
 		text: `Decompresses every increment of every chain and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
 every blob that the repository lists. It changes no backup, and works on any
 copy of a repository. It records damage as a finding in the repository: check
 is CRITICAL until a later verify that reads as much finds none.
 
-With --max-time 30m, nightly runs verify a large repository part by part.
-Each run starts with the data that was verified longest ago. The repository
-must be a local directory; the progress is recorded in its hints/.`,
-		example: "zodbrepl verify -r /var/backups/zodb",
+With -f, verify instead compares a live Data.fs, of a master or a standby, with
+the hashes in the log, and lists the damaged ranges, transactions and objects.
+It reads stored data only where a hash differs. It does both if -f comes with
+--quick or --blobs, and if the paths are from the configuration.
+
+With --max-time 30m, nightly runs verify part by part, each continuing the last
+one. The progress is recorded beside Data.fs, and in hints/ of the repository,
+which must be a local directory unless -f is given.`,
+		example: "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
 		codes:   []int{4, 5, 6},
-		usual:   "repository quick max-time verbose storage",
+		usual:   "repository data quick max-time verbose storage",
 		options: func() options { return &verifyOptions{} },
 		run:     each(runVerify),
 	}
@@ -48,6 +53,7 @@ type verifyOptions struct {
 func (o *verifyOptions) flags() []cli.Flag {
 	return o.withPlace(
 		o.repositoryFlag(),
+		textFlag(&o.data, "data f", "", "compare `DATA.FS` with the hashes of its backups"),
 		boolFlag(&o.quick, "quick",
 			"check only stored sizes and SHA-256, and the sizes of blobs; decompress only increments without a hash"),
 		textFlag(&o.blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest chain, "+
@@ -61,33 +67,57 @@ func (o *verifyOptions) flags() []cli.Flag {
 // Only a verify with --max-time writes hints into every repository.
 func (o *verifyOptions) mode() mode { return mode{uncounted: !o.given["max-time"]} }
 
+func (o *verifyOptions) advisor() advisor { return o.ofComparison() }
+
 func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	source, err := o.open(o.repository, out.logger())
 	if err != nil {
 		return err
 	}
 	defer source.Close()
-	local, limit := backend.Dir(transport.LocalDir(o.repository)), o.maxTime
-	if limit < 0 || limit > 0 && local == "" {
+	local, onlyData := transport.LocalDir(o.repository), o.data != "" && !o.quick && o.blobs == ""
+	if o.maxTime < 0 || o.maxTime > 0 && local == "" && !onlyData {
 		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
 	}
-	if o.blobs != "" { // the next step of a finding is typed in another directory
-		if o.blobs, err = filepath.Abs(o.blobs); err != nil {
-			return err
+	began := time.Now()
+	data, damage := o.verifyData(ctx, source, onlyData, out)
+	doc := verifyDocument{Result: verify.Result{Repository: source.String(), OK: true}, Data: data.Report}
+	if !onlyData {
+		limit := min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
+		if doc.Result, err = o.verifyRepository(ctx, source, limit, out); doc.Repository == "" {
+			return cmp.Or(damage, err)
 		}
+	} else if data.Report == nil {
+		return damage
 	}
-	tell, done := out.progress("verify")
-	standby, applied := standbyOfBlobs(ctx, o.blobs, o.data, source)
-	res, err := verify.Repository(ctx, source,
-		verify.Options{Quick: o.quick, Blobs: o.blobs, StandbyData: standby, StandbyEntry: applied, Jobs: o.jobs,
-			Local: local, MaxTime: limit, Progress: tell, Record: true, Log: out.logger()})
-	done()
-	if res.Repository == "" {
-		return err
+	doc.OK, doc.Partial = doc.OK && damage == nil, doc.Partial || data.Partial
+	if damage != nil && err != nil {
+		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
 	}
-	return cmp.Or(err, out.report(res, func(w io.Writer) {
-		printVerification(w, res, o.verbose || isTerminal(out.stdout))
+	return cmp.Or(damage, err, out.report(doc, func(w io.Writer) {
+		verbose := o.verbose || isTerminal(out.stdout)
+		if printComparison(w, data.Report, verbose); !onlyData {
+			printVerification(w, doc.Result, verbose)
+		}
 	}))
+}
+
+// verifyDocument is the result of verify in JSON.
+type verifyDocument struct {
+	verify.Result
+	Data *scrub.Report `json:"data_check,omitempty"`
+}
+
+func (o *verifyOptions) verifyRepository(ctx context.Context, source backend.Source, limit time.Duration,
+	out *console) (verify.Result, error) {
+	o.blobs = absolute(o.blobs) // the next step of a finding is typed in another directory
+	tell, done := out.progress("verify")
+	standby, applied := standbyOfBlobs(ctx, o.blobs, cmp.Or(o.data, o.configured("data")), source)
+	defer done()
+	return verify.Repository(ctx, source,
+		verify.Options{Quick: o.quick, Blobs: o.blobs, StandbyData: standby, StandbyEntry: applied, Jobs: o.jobs,
+			Local: backend.Dir(transport.LocalDir(o.repository)), MaxTime: limit, Progress: tell, Record: true,
+			Log: out.logger()})
 }
 
 func printVerification(w io.Writer, r verify.Result, verbose bool) {

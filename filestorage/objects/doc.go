@@ -3,7 +3,7 @@
 //	var p objects.Parser
 //	class, err := p.Parse(data, func(r objects.Reference) { fmt.Println(r.OID, r.Class) })
 //
-//	report, err := objects.Check(ctx, file, objects.Options{})
+//	report, err := objects.Check(ctx, file, end, objects.Options{})
 //
 // Promises:
 //

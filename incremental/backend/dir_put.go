@@ -128,12 +128,9 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
 	return Damaged(where.String(),
 		fault.New(fault.Gap, "%s does not have the %s, which is in its blob list", where, id).Because(err).
-			Remedy(bringBlob))
+			Remedy("%s\nif the master still has the blob: zodbrepl backup --full --blobs DIR, then ship",
+				fault.FromCopy(where.String())))
 }
-
-// bringBlob is the remedy for a blob that is lost, or has another size: both a full and its shipment look for those.
-const bringBlob = "if the master still has the blob: zodbrepl backup --full --blobs DIR, then ship\n" +
-	"if another repository has the blob, copy the file from there"
 
 // Extend implements Place. A process that dies leaves the first at bytes at the point "cut"; a power failure may leave
 // a part of content behind them.

@@ -286,7 +286,7 @@ func (a *arrival) matches(listed Blob) error {
 		return nil
 	}
 	return &ContentError{fault.New(fault.Corrupt, "the %s has %d bytes with the SHA-256 %x; its blob list records "+
-		"%d bytes with %x", a.ID, a.Size, a.SHA256, listed.Size, listed.SHA256).Remedy(bringAgain)}
+		"%d bytes with %x", a.ID, a.Size, a.SHA256, listed.Size, listed.SHA256).Remedy("%s", bringAgain())}
 }
 
 // ContentError is the error of a blob whose content is not the listed one. It is of the kind fault.Corrupt.
@@ -298,8 +298,10 @@ func (e *ContentError) Error() string { return e.err.Error() }
 func (e *ContentError) Unwrap() error { return e.err }
 
 // bringAgain is the remedy for a blob with another content.
-const bringAgain = "if this is the master's own repository: zodbrepl backup --deep --blobs DIR\n" +
-	"if this is a target, copy the file to the same path from the master's repository or another target"
+func bringAgain() fault.Step {
+	return fault.Stepf("%s\nif this is the master's own repository, and the master has the blob: zodbrepl backup "+
+		"--deep --blobs DIR", fault.FromCopy(""))
+}
 
 // buffers are as large as most blobs.
 var buffers = streams.Pool[[]byte]{Make: func() []byte { return make([]byte, 256<<10) }}
@@ -384,7 +386,7 @@ func (a *arrival) hash(ctx context.Context, in io.Reader, out io.Writer, progres
 	switch {
 	case errors.Is(m.Err, unix.EIO): // the disk has lost it
 		return fault.New(fault.Corrupt, "the %s cannot be read", a.ID).Because(err).
-			Remedy(bringAgain)
+			Remedy("%s", bringAgain())
 	case m.Err != nil && ctx.Err() == nil:
 		return &ReadError{err}
 	case err != nil:

@@ -131,8 +131,7 @@ func (t *Tree) open(id ID) (*os.File, error) {
 	}
 	if errors.Is(err, durable.ErrNotRegular) || errors.Is(err, unix.ENXIO) || errors.Is(err, unix.ENOTDIR) {
 		err = fault.New(fault.Corrupt, "the %s is not a regular file", id).Because(err).
-			Remedy("move the link, directory or special file away, then copy the blob from another repository to " +
-				"that path")
+			Remedy("move the link, directory or special file away; %s", fault.FromCopy(""))
 	}
 	return f, err
 }

@@ -39,5 +39,6 @@ func (r *Record) SettleCheck(ctx context.Context, log *slog.Logger, data string,
 // Those have the structure that a backup checks, but may have any fault that only check-fs finds.
 func ClearRebuilt(ctx context.Context, data string) error {
 	r := Open(ctx, data, nil)
-	return errors.Join(r.Clear(ctx, DamagedData, Broad), r.Clear(ctx, IncompleteEnd, Broad))
+	return errors.Join(r.Clear(ctx, DamagedData, Broad), r.Clear(ctx, IncompleteEnd, Broad),
+		r.Clear(ctx, AlteredData, Broad))
 }

@@ -15,6 +15,10 @@ const (
 	DamagedData   Kind = "damaged-data"
 	IncompleteEnd Kind = "incomplete-end" // bytes after the last commit are not a transaction
 	UnorderedTIDs Kind = "unordered-tids"
+
+	AlteredData        Kind = "altered-data"    // bytes differ from their backup, and no pack explains it
+	DamagedObjects     Kind = "damaged-objects" // ZODB cannot load them; with Thorough, also blobs were looked for
+	DanglingReferences Kind = "dangling-references"
 )
 
 // The kinds about a repository, and about the database that is backed up into it.
@@ -30,7 +34,10 @@ const (
 )
 
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
-func (k Kind) IsOfData() bool { return k == DamagedData || k == IncompleteEnd || k == UnorderedTIDs }
+func (k Kind) IsOfData() bool {
+	return k == DamagedData || k == IncompleteEnd || k == UnorderedTIDs || k == AlteredData || k == DamagedObjects ||
+		k == DanglingReferences
+}
 
 // IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
 func (k Kind) IsOfNode() bool {
@@ -39,7 +46,9 @@ func (k Kind) IsOfNode() bool {
 }
 
 // IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.
-func (k Kind) IsWarning() bool { return k == IncompleteEnd || k == UnorderedTIDs || k == BlobsLeftOut }
+func (k Kind) IsWarning() bool {
+	return k == IncompleteEnd || k == UnorderedTIDs || k == BlobsLeftOut || k == DanglingReferences
+}
 
 // Depth is how much of its subject an examination covers. Only depths of the same kind are compared.
 type Depth int

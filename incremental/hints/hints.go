@@ -195,6 +195,7 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 type ChainMagic struct {
 	Chain history.Name `json:"full"`
 	Magic string       `json:"magic"`
+	Good  history.Name `json:"good_chain,omitzero"` // see history.Data.GoodChain
 }
 
 // ChainSize is what the policy for full backups needs to know of the newest chain. The hint has it, so that a backup

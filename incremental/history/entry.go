@@ -299,7 +299,7 @@ func refusal(name Name, b []byte) error {
 // corrupt is an entry that cannot be what was written.
 func corrupt(name Name, err error) error {
 	return fault.New(fault.Corrupt, "%s", name.Path()).Because(fmt.Errorf("not an entry: %w", err)).
-		Remedy("restore the entry from another copy of the repository; never edit an entry by hand")
+		Remedy("never edit an entry by hand; %s", fault.FromCopy(""))
 }
 
 // Printable returns s with an escape in place of each byte that an entry's strings must not have, cut to the length

@@ -26,13 +26,13 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 	list := inc.Entry.Data.Blobs
 	bad := func(err error) error {
 		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s/%s", src, list.File).Because(err).
-			Remedy("restore the file from another copy of the repository"))
+			Remedy("%s", fault.FromCopy(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
 		stored, err := src.Open(ctx, list.File)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "%s/%s is missing, although %s refers to it", src, list.File,
-				inc.Entry.Name.Path()).Remedy("restore the file from another copy of the repository")
+				inc.Entry.Name.Path()).Remedy("%s", fault.FromCopy(src.String()))
 			err = backend.Damaged(src.String(), err)
 		} else if err != nil {
 			err = fmt.Errorf("%s/%s: %w", src, list.File, err)

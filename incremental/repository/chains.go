@@ -130,12 +130,25 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 {
 			c.Problems = append(c.Problems, Problem{hole.First.Path(),
 				fault.New(fault.Gap, "missing: no standby can follow the log from there to %s", hole.Last.Next()).
-					Remedy("if a copy of the repository has the missing entries, restore them\n" +
-						"otherwise, make a new full backup")})
+					Remedy("%s\notherwise, make a new full backup", fault.FromCopy(r.src.String()))})
 		}
 	}
 	c.build(r, append(incs[:len(incs):len(incs)], r.listed(listed)...))
 	return c, nil
+}
+
+// ListedOnly returns the increments that a .dat lists and no entry names, whether their files are there or not.
+// Call Past first. It leaves out a .dat that cannot be read.
+func (r *Repository) ListedOnly(ctx context.Context) (incs []Increment) {
+	for _, name := range r.names {
+		if stamp := StampOf(name); stamp != "" && name == DatName(stamp) {
+			lines, _, _ := r.Dat(ctx, stamp)
+			if slices.ContainsFunc(lines, func(l DatLine) bool { return r.Has(l.File) }) { // else a run died
+				incs = append(incs, r.listed(lines)...)
+			}
+		}
+	}
+	return incs
 }
 
 // listed returns the increments that only a .dat lists.

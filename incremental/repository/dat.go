@@ -35,6 +35,9 @@ type DatLine struct {
 // Dat is the content of a .dat file: a line for each increment of a chain.
 type Dat []DatLine
 
+// DatName returns the name of the .dat of the chain that begins with full.
+func DatName(full Stamp) string { return string(full) + layout.DatExt }
+
 // Lists reports whether a file has a line.
 func (d Dat) Lists(file string) bool {
 	return slices.ContainsFunc(d, func(l DatLine) bool { return l.File == file })

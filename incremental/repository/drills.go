@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
@@ -26,6 +27,14 @@ type Drill struct {
 	Problem    string          `json:"problem,omitempty"`
 	Next       string          `json:"remedy,omitempty"`
 	OK         bool            `json:"ok"`
+	// Dangling is passed on from drill to drill; nil: none has examined the objects yet.
+	Dangling *KnownDangling `json:"known_dangling,omitempty"`
+}
+
+// KnownDangling are the missing objects of which the references were reported, and are no fault of a drill any more.
+type KnownDangling struct {
+	Count int64             `json:"missing_object_count"`
+	OIDs  []filestorage.OID `json:"oids"` // the lowest ones, sorted
 }
 
 // DrilledMoment is a moment that was recovered and checked.
@@ -42,6 +51,13 @@ type DrilledMoment struct {
 	Standbys     int64     `json:"agreeing_standby_count"` // whose status has a boundary of this Data.fs
 	Seconds      float64   `json:"recovery_seconds"`
 	OpenedBy     string    `json:"opened_by,omitempty"` // the ZODB and the Python that have read it, too
+
+	// What the examination of the objects has found. Only those of the newest moment fail a drill.
+	Examined       int64 `json:"examined_object_count,omitempty"`
+	Unexamined     int64 `json:"unexamined_object_count,omitempty"`
+	Unreadable     int64 `json:"unreadable_object_count,omitempty"`
+	Missing        int64 `json:"missing_object_count,omitempty"`
+	MissingClasses int64 `json:"missing_class_count,omitempty"` // that the Python could not import
 }
 
 const (

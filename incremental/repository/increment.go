@@ -65,6 +65,26 @@ func (i Increment) BlobCount() (count, size int64) {
 	return int64(len(i.blobs)), size
 }
 
+// GoodChain returns, for a full backup of a damaged Data.fs, the oldest chain that has good records of it.
+func (i Increment) GoodChain() (good history.Name, isDamaged bool) {
+	if i.Entry == nil {
+		return good, false
+	}
+	return i.Entry.Data.GoodChain()
+}
+
+// Inherited returns, for a full backup of a damaged Data.fs in the repository where, the error about a Data.fs that is
+// built from it; otherwise nil.
+func (i Increment) Inherited(where, data string) error {
+	good, isDamaged := i.GoodChain()
+	if !isDamaged {
+		return nil
+	}
+	return fault.New(fault.Corrupt, "%s has damaged records: the full backup %s was made of a damaged Data.fs", data,
+		i.File).Remedy("restore them from the chain %s; if that is damaged here, add --from with another copy: %s",
+		good, fault.Run("repair", "-f", data, "-r", where))
+}
+
 // Empty reports whether the increment has no transactions: see history.Data.
 func (i Increment) Empty() bool { return i.End == i.Start }
 
@@ -95,9 +115,8 @@ func (i Increment) Remedy(where string) string { return i.NextStep(where).String
 
 // NextStep returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
 func (i Increment) NextStep(where string) fault.Step {
-	copies := fault.Stepf("if another copy of the repository has the file, copy it from there\n"+
-		"if no copy has the file, make a new full backup on the master: %s\n"+
-		"if Data.fs is lost too,", fault.Run("backup", "--full"))
+	copies := fault.Stepf("%s\nif no copy has the file, make a new full backup on the master: %s\n"+
+		"if Data.fs is lost too,", fault.FromCopy(where), fault.Run("backup", "--full"))
 	switch {
 	case i.Kind == history.Full:
 		return fault.Stepf("%s recover from another chain: %s", copies, fault.Run("list", "-r", where))

@@ -233,7 +233,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 			p.add(Problem{name.Path(), err})
 		case err == nil && before.Name.Next() == name && e.Previous.SHA256 != before.SHA256:
 			p.add(Problem{name.Path(), fault.New(fault.Corrupt, "the entry does not match the hash of the previous "+
-				"entry, %s", before.Name).Remedy("restore both entries from another copy of the repository")})
+				"entry, %s", before.Name).Remedy("%s", fault.FromCopy(r.src.String()))})
 		}
 		if err != nil {
 			continue

@@ -212,6 +212,7 @@ func (p *prune) isNewest(i int) bool {
 // decide fills keep and the result.
 func (p *prune) decide(standbys []repository.StandbyStatus) {
 	kept := p.kept()
+	var good history.Name // the oldest chain with good records of a damaged one that stays; zero: there is none
 	for i, c := range slices.Backward(p.chains) {
 		d := PrunedChain{Chain: c.Stamp, First: c.Increments[0].Made(p.now), Last: c.Last().Made(p.now),
 			Increments: len(c.Increments), Reasons: []string{}}
@@ -249,6 +250,13 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		}
 		for _, reader := range p.readers.reasons(c) {
 			because(reader, len(c.Increments))
+		}
+		if first := firstEntry(c.Increments); first != nil && good != (history.Name{}) && first.Compare(good) >= 0 {
+			because("good records of a damaged chain", len(c.Increments))
+		}
+		older, isDamaged := c.Increments[0].GoodChain()
+		if isDamaged && p.keep[i] > 0 && (good == history.Name{} || older.Compare(good) < 0) {
+			good = older
 		}
 		if p.keep[i] > 0 && !p.CutChains {
 			p.keep[i] = len(c.Increments)

@@ -150,7 +150,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	v.logged(past)
 	res.Unpublished = append(res.Unpublished, repo.Unpublished(ctx, chains)...)
 	if v.first != nil {
-		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first)
+		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first).
+			Remedy("%s", fault.InRepository(v.first, src.String()))
 	}
 	if len(chains) == 0 {
 		return res, fault.New(fault.Gap, "repository %s holds no increment", src).

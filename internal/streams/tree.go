@@ -59,14 +59,15 @@ func (t *Tree) end() {
 	t.n = 0
 }
 
-// Sum returns the hash of all that was written. Nothing may be written after it.
+// Sum returns the hash of all that was written so far.
 func (t *Tree) Sum() (sum [sha256.Size]byte) {
 	if t.pieces == nil {
 		return sha256.Sum256(nil)
 	}
+	pieces, _ := t.pieces.(hash.Cloner).Clone() // SHA-256 never fails at that
 	if t.n > 0 {
-		t.end()
+		pieces.Write(t.piece.Sum(sum[:0]))
 	}
-	t.pieces.Sum(sum[:0])
+	pieces.Sum(sum[:0])
 	return sum
 }

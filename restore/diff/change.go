@@ -37,8 +37,9 @@ type transaction struct {
 	user, text string
 	records    []filestorage.Record
 	file       *filestorage.File
-	blobs      int64   // of a repository only, without those of back pointers into increments that were not read
-	sum        dataSum // of a repository only
+	blobs      int64      // of a repository only, without those of back pointers into increments that were not read
+	sum        dataSum    // of a repository only
+	data       []checksum // of a repository only: a checksum of the data of each record, up to the last that has some
 }
 
 func read(f *filestorage.File, t filestorage.Transaction) (x transaction, err error) {

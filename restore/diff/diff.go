@@ -10,6 +10,9 @@ import (
 // Options name the sides to compare, and the callbacks that receive each difference. The callbacks may be nil.
 type Options struct {
 	A, B *Side
+	// Data also compares the data of the transactions that both sides have. Without it, an end hash vouches for all
+	// bytes before it, and Same says nothing about damage.
+	Data bool
 	// Transaction receives every transaction that only one side has, in the order of their tids. Its error ends
 	// Compare.
 	Transaction func(OnlyTransaction) error
@@ -73,7 +76,7 @@ type Result struct {
 }
 
 // Compare compares two histories of one database: it returns the point where they parted and the changes of each side
-// since. It reads headers; it reads data only where positions still agree although the proofs do not. Memory grows
+// since. Without Options.Data, it reads data only where positions agree although the proofs do not. Memory grows
 // with the number of objects changed since the common position: 32 bytes for each, 48 when a side was packed. The
 // headers of one transaction of each side are in memory, as in check-fs.
 //
@@ -90,9 +93,16 @@ func Compare(ctx context.Context, o Options) (_ Result, err error) {
 	}
 	res := Result{A: o.A.result(), B: o.B.result()}
 	common, err := commonBoundary(ctx, o.A, o.B)
+	if err == nil && o.Data && common.Position > 0 {
+		var same bool
+		if same, err = samePrefix(ctx, o.A, o.B, common.Position); !same { // the merge finds the transactions
+			common = repository.Boundary{}
+		}
+	}
 	if err != nil {
 		return res, err
 	}
+	o.A.sumsData, o.B.sumsData = o.Data, o.Data
 	res.Common, res.LastCommon = common, common.LastTID
 	m := &diffMerge{Options: o, res: &res, same: true,
 		a: &stream{side: o.A, res: &res.A, end: func() {}}, b: &stream{side: o.B, res: &res.B, end: func() {}}}

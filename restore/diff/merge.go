@@ -215,6 +215,11 @@ func (m *diffMerge) shared(a, b *stream) error {
 			return err
 		}
 		altered = !bytes // a pack never changes data at an unchanged position
+	} else if m.Data {
+		same, err := sameData(x, y)
+		if altered = !same; err != nil {
+			return err
+		}
 	}
 	m.res.LastCommon = x.header.TID
 	switch m.same = bytes; {

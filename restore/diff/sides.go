@@ -33,6 +33,8 @@ type Side struct {
 
 	last   filestorage.TID
 	closer io.Closer
+
+	sumsData bool // see transaction.data
 }
 
 // OpenFileSide opens a Data.fs or a file of diverged bytes as a Side. It returns the error of opening the file or of
@@ -98,8 +100,7 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 			return nil, fault.New(fault.Gap, "%s: the chain %s is broken after position %d", src, s.chain.Stamp,
 				s.chain.End()).
 				Because(p).
-				Remedy("%s", fault.UnlessLater(p, fault.Stepf("restore the increment from another copy of the "+
-					"repository (to list every problem: zodbrepl verify -r %s)", src)))
+				Remedy("%s", fault.UnlessLater(p, fault.FromCopy(src.String())))
 		}
 	}
 	s.lease = repository.NewLease(src, s.chain.Increments...)
@@ -250,7 +251,7 @@ func (s *Side) stored(ctx context.Context, from int64) iter.Seq2[transaction, er
 			check := filestorage.NewChecker(inc.File, inc.Start)
 			sums := &summer{check: check, hash: sha256.New(), pos: inc.Start}
 			check.OnTransaction = func(pos int64, h filestorage.TxnHeader) error {
-				x = transaction{pos: pos, header: h, records: x.records[:0]}
+				x = transaction{pos: pos, header: h, records: x.records[:0], data: x.data[:0]}
 				return nil
 			}
 			check.OnMeta = func(user, text, _ []byte) error {
@@ -263,6 +264,9 @@ func (s *Side) stored(ctx context.Context, from int64) iter.Seq2[transaction, er
 					x.blobs++
 				}
 				return nil
+			}
+			if s.sumsData {
+				check.OnData = x.sumData
 			}
 			check.OnEnd = func(end int64) error {
 				if x.sum = sums.sum(end); !yield(x, nil) {

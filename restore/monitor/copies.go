@@ -59,6 +59,7 @@ type Copy struct {
 	// journaled is the last transaction of a journal that was left there. Data.fs must have it, but it does not count
 	// as backed up: the journal is not verified.
 	journaled filestorage.TID
+	hasDamage bool                // its newest full backup was made of a damaged Data.fs
 	apart     bool                // it has a transaction that Data.fs lacks, and no pack explains it
 	lost      filestorage.TID     // its last transaction, if Data.fs was rolled back to before that
 	regained  filestorage.TID     // its last transaction, if that is recorded as lost and Data.fs has it again
@@ -304,6 +305,9 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 func (s *Status) measure(ctx context.Context, c *Copy, p Place, head history.Ref) error {
 	if err := c.measure(ctx, p, head); err != nil {
 		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
+	} else if c.hasDamage && c.Problem == "" {
+		c.setProblem("its newest full backup was made of a damaged Data.fs",
+			fault.Stepf("repair Data.fs, then back up: %s", fault.Run("repair", "-f", s.Data, "-r", c.Where)))
 	}
 	if p.Local != "" {
 		if err := durable.MustBeMounted(filepath.Join(p.Local, "blobs")); err != nil {
@@ -346,6 +350,7 @@ func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 		if err := c.findFiles(ctx, p.Source, full, newest); err != nil {
 			return err
 		}
+		_, c.hasDamage = full.Data.GoodChain()
 	}
 	if p.Local != "" {
 		if size, err := repository.SizeOf(ctx, p.Source); err == nil {

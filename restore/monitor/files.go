@@ -35,9 +35,8 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 		f, err := src.Open(ctx, file) // the listing may be older than the file
 		if errors.Is(err, fs.ErrNotExist) {
 			c.fail(fault.New(fault.Gap, "%s is missing from the newest chain", file).
-				Remedy("if another copy of the repository has the file, copy it from there\n"+
-					"if no copy has the file, make a new full backup on the master: %s",
-					fault.Run("backup", "--full")))
+				Remedy("%s\nif no copy has the file, make a new full backup on the master: %s",
+					fault.FromCopy(src.String()), fault.Run("backup", "--full")))
 			return nil
 		}
 		if err != nil {

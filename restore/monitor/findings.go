@@ -96,6 +96,17 @@ func (s *Status) readDataFindings(ctx context.Context) {
 	s.addFindings(finding.Open(ctx, s.Data, nil), "", func(finding.Finding) bool { return true })
 }
 
+// explainDamage makes the recorded damage the condition of a Data.fs that cannot be read, and reports whether there is
+// such a finding.
+func (s *Status) explainDamage(ctx context.Context) bool {
+	f, ok := finding.Open(ctx, s.Data, nil).Get(finding.AlteredData)
+	if ok {
+		*s = Status{Data: s.Data, Role: s.Role, Size: s.Size, Findings: []RecordedFinding{{Finding: f}}}
+		s.set(newCondition(node.ConditionFailed, f.Problem, fault.NextStep(f.Err())))
+	}
+	return ok
+}
+
 func (s *Status) addFindings(record *finding.Record, where string, concerns func(finding.Finding) bool) {
 	for _, f := range record.All() {
 		if concerns(f) {
@@ -157,7 +168,7 @@ func (f RecordedFinding) about() string {
 
 // nextStep returns the repair, and the examination that clears the finding unless every backup makes it.
 func (f RecordedFinding) nextStep(s Status) fault.Step {
-	repair := fault.NextStep(f.Err())
+	repair := fault.InRepository(f.Err(), f.Repository)
 	var clears fault.Command
 	if f.Kind == finding.DamagedBlobs && f.Repository == "" { // of a standby
 		if f.Repository = "REPOSITORY"; len(s.Copies) > 0 {
@@ -171,6 +182,12 @@ func (f RecordedFinding) nextStep(s Status) fault.Step {
 		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject)
 	case f.Kind == finding.DamagedBlobs:
 		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject, "--quick")
+	case f.Kind == finding.AlteredData: // the repair clears it
+		return repair
+	case f.Kind == finding.DamagedObjects && f.Depth == finding.Thorough:
+		clears = fault.Run("check-fs", "-f", s.Data, "--objects", "--blobs", cmp.Or(s.blobs, "DIR"))
+	case f.Kind == finding.DamagedObjects || f.Kind == finding.DanglingReferences:
+		clears = fault.Run("check-fs", "-f", s.Data, "--objects")
 	case f.Kind.IsOfData() && f.Repository == "" && (isStandby || f.Depth > finding.Recent):
 		clears = fault.Run("check-fs", "-f", s.Data)
 	case f.Kind == finding.DamagedData && f.Depth > finding.Recent:

@@ -93,7 +93,17 @@ const (
 
 // ReadStatus reads a node and, if one is given, its source. It changes nothing. An unreadable source is a
 // condition of the Status, not an error. The error reports a Data.fs, state file or lock that could not be read.
-func ReadStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
+func ReadStatus(ctx context.Context, o StatusOptions) (Status, error) {
+	s, err := readStatus(ctx, o)
+	if errors.Is(err, filestorage.ErrNotFileStorage) || errors.As(err, new(*filestorage.CorruptError)) {
+		if s.explainDamage(ctx) {
+			return s, nil
+		}
+	}
+	return s, err
+}
+
+func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	s = Status{Data: o.Data, Role: roleNone, blobs: o.Blobs}
 	if o.Source != nil {
 		o.Source = listOnce(o.Source)

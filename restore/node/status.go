@@ -50,3 +50,13 @@ func Report(ctx context.Context, place backend.Place, a repository.StandbyStatus
 	}
 	return repository.WriteStandbyStatus(ctx, place, a)
 }
+
+// AppliedTo returns the boundary that the standby with the Data.fs at a path has reached. It is zero if that is no
+// standby.
+func AppliedTo(data string) (repository.Boundary, error) {
+	st, _, err := ReadState(data)
+	if err != nil || st.Role != Standby {
+		return repository.Boundary{}, err
+	}
+	return st.Applied.Boundary, nil
+}

@@ -24,10 +24,13 @@ import (
 // File is a Data.fs that is being built. Its bytes are written from the beginning to the end.
 type File struct {
 	*bufio.Writer // many increments are small
-	out           *gentle.Writer
-	f             *os.File
-	data, path    string
-	index         string // the file of the index that is staged; "": none is
+	// Damage is that of the chain that the file is built from, if it is known to have any. It becomes a finding.
+	Damage error
+
+	out        *gentle.Writer
+	f          *os.File
+	data, path string
+	index      string // the file of the index that is staged; "": none is
 }
 
 // gathered is how many bytes of small writes become one.
@@ -79,6 +82,12 @@ func (s *File) stageIndex(index *filestorage.Index, end int64) error {
 // Swap puts the finished file in the place of Data.fs. After an error the old file or the new one is there, whole,
 // perhaps without its index.
 func (s *File) Swap(ctx context.Context) error {
+	if s.Damage != nil {
+		found := finding.New(finding.AlteredData, finding.Broad, s.data, s.Damage)
+		if err := finding.Open(ctx, s.data, nil).Add(ctx, found); err != nil {
+			return err
+		}
+	}
 	// The old index must not meet the new file: FileStorage reads a few records only before it trusts it.
 	if err := durable.Remove(s.data + ".index"); err != nil {
 		return err
@@ -87,7 +96,9 @@ func (s *File) Swap(ctx context.Context) error {
 	if err := durable.Rename(s.path, s.data); err != nil {
 		return err
 	}
-	_ = finding.ClearRebuilt(ctx, s.data) // a finding that stays is reported with the command that clears it
+	if s.Damage == nil {
+		_ = finding.ClearRebuilt(ctx, s.data) // a finding that stays is reported with the command that clears it
+	}
 	return nil
 }
 

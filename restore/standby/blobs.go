@@ -235,8 +235,7 @@ func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
 	switch {
 	case b.State == blob.Missing:
 		return unusable(fault.New(fault.Gap, "%s is missing the %s, which is in its blob list", s.src, b.ID).
-			Remedy("restore %s from another copy of the repository\n"+
-				"otherwise restore it from the master's blob directory",
+			Remedy("%s\notherwise restore %s from the master's blob directory", fault.FromCopy(s.src.String()),
 				blob.Store.Path(b.OID, b.TID)))
 	case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Gap):
 		return unusable(fault.New(nil, "blobs").Because(err))

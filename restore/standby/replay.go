@@ -67,7 +67,8 @@ func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *
 	return nil
 }
 
-const bringAgain = "if there is another copy of the repository, restore the file from that copy\n" +
+const bringAgain = "if another copy of the repository has the file, restore it from there: zodbrepl repair -r " +
+	"REPOSITORY --from OTHER\n" +
 	"otherwise make a full backup on the master and ship it: zodbrepl backup --full"
 
 // blame returns err as the fault of a bad increment, or of a source that cannot be read.
@@ -279,6 +280,7 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 		return s.unwritable(err)
 	}
 	defer full.End(&err)
+	full.Damage = seg.inc.Inherited(s.src.String(), s.data)
 	index, err := s.build(ctx, seg, full)
 	if err != nil {
 		return err

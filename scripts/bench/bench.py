@@ -1,7 +1,7 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,latency,cache,blobs,live,zeo,start]
+             [--tables commands,growth,history,latency,cache,blobs,soundness,live,zeo,start]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes
@@ -9,6 +9,7 @@ history    every command on repositories with many small increments
 latency    commits on a ZEO server, alone and beside a backup
 cache      how many pages of a server a backup leaves in the page cache
 blobs      the first backup and the recovery of 20,000 blobs, and a backup of 100 new ones
+soundness  finding and repairing damage in Data.fs, against fsrefs, SHA-256 and fsrecover
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
 start      runs with nothing to do: against an earlier release, and with many databases
@@ -36,6 +37,7 @@ import commands
 import history
 import latency
 import live
+import soundness
 import start
 import zeo
 from measure import Failed, Table, end_children, show
@@ -43,7 +45,7 @@ from measure import Failed, Table, end_children, show
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "live", "zeo", "start")
+TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "soundness", "live", "zeo", "start")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -168,6 +170,8 @@ def estimate(options, sizes):
         minutes += 0.5
     if "blobs" in options.tables:
         minutes += blobs.estimate(options.runs) / 60
+    if "soundness" in options.tables:
+        minutes += options.size * (GENERATING + 50 + 80 * options.runs) / 1024 / 60
     if "live" in options.tables:
         minutes += live.estimate(options.runs) / 60
     if "zeo" in options.tables:
@@ -202,6 +206,13 @@ def measure(tools, options):
         print()
         table.head()
         blobs.table(tools, table, options.runs)
+    if "soundness" in options.tables:
+        check_room(tools, options.size)
+        source = generate(tools, options.size)
+        os.makedirs(tools.work, exist_ok=True)
+        print()
+        table.head()
+        soundness.table(tools, table, source, options.runs)
     for name, module in (("latency", latency), ("cache", cache), ("zeo", zeo)):
         if name in options.tables:
             source = generate(tools, min(options.size, module.SIZE))

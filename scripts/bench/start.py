@@ -25,13 +25,13 @@ class Tools(Protocol):
     def scratch(self) -> str: ...
 
 
-def build_release(tools: Tools) -> str | None:
-    """Returns the binary of RELEASE, or None if this checkout does not have the commit."""
+def build_release(tools: Tools, commit: str) -> str | None:
+    """Returns the binary of a release, or None if this checkout does not have the commit."""
     top = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-    archive = subprocess.run(["git", "-C", top, "archive", RELEASE], capture_output=True, check=False)
+    archive = subprocess.run(["git", "-C", top, "archive", commit], capture_output=True, check=False)
     if archive.returncode != 0:
         return None
-    source = tools.path("release")
+    source = tools.path("release-" + commit)
     os.makedirs(source)
     subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
     subprocess.run(["make", "-C", source, "build"], capture_output=True, check=True)
@@ -39,7 +39,7 @@ def build_release(tools: Tools) -> str | None:
 
 
 def nothing_new(tools: Tools, data: str, runs: int) -> None:
-    release = build_release(tools)
+    release = build_release(tools, RELEASE)
     if release is None:
         print(f"not measured: this checkout does not have the commit {RELEASE}")
         return

@@ -1,6 +1,7 @@
 // Demo plays the life of a pair of ZODB hosts in a minute, in a temporary directory: a busy master, backups from cron,
-// a standby that follows, a pack, a promotion, a stale master that is refused, and a recovery of the past. It shows
-// every command line that it runs, checks the output, and fails if something differs. See: make demo
+// a standby that follows, a pack, a promotion, a stale master that is refused, a recovery of the past, and the repair
+// of a damaged page. It shows every command line that it runs, checks the output, and fails if something differs.
+// See: make demo
 package main
 
 import (
@@ -45,6 +46,7 @@ func scenes(s *stage) {
 	d.staleMaster()
 	d.newHistory()
 	d.failback()
+	d.repair()
 	d.verify()
 }
 

@@ -35,7 +35,9 @@ var allowed = []struct{ from, to string }{
 
 	{"incremental", "internal/... filestorage incremental/codec incremental/history incremental/blob " +
 		"incremental/backend incremental/repository incremental/hints incremental/verify " +
-		"incremental/retention incremental/finding incremental/internal/..."},
+		"incremental/retention incremental/finding incremental/scrub incremental/internal/..."},
+	{"incremental/scrub", "internal/... filestorage filestorage/objects incremental/backend incremental/codec " +
+		"incremental/finding incremental/history incremental/repository"},
 	{"incremental/retention", "internal/... incremental/backend incremental/repository incremental/hints " +
 		"incremental/verify incremental/history incremental/blob incremental/internal/..."},
 	{"incremental/verify", "internal/... filestorage incremental/backend incremental/repository incremental/hints " +
@@ -57,7 +59,8 @@ var allowed = []struct{ from, to string }{
 	{"incremental/journal", "internal/... filestorage incremental/blob incremental/history"},
 
 	{"transport", "internal/... filestorage incremental incremental/backend incremental/blob incremental/hints " +
-		"incremental/history incremental/repository incremental/retention transport/sftp transport/ssh"},
+		"incremental/history incremental/repository incremental/retention transport/sftp transport/ssh " +
+		"incremental/finding"},
 	{"transport/live", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
 	{"transport/sftp", "internal/... incremental/backend incremental/blob transport/ssh"},
@@ -65,7 +68,13 @@ var allowed = []struct{ from, to string }{
 	{"transport/placetest", "internal/... filestorage incremental/backend incremental/blob"},
 
 	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/finding " +
-		"incremental/history incremental/repository restore/node restore/stage"},
+		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
+		"filestorage/objects"},
+	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
+		"incremental/repository incremental/scrub"},
+	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
+		"incremental/blob incremental/codec incremental/finding incremental/hints incremental/history " +
+		"incremental/repository incremental/scrub incremental/verify restore/node"},
 	{"restore/node", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository"},
 	{"restore/stage", "internal/... filestorage incremental/finding"},
@@ -73,7 +82,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage"},
 	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository restore/node"},
-	{"restore/diff", "internal/... filestorage incremental/backend incremental/history incremental/repository"},
+	{"restore/diff", "internal/... filestorage incremental/backend incremental/history " +
+		"incremental/repository incremental/scrub"},
 	{"restore/rejoin", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
@@ -87,7 +97,8 @@ var allowed = []struct{ from, to string }{
 	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
 		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
-		"restore/rejoin restore/standby restore/zeo incremental/finding"},
+		"restore/rejoin restore/standby restore/zeo incremental/finding incremental/blob incremental/scrub " +
+		"filestorage/objects restore/integrity restore/repair"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},

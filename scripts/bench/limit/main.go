@@ -2,6 +2,7 @@
 // seconds.
 //
 //	limit md5 FILE                 on one core: md5 is one stream, so no number of cores makes it faster
+//	limit sha256 FILE              on all cores: reading each MiB, and its SHA-256
 //	limit encode CODEC FILE        on one core: what a backup does with the bytes, at the codec's usual level
 //	limit verify CODEC FILE        on all cores, each with a share: SHA-256 of the stored bytes, decoding, SHA-256
 //	limit recover CODEC FILE OUT   the same without the first, and to write them to a new file, which is removed
@@ -19,6 +20,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -46,8 +48,12 @@ func measure(args []string) (float64, error) {
 	if len(args) == 2 && args[0] == "md5" {
 		return hashing(md5.New(), args[1])
 	}
+	if len(args) == 2 && args[0] == "sha256" {
+		return hashingPieces(args[1])
+	}
 	if len(args) < 3 {
-		return 0, errors.New("usage: limit md5 FILE, limit encode|verify CODEC FILE, or limit recover CODEC FILE OUT")
+		return 0, errors.New("usage: limit md5|sha256 FILE, limit encode|verify CODEC FILE, or limit recover CODEC " +
+			"FILE OUT")
 	}
 	c, err := codec.ByName(args[1])
 	if err != nil {
@@ -80,6 +86,31 @@ func hashing(sum io.Writer, path string) (float64, error) {
 	defer f.Close()
 	began := time.Now()
 	_, err = io.CopyBuffer(struct{ io.Writer }{sum}, struct{ io.Reader }{f}, make([]byte, 1<<20))
+	return time.Since(began).Seconds(), err
+}
+
+func hashingPieces(path string) (float64, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	began := time.Now()
+	var next atomic.Int64
+	var all errgroup.Group
+	for range runtime.GOMAXPROCS(0) {
+		all.Go(func() error {
+			for piece := make([]byte, streams.TreePiece); ; {
+				n, err := f.ReadAt(piece, (next.Add(1)-1)*streams.TreePiece)
+				if sha256.Sum256(piece[:n]); err == io.EOF {
+					return nil
+				} else if err != nil {
+					return err
+				}
+			}
+		})
+	}
+	err = all.Wait()
 	return time.Since(began).Seconds(), err
 }
 

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/node"
+)
+
+// verifyData compares the Data.fs of -f, or the configured one, with the repository. The Report is nil if nothing was
+// compared. alone: the run verifies nothing else.
+func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
+	error) {
+	isAsked := o.data != ""
+	if !isAsked && !o.quick && (o.repository == o.configured("repository") || o.repository == o.configured("from")) {
+		o.data = o.configured("data")
+	}
+	if o.data == "" {
+		return scrub.Result{}, nil
+	}
+	res, err := o.compare(ctx, source, alone, out)
+	if isAsked || err == nil || res.Report != nil && res.IsDamaged() || ctx.Err() != nil {
+		return res, err
+	}
+	// A pack has not been backed up yet, or this host only keeps the repository: that is no fault of the backups.
+	level := slog.LevelWarn
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fault.Gap) { // a gap is reported with the repository
+		level = slog.LevelInfo
+	}
+	out.logger().Log(ctx, level, "Data.fs was not verified", "data", o.data, "err", err, "next", fault.Next(err))
+	return scrub.Result{}, nil
+}
+
+func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
+	error) {
+	o.data = absolute(o.data)
+	applied, err := node.AppliedTo(o.data)
+	if err != nil {
+		return scrub.Result{}, err
+	}
+	record := hints.OpenFindings(ctx, o.data, source)
+	tell, done := out.progress("verify Data.fs")
+	defer done()
+	compare := scrub.FileOptions{Path: o.data, Applied: applied, MaxTime: o.maxTime,
+		Options: scrub.Options{Sources: []backend.Source{source}, Jobs: o.jobs, Progress: tell}}
+	if !alone { // the repository gets the other half
+		compare.MaxTime -= o.maxTime / 2
+	}
+	res, err := scrub.File(ctx, compare)
+	if res.Report == nil {
+		return res, err
+	}
+	defer res.Close()
+	res.Settle(ctx, out.logger(), record, o.data)
+	return res, cmp.Or(res.Err(), res.Behind, res.Gap, err)
+}
+
+// printComparison prints the damage, and if verbose what was compared. r may be nil.
+func printComparison(w io.Writer, r *scrub.Report, verbose bool) {
+	if r == nil || !verbose && !r.IsDamaged() {
+		return
+	}
+	state, rest := "good", ""
+	if r.IsDamaged() {
+		state = "BAD"
+	}
+	if r.Uncompared > 0 {
+		rest = ", " + units.Bytes(r.Uncompared) + " not compared"
+	}
+	plain.Fprintf(w, "%s: %s; %s compared with chain %s%s\n", r.Data, state, units.Bytes(r.Compared), r.Chain, rest)
+	printSome(w, "BAD ", r.Ranges, int64(r.Count))
+}

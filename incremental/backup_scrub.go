@@ -1,0 +1,257 @@
+package incremental
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// Damage in Data.fs must neither replace its backup nor keep new transactions from being saved. So a run that finds
+// some reads Data.fs with the repository's bytes in place of the damaged ones, and makes a delta if it can. Only if
+// the good bytes cannot be had, and a full backup is needed, is damage stored. The entry of that backup says so.
+
+// likeness is what a run knows of the backed-up bytes in Data.fs.
+type likeness int
+
+const (
+	unlike   likeness = iota // it was packed or replaced, or there are none
+	presumed                 // its end is that of the last increment
+	intact                   // it was compared
+	altered                  // it is damaged
+)
+
+// scrubbing is the part of a backup that guards against damage.
+type scrubbing struct {
+	likeness likeness
+	suspect  bool          // the end of Data.fs is not evidence enough
+	report   *scrub.Report // of the damage; b.data is mended by it
+	good     history.Name  // the chain with good records of the damage that a full backup would store; zero: none
+	gone     error         // damage that a pack has removed
+}
+
+// errDiffers ends a full backup that has found a difference on the way.
+var errDiffers = errors.New("Data.fs differs from its backup")
+
+// maybeDamaged reports whether the error of an attempt that presumed Data.fs intact may show that it is not.
+func (b *backup) maybeDamaged(err error) bool {
+	corrupt, isCorrupt := errors.AsType[*filestorage.CorruptError](err)
+	return b.likeness == presumed && !b.Replaced && !b.suspect &&
+		(errors.Is(err, errDiffers) || errors.Is(err, syscall.EIO) && b.prev == nil ||
+			isCorrupt && corrupt.File == b.Data && corrupt.Pos < b.last.End)
+}
+
+// goodChain returns the chain that has good records of the newest one, if that was made of a damaged file.
+func (b *backup) goodChain(ctx context.Context) (good history.Name, isDamaged bool) {
+	if known := b.hint.Magic; known.Chain == b.last.Entry.Data.Chain {
+		return known.Good, known.Good != history.Name{}
+	}
+	if full, ok, _ := b.log.FullOf(ctx, *b.last.Entry); ok { // else the chain is broken, which sameMagic finds
+		return full.Data.GoodChain()
+	}
+	return good, false
+}
+
+func (b *backup) isKnownAltered() bool {
+	_, ok := b.findings.Get(finding.AlteredData)
+	return ok
+}
+
+// chain returns the increments of the newest chain. If entries are missing, it returns the reason.
+func (b *backup) chain(ctx context.Context) (chain []repository.Increment, missing string, err error) {
+	chain, missing, err = repository.ChainTo(ctx, b.log, *b.last)
+	if err != nil && (b.Full || b.broken != "") && ctx.Err() == nil { // a new chain does not need them
+		return nil, err.Error(), nil
+	}
+	return chain, missing, err
+}
+
+func (b *backup) scrubOptions(data filestorage.Reader, name string, chain []repository.Increment) scrub.Options {
+	return scrub.Options{Data: data, Name: name, Chain: chain, Sources: []backend.Source{b.Repository},
+		Scratch: string(b.Repository), Jobs: b.Jobs,
+		Progress: func(done, total int64) { b.Moved(); b.Progress(done, total) }}
+}
+
+// scrub compares Data.fs with the newest chain and its journal, and sets likeness. why is not empty if that is unlike.
+func (b *backup) scrub(ctx context.Context) (why string, err error) {
+	b.likeness = unlike
+	chain, missing, err := b.chain(ctx)
+	if err != nil || missing != "" {
+		return missing, err
+	}
+	if !b.journaled.Empty() {
+		chain = append(chain, b.journaled)
+	}
+	b.Log.Info("comparing Data.fs with all backed-up data", "data", b.Data, "bytes", b.last.End)
+	report, err := scrub.Compare(ctx, b.scrubOptions(b.data, b.Data, chain))
+	switch {
+	case errors.Is(err, scrub.ErrOther):
+		return "Data.fs differs from the backup: it was packed or replaced", nil
+	case err != nil:
+		return "", b.unreadable(err)
+	case !report.IsDamaged():
+		b.likeness = intact
+	case b.Replaced:
+		why = "Data.fs differs from the backup, and was accepted as it is"
+	default:
+		b.mend(ctx, report)
+		return "", nil
+	}
+	return why, report.Close()
+}
+
+// mend makes the run read good bytes in place of the damaged ones of a report.
+func (b *backup) mend(ctx context.Context, report *scrub.Report) {
+	b.likeness, b.report = altered, report
+	b.data = filestorage.NewPart(report.Mended(), b.Data, filestorage.MagicSize)
+	if !report.IsMendable() {
+		b.keepGoodChain(ctx)
+	}
+}
+
+func (b *backup) keepGoodChain(ctx context.Context) {
+	good, _ := b.goodChain(ctx)
+	b.good = cmp.Or(good, b.last.Entry.Data.Chain)
+}
+
+// guard returns what compares the stream of a full backup with the chain before it, unless that was done.
+func (b *backup) guard(ctx context.Context) (*scrub.Guard, error) {
+	if b.prev != nil || b.likeness != presumed || b.Replaced {
+		return &scrub.Guard{}, nil
+	}
+	chain, missing, err := b.chain(ctx)
+	if missing != "" {
+		b.likeness = unlike
+		b.warnUnscrubbed(errors.New(missing))
+	}
+	return &scrub.Guard{Chain: chain}, err
+}
+
+// scrubPacked looks for damage that a pack has copied into Data.fs. If Data.fs.old has the hashes of the chain, there
+// is none. Otherwise the records are compared.
+func (b *backup) scrubPacked(ctx context.Context) error {
+	chain, missing, err := b.chain(ctx)
+	if err != nil {
+		return err
+	}
+	_, isInherited := b.goodChain(ctx)
+	var before error // the damage that is known
+	if isInherited || b.isKnownAltered() {
+		before = fault.New(fault.Corrupt, "%s was damaged before it was packed or replaced", b.Data)
+	} else if missing == "" {
+		var compared bool
+		if compared, before = b.scrubOld(ctx, chain); compared && before == nil {
+			b.likeness = intact
+			return nil
+		}
+		b.gone = before
+	}
+	var report *scrub.Report
+	if err = errors.New(missing); missing == "" {
+		b.Log.Info("comparing the records of Data.fs with their backups", "data", b.Data, "bytes", b.last.End)
+		report, err = scrub.CompareRecords(ctx, b.scrubOptions(b.data, b.Data, chain))
+	}
+	switch {
+	case err == nil && report.IsDamaged():
+		b.gone = nil
+		b.mend(ctx, report)
+	case err == nil:
+		b.likeness = intact
+		return report.Close()
+	case missing == "" && !scrub.IsUnread(err):
+		return b.unreadable(err)
+	case before != nil:
+		b.keepGoodChain(ctx)
+		b.likeness, b.gone, b.report = altered, nil, scrub.Unlocated(b.Data, b.Repository,
+			fault.New(nil, "%s, and the good records cannot be read", before).Because(err))
+	default:
+		b.warnUnscrubbed(err)
+	}
+	return nil
+}
+
+// scrubOld compares Data.fs.old with the hashes of the chain, if that is its backup.
+func (b *backup) scrubOld(ctx context.Context, chain []repository.Increment) (compared bool, damage error) {
+	name := b.Data + ".old"
+	f, err := durable.Open(name, os.O_RDONLY, 0)
+	if err == nil {
+		defer f.Close()
+		o := b.scrubOptions(observed(ctx, f, b.Moved), name, chain)
+		o.Scratch = ""
+		var report *scrub.Report
+		if report, err = scrub.Compare(ctx, o); err == nil {
+			return report.End == b.last.End, report.Err()
+		}
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		b.Log.Info("Data.fs.old cannot be compared with the backup", "data", name, "err", err)
+	}
+	return false, nil
+}
+
+func (b *backup) warnUnscrubbed(err error) {
+	b.Log.Warn("Data.fs cannot be compared with its earlier backups, so damage in it would go unnoticed", "data",
+		b.Data, "err", err)
+}
+
+// recordAltered keeps the damage as a finding, before anything is stored.
+func (b *backup) recordAltered(ctx context.Context) {
+	if b.report != nil {
+		b.report.Data = b.live // the next step is typed in another directory
+		b.found(ctx, finding.AlteredData, finding.Broad, b.live, b.report.Err())
+	}
+}
+
+// alteredError returns the error of a run that has saved the new transactions of a damaged Data.fs, or nil.
+func (b *backup) alteredError() error {
+	switch {
+	case b.report != nil && b.prev == nil && b.good != (history.Name{}):
+		return fault.New(nil, "").Because(b.report.Err()).Keeping("the new transactions are in a full backup that "+
+			"has the damage too; the chain %s is kept, whatever the retention", b.good)
+	case b.report != nil:
+		return fault.New(nil, "").Because(b.report.Err()).
+			Keeping("the new transactions are backed up, and the damage was not")
+	case b.gone != nil:
+		return fault.New(nil, "").Because(b.gone).Keeping("Data.fs is backed up, and no damaged record is left in it").
+			Remedy("find out what damaged the file: check the disk, the memory and the kernel log")
+	}
+	return nil
+}
+
+// openHeadless opens a Data.fs whose magic may be damaged, and reports whether it may be the backed-up file.
+func (b *backup) openHeadless(ctx context.Context) bool {
+	f, err := durable.Open(b.Data, os.O_RDONLY, 0)
+	if err != nil {
+		return false
+	}
+	data := filestorage.NewPart(observed(ctx, f, b.Moved), b.Data, filestorage.MagicSize)
+	magic, err := data.Magic()
+	if holds, _ := b.last.Boundary().Holds(data); err != nil || !holds && magic != "\x00\x00\x00\x00" {
+		f.Close()
+		return false
+	}
+	b.file, b.data, b.suspect = f, data, true
+	return b.identify() == nil
+}
+
+// mustHaveMagic refuses a file that openHeadless has opened, and that could not be mended.
+func (b *backup) mustHaveMagic() (err error) {
+	if _, err = filestorage.NewFile(b.data, b.Data); err == nil {
+		b.magic, err = b.data.Magic()
+	}
+	if errors.Is(err, filestorage.ErrNotFileStorage) {
+		return err
+	}
+	return b.unreadable(err)
+}

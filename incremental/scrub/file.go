@@ -1,0 +1,187 @@
+package scrub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/gentle"
+)
+
+// Chains returns the chains of a repository as its log has them, the oldest first, whether their files are there or
+// not. The newest one ends with the journal. Without a log, they are the chains of repozo. unread are the entries that
+// cannot be read.
+func Chains(ctx context.Context, src backend.Source) (chains [][]repository.Increment, unread []repository.Problem,
+	err error) {
+	repo, err := repository.Open(ctx, src)
+	if err != nil {
+		return nil, nil, err
+	}
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, inc := range past.Increments {
+		if i == 0 || inc.Entry.Data.Chain != past.Increments[i-1].Entry.Data.Chain {
+			chains = append(chains, nil)
+		}
+		chains[len(chains)-1] = append(chains[len(chains)-1], inc)
+	}
+	if n := len(chains); n > 0 {
+		// One that cannot be read leaves its bytes uncompared.
+		if inc, err := past.Journal(ctx, src); err == nil && !inc.Empty() && inc.Start == lastOf(chains[n-1]).End {
+			chains[n-1] = append(chains[n-1], inc)
+		}
+		return chains, past.Problems, nil
+	}
+	listed, _, err := repo.Chains(ctx)
+	for _, c := range listed {
+		chains = append(chains, c.Increments)
+	}
+	return chains, past.Problems, err
+}
+
+func lastOf(chain []repository.Increment) repository.Increment { return chain[len(chain)-1] }
+
+// FileOptions say which Data.fs to compare, and with what. Path and Sources are required. Of the embedded Options,
+// Data, Name, End and Chain are set by File.
+type FileOptions struct {
+	Options
+	Path string
+	// Applied is the boundary that a standby has reached; zero: it is no standby.
+	Applied repository.Boundary
+	// MaxTime is the time after which no further piece is hashed. The next run with a limit continues there.
+	MaxTime time.Duration
+}
+
+// Result is that of File.
+type Result struct {
+	*Report
+	Partial bool // the time was over before everything was compared
+	// Gap is why the chain leaves bytes of Data.fs uncompared that were backed up; nil: it does not.
+	Gap error
+	// Behind is not nil for the file that the newest increment was made of, if it no longer continues that increment.
+	Behind error
+
+	began time.Time // when the round did, if an earlier run began it
+	file  *os.File
+}
+
+// Close frees the good bytes, and closes Data.fs.
+func (r Result) Close() error { return errors.Join(r.Report.Close(), r.file.Close()) }
+
+// File compares the Data.fs at a path with the newest chain that it belongs to. If there is none, the error is of the
+// kind fault.Diverged and matches ErrOther. Close the Result unless its Report is nil.
+func File(ctx context.Context, o FileOptions) (res Result, err error) {
+	// The log is read first: a commit and its backup meanwhile must not look like a rollback.
+	chains, unread, err := Chains(ctx, o.Sources[0])
+	if err == nil && len(chains) == 0 {
+		err = fault.New(fault.Gap, "repository %s holds no increment", o.Sources[0]).
+			Remedy("make a backup: %s", fault.Run("backup"))
+	}
+	if err != nil {
+		return res, err
+	}
+	if res.file, err = durable.Open(o.Path, os.O_RDONLY, 0); err != nil {
+		return res, err
+	}
+	o.Data, o.Name, o.End = crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(res.file)), o.Path, o.Applied.Position
+	if o.MaxTime > 0 {
+		now, _ := clock.Now() // without it, a round in turns clears no finding
+		o.turn = readTurn(o.Path, now.UTC().Truncate(time.Second), o.MaxTime)
+	}
+	if res.Report, err = o.compare(ctx, chains); err != nil {
+		res.file.Close()
+		return Result{}, err
+	}
+	res.Gap, res.Behind = gapIn(res.Increments, unread), o.behind(res.Report, chains[len(chains)-1])
+	if t := o.turn; t != nil {
+		if res.Partial = t.cut; !t.Began.Equal(t.now) {
+			res.began = t.Began
+		}
+		err = t.end(o.Path, res.IsDamaged())
+	}
+	return res, err
+}
+
+// compare tries the chains from the newest to the oldest; for a standby, from the one that it has applied.
+func (o FileOptions) compare(ctx context.Context, chains [][]repository.Increment) (*Report, error) {
+	var first error
+	for i, chain := range slices.Backward(chains) {
+		isLater := chain[0].Entry != nil && chain[0].Entry.Name.Compare(o.Applied.Entry.Name) > 0
+		if o.Applied.Position > 0 && isLater && i > 0 {
+			continue
+		}
+		o.Chain = chain
+		report, err := Compare(ctx, o.Options)
+		if !errors.Is(err, ErrOther) {
+			return report, err
+		}
+		first = cmp.Or(first, err)
+	}
+	return nil, fault.New(fault.Diverged, "%s cannot be compared with %s", o.Path, o.Sources[0]).Because(first).
+		Remedy("if the master's Data.fs was packed, back it up; that compares it as well: %s\n"+
+			"otherwise check the path and the repository, and see how the two differ: %s",
+			fault.Run("backup"), fault.Run("diff", o.Path, o.Sources[0]))
+}
+
+// gapIn returns why some increments do not cover all bytes up to their end, or may not be the last ones.
+func gapIn(incs []repository.Increment, unread []repository.Problem) error {
+	step := fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "--quick"))
+	for _, p := range unread {
+		if len(incs) == 0 || incs[0].Entry == nil || p.File > incs[0].Entry.Name.Path() {
+			return fault.New(nil, "not all backed-up bytes were compared").Because(p).Remedy("%s", step)
+		}
+	}
+	end := int64(0)
+	for _, inc := range incs {
+		if inc.Start != end {
+			return fault.New(fault.Gap, "the positions %d to %d were not compared: their entries are missing", end,
+				inc.Start).Remedy("%s", step)
+		}
+		end = inc.End
+	}
+	return nil
+}
+
+// behind returns an error for the master's Data.fs if it was compared with less than all of the newest chain.
+func (o FileOptions) behind(r *Report, newest []repository.Increment) error {
+	last := lastOf(newest)
+	if last.Entry == nil && len(newest) > 1 {
+		last = newest[len(newest)-2]
+	}
+	host, _ := os.Hostname()
+	if last.Entry == nil || o.Applied.Position > 0 || last.Entry.Host != history.Printable(host) ||
+		r.Chain == newest[0].Stamp && r.End >= last.End {
+		return nil
+	}
+	own, err := os.Stat(o.Path)
+	if written, werr := os.Stat(last.Entry.Entry.Path); err != nil || werr != nil || !os.SameFile(own, written) {
+		return nil
+	}
+	return fault.New(fault.Diverged, "%s has the backed-up bytes only up to position %d, and does not continue %s: "+
+		"it was truncated, rolled back or packed", o.Path, r.End, last.File).
+		Remedy("for the cause and the next step: %s", fault.Run("backup"))
+}
+
+// Settle records the result in the findings that were opened before the comparison.
+func (r Result) Settle(ctx context.Context, log *slog.Logger, record *finding.Record, data string) {
+	known, _ := record.Get(finding.AlteredData)
+	isWhole := !r.Partial && r.Gap == nil && r.Behind == nil && (r.began.IsZero() || !known.Found.After(r.began))
+	if r.IsDamaged() || isWhole {
+		record.Settle(ctx, log, finding.AlteredData, finding.Broad, data, r.Err())
+	}
+}

@@ -1,0 +1,222 @@
+package scrub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/objects"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// CompareRecords compares a Data.fs that was packed since with a chain of the file before the pack: each record with
+// the one of the same oid and tid. It reads the whole chain, and takes 12 to 16 bytes of memory for each object. The
+// error is that of reading; damage is in the Report.
+func CompareRecords(ctx context.Context, o Options) (_ *Report, err error) {
+	c, err := newComparison(o)
+	if err != nil {
+		return nil, err
+	}
+	defer c.closeOn(&err)
+	chains, err := c.goodChains(ctx)
+	if err != nil {
+		return nil, err
+	}
+	m, err := c.match(ctx, append(chains, c.Chain))
+	if err == nil {
+		c.report.set(m.ranges)
+	}
+	return c.report, err
+}
+
+// goodChains returns the chains before that of the comparison, from the oldest one that has good records of it.
+func (c *comparison) goodChains(ctx context.Context) ([][]repository.Increment, error) {
+	good, isDamaged := c.Chain[0].GoodChain()
+	if !isDamaged {
+		return nil, nil
+	}
+	for _, src := range c.Sources {
+		chains, _, _ := Chains(ctx, src) // another source may have them
+		chains = slices.DeleteFunc(chains, func(chain []repository.Increment) bool {
+			e := chain[0].Entry
+			return e == nil || e.Lineage != c.Chain[0].Entry.Lineage || e.Name.Compare(good) < 0 ||
+				e.Name.Compare(c.Chain[0].Entry.Name) >= 0
+		})
+		if len(chains) > 0 && chains[0][0].Entry.Name == good {
+			return chains, nil
+		}
+	}
+	return nil, cmp.Or(ctx.Err(), error(unreadError{fault.New(fault.Gap, "%s does not have the chain %s",
+		c.Sources[0], good)}))
+}
+
+// inherited adds the damage that the chain itself has. A record that differs from the chain because it was repaired
+// is no damage.
+func (c *comparison) inherited(ctx context.Context) error {
+	r := c.report
+	chains, err := c.goodChains(ctx)
+	var m *matcher
+	if err == nil {
+		m, err = c.match(ctx, chains)
+	}
+	switch unread, isUnread := errors.AsType[unreadError](err); {
+	case err == nil:
+		r.set(append(without(r.all, m.matched), m.ranges...))
+		return nil
+	case isUnread:
+		r.Problem = fmt.Sprintf("its backup, the chain %s, was made of a damaged file, and the good records cannot "+
+			"be read: %s", r.Chain, unread)
+		for i := range r.all {
+			r.all[i].Problem = r.Problem
+		}
+		return nil
+	case errors.Is(err, fault.Corrupt) && r.Count > 0 && r.good == nil: // the headers are among the damage
+		return nil
+	}
+	return err
+}
+
+// without returns what is left of sorted ranges without the others.
+func without(ranges, others []Range) (left []Range) {
+	slices.SortFunc(others, func(a, b Range) int { return cmp.Compare(a.Start, b.Start) })
+	for _, r := range ranges {
+		for _, o := range within(others, r.Start, r.End) {
+			if o.Start > r.Start {
+				part := r
+				part.End = o.Start
+				left = append(left, part)
+			}
+			r.Start = max(r.Start, o.End)
+		}
+		if r.Start < r.End {
+			left = append(left, r)
+		}
+	}
+	return left
+}
+
+// matcher walks through stored transactions and those of Data.fs, in the order of their tids.
+type matcher struct {
+	*comparison
+	headers *filestorage.File // with the damage mended that was located before
+	index   filestorage.Index
+	last    filestorage.TID // of Data.fs
+
+	covered filestorage.TID // older chains have the transactions up to it; their records count
+	walk
+}
+
+// walk is what the increments so far have given.
+type walk struct {
+	cursor  int64   // the position of the first transaction in Data.fs that was not passed
+	ranges  []Range // that differ
+	matched []Range // that were compared, of those that lie in earlier ranges of the report
+	// undone has the records of Data.fs in which the pack has put data in place of a back pointer, by the position in
+	// the chain to which that leads.
+	undone map[int64][]filestorage.Record
+}
+
+// match compares Data.fs with chains, the oldest first.
+func (c *comparison) match(ctx context.Context, chains [][]repository.Increment) (*matcher, error) {
+	m := &matcher{comparison: c,
+		headers: filestorage.NewPart(&buffered{Reader: c.report.Mended()}, c.Name, filestorage.MagicSize)}
+	whole := filestorage.NewPart(c.report.Mended(), c.Name, filestorage.MagicSize)
+	ext, err := whole.Committed(ctx, filestorage.MagicSize)
+	if err == nil {
+		err = whole.ExtendIndex(ctx, &m.index, filestorage.MagicSize, ext.End)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.last, m.cursor = ext.Last, filestorage.MagicSize
+	for _, chain := range chains {
+		if err := m.chain(ctx, chain); err != nil {
+			return nil, err
+		}
+	}
+	return m, m.findRemoved()
+}
+
+// findRemoved adds the objects that only the good data of a damaged record refers to: the pack has taken them for
+// garbage. Without the good bytes it finds none.
+func (m *matcher) findRemoved() error {
+	slices.SortStableFunc(m.ranges, func(a, b Range) int { return cmp.Compare(a.Start, b.Start) })
+	file := filestorage.NewPart(mended{m.report.Mended(), m.ranges, m.report.good}, m.Name, filestorage.MagicSize)
+	var parser objects.Parser
+	var removed []Range
+	done := int64(0) // the position of the last record that was parsed
+	for _, r := range m.ranges {
+		if len(r.OIDs) == 0 || r.Problem != "" || m.report.good == nil {
+			continue
+		}
+		pos, _ := m.index.Get(r.OIDs[0])
+		if pos > r.Start || pos == done { // it is not the current record
+			continue
+		}
+		rec, data, err := file.ReadSmallRecord(pos, nil, objects.MaxRecord)
+		if done = pos; err != nil {
+			return err
+		}
+		lost := Range{Start: pos, End: pos + filestorage.DataHeaderSize}
+		_, _ = parser.Parse(data, func(to objects.Reference) { // check-fs reports one that was unreadable before
+			if _, ok := m.index.Get(to.OID); !ok && !to.Weak && to.Database == nil {
+				lost.Problem = fmt.Sprintf("the pack has removed oid %s, to which the undamaged record refers; only "+
+					"a recovery restores it", to.OID)
+			}
+		})
+		if lost.Add(rec.TID, rec.OID); lost.Problem != "" {
+			removed = append(removed, lost)
+		}
+	}
+	m.ranges = append(m.ranges, removed...)
+	return nil
+}
+
+func (m *matcher) chain(ctx context.Context, chain []repository.Increment) error {
+	for _, inc := range chain {
+		if inc.Entry.Data.LastTID > m.covered && inc.Entry.Data.FirstTID <= m.last {
+			if err := m.pass(ctx, inc, nil); err != nil {
+				return err
+			}
+		}
+	}
+	m.covered = max(m.covered, chain[len(chain)-1].Entry.Data.LastTID)
+	for len(m.undone) > 0 { // a back pointer may lead to another one, which lies before it
+		wanted := m.undone
+		m.undone = nil
+		positions := slices.Sorted(maps.Keys(wanted))
+		for _, inc := range chain {
+			if i, _ := slices.BinarySearch(positions, inc.Start); i < len(positions) && positions[i] < inc.End {
+				if err := m.pass(ctx, inc, wanted); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// pass reads an increment, and takes over what it has given if it is whole.
+func (m *matcher) pass(ctx context.Context, inc repository.Increment, wanted map[int64][]filestorage.Record) error {
+	var p *pass
+	err := m.read(ctx, inc, func() reading {
+		p = newPass(m, inc, wanted)
+		return p
+	})
+	if err != nil {
+		return err
+	}
+	m.cursor, m.ranges, m.matched = p.cursor, append(m.ranges, p.found...), append(m.matched, p.matched...)
+	for pos, records := range p.undone {
+		if m.undone == nil {
+			m.undone = map[int64][]filestorage.Record{}
+		}
+		m.undone[pos] = append(m.undone[pos], records...)
+	}
+	return nil
+}

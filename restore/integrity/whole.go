@@ -1,0 +1,106 @@
+// Package integrity answers the questions about objects that one Data.fs cannot: when a damaged object was last whole,
+// whether a reference has always been dangling, and whether the references between several databases fit. It only
+// reads.
+//
+//	err := integrity.FindWhole(ctx, repo, report.Problems) // sets Whole in each
+package integrity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/objects"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/scrub"
+)
+
+// FindWhole sets in each problem the newest recovery point of a repository at which the object exists, can be
+// unpickled, and has its blob. It reads the chains from the newest to the oldest, until it has found all. The error is
+// that of the first chain that could not be read; older ones are still searched.
+func FindWhole(ctx context.Context, src backend.Source, problems []objects.Problem) error {
+	chains, _, first := scrub.Chains(ctx, src)
+	wanted := map[filestorage.OID]*objects.Problem{}
+	for i := range problems {
+		wanted[problems[i].OID] = &problems[i]
+	}
+	for _, chain := range slices.Backward(chains) {
+		if len(wanted) == 0 || ctx.Err() != nil {
+			break
+		}
+		s := &search{wanted: wanted, whole: map[int64]bool{}, is: map[filestorage.OID]bool{},
+			until: map[filestorage.OID]filestorage.TID{}}
+		if err := s.read(ctx, src, chain); err != nil {
+			first = cmp.Or(first, err)
+			continue
+		}
+		maps.DeleteFunc(wanted, func(oid filestorage.OID, p *objects.Problem) bool {
+			if s.until[oid] >= s.packedTo { // a pack has removed the states before
+				p.Whole = s.until[oid]
+			}
+			return p.Whole != 0
+		})
+	}
+	return cmp.Or(ctx.Err(), first)
+}
+
+// search follows some objects through a chain.
+type search struct {
+	wanted map[filestorage.OID]*objects.Problem
+	parser objects.Parser
+	blobs  map[blob.ID]bool // of those objects, that the repository has
+
+	whole    map[int64]bool // their records that can be unpickled, by position
+	is       map[filestorage.OID]bool
+	until    map[filestorage.OID]filestorage.TID // the last transaction after which each was whole
+	last     filestorage.TID                     // the one before that which is being read
+	packedTo filestorage.TID
+}
+
+func (s *search) read(ctx context.Context, src backend.Source, chain []repository.Increment) error {
+	s.blobs = map[blob.ID]bool{}
+	for b, err := range repository.AllBlobs(ctx, src, chain) {
+		if err != nil {
+			return err
+		}
+		if s.wanted[b.OID] != nil && b.State == blob.Stored {
+			s.blobs[b.ID] = true
+		}
+	}
+	for _, inc := range chain {
+		check := filestorage.NewChecker(inc.File, inc.Start)
+		objects.Gather(check, func(r filestorage.Record) bool { return s.wanted[r.OID] != nil }, s.record)
+		check.OnEnd = func(int64) error { s.last = check.Extent().Last; return nil }
+		if err := inc.Copy(ctx, src, check, 0); err != nil {
+			return err
+		}
+		s.packedTo = max(s.packedTo, check.LastPacked())
+	}
+	for oid, is := range s.is {
+		if is {
+			s.until[oid] = s.last
+		}
+	}
+	return nil
+}
+
+func (s *search) record(r filestorage.Record, data []byte, skipped error) error {
+	whole := s.whole[int64(r.Back)]
+	if r.DataLen > 0 {
+		_, err := s.parser.Parse(data, nil)
+		whole = err == nil || errors.Is(cmp.Or(skipped, err), objects.ErrNotExamined)
+	}
+	if s.whole[r.Pos] = whole; s.wanted[r.OID].Kind == objects.MissingBlob {
+		whole = whole && s.blobs[blob.ID{OID: r.OID, TID: r.TID}]
+	}
+	if s.is[r.OID] && !whole {
+		s.until[r.OID] = s.last
+	}
+	s.is[r.OID] = whole
+	return nil
+}

@@ -1,0 +1,134 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// entries repairs the log from its end to its beginning: each entry has the hash of the one before it. It adds no
+// entry after the last one, since only history.Judge decides whose history continues there.
+func (r *repositoryRepair) entries(ctx context.Context) error {
+	listing, err := repository.ReadLog(r.Place).Listing(ctx)
+	if err != nil {
+		return err
+	}
+	var next history.Record // the entry after the one that is examined, if it could be read
+	for names := listing.Entries; len(names) > 0; {
+		name := names[len(names)-1]
+		isVouched := next.Entry != nil && next.Number > 0
+		if isVouched && next.Previous.Name != name {
+			if next, err = r.missingEntry(ctx, listing, next); err != nil {
+				return err
+			}
+			continue
+		}
+		names = names[:len(names)-1]
+		switch {
+		case listing.Removed(name):
+			next = history.Record{}
+		case isVouched:
+			next, err = r.vouchedEntry(ctx, *next.Previous)
+		default:
+			next, err = r.lastEntry(ctx, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for next.Entry != nil && next.Number > 0 && err == nil {
+		next, err = r.missingEntry(ctx, listing, next)
+	}
+	return err
+}
+
+func readEntry(ctx context.Context, src backend.Source, name history.Name) (history.Record, error) {
+	return repository.ReadLog(src).Read(ctx, name)
+}
+
+// vouchedEntry repairs the entry with a known hash. It returns that entry, or the zero Record.
+func (r *repositoryRepair) vouchedEntry(ctx context.Context, ref history.Ref) (entry history.Record, err error) {
+	ok, err := r.file(ctx, ref.Path(), func(src backend.Source) error {
+		b, err := backend.ReadSmall(ctx, src, ref.Path(), history.MaxEntry)
+		if err == nil && history.HashOf(b) != ref.SHA256 {
+			err = fault.New(fault.Corrupt, "%s/%s does not have the hash that the next entry records", src, ref.Path())
+		}
+		return err
+	})
+	if !ok {
+		return entry, err
+	}
+	return readEntry(ctx, r.view, ref.Name)
+}
+
+// missingEntry restores the entry before next, unless the repository never had it: a target may begin at any full
+// backup. It returns that entry, or the zero Record.
+func (r *repositoryRepair) missingEntry(ctx context.Context, listing history.Listing,
+	next history.Record) (history.Record, error) {
+	ref := *next.Previous
+	if listing.Removed(ref.Name) {
+		return history.Record{}, nil
+	}
+	if next.Kind != history.Delta {
+		other, err := readEntry(ctx, r.From, ref.Name)
+		if err != nil && !isDamage(err) {
+			return history.Record{}, err
+		}
+		isInChain := slices.ContainsFunc(listing.Entries, func(n history.Name) bool { return n.Next() == ref.Name })
+		if err != nil || other.Number > 0 && !r.hasData(ctx, other) && (!isInChain || other.Kind.Increment()) {
+			return history.Record{}, nil
+		}
+	}
+	return r.vouchedEntry(ctx, ref)
+}
+
+// hasData reports whether the repository has the increment that an entry names, with its hashes.
+func (r *repositoryRepair) hasData(ctx context.Context, entry history.Record) bool {
+	inc, err := repository.IncrementOf(entry)
+	return err == nil && !inc.Empty() && inc.Verify(ctx, r.Place, io.Discard, r.Jobs) == nil
+}
+
+// lastEntry repairs an entry of which no later one has the hash. The other copy may have another history there, and
+// the damaged entry may be a promotion. So its entry counts only if this host has recorded that hash, or if the data
+// that it names is here. It returns the entry, or the zero Record.
+func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (history.Record, error) {
+	own, damage := readEntry(ctx, r.Place, name)
+	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
+		return own, nil
+	}
+	other, err := readEntry(ctx, r.From, name)
+	for _, err := range []error{damage, err} {
+		if err != nil && !isDamage(err) {
+			return history.Record{}, err
+		}
+	}
+	if damage == nil && (err != nil || own.Ref() == other.Ref() || r.isSound(ctx, own)) {
+		return own, nil
+	}
+	if err == nil && (hints.Own(ctx, r.Place).Log.Head == other.Ref() || r.hasData(ctx, other)) {
+		return other, r.write(ctx, name.Path(), other.Bytes)
+	}
+	if damage != nil {
+		r.res.leave(fault.New(nil, "").Because(damage).Remedy("nothing shows that %s has this entry, and not one of "+
+			"another history: see \"The newest entry is damaged\" in the manual", r.From))
+	}
+	return own, nil
+}
+
+// isSound reports whether an entry fits the one before it, and the data that it names.
+func (r *repositoryRepair) isSound(ctx context.Context, entry history.Record) bool {
+	if entry.Number > 0 {
+		if before, err := readEntry(ctx, r.Place, entry.Previous.Name); err == nil && before.Ref() != *entry.Previous {
+			return false
+		}
+	}
+	return entry.Data == nil || entry.Data.Empty() || r.hasData(ctx, entry)
+}

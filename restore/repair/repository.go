@@ -1,0 +1,300 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+// RepositoryOptions say which repository to repair, and from where. Place and From are required.
+type RepositoryOptions struct {
+	Place backend.Place
+	Local backend.Dir // the repository if it is a directory of this host: no backup runs while a file is replaced
+	From  backend.Source
+
+	DryRun       bool
+	Jobs         int                            // pieces at once; 0: one for each core
+	Progress     backend.Progress               // nil: none
+	BlobProgress func(done, total, bytes int64) // nil: none
+	Log          *slog.Logger                   // nil: discarded
+}
+
+// repositoryRepair is one run of Repository.
+type repositoryRepair struct {
+	RepositoryOptions
+	res *Result
+	// view is the repository. In a dry run it gives the files of From in place of those that would be replaced.
+	view *view
+}
+
+// Repository replaces the damaged or missing entries, increments, blob lists and blobs of a repository by those of
+// another copy, and writes a damaged .dat anew. Then it verifies the repository, which settles its findings. The error
+// is of the kind fault.Corrupt if damage is left. A crash leaves each file as it was or repaired, and perhaps a *.tmp.
+func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error) {
+	if o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler)); o.Progress == nil {
+		o.Progress = func(int64, int64) {}
+	}
+	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
+	r := &repositoryRepair{RepositoryOptions: o, res: &res, view: &view{o.Place, o.From, map[string]bool{}}}
+	if _, err := o.From.List(ctx, ""); err != nil {
+		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
+	}
+	for _, step := range []func(context.Context) error{r.entries, r.files} {
+		if err := step(ctx); err != nil {
+			return Result{}, err
+		}
+	}
+	if !o.DryRun {
+		checked, err := verify.Repository(ctx, o.Place,
+			verify.Options{Local: o.Local, Jobs: o.Jobs, Progress: o.Progress, Record: true, Log: o.Log})
+		if err != nil && (checked.Repository == "" || !isDamage(err)) {
+			return Result{}, err
+		}
+		if err != nil && res.left == 0 {
+			res.leave(err)
+		}
+	}
+	err = res.end()
+	return res, err
+}
+
+// isDamage reports whether the error of a read shows a damaged or missing file.
+func isDamage(err error) bool {
+	return !errors.Is(err, fault.LaterFormat) && (errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) ||
+		errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO))
+}
+
+// files repairs all that the entries and the .dat files name.
+func (r *repositoryRepair) files(ctx context.Context) error {
+	repo, err := repository.Open(ctx, r.view)
+	if err != nil {
+		return err
+	}
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return err
+	}
+	incs := slices.Concat(past.Increments, repo.ListedOnly(ctx))
+	var done, total int64
+	for _, inc := range incs {
+		total += inc.End - inc.Start
+	}
+	var listed []repository.Increment // whose blob lists can be read
+	for _, inc := range incs {
+		_, err := r.file(ctx, inc.File, func(src backend.Source) error {
+			if inc.Entry == nil {
+				return inc.Copy(ctx, src, io.Discard, r.Jobs)
+			}
+			return inc.VerifyStored(ctx, src)
+		})
+		if ok := false; err == nil && inc.Entry != nil && inc.Entry.Data.Blobs != nil {
+			check := func(src backend.Source) error { return repository.CheckBlobs(ctx, src, inc) }
+			if ok, err = r.file(ctx, inc.Entry.Data.Blobs.File, check); ok {
+				listed = append(listed, inc)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		done += inc.End - inc.Start
+		r.Progress(done, total)
+	}
+	if err := r.blobs(ctx, listed); err != nil {
+		return err
+	}
+	return r.dats(ctx, repo, past.Increments)
+}
+
+func (r *repositoryRepair) blobs(ctx context.Context, incs []repository.Increment) error {
+	check := func(src backend.Source, b blob.Blob) error {
+		if b.State != blob.Stored {
+			return nil
+		}
+		return blob.Check(ctx, blob.In(src), b)
+	}
+	var done, total, bytes int64
+	for _, inc := range incs {
+		n, _ := inc.BlobCount()
+		total += n
+	}
+	var bad []blob.Blob
+	own := func(_ context.Context, b blob.Blob) error { return check(r.Place, b) }
+	for b, err := range blob.Parallel(ctx, repository.AllBlobs(ctx, r.view, incs), blobJobs, own) {
+		if err != nil && (!isDamage(err) || b.State != blob.Stored) {
+			return err
+		} else if err != nil {
+			bad = append(bad, b)
+		}
+		if done, bytes = done+1, bytes+b.Size; r.BlobProgress != nil {
+			r.BlobProgress(done, total, bytes)
+		}
+	}
+	for _, b := range bad {
+		_, err := r.file(ctx, blob.Store.Path(b.OID, b.TID), func(src backend.Source) error { return check(src, b) })
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// dats writes the .dat of a chain from its entries, if it is missing, cannot be read, or contradicts them.
+func (r *repositoryRepair) dats(ctx context.Context, repo *repository.Repository, incs []repository.Increment) error {
+	for len(incs) > 0 {
+		full, want := incs[0], repository.Dat{}
+		for ; len(incs) > 0 && incs[0].Entry.Data.Chain == full.Entry.Data.Chain; incs = incs[1:] {
+			if !incs[0].Empty() {
+				want = append(want, incs[0].DatLine())
+			}
+		}
+		lines, _, err := repo.Dat(ctx, full.Stamp)
+		if err != nil && !isDamage(err) {
+			return err
+		}
+		n := min(len(lines), len(want)) // a run may be between an entry and its line, in either order
+		if full.Start != 0 || n > 0 && slices.Equal(lines[:n], want[:n]) ||
+			err == nil && n == 0 && full.Family() != codec.RepozoFamily {
+			continue
+		}
+		name := repository.DatName(full.Stamp)
+		if err := r.write(ctx, name, want.Bytes()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// file replaces a file that fails its check, if that of From passes it. ok: the file is good now.
+func (r *repositoryRepair) file(ctx context.Context, name string, check func(backend.Source) error) (ok bool,
+	err error) {
+	damage := check(r.Place)
+	if damage == nil || !isDamage(damage) || ctx.Err() != nil {
+		return damage == nil, cmp.Or(ctx.Err(), damage)
+	}
+	if err = check(r.From); isDamage(err) {
+		r.leaveFile(name, damage, err)
+		return false, nil
+	}
+	if err == nil && !r.DryRun {
+		err = r.locked(ctx, func() error { return r.copy(ctx, name, check) })
+	}
+	if err == nil {
+		r.replaced(ctx, name)
+	}
+	return err == nil, err
+}
+
+func (r *repositoryRepair) leaveFile(name string, damage, other error) {
+	r.res.leave(fault.New(nil, "%s; and in the other copy: %s", repository.Problem{File: name, Err: damage}, other).
+		Remedy("if a third copy has the file, give that with --from\n"+
+			"otherwise make a new full backup on the master: %s", fault.Run("backup", "--full")))
+}
+
+func (r *repositoryRepair) replaced(ctx context.Context, name string) {
+	r.view.replaced[name] = r.DryRun
+	r.res.restored(name)
+	crashpoint.At(ctx, "file replaced")
+}
+
+// write replaces a small file.
+func (r *repositoryRepair) write(ctx context.Context, name string, content []byte) error {
+	if !r.DryRun {
+		if err := r.locked(ctx, func() error { return backend.WriteFile(ctx, r.Place, name, content) }); err != nil {
+			return err
+		}
+	}
+	r.replaced(ctx, name)
+	return nil
+}
+
+// locked keeps backups and prunes away, which would remove the temporary file.
+func (r *repositoryRepair) locked(ctx context.Context, do func() error) (err error) {
+	if r.Local == "" {
+		return do()
+	}
+	var lock *backend.Lock
+	stopped := clock.Poll(ctx, 30*time.Second, 50*time.Millisecond, func() bool {
+		lock, err = repository.Lock(r.Local)
+		return !errors.Is(err, fault.Busy)
+	})
+	if err != nil || lock == nil {
+		return cmp.Or(stopped, err)
+	}
+	defer lock.Close()
+	lock.Announce()
+	return do()
+}
+
+// copy puts the file of From under a temporary name, checks it there, and renames it into place.
+func (r *repositoryRepair) copy(ctx context.Context, name string, check func(backend.Source) error) error {
+	f, err := r.open(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	fi, err := f.Stat()
+	if err == nil {
+		_, err = r.Place.Put(ctx, name, f, fi.Size(), r.Progress)
+	}
+	if err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "file copied")
+	if err := check(unfinished{r.Place}); err != nil {
+		return fault.New(nil, "the copy of %s is damaged on arrival: %s", name, err).
+			Remedy("check the disk and the memory of both hosts, then repair again")
+	}
+	return r.Place.Replace(ctx, name)
+}
+
+// open returns a file of From for random access. One of another host is copied to a file without a name first.
+func (r *repositoryRepair) open(ctx context.Context, name string) (*os.File, error) {
+	if where := r.From.String(); filepath.IsAbs(where) {
+		return backend.Dir(where).OpenAt(ctx, name)
+	}
+	in, err := r.From.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	path := filepath.Join(cmp.Or(string(r.Local), os.TempDir()), "zodbrepl.copy-"+rand.Text()+durable.TempSuffix)
+	f, err := durable.Create(path)
+	if err != nil {
+		return nil, err
+	}
+	if err = durable.Remove(path); err == nil {
+		_, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: in})
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// unfinished gives the temporary file of a name in place of the file.
+type unfinished struct{ backend.Source }
+
+func (u unfinished) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return u.Source.Open(ctx, name+durable.TempSuffix)
+}

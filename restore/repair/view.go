@@ -1,0 +1,44 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+)
+
+// view is a repository as it would be with some files of another copy.
+type view struct {
+	backend.Source
+	other    backend.Source
+	replaced map[string]bool
+}
+
+func (v *view) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if v.replaced[name] {
+		return v.other.Open(ctx, name)
+	}
+	return v.Source.Open(ctx, name)
+}
+
+// List adds the entries that would be restored.
+func (v *view) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	own, err := v.Source.List(ctx, dir)
+	if err != nil || dir != history.Dir || len(v.replaced) == 0 {
+		return own, err
+	}
+	others, err := v.other.List(ctx, dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	others = slices.DeleteFunc(others, func(e fs.DirEntry) bool { return !v.replaced[path.Join(dir, e.Name())] })
+	all := slices.Concat(own, others)
+	slices.SortStableFunc(all, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
+	return slices.CompactFunc(all, func(a, b fs.DirEntry) bool { return a.Name() == b.Name() }), nil
+}
