@@ -110,10 +110,19 @@ func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (hi
 			return history.Record{}, err
 		}
 	}
-	if damage == nil && (err != nil || own.Ref() == other.Ref() || r.isSound(ctx, own)) {
+	recorded := hints.Own(ctx, r.Place).Log.Head
+	switch {
+	case damage == nil && (err != nil || own.Ref() == other.Ref() || own.Ref() == recorded):
 		return own, nil
-	}
-	if err == nil && (hints.Own(ctx, r.Place).Log.Head == other.Ref() || r.hasData(ctx, other)) {
+	case err == nil && other.Ref() == recorded:
+		return other, r.write(ctx, name.Path(), other.Bytes)
+	case damage == nil && r.isSound(ctx, own):
+		if r.isSound(ctx, other) && r.hasData(ctx, other) { // not another history: both name this data
+			r.res.leave(fault.New(fault.Corrupt, "%s differs in the two copies, and nothing shows which is damaged",
+				name.Path()).Remedy("ship from the master after its next backup, then repair again"))
+		}
+		return own, nil
+	case err == nil && r.hasData(ctx, other):
 		return other, r.write(ctx, name.Path(), other.Bytes)
 	}
 	if damage != nil {

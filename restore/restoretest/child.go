@@ -21,6 +21,7 @@ import (
 	"zodbrepl/restore"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/rejoin"
+	"zodbrepl/restore/repair"
 	"zodbrepl/restore/standby"
 )
 
@@ -61,6 +62,12 @@ func BeChild(t *testing.T) {
 			Blobs: standby.BlobOptions{Directory: c.Blobs}, Now: func() time.Time { return start }})
 	case "drill":
 		_, err = restore.Drill(ctx, restore.DrillOptions{Place: backend.Dir(c.Repository), Scratch: c.Data})
+	case "repair":
+		_, err = repair.Data(ctx, repair.DataOptions{Path: c.Data, Blobs: c.Blobs,
+			Sources: []backend.Source{backend.Dir(c.Repository)}})
+	case "repair repository":
+		_, err = repair.Repository(ctx, repair.RepositoryOptions{Place: backend.Dir(c.Repository),
+			Local: backend.Dir(c.Repository), From: backend.Dir(c.Source)})
 	case "rejoin":
 		_, err = rejoin.Run(ctx, rejoin.Options{Source: backend.Dir(c.Source), Data: c.Data, Blobs: c.Blobs})
 	case "accept": // until it has taken over
@@ -100,10 +107,10 @@ func (p *Pair) HoldLock(t *testing.T) (pid int, release func()) {
 // Such a test does not call t.Parallel: until its exec, a child holds the files that other tests have open for
 // writing, and the product takes a Data.fs that is open for writing to be in use.
 type Child struct {
-	Do         string // "watch", "promote", "rejoin", "lock", "accept", "handover", "drill"
+	Do         string // "watch", "promote", "rejoin", "lock", "accept", "handover", "drill", "repair [repository]"
 	Data       string // for "drill" the scratch directory
 	Source     string // a directory
-	Repository string // a master's, for "handover" and "drill"
+	Repository string // a master's, for "handover", "drill" and a repair
 	Kill       string // the point of its crashpoint context at which it kills itself; "": none
 	Nth        int    // the time that it reaches that point, from 1
 	Blobs      string // the blob directory, for "watch"; "": that of the state

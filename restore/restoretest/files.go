@@ -94,3 +94,12 @@ func Read(t testing.TB, path string) []byte {
 	require.NoError(t, err)
 	return b
 }
+
+// Overwrite writes bytes into a file at a position, as damage does: the file stays the same one.
+func Overwrite(t require.TestingT, path string, pos int64, b []byte) {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer f.Close()
+	_, err = f.WriteAt(b, pos)
+	require.NoError(t, err)
+}

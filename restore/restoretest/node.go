@@ -54,6 +54,9 @@ func (p *Pair) Pack() {
 	require.NoError(p.T, g.Close())
 }
 
+// PackMaster packs the master's Data.fs up to its last transaction.
+func (p *Pair) PackMaster() { require.NoError(p.T, p.G.Pack(p.G.LastTID())) }
+
 // BackupInto backs the node's Data.fs up into a directory, as the command does: refused on a standby.
 func (p *Pair) BackupInto(dir backend.Dir, change ...func(*incremental.BackupOptions)) (incremental.BackupResult,
 	error) {

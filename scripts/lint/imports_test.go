@@ -92,7 +92,7 @@ var allowed = []struct{ from, to string }{
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +
-		"restore/node restore/rejoin restore/standby fixtures"},
+		"restore/node restore/rejoin restore/repair restore/standby fixtures"},
 
 	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
