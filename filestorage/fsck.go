@@ -1,6 +1,7 @@
 package filestorage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,35 @@ func (s TailState) String() string { return [...]string{"clean", "in-flight", "t
 // fault. The FileReport describes the file up to the position where CheckFile ended.
 func (f *File) CheckFile(ctx context.Context, progress func(pos, size int64)) (FileReport, error) {
 	c := &fsck{file: f, doubtful: make(map[OID]bool)}
+	return c.check(ctx, progress)
+}
+
+// CheckCurrent is CheckFile that also returns the position of every object's current record, which is 0 for a deleted
+// object. The Index is nil if the report IsDamaged, and after an error of reading.
+func (f *File) CheckCurrent(ctx context.Context, progress func(pos, size int64)) (FileReport, *Index, error) {
+	var pointers []int64
+	c := &fsck{file: f, doubtful: make(map[OID]bool), onPointer: func(pos int64) { pointers = append(pointers, pos) }}
+	report, problem := c.check(ctx, progress)
+	if report.IsDamaged() {
+		return report, nil, problem
+	}
+	for _, pos := range pointers {
+		r, err := f.recordAt(&c.back, pos)
+		exists := true
+		if current, _ := c.index.Get(r.OID); err == nil && current == pos {
+			_, exists, err = f.Resolve(r)
+		}
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return report, nil, err
+		}
+		if !exists {
+			c.index.Set(r.OID, 0)
+		}
+	}
+	return report, &c.index, problem
+}
+
+func (c *fsck) check(ctx context.Context, progress func(pos, size int64)) (FileReport, error) {
 	err := c.run(ctx, progress)
 	if err == nil {
 		err = c.first
@@ -86,6 +116,8 @@ type fsck struct {
 	indexing bool         // back pointers are not followed
 	doubtful map[OID]bool // objects with a back pointer that a pack may move
 	again    []again      // in the order of their positions
+
+	onPointer func(pos int64) // gets each record without data; optional
 
 	// The transaction that is being read.
 	pos     int64
@@ -232,6 +264,9 @@ func (c *fsck) settle(i int, r Record) {
 
 // pointer checks a record without data.
 func (c *fsck) pointer(rec Record, tid TID) error {
+	if c.onPointer != nil {
+		c.onPointer(rec.Pos)
+	}
 	if rec.Back == 0 {
 		c.Deletions++
 		return nil

@@ -91,7 +91,12 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	record := finding.Open(ctx, data, nil)
 	tell, done := out.progress("check-fs")
 	var doc checkFSDocument
-	doc.FileReport, err = f.CheckFile(ctx, tell)
+	var index *filestorage.Index
+	if o.objects {
+		doc.FileReport, index, err = f.CheckCurrent(ctx, tell)
+	} else {
+		doc.FileReport, err = f.CheckFile(ctx, tell)
+	}
 	if done(); ctx.Err() != nil {
 		return err
 	}
@@ -100,8 +105,8 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	} else {
 		record.SettleCheck(ctx, out.logger(), data, doc.FileReport, err)
 	}
-	if o.objects && !doc.IsDamaged() {
-		report, failed := o.checkObjects(ctx, f, doc.End, out)
+	if index != nil {
+		report, failed := o.checkObjects(ctx, objects.StateOf(f, doc.End, index), out)
 		if failed != nil {
 			return unreadable(failed)
 		}

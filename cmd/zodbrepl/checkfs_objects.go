@@ -16,8 +16,8 @@ import (
 	"zodbrepl/restore/integrity"
 )
 
-// checkObjects examines the objects of a file whose structure is sound up to the position end.
-func (o *checkFSOptions) checkObjects(ctx context.Context, f *filestorage.File, end int64,
+// checkObjects examines the objects of a file whose structure is sound.
+func (o *checkFSOptions) checkObjects(ctx context.Context, state *objects.State,
 	out *console) (objects.Report, error) {
 	var check objects.Options
 	if o.blobs != "" {
@@ -32,7 +32,7 @@ func (o *checkFSOptions) checkObjects(ctx context.Context, f *filestorage.File, 
 	}
 	var done func()
 	check.Progress, done = out.progress("objects")
-	report, err := objects.Check(ctx, f, end, check)
+	report, err := state.Check(ctx, check)
 	if done(); err != nil || len(report.Problems) == 0 || o.repository == "" {
 		return report, err
 	}

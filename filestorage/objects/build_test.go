@@ -132,5 +132,12 @@ func (d *database) check(t *testing.T, o Options) Report {
 	t.Helper()
 	report, err := Check(t.Context(), d.file(t), d.end(), o)
 	require.NoError(t, err)
+	if o.Progress == nil && o.Foreign == nil && o.HasBlob == nil { // the way of check-fs gives the same
+		_, index, err := d.file(t).CheckCurrent(t.Context(), nil)
+		require.NoError(t, err)
+		again, err := StateOf(d.file(t), d.end(), index).Check(t.Context(), o)
+		require.NoError(t, err)
+		require.Equal(t, report, again)
+	}
 	return report
 }

@@ -1,13 +1,16 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // Listed is the number of problems of each kind that a Report lists. It counts all.
@@ -95,51 +98,118 @@ func Check(ctx context.Context, f *filestorage.File, end int64, o Options) (Repo
 
 // Check is the function Check for a State.
 func (s *State) Check(ctx context.Context, o Options) (Report, error) {
-	c := &checker{Options: o, state: s, Report: Report{Problems: []Problem{}, MissingOIDs: &filestorage.Index{}}}
-	if err := s.each(ctx, o.Progress, c.object); err != nil {
-		return c.Report, err
+	c := &checker{Options: o, state: s, reader: reader{file: s.file},
+		Report: Report{Problems: []Problem{}, MissingOIDs: &filestorage.Index{}}}
+	readers := streams.Pool[*reader]{Make: func() *reader {
+		return &reader{Parser: Parser{isSmall: true}, file: s.file, buf: make([]byte, 2*smallRecord)}
+	}}
+	sift := func(_ context.Context, batch []int64) sifted {
+		r := readers.Get()
+		defer readers.Put(r)
+		return c.sift(r, batch)
 	}
-	err := c.findReferrers(ctx)
+	for batch, plain := range streams.Ahead(ctx, s.batches, min(2*runtime.GOMAXPROCS(0), maxReaders), sift) {
+		c.count(plain.Report)
+		for _, pos := range plain.others {
+			if err := c.object(pos); err != nil {
+				return c.Report, err
+			}
+		}
+		if err := c.passed(ctx, batch); err != nil {
+			return c.Report, err
+		}
+	}
+	err := cmp.Or(ctx.Err(), c.findReferrers(ctx))
 	return c.Report, err
 }
+
+// maxReaders bounds the memory of a check.
+const maxReaders = 6
 
 type checker struct {
 	Report
 	Options Options
 	state   *State
-	parser  Parser
+	reader  reader
 }
 
-func (c *checker) object(r filestorage.Record, data []byte, skipped error) error {
-	class, err := Class{}, skipped
-	var found Report
-	dangles := false
-	if err == nil {
-		class, err = c.parser.Parse(data, func(to Reference) {
-			switch {
-			case to.Weak:
-				found.Weak++
-			case to.Database != nil:
-				found.Foreign++
-			default:
-				found.References++
-				dangles = dangles || !c.state.Has(to.OID)
-			}
-		})
+func (c *checker) passed(ctx context.Context, batch []int64) error {
+	if c.Options.Progress != nil {
+		c.Options.Progress(batch[len(batch)-1], c.state.end)
 	}
+	return ctx.Err()
+}
+
+// count adds the counts of sound objects.
+func (r *Report) count(more Report) {
+	r.Examined, r.Blobs = r.Examined+more.Examined, r.Blobs+more.Blobs
+	r.References, r.Weak, r.Foreign = r.References+more.References, r.Weak+more.Weak, r.Foreign+more.Foreign
+}
+
+// sifted has the counts of the records that need nothing else, and the positions of the others.
+type sifted struct {
+	Report
+	others []int64
+}
+
+// sift runs in several goroutines. It changes nothing of c.
+func (c *checker) sift(r *reader, batch []int64) (s sifted) {
+	for _, pos := range batch {
+		_, data, err := r.read(pos)
+		if err == nil {
+			class, found, follow, err := c.parse(&r.Parser, data)
+			if err == nil && !follow && (!class.IsBlob() || c.Options.HasBlob == nil) {
+				s.count(found)
+				continue
+			}
+		}
+		s.others = append(s.others, pos)
+	}
+	return s
+}
+
+// parse counts a record and its references. follow: one of them must be reported.
+func (c *checker) parse(p *Parser, data []byte) (class Class, found Report, follow bool, err error) {
+	class, err = p.Parse(data, func(to Reference) {
+		switch {
+		case to.Weak:
+			found.Weak++
+		case to.Database != nil:
+			found.Foreign++
+			follow = follow || c.Options.Foreign != nil
+		default:
+			found.References++
+			follow = follow || !c.state.Has(to.OID)
+		}
+	})
+	if found.Examined = 1; class.IsBlob() {
+		found.Blobs = 1
+	}
+	return class, found, follow, err
+}
+
+func (c *checker) object(pos int64) error {
+	r, data, err := c.reader.read(pos)
+	if err == errTooLarge {
+		c.Unexamined++
+		return nil
+	} else if err != nil {
+		return err
+	}
+	class, found, follow, err := c.parse(&c.reader.Parser, data)
 	if errors.Is(err, ErrNotExamined) {
 		c.Unexamined++
 		return nil
 	}
-	if c.Examined++; err != nil {
+	if err != nil {
+		c.Examined++
 		c.add(&c.Unreadable, Problem{Kind: Unreadable, OID: r.OID, TID: r.TID, Class: class.String(),
 			Problem: "cannot be unpickled: " + err.Error()})
 		return nil
 	}
-	c.References, c.Weak, c.Foreign = c.References+found.References, c.Weak+found.Weak, c.Foreign+found.Foreign
-	if dangles || found.Foreign > 0 && c.Options.Foreign != nil { // only now are its references known to be real
+	if c.count(found); follow { // only now are its references known to be real
 		c.follow(r, class.String(), data)
-	} else if class.IsBlob() {
+	} else if class.IsBlob() && c.Options.HasBlob != nil {
 		return c.blob(r, class)
 	}
 	return nil
@@ -147,7 +217,7 @@ func (c *checker) object(r filestorage.Record, data []byte, skipped error) error
 
 // follow reports the references of a readable record that lead nowhere, or into another database.
 func (c *checker) follow(from filestorage.Record, class string, data []byte) {
-	_, _ = c.parser.Parse(data, func(to Reference) { // it was parsed before
+	_, _ = c.reader.Parse(data, func(to Reference) { // it was parsed before
 		switch _, known := c.MissingOIDs.Get(to.OID); {
 		case to.Weak:
 		case to.Database != nil && c.Options.Foreign != nil:
@@ -165,9 +235,6 @@ func (c *checker) follow(from filestorage.Record, class string, data []byte) {
 }
 
 func (c *checker) blob(r filestorage.Record, class Class) error {
-	if c.Blobs++; c.Options.HasBlob == nil {
-		return nil
-	}
 	has, err := c.Options.HasBlob(r.OID, r.TID)
 	if err == nil && !has {
 		c.add(&c.MissingBlobs, Problem{Kind: MissingBlob, OID: r.OID, TID: r.TID, Class: class.String(),
@@ -193,22 +260,39 @@ func (c *checker) findReferrers(ctx context.Context) error {
 	if len(wanted) == 0 {
 		return nil
 	}
-	return c.state.each(ctx, c.Options.Progress, func(r filestorage.Record, data []byte, _ error) error {
-		var found []Reference
-		class, err := c.parser.Parse(data, func(to Reference) {
-			isKnown := func(o Reference) bool { return o.OID == to.OID }
-			if wanted[to.OID] != nil && !to.Weak && to.Database == nil && !slices.ContainsFunc(found, isKnown) {
-				found = append(found, to)
-			}
-		})
-		for _, to := range found {
-			if p := wanted[to.OID]; err == nil {
-				if p.Referrer, p.ReferrerClass = new(r.OID), class.String(); p.Class == "" {
-					p.Class = to.Class.String()
-				}
-				delete(wanted, to.OID)
+	for batch := range c.state.batches {
+		for _, pos := range batch {
+			r, data, err := c.reader.read(pos)
+			if err == nil {
+				c.refer(r.OID, data, wanted)
+			} else if err != errTooLarge {
+				return err
 			}
 		}
-		return nil
+		if err := c.passed(ctx, batch); err != nil || len(wanted) == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// refer makes a readable record the referrer of the wanted problems that it refers to, and removes those.
+func (c *checker) refer(from filestorage.OID, data []byte, wanted map[filestorage.OID]*Problem) {
+	var found []Reference
+	class, err := c.reader.Parse(data, func(to Reference) {
+		isKnown := func(o Reference) bool { return o.OID == to.OID }
+		if wanted[to.OID] != nil && !to.Weak && to.Database == nil && !slices.ContainsFunc(found, isKnown) {
+			found = append(found, to)
+		}
 	})
+	if err != nil {
+		return
+	}
+	for _, to := range found {
+		p := wanted[to.OID]
+		if p.Referrer, p.ReferrerClass = new(from), class.String(); p.Class == "" {
+			p.Class = to.Class.String()
+		}
+		delete(wanted, to.OID)
+	}
 }

@@ -3,6 +3,7 @@ package objects
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -231,8 +232,8 @@ func TestGatherJoinsPiecesOfAnySize(t *testing.T) {
 
 func TestProgressGrowsTowardsTheEnd(t *testing.T) {
 	d := newDatabase()
-	for range 8 {
-		d.commit(put(0, sized(readBlock, 0)))
+	for oid := range filestorage.OID(8) {
+		d.commit(put(oid, sized(readBlock, 0)))
 	}
 	var done []int64
 	d.check(t, Options{Progress: func(n, total int64) {
@@ -242,6 +243,32 @@ func TestProgressGrowsTowardsTheEnd(t *testing.T) {
 	}})
 	assert.Greater(t, len(done), 1)
 	assert.IsIncreasing(t, done)
+}
+
+func TestEveryObjectIsExaminedOnceInTheOrderOfTheFile(t *testing.T) {
+	defer func(n int) { sortedAtOnce = n }(sortedAtOnce)
+	sortedAtOnce = 300
+	d := newDatabase()
+	var want []filestorage.OID
+	for _, n := range rand.New(rand.NewPCG(testkit.Seed(t), 0)).Perm(2000) {
+		switch oid := filestorage.OID(n); {
+		case n%400 == 1:
+			d.commit(put(oid, compressed(sized(smallRecord+n, 0))))
+		case n%400 == 2:
+			d.commit(put(oid, sized(smallRecord+n, 0)))
+		case n%7 == 0:
+			d.commit(put(oid, garbage))
+			want = append(want, oid)
+		default:
+			d.commit(put(oid, holding(strong(0))))
+		}
+	}
+	report := d.check(t, Options{})
+	assert.Equal(t, Report{Examined: 2000, References: int64(2000 - len(want)), Unreadable: int64(len(want))},
+		counts(report))
+	for i, p := range report.Problems {
+		require.Equal(t, want[i], p.OID)
+	}
 }
 
 func TestCheckFailsIf(t *testing.T) {

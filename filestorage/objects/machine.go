@@ -87,9 +87,11 @@ func (m *machine) load() (value, error) {
 		if m.require(op < pickle.OpShortBinUnicode || m.protocol >= 4, pickle.ErrOpcode); m.Err() == nil {
 			m.do(op, arg)
 		}
-		if err := m.Err(); errors.Is(err, ErrNotExamined) {
+		switch err := m.Err(); {
+		case err == nil:
+		case errors.Is(err, ErrNotExamined):
 			return value{}, err
-		} else if err != nil {
+		default:
 			return value{}, fmt.Errorf("at byte %d of its pickles: %w", at, err)
 		}
 	}
@@ -129,9 +131,11 @@ func (m *machine) take(n int) []value {
 func (m *machine) pop() value { return m.take(1)[0] }
 
 func (m *machine) top() value {
-	v := m.pop()
-	m.push(v)
-	return v
+	if len(m.stack) <= m.floor() {
+		m.Fail(errStack)
+		return value{}
+	}
+	return m.stack[len(m.stack)-1]
 }
 
 // takeMarked removes the last mark, and the values after it.
@@ -241,7 +245,9 @@ func (m *machine) put(n uint64) {
 	if m.require(n < maxValues, errTooMany); m.Err() != nil {
 		return
 	}
-	if grow := int(n) + 1 - len(m.memo); grow > 0 {
+	if grow := int(n) + 1 - len(m.memo); grow == 1 {
+		m.memo = append(m.memo, value{})
+	} else if grow > 0 {
 		m.memo = append(m.memo, make([]value, grow)...)
 	}
 	if m.memo[n].kind == isUnset {

@@ -57,6 +57,17 @@ type Parser struct {
 	machine
 	inflater io.ReadCloser
 	inflated bytes.Buffer
+	isSmall  bool // it is one of several, and leaves records over smallRecord to another
+}
+
+// smallRecord keeps the memory of a Parser near 2 MiB.
+const smallRecord = 128 << 10
+
+func (p *Parser) limit() int {
+	if p.isSmall {
+		return smallRecord
+	}
+	return MaxRecord
 }
 
 // Parse walks the opcodes of a record's data, calls each with its references, and returns its class. each may be nil.
@@ -89,7 +100,7 @@ func (p *Parser) Parse(data []byte, each func(Reference)) (class Class, err erro
 // plain returns the pickles of a record.
 func (p *Parser) plain(data []byte) (_ []byte, err error) {
 	switch {
-	case len(data) > MaxRecord:
+	case len(data) > p.limit():
 		return nil, errTooLarge
 	case len(data) < 2 || data[0] != '.' || data[1] < 'a' || data[1] > 'z':
 		return data, nil
@@ -112,12 +123,15 @@ func (p *Parser) plain(data []byte) (_ []byte, err error) {
 
 // inflate reads the inflater to its end. A buffer that is let grow by itself would reach twice the limit.
 func (p *Parser) inflate() error {
-	const usual = 1 << 20
+	usual := int64(min(1<<20, p.limit()))
 	n, err := p.inflated.ReadFrom(io.LimitReader(p.inflater, usual))
 	if err != nil || n < usual {
 		return err
 	}
-	p.inflated.Grow(MaxRecord + 2*bytes.MinRead - usual)
+	if p.isSmall {
+		return errTooLarge
+	}
+	p.inflated.Grow(MaxRecord + 2*bytes.MinRead - int(usual))
 	if n, err = p.inflated.ReadFrom(io.LimitReader(p.inflater, MaxRecord+1-usual)); n > MaxRecord-usual {
 		return errTooLarge
 	}

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -11,12 +12,17 @@ import (
 type State struct {
 	file  *filestorage.File
 	end   int64
-	index filestorage.Index // the position of a deleted object is 0
+	index *filestorage.Index // the position of a deleted object is 0
+}
+
+// StateOf returns the objects of the index that filestorage.File.CheckCurrent gave for the commit boundary end.
+func StateOf(f *filestorage.File, end int64, index *filestorage.Index) *State {
+	return &State{f, end, index}
 }
 
 // Current reads the headers of a file up to the commit boundary end.
 func Current(ctx context.Context, f *filestorage.File, end int64) (*State, error) {
-	s := &State{file: f, end: end}
+	s := StateOf(f, end, &filestorage.Index{})
 	check := filestorage.NewChecker(f.Name(), filestorage.MagicSize)
 	check.NoHeads = true
 	check.OnRecord = func(r filestorage.Record, _ []byte) error {
@@ -36,69 +42,65 @@ func (s *State) Has(oid filestorage.OID) bool {
 	return pos != 0
 }
 
-// Visit receives a record and its data, which is valid until it returns. A record with a back pointer may have none.
-// skipped matches ErrNotExamined if the data is too large to be passed.
-type Visit func(r filestorage.Record, data []byte, skipped error) error
+// sortedAtOnce bounds the memory of positions. It is a variable for tests.
+var sortedAtOnce = 1 << 19
 
-// each visits the current record of every object, in the order of the file, with the data that ZODB loads for it.
-func (s *State) each(ctx context.Context, progress func(done, total int64), visit Visit) error {
-	check := filestorage.NewChecker(s.file.Name(), filestorage.MagicSize)
-	isCurrent := func(r filestorage.Record) bool { pos, _ := s.index.Get(r.OID); return pos == r.Pos }
-	Gather(check, isCurrent, func(r filestorage.Record, data []byte, skipped error) error {
-		if r.DataLen > 0 {
-			return visit(r, data, skipped)
-		}
-		holder, _, err := s.file.Resolve(r)
-		if err == nil && holder.DataLen > MaxRecord {
-			return visit(r, nil, errTooLarge)
-		}
-		if err == nil {
-			_, data, err = s.file.ReadRecord(holder.Pos, data[:0])
-		}
-		if err != nil {
-			return err
-		}
-		return visit(r, data, nil)
-	})
-	reported := int64(0)
-	check.OnEnd = func(end int64) error {
-		if progress != nil && end-reported > 1<<20 {
-			reported = end
-			progress(end, s.end)
-		}
-		return nil
-	}
-	return s.file.Feed(ctx, check, s.end)
-}
+// One goroutine examines at most batchSize records in a row, which begin within batchSpan bytes.
+const (
+	batchSize = 256
+	batchSpan = 1 << 20
+)
 
-// Gather makes a Checker visit the wanted records of its stream, each with its own data. It sets OnRecord and OnData.
-func Gather(check *filestorage.Checker, wanted func(filestorage.Record) bool, visit Visit) {
-	var current filestorage.Record
-	var data []byte
-	gathers := false
-	check.NoHeads = true
-	check.OnRecord = func(r filestorage.Record, _ []byte) error {
-		switch current, data, gathers = r, data[:0], false; {
-		case !wanted(r):
-		case r.DataLen > MaxRecord:
-			return visit(r, nil, errTooLarge)
-		case r.DataLen == 0:
-			return visit(r, data, nil)
-		default:
-			gathers = true
-		}
-		return nil
-	}
-	check.OnData = func(piece []byte) error {
-		if !gathers {
-			return nil
-		}
-		if size := int(current.DataLen); len(piece) < size {
-			data = append(slices.Grow(data, size-len(data)), piece...)
-			if piece = data; len(data) < size {
-				return nil
+// batches iterates over the positions of the current records, in the order of the file.
+func (s *State) batches(yield func([]int64) bool) {
+	var found []int64
+	for from := int64(1); from < math.MaxInt64; {
+		to := int64(math.MaxInt64)
+		found = found[:0]
+		for _, pos := range s.index.All() {
+			if pos < from || pos >= to {
+				continue
+			}
+			if found = append(found, pos); len(found) == 2*sortedAtOnce {
+				slices.Sort(found)
+				found, to = found[:sortedAtOnce], found[sortedAtOnce]
 			}
 		}
-		return visit(current, piece, nil)
+		slices.Sort(found)
+		for rest := found; len(rest) > 0; {
+			n, _ := slices.BinarySearch(rest[:min(len(rest), batchSize)], rest[0]+batchSpan)
+			if !yield(slices.Clone(rest[:n])) {
+				return
+			}
+			rest = rest[n:]
+		}
+		from = to
 	}
+}
+
+// reader reads and parses records of at most Parser.limit bytes. It is for one goroutine.
+type reader struct {
+	Parser
+	file *filestorage.File
+	buf  []byte
+}
+
+// read returns a record and the data that ZODB loads for it, which is valid until the next read. The error is
+// errTooLarge or one of reading.
+func (r *reader) read(pos int64) (filestorage.Record, []byte, error) {
+	limit := uint64(r.limit())
+	record, data, err := r.file.ReadSmallRecord(pos, r.buf, limit)
+	holder := record
+	if err == nil && record.DataLen == 0 {
+		if holder, _, err = r.file.Resolve(record); err == nil {
+			_, data, err = r.file.ReadSmallRecord(holder.Pos, r.buf, limit)
+		}
+	}
+	if err == nil && holder.DataLen > limit {
+		err = errTooLarge
+	}
+	if cap(data) > cap(r.buf) { // data has lost the room of the header
+		r.buf = data[:0]
+	}
+	return record, data, err
 }

@@ -119,7 +119,7 @@ func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (hi
 	case damage == nil && r.isSound(ctx, own):
 		if r.isSound(ctx, other) && r.hasData(ctx, other) { // not another history: both name this data
 			r.res.leave(fault.New(fault.Corrupt, "%s differs in the two copies, and nothing shows which is damaged",
-				name.Path()).Remedy("ship from the master after its next backup, then repair again"))
+				name.Path()).Remedy("repair on the master, which has recorded the hash of this entry"))
 		}
 		return own, nil
 	case err == nil && r.hasData(ctx, other):

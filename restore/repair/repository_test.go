@@ -143,7 +143,7 @@ func TestTheRepairOfARepositoryIsKilledAndFinished(t *testing.T) {
 func TestALastEntryThatReadsWellInBothCopiesIsNotGuessed(t *testing.T) {
 	s := twoChains(t)
 	last := s.Shipped.Path("log/00001-0000000005")
-	changed := restoretest.ReplaceOnce(t, restoretest.Read(t, last), `"blobs"`, `"clobs"`)
+	changed := restoretest.ReplaceOnce(t, restoretest.Read(t, last), `"host": "`, `"host": "x`)
 	require.NoError(t, os.WriteFile(last, changed, 0o640))
 	require.NoError(t, os.RemoveAll(s.Shipped.Path("hints")))
 	res, err := repair.Repository(t.Context(), repair.RepositoryOptions{Place: s.Shipped, From: s.Repo})

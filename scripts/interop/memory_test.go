@@ -16,6 +16,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/testkit"
+	"zodbrepl/restore/restoretest"
 )
 
 // Every command stays under 100 MiB on a host of many cores, where most is under way at once.
@@ -33,7 +34,7 @@ func TestEveryCommandTakesLittleMemory(t *testing.T) {
 	for _, codec := range testkit.Size([]string{"gzip"}, []string{"gzip", "zstd", "none"}) {
 		t.Run(codec, func(t *testing.T) { takeLittleMemory(t, data, codec) })
 	}
-	run(t, "check-fs", "-f", data)
+	run(t, "check-fs", "-f", data, "--objects")
 	run(t, "index", "-f", data)
 }
 
@@ -56,6 +57,7 @@ func TestManyBlobsTakeLittleMemory(t *testing.T) {
 	}
 	require.NoError(t, g.Close())
 	takeLittleMemory(t, data, "gzip")
+	run(t, "check-fs", "-f", data, "--objects")
 }
 
 // takeLittleMemory goes with a Data.fs all the way to a standby.
@@ -82,6 +84,9 @@ func takeLittleMemory(t *testing.T, data, codec string) {
 	run(t, "watch", "--once", "--from", shipped, "--data", standby)
 	run(t, "status", "--data", standby)
 	run(t, "diff", data, standby)
+	run(t, "verify", "-f", standby, "-r", shipped)
+	restoretest.Overwrite(t, standby, 1<<20, make([]byte, 30<<20))
+	run(t, "repair", "-f", standby, "-r", shipped)
 	run(t, "inspect", standby)
 	run(t, "promote", "--data", standby)
 	if codec != "zstd" {
