@@ -9,6 +9,7 @@
 //   - An increment that has its entry in the log is complete and durable. Its entry never changes.
 //   - A crash at any point leaves a repository that zodbrepl and the real repozo read correctly.
 //   - No delta is written across a gap, and no full without a reason in the result.
+//   - Bytes that have changed since their backup do not replace it: see BackupResult.Damage.
 //   - No file that may hold transactions is removed or replaced. One that fits nowhere is renamed to quarantine.
 //
 // The comments of the functions that write list the state that a crash leaves: see write, settle and saveOld.
@@ -17,6 +18,7 @@
 //
 //	retention    decides what to keep, and removes the rest
 //	verify       checks a repository
+//	scrub        compares a Data.fs with its backups
 //	hints        this host's cache and records of runs
 //	repository   reads a repository: names, chains, the log, journals
 //	backend      the storage interface and the local directory

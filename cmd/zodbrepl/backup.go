@@ -31,6 +31,10 @@ read the result, unless the codec is zstd. zstd is smaller, and faster to
 write and to read. A repository holds either zstd increments, or gzip and
 uncompressed ones.
 
+A full backup also compares Data.fs with its earlier backups. If bytes are
+damaged, it saves the new transactions, keeps the good bytes, and exits with
+code 4: see zodbrepl repair.
+
 With --blobs, the repository also stores each blob that a transaction refers
 to, once for all chains. The first run with --blobs copies the blobs of the
 whole chain. After an interruption, no blob is copied twice. If a blob is
@@ -87,7 +91,8 @@ func (o *backupOptions) flags() []cli.Flag {
 		boolFlag(&o.adopt, "adopt",
 			"continue the history of another host or path, once: this host was renamed, or Data.fs moved"),
 		boolFlag(&o.replaced, "replaced",
-			"back up a Data.fs from which backed-up transactions are missing, once: it was replaced or rolled back"),
+			"back up a Data.fs in which backed-up transactions are missing or changed, once: it was replaced, rolled "+
+				"back or edited"),
 		listFlag(&o.requireAddress, "require-address",
 			"refuse unless this host has the master's `ADDRESS`, an IP address or a name"),
 		listFlag(&o.targets, "ship", "then send the increments to `TARGET`, as zodbrepl ship does"),

@@ -43,7 +43,7 @@ func TestDamageThatZODBHasPackedIsNotBackedUpAndIsRepaired(t *testing.T) {
 				}
 				return b
 			}
-			p.grow(data, "plain", "undo", "plain", "delete", "undo")
+			p.grow(data, "plain", "plain", "undo", "plain", "delete", "undo")
 			zodbrepl(t, "backup", "-f", data, "-r", repo)
 			pack("plain", "undo", "pack", "big", "undo", "plain")
 			zodbrepl(t, "backup", "-f", data, "-r", repo) // an honest pack is no damage

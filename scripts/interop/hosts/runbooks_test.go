@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"zodbrepl/restore/restoretest"
+
 	"github.com/stretchr/testify/require"
 )
 
@@ -28,6 +30,9 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
 	s.try("The repository is damaged")
 	before := s.bytes("bms1")
+	restoretest.Overwrite(t, s.path("bms1", "srv/zeo/Data.fs"), 200, make([]byte, 100))
+	s.try("Repair Data.fs")
+	require.True(t, before == s.bytes("bms1"))
 	s.try("Without blobs")
 	require.True(t, before == s.bytes("bms1"), "everything was backed up")
 	s.commits("bms1")
