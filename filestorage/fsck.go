@@ -192,9 +192,9 @@ func (f *File) TailRemedy(e Extent) string {
 			"dd if=%[2]s of=%s bs=1 seek=%d conv=notrunc && rm %[2]s",
 			&b, fault.Quote(f.name+".length"), fault.Quote(f.name), e.End+8)
 	}
-	return fmt.Sprintf("FileStorage does not open such a file, or reads damaged data: stop the server, keep a copy "+
-		"of the file, then truncate it after the last complete transaction, which discards the damaged one: "+
-		"truncate -s %d %s", e.End, fault.Quote(f.name))
+	return fmt.Sprintf("FileStorage does not open such a file, or reads damaged data: stop the server, and keep a "+
+		"copy of the file. If it still has %d bytes, truncate it after the last complete transaction, which discards "+
+		"the damaged one: truncate -s %d %s", e.End+e.InFlight, e.End, fault.Quote(f.name))
 }
 
 // stream checks the bytes from End up to the position to.

@@ -42,7 +42,7 @@ type scrubbing struct {
 }
 
 // errDiffers ends a full backup that has found a difference on the way.
-var errDiffers = errors.New("Data.fs differs from its backup")
+var errDiffers = errors.New("the file differs from its backup")
 
 // maybeDamaged reports whether the error of an attempt that presumed Data.fs intact may show that it is not.
 func (b *backup) maybeDamaged(err error) bool {

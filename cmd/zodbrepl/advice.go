@@ -21,6 +21,7 @@ import (
 // options that select the database. The run that has failed does.
 type advisor struct {
 	storage                       string // with a configuration, the name of the database is enough
+	config                        string // its file, unless a command finds that by itself
 	data, repository, from, blobs string
 	copy                          string // a repository that this host reads, and does not back up into
 	// instead is the repository that the run has read in place of the configured one.
@@ -47,7 +48,7 @@ const readers = "recover drill verify list log"
 // advisor returns that of a run. Only an option that is a setting of the command selects its database.
 func (c *common) advisor() advisor {
 	if c.storage != "" {
-		a := advisor{storage: c.storage, data: c.data}
+		a := advisor{storage: c.storage, config: c.unusualConfig(), data: c.data}
 		if c.file != nil && hasWord(readers, c.command) {
 			s, err := c.file.storage(c.storage)
 			if own := first(s, "repository"); err == nil && own != c.repository && !isSamePath(own, c.repository) {
@@ -158,6 +159,9 @@ func (a advisor) selecting(suggested fault.Command, c *command, flags []cli.Flag
 	}
 	if a.instead != "" && hasWord(readers, c.name) {
 		suggested = suggested.With("-r", a.instead)
+	}
+	if a.config != "" && !given["config"] {
+		suggested = suggested.With("--config", a.config)
 	}
 	return suggested.With("--storage", a.storage)
 }

@@ -30,11 +30,11 @@ records of the same object. It prints the first error with its offset and
 tid, and a summary.
 
 With --objects it also reads the current record of every object, without
-Python. It lists pickles that cannot be read, references to missing or deleted
-objects and, with --blobs, missing blob files; with a repository, also the
-newest recovery point at which each object was whole. Encrypted records, and
-those over 16 MiB, are counted as not examined. Damage that leaves a valid
-pickle is found only by the command verify, with -f.
+Python. It lists pickles that cannot be read, references to missing or
+deleted objects and, with --blobs, missing blob files; with a repository,
+also the newest recovery point at which each object was whole. Encrypted
+records, and those over 16 MiB, are counted as not examined. Damage that
+leaves a valid pickle is found only by the command verify, with -f.
 
 It takes no lock and only reads: a server may be writing. A transaction
 in flight at the end is not an error. Other bytes at the end, for instance

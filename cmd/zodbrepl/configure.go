@@ -112,8 +112,12 @@ func (v *values) configure() (several []config.Storage, err error) {
 	for _, s := range selected {
 		names = append(names, s.Name)
 	}
+	all := ""
+	if v.command.name == "recover" {
+		all = "\nto recover all of them, create a directory, and give it with -o"
+	}
 	return nil, fault.New(fault.Usage, "%s has several databases: %s", file.path, strings.Join(names, ", ")).
-		Remedy("select one of them: --storage %s", names[0])
+		Remedy("select one of them: --storage %s%s", names[0], all)
 }
 
 func (v *values) setStorage(file *configFile, s config.Storage) error {

@@ -22,13 +22,13 @@ func drillCommand() *command {
 		text: `Recovers the newest recovery point with its blobs, and then a random earlier
 one. It checks every blob, the structure of the Data.fs and its index, and
 compares the Data.fs with the log and with the standbys that follow the
-repository. It examines every object as check-fs --objects does; with --python,
-ZODB also unpickles every object. Then drill removes the files. If DIR has too
-little free space, nothing is recovered.
+repository. It examines every object as check-fs --objects does; with
+--python, ZODB also unpickles every object. Then drill removes the files. If
+DIR has too little free space, nothing is recovered.
 
 A reference to a missing object that the oldest backup has too is reported
-once, and then only counted. A new one fails every drill until it is repaired,
-or accepted with --accept-dangling.
+once, and then only counted. A new one fails every drill until it is
+repaired, or accepted with --accept-dangling.
 
 The result and the duration of the recovery are recorded in a small file in
 drills/ in the repository. zodbrepl status and check show them.

@@ -48,7 +48,7 @@ var unchanged = map[string]string{
 	"rejoin":   "no transaction of Data.fs was lost",
 	"recover":  "the repository is unchanged, and no transaction of an existing output was lost",
 	"drill":    "every backup is unchanged",
-	"repair":   "every byte that was written is verified, and no other was changed",
+	"repair":   "nothing was changed but damaged bytes, to verified ones",
 	"index":    "Data.fs is unchanged",
 	"repozo":   "Data.fs and the newest backup are unchanged",
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -106,6 +107,11 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 	res, err := standby.Promote(ctx, p)
 	if res.Epoch == 0 {
 		return nil, err
+	}
+	for _, f := range finding.Open(ctx, p.Data, nil).All() {
+		if !f.Kind.IsWarning() {
+			p.Log.Warn("this host is promoted with a known fault", "err", f.Err(), "next", fault.Next(f.Err()))
+		}
 	}
 	return res, cmp.Or(err, out.report(res, func(w io.Writer) {
 		printPromotion(w, res)

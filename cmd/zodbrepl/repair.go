@@ -20,21 +20,21 @@ import (
 func repairCommand() *command {
 	return &command{
 		name:  "repair",
-		usage: "restore damaged bytes of a Data.fs, or files of a repository",
+		usage: "restore damaged parts of a Data.fs or of a repository",
 		text: `With -f, repair compares Data.fs with its backups, and writes the good bytes
 over each damaged range. Transactions that are not backed up yet stay as they
-are. The overwritten bytes are saved as DATA.FS.overwritten-TIME. Stop the ZEO
-server first, or on a standby watch: repair takes ZODB's lock. With --blobs it
-also reads every blob, and restores those that are missing or damaged; for that
-the server may keep running. If a backup is damaged too, repair reads it from
---from or from a target.
+are. The overwritten bytes are saved as DATA.FS.overwritten-TIME. Stop the
+ZEO server first, or on a standby watch: repair takes ZODB's lock. With
+--blobs it also reads every blob, and restores those that are missing or
+damaged; for that the server may keep running. If a backup is damaged too,
+repair reads it from --from or from a target.
 
 Without -f, repair replaces the damaged or missing files of the repository by
 those of the copy at --from, and then verifies the repository.
 
-Everything that repair writes is verified by its hash, so it can be killed and
-run again. It lists the damage that it cannot repair, changes nothing there,
-and exits with code 4.`,
+Everything that repair writes is verified by its hash, so it can be killed
+and run again. It lists the damage that it cannot repair, changes nothing
+there, and exits with code 4.`,
 		example: "zodbrepl repair -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --blobs /srv/zeo/blobs\n" +
 			"zodbrepl repair -r /var/backups/zodb --from /mnt/zodb",
 		codes:   []int{4, 5, 6, 75},

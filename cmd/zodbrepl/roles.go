@@ -66,10 +66,18 @@ func (c *common) configuredWatch(from string) fault.Command {
 			watch = watch.With("--"+name, value)
 		}
 	}
-	if c.config != defaultConfig && c.config != os.Getenv("ZODBREPL_CONFIG") {
-		watch = watch.With("--config", absolute(c.config))
+	if config := c.unusualConfig(); config != "" {
+		watch = watch.With("--config", config)
 	}
 	return watch.With("--storage", c.storage)
+}
+
+// unusualConfig returns the path of the configuration, or "" if a command without --config reads that file.
+func (c *common) unusualConfig() string {
+	if c.config == defaultConfig || c.config == os.Getenv("ZODBREPL_CONFIG") {
+		return ""
+	}
+	return absolute(c.config)
 }
 
 // absolute returns a path that is valid in any directory, and a URL or "" as it is.

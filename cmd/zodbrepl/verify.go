@@ -28,14 +28,14 @@ every blob that the repository lists. It changes no backup, and works on any
 copy of a repository. It records damage as a finding in the repository: check
 is CRITICAL until a later verify that reads as much finds none.
 
-With -f, verify instead compares a live Data.fs, of a master or a standby, with
-the hashes in the log, and lists the damaged ranges, transactions and objects.
-It reads stored data only where a hash differs. It does both if -f comes with
---quick or --blobs, and if the paths are from the configuration.
+With -f, verify instead compares a live Data.fs, of a master or a standby,
+with the hashes in the log, and lists the damaged ranges, transactions and
+objects. It reads stored data only where a hash differs. It does both if -f
+comes with --quick or --blobs, and if the paths are from the configuration.
 
-With --max-time 30m, nightly runs verify part by part, each continuing the last
-one. The progress is recorded beside Data.fs, and in hints/ of the repository,
-which must be a local directory unless -f is given.`,
+With --max-time 30m, nightly runs verify part by part, each continuing the
+last one. The progress is recorded beside Data.fs, and in hints/ of the
+repository, which must be a local directory unless -f is given.`,
 		example: "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
 		codes:   []int{4, 5, 6},
 		usual:   "repository data quick max-time verbose storage",

@@ -2,6 +2,8 @@ package repository
 
 import (
 	"fmt"
+	"os"
+	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -16,11 +18,26 @@ func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
 	replaced := fault.Run("backup", "--replaced")
 	return fault.New(ErrWentBack, "%s was replaced or rolled back: it is missing transaction %s (%s), which %s has, "+
 		"and no pack explains the loss", data, lost, fault.Time(lost.Time()), repo).
-		Remedy("if the volume of Data.fs is not mounted, mount it\n"+
+		Remedy("%sif the volume of Data.fs is not mounted, mount it\n"+
 			"if the transactions were lost by accident, stop the server and recover them: %s\n"+
 			"if a clone of this host backed up the transactions, stop the clone's jobs, then: %s\n"+
 			"to continue without the transactions: %s",
-			RecoverCommand(repo, data, blobs), replaced, replaced)
+			cutOff(data, lost), RecoverCommand(repo, data, blobs), replaced, replaced)
+}
+
+// cutOff returns a line of a next step if FileStorage has truncated a Data.fs since a transaction, else "".
+func cutOff(data string, since filestorage.TID) (line string) {
+	for n := 0; ; n++ {
+		name := fmt.Sprintf("%s.tr%d", data, n)
+		fi, err := os.Stat(name)
+		if err != nil {
+			return line
+		}
+		if fi.ModTime().After(since.Time().Add(-time.Minute)) {
+			line = fmt.Sprintf("a server has moved the end of the file to %s, which may have commits that no backup "+
+				"has: first see \"ZEO has truncated Data.fs\" in the manual\n", name)
+		}
+	}
 }
 
 // RecoverCommand returns the command that recovers the newest moment of a repository, with the blobs if their

@@ -106,6 +106,8 @@ type matcher struct {
 	headers *filestorage.File // with the damage mended that was located before
 	index   filestorage.Index
 	last    filestorage.TID // of Data.fs
+	end     int64
+	removed filestorage.Index // the objects of the chains that Data.fs does not have
 
 	covered filestorage.TID // older chains have the transactions up to it; their records count
 	walk
@@ -133,47 +135,42 @@ func (c *comparison) match(ctx context.Context, chains [][]repository.Increment)
 	if err != nil {
 		return nil, err
 	}
-	m.last, m.cursor = ext.Last, filestorage.MagicSize
+	m.last, m.end, m.cursor = ext.Last, ext.End, filestorage.MagicSize
 	for _, chain := range chains {
 		if err := m.chain(ctx, chain); err != nil {
 			return nil, err
 		}
 	}
-	return m, m.findRemoved()
+	if _, isInherited := c.Chain[0].GoodChain(); m.removed.Len() == 0 || len(m.ranges) == 0 && !isInherited {
+		return m, nil
+	}
+	return m, m.findRemoved(ctx)
 }
 
-// findRemoved adds the objects that only the good data of a damaged record refers to: the pack has taken them for
-// garbage. Without the good bytes it finds none.
-func (m *matcher) findRemoved() error {
+// findRemoved adds the objects that the chains have, and to which good records of Data.fs refer in vain: while such a
+// record was damaged, a pack took them for garbage. A repair of the record does not end this damage.
+func (m *matcher) findRemoved(ctx context.Context) error {
 	slices.SortStableFunc(m.ranges, func(a, b Range) int { return cmp.Compare(a.Start, b.Start) })
 	file := filestorage.NewPart(mended{m.report.Mended(), m.ranges, m.report.good}, m.Name, filestorage.MagicSize)
-	var parser objects.Parser
-	var removed []Range
-	done := int64(0) // the position of the last record that was parsed
-	for _, r := range m.ranges {
-		if len(r.OIDs) == 0 || r.Problem != "" || m.report.good == nil {
+	report, err := objects.StateOf(file, m.end, &m.index).Check(ctx, objects.Options{})
+	if err != nil {
+		return err
+	}
+	told := map[int64]bool{} // referrers
+	for oid, referrer := range report.MissingOIDs.All() {
+		if _, was := m.removed.Get(oid); !was || told[referrer] || len(told) == listedRanges {
 			continue
 		}
-		pos, _ := m.index.Get(r.OIDs[0])
-		if pos > r.Start || pos == done { // it is not the current record
-			continue
-		}
-		rec, data, err := file.ReadSmallRecord(pos, nil, objects.MaxRecord)
-		if done = pos; err != nil {
+		pos, _ := m.index.Get(filestorage.OID(referrer))
+		rec, err := file.RecordAt(pos)
+		if err != nil {
 			return err
 		}
-		lost := Range{Start: pos, End: pos + filestorage.DataHeaderSize}
-		_, _ = parser.Parse(data, func(to objects.Reference) { // check-fs reports one that was unreadable before
-			if _, ok := m.index.Get(to.OID); !ok && !to.Weak && to.Database == nil {
-				lost.Problem = fmt.Sprintf("the pack has removed oid %s, to which the undamaged record refers; only "+
-					"a recovery restores it", to.OID)
-			}
-		})
-		if lost.Add(rec.TID, rec.OID); lost.Problem != "" {
-			removed = append(removed, lost)
-		}
+		lost := Range{Start: pos, End: pos + filestorage.DataHeaderSize, Problem: fmt.Sprintf("the pack has removed "+
+			"oid %s, to which the undamaged record refers; only a recovery restores it", oid)}
+		lost.Add(rec.TID, rec.OID)
+		m.ranges, told[referrer] = append(m.ranges, lost), true
 	}
-	m.ranges = append(m.ranges, removed...)
 	return nil
 }
 

@@ -84,7 +84,9 @@ func (p *pass) record(r filestorage.Record, _ []byte) error {
 	switch p.seen[r.OID]++; {
 	case p.tid == 0:
 	case !kept: // a pack removes a revision only if a newer one remains, or none at all
-		if pos, ok := p.m.index.Get(r.OID); ok && pos < p.cursor {
+		if pos, ok := p.m.index.Get(r.OID); !ok {
+			p.m.removed.Set(r.OID, r.Pos)
+		} else if pos < p.cursor {
 			lost := Range{Start: pos, End: pos + filestorage.DataHeaderSize, Problem: "the pack has removed the " +
 				"object's record of this transaction, and has kept an older one; only a recovery restores it"}
 			lost.Add(p.tid, r.OID)

@@ -99,7 +99,11 @@ func (s *Status) readDataFindings(ctx context.Context) {
 // explainDamage makes the recorded damage the condition of a Data.fs that cannot be read, and reports whether there is
 // such a finding.
 func (s *Status) explainDamage(ctx context.Context) bool {
-	f, ok := finding.Open(ctx, s.Data, nil).Get(finding.AlteredData)
+	record := finding.Open(ctx, s.Data, nil)
+	f, ok := record.Get(finding.AlteredData)
+	if !ok {
+		f, ok = record.Get(finding.DamagedData)
+	}
 	if ok {
 		*s = Status{Data: s.Data, Role: s.Role, Size: s.Size, Findings: []RecordedFinding{{Finding: f}}}
 		s.set(newCondition(node.ConditionFailed, f.Problem, fault.NextStep(f.Err())))

@@ -103,6 +103,15 @@ func ReadStatus(ctx context.Context, o StatusOptions) (Status, error) {
 	return s, err
 }
 
+// ifDamaged returns a line of the next step for a file that exists and is no FileStorage.
+func ifDamaged(err error) fault.Step {
+	if !errors.Is(err, filestorage.ErrNotFileStorage) {
+		return fault.Step{}
+	}
+	return fault.Stepf("if its beginning is damaged, find out: %s\n",
+		fault.Run("verify", "--data", "DATA.FS", "-r", "REPOSITORY"))
+}
+
 func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	s = Status{Data: o.Data, Role: roleNone, blobs: o.Blobs}
 	if o.Source != nil {
@@ -138,7 +147,7 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		return s, cmp.Or(unmounted, error(fault.New(nil, "neither a Data.fs nor a state file").
 			Because(err).
 			Remedy("check the path of Data.fs (--data, or data in the configuration), and that its disk is mounted\n"+
-				"only on a new standby, start %s", fault.Run("watch"))))
+				"%sonly on a new standby, start %s", ifDamaged(err), fault.Run("watch"))))
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
 		return s, err
 	}
@@ -258,8 +267,7 @@ func (s *Status) compare(ctx context.Context, f *filestorage.File, unreadable er
 		if holds, err := st.Applied.Holds(f); holds || err != nil {
 			return err
 		}
-		diverged = node.Diverged(s.Data, st,
-			fmt.Sprintf("its bytes before position %d are not those that were applied", st.Applied.Position))
+		diverged = node.Altered(s.Data, st)
 	}
 	again, _, err := node.ReadState(s.Data)
 	if err == nil && (again.Applied != st.Applied || !reflect.DeepEqual(again.Next, st.Next)) {

@@ -72,5 +72,13 @@ func Diverged(data string, st State, how string) error {
 			fault.Run("promote", "--no-drain", "--data", data))
 }
 
+// Altered returns the divergence of a Data.fs that has other bytes before the position of its state.
+func Altered(data string, st State) error {
+	err := Diverged(data, st, fmt.Sprintf("its bytes before position %d are not those that were applied",
+		st.Applied.Position))
+	return fault.New(nil, "").Because(err).Remedy("if no server has written to it, it is damaged; stop watch, then: "+
+		"%s\n%s", fault.Run("repair", "-f", data, "-r", cmp.Or(st.Source, "DIR")), fault.NextStep(err))
+}
+
 // TimeText returns the time of a tid as messages have it.
 func TimeText(t filestorage.TID) string { return fault.Time(t.Time()) }

@@ -207,6 +207,7 @@ func TestAnObjectThatOnlyTheUndamagedRecordRefersToKeepsItsChain(t *testing.T) {
 	s.store(precious+1, record("child"))
 	s.store(precious, record("parent", precious+1))
 	s.Step(60)
+	first := s.files(s.Repo, "*.fsz")[0]
 	at := bytes.Index(s.bytes(), record("parent", precious+1))
 	restoretest.Overwrite(t, s.G.Path(), int64(at), record("parent", precious))
 	garbage := s.G.Begin("", "as the garbage collection of a pack", nil)
@@ -215,9 +216,27 @@ func TestAnObjectThatOnlyTheUndamagedRecordRefersToKeepsItsChain(t *testing.T) {
 	_, err := garbage.Finish()
 	require.NoError(t, err)
 	s.PackMaster()
-	require.ErrorContains(t, s.Backup().Damage, "the pack has removed oid 0000010000000001")
+	const lost = "the pack has removed oid 0000010000000001"
+	require.ErrorContains(t, s.Backup().Damage, lost)
+
+	// The repair of the reference does not bring the object back.
+	start := s.stop()
+	_, err = s.repair()
+	require.ErrorContains(t, err, lost)
+	start()
+	for _, change := range []func(){func() {}, func() { s.Grow(30); s.PackMaster() }} {
+		change()
+		require.ErrorContains(t, s.Backup(restoretest.AsFull).Damage, lost)
+		require.True(t, isAltered(s.G.Path()))
+		s.prune(s.Repo)
+		require.Equal(t, first, s.files(s.Repo, "*.fsz")[0])
+	}
+
+	s.store(precious+1, record("child, copied from a recovery"))
+	require.NoError(t, s.Backup(restoretest.AsFull).Damage)
+	require.False(t, isAltered(s.G.Path()))
 	s.prune(s.Repo)
-	require.Len(t, s.files(s.Repo, "*.fsz"), 2)
+	require.Len(t, s.files(s.Repo, "*.fsz"), 1)
 }
 
 func TestAChangeOnPurposeIsAccepted(t *testing.T) {

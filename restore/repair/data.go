@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -107,8 +108,7 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 		r.res.leave(found.Gap)
 	}
 	if found.Behind != nil {
-		r.Log.Warn("Data.fs does not have all that was backed up", "err", found.Behind,
-			"next", fault.Next(found.Behind))
+		r.res.leave(found.Behind)
 	}
 	structure, flaw := mended.CheckFile(ctx, r.Progress)
 	if err := r.checkRest(ctx, mended, found.End, structure, flaw); err != nil {
@@ -151,7 +151,9 @@ func (r *dataRepair) checkRest(ctx context.Context, f *filestorage.File, end int
 	if corrupt, ok := errors.AsType[*filestorage.CorruptError](flaw); ok && structure.IsDamaged() {
 		lost := fault.Stepf("do not start the ZEO server: it may cut Data.fs off there. Keep a copy of the file\n"+
 			"to keep the whole transactions after the damage, run ZODB's fsrecover, and back up its result\n"+
-			"to return to the last backup: %s", fault.Run("recover", "-r", r.Sources[0], "-o", r.Path, "--discard"))
+			"to return to the last backup: %s\nafter either, clear the finding: %s",
+			repository.RecoverCommand(r.Sources[0].String(), r.Path, r.Blobs).With("--discard"),
+			fault.Run("check-fs", "-f", r.Path))
 		if corrupt.Pos >= end || r.res.left == 0 {
 			r.res.leave(fault.New(nil, "no backup has these bytes intact").Because(flaw).
 				Remedy("%s", cmp.Or(fault.NextStep(flaw), lost)))

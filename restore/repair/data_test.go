@@ -248,3 +248,17 @@ func TestAnyDamageOfBackedUpBytesIsRepairedAndNeverStored(t *testing.T) {
 		restoretest.RequireSame(rt, good, restoretest.Read(t, p.G.Path()))
 	})
 }
+
+func TestAFileThatAServerHasTruncatedIsNotCalledGood(t *testing.T) {
+	s := newSite(t)
+	s.stop()
+	good := s.bytes()
+	end := int64(bytes.Index(good, record(preciousText)) + len(record(preciousText)) + 8)
+	require.NoError(t, os.WriteFile(s.G.Path()+".tr0", good[end:], 0o644))
+	require.NoError(t, os.Truncate(s.G.Path(), end))
+	res, err := s.repair()
+	require.ErrorContains(t, err, "it was truncated")
+	require.False(t, res.OK)
+	_, err = incremental.Backup(t.Context(), incremental.BackupOptions{Data: s.G.Path(), Repository: s.Repo})
+	require.Contains(t, fault.Next(err), "Data.fs.tr0")
+}

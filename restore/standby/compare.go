@@ -94,7 +94,7 @@ func (c comparison) diverges(size int64) error {
 	}
 	holds, err := at.Holds(c.file)
 	if err == nil && !holds {
-		return c.diverged(fmt.Sprintf("its bytes before position %d are not those that were applied", at.Position))
+		return node.Altered(c.data, c.state)
 	}
 	return err
 }

@@ -62,7 +62,7 @@ def fulls(tools: Tools, table: Table, data: str, runs: int) -> None:
             timed(sides[codec, name], tools.scratch())
             pair.append(Contender([*sides[codec, name], "--full"], resetting(tools.path(f"{codec}-{name}"))))
         in_turns(runs, pair, tools.scratch())
-        table.row(f"next full backup, {codec}; {UNGUARDED}", *pair, Goal.share(1.1))
+        table.row(f"next full backup, {codec}; {UNGUARDED}", pair[0], pair[1], Goal.share(1.1))
         for directory in glob.glob(tools.path(codec + "-*")):
             shutil.rmtree(directory)
 

@@ -70,6 +70,30 @@ func TestDamageThatZODBHasPackedIsNotBackedUpAndIsRepaired(t *testing.T) {
 	})
 }
 
+func TestWhatZODBHasTruncatedIsPutTogetherAsTheRunbookSays(t *testing.T) {
+	t.Parallel()
+	p, dir := newPeer(t, ".venv"), t.TempDir()
+	data, repo := filepath.Join(dir, "Data.fs"), mkdir(t, dir, "repo")
+	position := len(p.grow(data, "plain"))
+	p.grow(data, "plain", "plain")
+	zodbrepl(t, "backup", "-f", data, "-r", repo)
+	want := p.grow(data, "plain")
+	restoretest.Overwrite(t, data, int64(position+16), []byte("c")) // the status of a transaction
+	require.NoError(t, os.Remove(data+".index"))
+	require.Less(t, len(p.grow(data, "plain")), len(want))
+	require.Contains(t, fails(t, 5, "backup", "-f", data, "-r", repo), "Data.fs.tr0")
+
+	join := exec.Command("sh", "-ec", fmt.Sprintf("mv Data.fs Data.fs.truncated\n"+
+		"head -c %d Data.fs.truncated | cat - Data.fs.tr0 > Data.fs", position))
+	join.Dir = dir
+	require.NoError(t, join.Run())
+	zodbrepl(t, "repair", "-f", data, "-r", repo)
+	sameBytes(t, want, data, "the repair")
+	require.EqualValues(t, len(want), p.do("load", call{"data": data, "read_only": false}).End)
+	zodbrepl(t, "backup", "-f", data, "-r", repo)
+	zodbrepl(t, "check", "-f", data, "-r", repo, "--min-free", "1")
+}
+
 func TestALiveBackupStoresNoDamage(t *testing.T) {
 	t.Parallel()
 	p, dir := newPeer(t, ".venv"), t.TempDir()
