@@ -107,6 +107,17 @@ func (t tolerant) ReadAt(b []byte, pos int64) (int, error) {
 	return n, err
 }
 
+// filled finishes the short reads that some file systems give.
+type filled struct{ filestorage.Reader }
+
+func (f filled) ReadAt(b []byte, pos int64) (int, error) {
+	n, err := io.ReadFull(io.NewSectionReader(f.Reader, pos, int64(len(b))), b)
+	if err == io.ErrUnexpectedEOF {
+		err = io.EOF
+	}
+	return n, err
+}
+
 // spool keeps good bytes at their positions, in a sparse file without a name. A nil spool keeps none.
 type spool struct {
 	dir  string

@@ -45,6 +45,7 @@ type comparison struct {
 }
 
 func newComparison(o Options) (*comparison, error) {
+	o.Data = filled{o.Data}
 	size, err := o.Data.Size()
 	if err != nil {
 		return nil, err
