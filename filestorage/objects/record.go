@@ -102,10 +102,10 @@ func (p *Parser) plain(data []byte) (_ []byte, err error) {
 	switch {
 	case len(data) > p.limit():
 		return nil, errTooLarge
-	case len(data) < 2 || data[0] != '.' || data[1] < 'a' || data[1] > 'z':
+	case !isTransformed(data):
 		return data, nil
 	case data[1] != 'z':
-		return nil, fmt.Errorf("%w: a storage wrapper has transformed it (%s)", ErrNotExamined, data[:2])
+		return nil, errTransformed(data)
 	}
 	if in := bytes.NewReader(data[2:]); p.inflater == nil {
 		p.inflater, err = zlib.NewReader(in)
@@ -118,7 +118,18 @@ func (p *Parser) plain(data []byte) (_ []byte, err error) {
 	if err != nil && err != errTooLarge {
 		return nil, fmt.Errorf("the record cannot be decompressed: %w", err)
 	}
-	return p.inflated.Bytes(), err
+	if data = p.inflated.Bytes(); err == nil && isTransformed(data) { // wrappers may be stacked
+		return nil, errTransformed(data)
+	}
+	return data, err
+}
+
+func isTransformed(data []byte) bool {
+	return len(data) >= 2 && data[0] == '.' && data[1] >= 'a' && data[1] <= 'z'
+}
+
+func errTransformed(data []byte) error {
+	return fmt.Errorf("%w: a storage wrapper has transformed it (%s)", ErrNotExamined, data[:2])
 }
 
 // inflate reads the inflater to its end. A buffer that is let grow by itself would reach twice the limit.

@@ -356,3 +356,10 @@ func FuzzParse(f *testing.F) {
 		require.Equal(t, fmt.Sprint(wantErr), fmt.Sprint(err))
 	})
 }
+
+func TestARecordThatAnotherWrapperHasTransformedBeforeItsCompressionIsNotExamined(t *testing.T) {
+	for _, inner := range []string{".h8003", compressed(state("N"))} {
+		_, err := new(Parser).Parse([]byte(compressed(inner)), nil)
+		require.ErrorIs(t, err, ErrNotExamined)
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -177,7 +178,7 @@ func (c *comparison) read(ctx context.Context, inc repository.Increment, begin f
 			done += int64(len(p))
 			c.Progress(done, inc.End-inc.Start)
 			return r.Write(p)
-		}), c.Jobs)
+		}), codec.Jobs(c.Jobs, maxDecodeJobs))
 		if err == nil {
 			err = r.Close()
 		}

@@ -14,7 +14,11 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-const maxJobs = 32 // each takes 1 MiB
+// The buffers of the hashes may still be there while an increment is decoded. Together they stay well under 100 MiB.
+const (
+	maxJobs       = 16 // each takes 1 MiB
+	maxDecodeJobs = 4
+)
 
 // piece is the part of an increment that one hash of its tree covers.
 type piece struct {
