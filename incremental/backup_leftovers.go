@@ -50,7 +50,10 @@ func (b *backup) tidy(ctx context.Context) error {
 	if err := b.removeDead(ctx); err != nil {
 		return err
 	}
-	if b.last == nil || b.last.Entry.Epoch < b.head.Epoch {
+	if err := b.noticePromotion(ctx); err != nil {
+		return err
+	}
+	if b.last == nil || b.last.Entry.Epoch < b.head.Epoch || b.last.Entry.IsMigrated() {
 		if err := b.quarantineStale(ctx); err != nil {
 			return err
 		}
@@ -153,7 +156,14 @@ func (b *backup) disorder(ctx context.Context) (string, error) {
 func (b *backup) hole(ctx context.Context) (string, error) {
 	log, err := b.log.Listing(ctx)
 	for _, hole := range log.Holes() {
-		if b.last != nil && hole.Last.Compare(b.last.Entry.Data.Chain) > 0 {
+		if b.last == nil || hole.Last.Compare(b.last.Entry.Data.Chain) <= 0 {
+			continue
+		}
+		timeline, err := b.log.Timeline(ctx, b.head)
+		if err != nil {
+			return "", err
+		}
+		if timeline.Has(hole.First) { // otherwise it lies between stale entries
 			return fmt.Sprintf("the chain is broken: %s is missing", hole.First.Path()), nil
 		}
 	}
@@ -219,7 +229,7 @@ func (b *backup) quarantineStale(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var stale []string
+	stale := past.Strays
 	for _, inc := range past.Stale {
 		if b.repo.Has(inc.File) && !inc.Empty() {
 			stale = append(stale, inc.File)

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
 // settle asks the judge until this host may publish the next entry of the log. On the way it delivers the promotion of
@@ -47,7 +48,10 @@ func (b *backup) settle(ctx context.Context) error {
 			if err := b.findLast(ctx); err != nil {
 				return err
 			}
-			return b.mustBeThePromoted(ctx, s)
+			if err := b.mustBeThePromoted(ctx, s); err != nil {
+				return err
+			}
+			return legacy.Migrate(ctx, b.Repository)
 		}
 		e, err := b.step(ctx, s, v)
 		if err != nil {
@@ -66,6 +70,15 @@ func (b *backup) settle(ctx context.Context) error {
 		}
 		crashpoint.At(ctx, "entry created")
 	}
+}
+
+// noticePromotion refuses when a standby of the first release was promoted in the repository, which was just listed.
+func (b *backup) noticePromotion(ctx context.Context) error {
+	if noticed, err := b.repo.NoticePromotion(ctx, b.Repository, b.head); !noticed {
+		return err
+	}
+	b.log = repository.OpenLog(b.Repository)
+	return b.settle(ctx)
 }
 
 // recollect adds to Node what the hint tells: the last entry that this host has published. If that entry got lost, the

@@ -75,6 +75,7 @@ func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
 	level := func(reason string) slog.Level { return warnIf(s.reported().IsNewReason(file, reason)) }
 	switch {
+	case a.Role == "promoted" && a.IsOlder(): // noticePromotion reports it
 	case a.Role == "promoted":
 		s.Log.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there (after a "+
 			"failover, run zodbrepl rejoin first)", "target", s.where, "host", a.Host)
@@ -98,7 +99,7 @@ func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag
 // lacks the newest chain.
 func (s *shipment) lag(ctx context.Context, a repository.StandbyStatus) (Lag, error) {
 	l := Lag{Host: a.Host, Data: a.Data}
-	if s.before == (history.Ref{}) {
+	if s.before == (history.Ref{}) || s.before == a.Entry {
 		return l, nil
 	}
 	timeline, err := s.own.Timeline(ctx, s.before)
@@ -129,7 +130,7 @@ func (s *shipment) lag(ctx context.Context, a repository.StandbyStatus) (Lag, er
 				l.Since = r.Created
 			}
 		}
-		l.Increments += int(last.Number - first.Number + 1)
+		l.Increments += int(s.own.Count(ctx, history.Range{First: first, Last: last}))
 	}
 	return l, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -50,7 +51,10 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 	if err != nil {
 		return err
 	}
-	fork := *promoted.Previous
+	fork, err := s.own.Before(ctx, promoted.Entry)
+	if err != nil {
+		return err
+	}
 	if own, err := s.own.Read(ctx, fork.Name); err == nil && own.Ref() != fork { // it went back before
 		v.Rule, v.Entry = history.StaleOrigin, fork
 		return v.Error()
@@ -61,7 +65,7 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 			return nil
 		}
 		if !newest.Kind.Closes() {
-			_, won, err := s.own.Append(ctx, closing(now, promoted.Entry))
+			_, won, err := s.own.Append(ctx, history.ClosedFor(promoted.Entry, now.Hint().Head))
 			if err == nil && !won {
 				err = errors.New("another host is writing to that log right now")
 			}
@@ -83,14 +87,21 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 	return v.Error()
 }
 
-// closing returns the entry that closes the newest epoch of a log for a promotion. It is the same whoever delivers
-// the promotion, so an answer that was lost is recognised.
-func closing(log history.Sight, promoted *history.Entry) *history.Entry {
-	e := *promoted
-	head := log.Hint().Head
-	e.Kind, e.Name, e.Previous = history.Closed, head.Next(), &head
-	e.Promotion = &history.Promotion{ID: promoted.Promotion.ID}
-	return &e
+// noticePromotion refuses when a standby of the first release has reported that it was promoted.
+func (s *shipment) noticePromotion(ctx context.Context) error {
+	head := s.hint.Log.Head
+	isPromoted := func(a repository.StandbyStatus) bool { return a.Epoch > head.Epoch && a.IsOlder() }
+	if !slices.ContainsFunc(s.res.Standbys, isPromoted) {
+		return nil
+	}
+	repo, err := repository.Open(ctx, s.target)
+	if err != nil {
+		return err
+	}
+	if noticed, err := repo.NoticePromotion(ctx, s.target, head); !noticed {
+		return err
+	}
+	return s.run(ctx)
 }
 
 // timeOf returns when an entry was created, for people.

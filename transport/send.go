@@ -140,7 +140,9 @@ func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 		if err != nil {
 			return err
 		}
-		head = *zero.Previous
+		if head, err = s.log.Before(ctx, zero.Entry); err != nil {
+			return err
+		}
 		if refusal := s.checkQuarantine(); refusal != nil {
 			// Unless the epoch was closed at the fork, something is stale.
 			if r, err := s.log.Read(ctx, head.Next()); err == nil && r.Kind != history.Closed {

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/ssh"
 )
@@ -134,6 +135,12 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 		return from, fault.New(fault.Gap, "repository %s has no entry to ship", o.Repository).
 			Keeping("nothing was sent").
 			Remedy("make a backup: %s; it also adopts the increments of repozo", fault.Run("backup"))
+	case from.Epochs[len(from.Epochs)-1].Fenced: // its newest entries may be stale, and no target would know
+		return from, history.Judge(history.Backup, history.View{Log: from,
+			Node: history.Node{Role: history.Master}}).Error()
+	}
+	if err := legacy.Migrate(ctx, o.Repository); err != nil {
+		return from, err
 	}
 	if now := from.Hint(); now.Head != hint.Log.Head {
 		hint.Log = now

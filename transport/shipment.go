@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/problem"
 )
 
@@ -78,6 +79,9 @@ func (s *shipment) ship(ctx context.Context) error {
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	if err = s.run(ctx); err == nil {
 		err = s.finish(ctx)
+	}
+	if err == nil {
+		err = s.noticePromotion(ctx)
 	}
 	if errors.Is(err, backend.ErrNotExclusive) {
 		s.hint.Exclusive = ""
@@ -155,6 +159,9 @@ func (s *shipment) run(ctx context.Context) error {
 		case history.CopyNext, history.CreateClosed, history.CreatePromoted:
 			err = s.prepare(ctx)
 		}
+		if v.Rule == history.NothingNew {
+			err = legacy.Migrate(ctx, s.target)
+		}
 		switch {
 		case err != nil:
 		case v.Step == history.CopyNext && v.Entry.Number > 0:
@@ -196,7 +203,10 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	v := history.View{Node: history.Node{ID: at.Node, Host: s.host, Lineage: s.from.Lineage, Role: history.Standby,
 		Line: line, Kind: at.Kind}}
 	if at.Host == s.host {
-		v.Node.Role, s.data = history.Master, at.Entry.Path // and else a relay
+		v.Node.Role = history.Master // and else a relay
+	}
+	if at.Host == s.host && at.Entry.Path != history.Unrecorded {
+		s.data = at.Entry.Path
 	}
 	s.there = s.log.Sight(ctx, line, s.hint.Log)
 	v.Log = s.there
@@ -253,7 +263,7 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 	if s.lacks == head.Next() {
 		o.Next = ""
 	}
-	if !s.All || head == line.At || err != nil {
+	if head == line.At || err != nil || !s.All && !(o.Next == "" && s.isMigrated(ctx, head)) {
 		return o, err
 	}
 	listing, err := s.own.Listing(ctx)
@@ -272,6 +282,13 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 		}
 	}
 	return o, err
+}
+
+// isMigrated reports whether an entry is a migrated increment. If its chain ends there, the next one follows across a
+// hole in which nothing is missing.
+func (s *shipment) isMigrated(ctx context.Context, entry history.Ref) bool {
+	r, err := s.own.Read(ctx, entry.Name)
+	return err == nil && r.IsMigrated() && r.Data != nil
 }
 
 // stop ends the run with a verdict, or begins the target anew when it holds another history and the operator has said
@@ -319,6 +336,9 @@ func (s *shipment) prepare(ctx context.Context) error {
 		}
 		s.hint.Exclusive = name
 	}
+	if err := legacy.Migrate(ctx, s.target); err != nil {
+		return err
+	}
 	if isNew {
 		s.sendEarly(ctx)
 	}
@@ -348,7 +368,7 @@ func (s *shipment) close(ctx context.Context, promotion string) error {
 		}
 		r, err := s.own.Read(ctx, t.Zero.Name)
 		if err == nil {
-			_, _, err = s.log.Append(ctx, closing(s.there, r.Entry))
+			_, _, err = s.log.Append(ctx, history.ClosedFor(r.Entry, s.there.Hint().Head))
 		}
 		return err
 	}

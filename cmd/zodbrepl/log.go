@@ -130,6 +130,9 @@ func readHistory(ctx context.Context, src backend.Source) (logDocument, error) {
 	}
 	for i, e := range doc.Entries {
 		doc.Entries[i].Stale = !timeline.Has(e.Entry.Name) && !e.Kind.Closes()
+		if doc.Entries[i].Fork, err = log.Locate(ctx, e.Fork); err != nil {
+			return doc, err
+		}
 	}
 	return doc, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/streams"
 )
 
@@ -81,7 +82,13 @@ func compressFrame(raw []byte, out *bytes.Buffer, level int) error {
 }
 
 func (Zstd) NewReader(r io.Reader, n int) (Reader, error) {
-	p := pieceReader{raws: frames, read: readFrame, decode: decodeFrame}
+	p := pieceReader{raws: frames, decode: decodeFrame}
+	p.read = func(br *bufio.Reader, stored *bytes.Buffer) error { // the first bytes tell which release wrote it
+		if p.read = readFrame; legacy.BeginsWithFrame(br) {
+			p.read = (&legacy.Frames{Limit: maxStoredFrame}).Read
+		}
+		return p.read(br, stored)
+	}
 	return p.start(r, Jobs(n, zstdReadJobs)), nil
 }
 

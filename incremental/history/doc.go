@@ -9,6 +9,7 @@
 // # What is where
 //
 //	entry.go, name.go    the format of an entry and of its name; what is read is bounded and has one encoding
+//	migrated.go          entries that stand for what was stored before there was a log
 //	place.go             what a log needs of a place: read, create exclusively, list
 //	log.go               reading and extending the log of one place
 //	sight.go             what the judge has to know of a log, read with few questions

@@ -56,7 +56,7 @@ import (
 //	closed     closes the epoch in this repository, for the promotion that it names. It is never copied.
 //	promoted   number 0 of every later epoch; previous is the fork point: what the promoted node had applied
 const (
-	// Format is the version of the format that this package writes and reads.
+	// Format is the version of the format that this package writes. It also reads MigratedFormat.
 	Format = 1
 	// MaxEntry bounds an entry, in bytes.
 	MaxEntry = 64 << 10
@@ -126,9 +126,9 @@ type Data struct {
 	Transactions int64           `json:"transaction_count"` // 0 in a full of an empty Data.fs, and see Empty
 	PackedTo     filestorage.TID `json:"packed_to"`         // last transaction here with status 'p'; 0s: none
 
-	MD5           string `json:"md5"`             // of the raw bytes, as in .dat
-	RawTreeSHA256 Hash   `json:"raw_tree_sha256"` // SHA-256 over the SHA-256 of each MiB of the raw bytes
-	StoredSize    int64  `json:"stored_bytes"`    // of the stored file, in bytes
+	MD5           string `json:"md5"`                      // of the raw bytes, as in .dat
+	RawTreeSHA256 Hash   `json:"raw_tree_sha256,omitzero"` // SHA-256 over the SHA-256 of each MiB of the raw bytes
+	StoredSize    int64  `json:"stored_bytes"`             // of the stored file, in bytes
 	// ChainStored and ChainBlobs are the sums of StoredSize and of the bytes of blobs over the chain up to here: see
 	// Sum. So an entry of each chain tells the size of a repository.
 	ChainStored  int64 `json:"chain_stored_bytes"`
@@ -201,6 +201,15 @@ type Promotion struct {
 	NewestStamp string `json:"newest_stamp,omitempty"`
 	// Led lists the promoted entries that led to this one, oldest first, at most 32 of them.
 	Led []Ref `json:"led,omitempty"`
+}
+
+// ClosedFor returns the entry that closes an epoch after its head, for a promotion. It is the same whoever delivers
+// the promotion, so an answer that was lost is recognised.
+func ClosedFor(promoted *Entry, head Ref) *Entry {
+	e := *promoted
+	e.Format, e.Kind, e.Name, e.Previous = Format, Closed, head.Next(), &head
+	e.Promotion = &Promotion{ID: promoted.Promotion.ID}
+	return &e
 }
 
 // Ref identifies the entry. It is of a valid entry, which has one encoding.

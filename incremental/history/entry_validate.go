@@ -19,7 +19,7 @@ func (e *Entry) Validate() error {
 	if e.Format > Format {
 		return fault.Later(nil, "an entry", e.Format, Format)
 	}
-	if e.Format != Format {
+	if e.Format != Format && !e.IsMigrated() {
 		return fmt.Errorf("format %d, this program knows %d", e.Format, Format)
 	}
 	if err := e.Name.Validate(); err != nil {
@@ -133,8 +133,10 @@ func (d *Data) validate(e *Entry) error {
 		return fmt.Errorf("stored_bytes %d", d.StoredSize)
 	case !d.sums(e.Kind):
 		return fmt.Errorf("chain_stored_bytes %d, chain_blob_bytes %d", d.ChainStored, d.ChainBlobs)
-	case d.RawTreeSHA256 == (Hash{}) || d.StoredSHA256 == (Hash{}):
+	case d.RawTreeSHA256 == (Hash{}) && !e.IsMigrated() || d.StoredSHA256 == (Hash{}):
 		return errors.New("no hash of the raw or the stored bytes")
+	case d.RawTreeSHA256 != (Hash{}) && e.IsMigrated():
+		return fmt.Errorf("raw_tree_sha256: not allowed in format %d", e.Format)
 	}
 	if d.Blobs != nil {
 		if err := d.Blobs.validate(stamp); err != nil {
@@ -215,16 +217,24 @@ func (p *Promotion) validate(e *Entry) error {
 			return fmt.Errorf("led: %s does not lead to epoch %d after %s", r, e.Epoch, e.Previous)
 		}
 	}
+	if e.IsMigrated() {
+		return p.Boundary.validatePosition()
+	}
 	return p.Boundary.Validate()
 }
 
 // Validate checks the bounds.
 func (b Boundary) Validate() error {
-	switch {
-	case b.Position < filestorage.MagicSize || b.Position > maxBytes:
+	err := b.validatePosition()
+	if err == nil && b.EndHash == (Hash{}) {
+		err = errors.New("no end hash")
+	}
+	return err
+}
+
+func (b Boundary) validatePosition() error {
+	if b.Position < filestorage.MagicSize || b.Position > maxBytes {
 		return fmt.Errorf("position %d is not a commit boundary of a Data.fs", b.Position)
-	case b.EndHash == (Hash{}):
-		return errors.New("no end hash")
 	}
 	return nil
 }

@@ -119,10 +119,20 @@ func (v View) ended() (Verdict, bool) {
 	if last.Head.Epoch < at.Epoch || !last.closed() {
 		return Verdict{}, false
 	}
+	if last.Fenced {
+		return v.fenced(last), true
+	}
 	if last.Kind == Taken && v.Node.Promotion == "" {
 		return v.by(HandedOver, RecordStandby, last.Head, last), true
 	}
 	return v.by(NoMaster, Stop, last.Head, last), true
+}
+
+// fenced returns the verdict for the master of a fenced epoch.
+func (v View) fenced(e Epoch) Verdict {
+	d := v.about(Superseded, Stop, Ref{Name: Name{e.Head.Epoch + 1, 0}})
+	d.Host = "another host"
+	return d
 }
 
 // deliver returns the step that brings the node's newest epoch to a log of an earlier one. An epoch begins only
@@ -188,13 +198,12 @@ func (v View) backup() Verdict {
 	if e.Head.Epoch < n.At.Epoch {
 		return v.deliver()
 	}
-	own := e.Host == n.Host && e.Path == n.Path
 	switch {
 	case e.Head.Number < n.At.Number:
 		return v.about(RolledBack, Stop, e.Head)
 	case e.Kind == Offered:
 		return v.offerOpen(e)
-	case !own && !v.Adopt:
+	case !e.isWrittenBy(n) && !v.Adopt:
 		d := v.by(OtherWriter, Stop, e.Head, e)
 		d.Err = writers{e.Host, e.Path, n.Host, n.Path}
 		return d

@@ -222,6 +222,8 @@ func (v View) rejoin() Verdict {
 		switch d, over := v.ended(); {
 		case !over:
 			return v.about(IsMaster, Stop, n.At)
+		case e.Fenced: // the new history is elsewhere
+			return v.about(StaleSource, Stop, e.Head)
 		case d.Rule != Superseded:
 			return d
 		}

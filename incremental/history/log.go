@@ -19,6 +19,7 @@ import (
 type Log struct {
 	place   Place
 	zeros   map[int]Record
+	located map[Ref]Ref // by Locate
 	lineage string
 	texts   map[string]string // of the entries so far
 	kept    int               // bytes of texts and zeros
@@ -36,7 +37,7 @@ func (r Record) Ref() Ref { return Ref{r.Name, r.SHA256} }
 
 // Open returns the log of a place. It does no I/O.
 func Open(p Place) *Log {
-	return &Log{place: p, zeros: make(map[int]Record), texts: make(map[string]string)}
+	return &Log{place: p, zeros: make(map[int]Record), located: make(map[Ref]Ref), texts: make(map[string]string)}
 }
 
 // String returns the name of the repository.
@@ -210,6 +211,9 @@ func (l *Log) FullOf(ctx context.Context, r Record) (full Record, ok bool, err e
 // an entry on the way to it.
 func (l *Log) NewestIncrement(ctx context.Context, head Ref) (r Record, ok bool, err error) {
 	for at := head; ; {
+		if at, err = l.Locate(ctx, at); err != nil {
+			return Record{}, false, err
+		}
 		r, ok, err = l.find(ctx, at.Name)
 		switch {
 		case err != nil || !ok || r.SHA256 != at.SHA256: // closed here, and continued elsewhere

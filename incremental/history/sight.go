@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"slices"
+
 	"zodbrepl/internal/fault"
 )
 
@@ -40,7 +41,10 @@ func (l *Log) sight(ctx context.Context, of Line, hint Hint) (s Sight, err error
 		return s, nil
 	}
 	head := s.newest().Head
-	at := of.Anchor(head.Epoch)
+	at, err := l.Locate(ctx, of.Anchor(head.Epoch))
+	if err != nil {
+		return s, err
+	}
 	if at.Epoch == head.Epoch && at.Number > head.Number {
 		s.Here = Absent // the walk has looked behind the head
 		return s, nil
@@ -95,14 +99,14 @@ func (s Sight) Hint() Hint {
 }
 
 // resume returns the epochs of a log that holds the hint's head, nil when it does not. A log that had no increment is
-// listed instead: the first may have come across a hole.
+// listed instead: the first may have come across a hole. So is one that ends with a migrated entry.
 func (l *Log) resume(ctx context.Context, hint Hint) ([]Epoch, error) {
 	n := len(hint.Epochs)
 	if n == 0 || hint.Epochs[n-1].Head != hint.Head || bare(hint.Epochs) {
 		return nil, nil
 	}
 	head, ok, err := l.find(ctx, hint.Head.Name)
-	if err != nil || !ok || head.SHA256 != hint.Head.SHA256 {
+	if err != nil || !ok || head.SHA256 != hint.Head.SHA256 || head.IsMigrated() {
 		return nil, err
 	}
 	epochs, err := l.walk(ctx, slices.Clone(hint.Epochs), head)
@@ -198,7 +202,8 @@ func (l *Log) follows(before, r Record) error {
 func (e *Epoch) moveTo(head Record) {
 	e.Hole = e.Hole || e.Head != (Ref{}) && head.Name != e.Head.Next()
 	e.Head, e.Before, e.Kind, e.Closer, e.Offer = head.Ref(), Ref{}, head.Kind, "", Offer{}
-	e.Host, e.Path, e.Node = head.Host, head.Entry.Path, head.Node
+	e.Host, e.Path, e.Node = head.Host, head.writerPath(), head.Node
+	e.Fenced = head.IsMigrated() && head.Kind == Closed
 	if head.Previous != nil {
 		e.Before = *head.Previous
 	}
@@ -219,7 +224,10 @@ func (l *Log) epoch(ctx context.Context, head Record) (Epoch, error) {
 		return e, err
 	}
 	e.Turn = turnOf(zero.Ref(), zero.Entry)
-	return e, nil
+	if e.Fork, err = l.Locate(ctx, e.Fork); head.Number == 0 {
+		e.Before = e.Fork
+	}
+	return e, err
 }
 
 // standing returns how an entry stands in the log, and the kind of what is behind it there.

@@ -22,9 +22,14 @@ func (l *Log) Timeline(ctx context.Context, head Ref) (Timeline, error) {
 	var t Timeline
 	zeros, err := l.Zeros(ctx, head)
 	for _, e := range zeros {
-		if e.Previous != nil {
-			t = append(t, *e.Previous)
+		if e.Previous == nil {
+			continue
 		}
+		fork, err := l.Before(ctx, e)
+		if err != nil {
+			return nil, err
+		}
+		t = append(t, fork)
 	}
 	return append(t, head), err
 }

@@ -28,6 +28,14 @@ type Epoch struct {
 	Host   string `json:"host"`             // that wrote the head
 	Path   string `json:"path"`
 	Node   string `json:"node"`
+	// Fenced: a migrated entry closes it. A host was promoted, of which nothing else is known here.
+	Fenced bool `json:"fenced,omitempty"`
+}
+
+// isWrittenBy reports whether the node has written the head. Where the path was not recorded, the id tells, which a
+// master of the first epoch does not have.
+func (e Epoch) isWrittenBy(n Node) bool {
+	return e.Host == n.Host && (e.Path == n.Path || e.Path == Unrecorded && (e.Head.Epoch == 1 || e.Node == n.ID))
 }
 
 // closed reports whether nothing can follow in the epoch.

@@ -29,7 +29,7 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 			Remedy("%s", fault.FromCopy(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
-		stored, err := src.Open(ctx, list.File)
+		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "%s/%s is missing, although %s refers to it", src, list.File,
 				inc.Entry.Name.Path()).Remedy("%s", fault.FromCopy(src.String()))

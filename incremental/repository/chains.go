@@ -127,7 +127,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 	}
 	first, last := incs[0].Entry.Name, incs[len(incs)-1].Entry.Name
 	for _, hole := range r.past.Listing.Holes() {
-		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 {
+		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 && r.past.Timeline.Has(hole.First) {
 			c.Problems = append(c.Problems, Problem{hole.First.Path(),
 				fault.New(fault.Gap, "missing: no standby can follow the log from there to %s", hole.Last.Next()).
 					Remedy("%s\notherwise, make a new full backup", fault.FromCopy(r.src.String()))})

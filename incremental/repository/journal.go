@@ -57,7 +57,9 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 			(promoted == nil || r.Promotion.Boundary.Position < promoted.Promotion.Boundary.Position) {
 			promoted = &r
 		}
-		at = *r.Previous
+		if at, err = log.Before(ctx, r.Entry); err != nil {
+			break
+		}
 	}
 	return Increment{}, nil
 }

@@ -12,16 +12,23 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/legacy"
 )
 
 // OpenLog returns the log of the repository in p. It does no I/O.
 func OpenLog(p backend.Place) *history.Log {
-	return history.Open(logPlace{Source: p, create: p.Create})
+	create := func(ctx context.Context, name history.Name, content []byte) error {
+		if err := legacy.Prepare(ctx, p, name, content); err != nil {
+			return err
+		}
+		return p.Create(ctx, name.Path(), content)
+	}
+	return history.Open(logPlace{Source: p, create: create})
 }
 
 // ReadLog returns the log of the repository in src for reading. It does no I/O.
 func ReadLog(src backend.Source) *history.Log {
-	return history.Open(logPlace{Source: src, create: func(context.Context, string, []byte) error {
+	return history.Open(logPlace{Source: src, create: func(context.Context, history.Name, []byte) error {
 		return errors.New("the log was opened for reading")
 	}})
 }
@@ -29,15 +36,19 @@ func ReadLog(src backend.Source) *history.Log {
 // logPlace is the log of a repository as package history uses it.
 type logPlace struct {
 	backend.Source
-	create func(ctx context.Context, name string, content []byte) error
+	create func(ctx context.Context, name history.Name, content []byte) error
 }
 
 func (p logPlace) Read(ctx context.Context, name history.Name) ([]byte, error) {
-	return backend.ReadSmall(ctx, p.Source, name.Path(), history.MaxEntry)
+	b, err := backend.ReadSmall(ctx, p.Source, name.Path(), history.MaxEntry)
+	if errors.Is(err, fs.ErrNotExist) && legacy.IsContinued(p.Source) {
+		return legacy.Read(p.Source, name)
+	}
+	return b, err
 }
 
 func (p logPlace) Create(ctx context.Context, name history.Name, content []byte) error {
-	return p.create(ctx, name.Path(), content)
+	return p.create(ctx, name, content)
 }
 
 func (p logPlace) Hole(ctx context.Context, name history.Name) (bool, error) {
@@ -69,10 +80,11 @@ func (p logPlace) List(ctx context.Context) (l history.Listing, err error) {
 		}
 	}
 	slices.SortFunc(l.Entries, history.Name.Compare)
-	if names, err = p.names(ctx, layout.PrunedDir); err != nil {
+	pruned, err := p.names(ctx, layout.PrunedDir)
+	if err != nil {
 		return l, err
 	}
-	for _, n := range names {
+	for _, n := range pruned {
 		first, last, _ := strings.Cut(n, "_")
 		a, err1 := history.ParseName(first)
 		b, err2 := history.ParseName(last)
@@ -80,7 +92,8 @@ func (p logPlace) List(ctx context.Context) (l history.Listing, err error) {
 			l.Pruned = append(l.Pruned, history.Range{First: a, Last: b})
 		}
 	}
-	return l, nil
+	l.Entries, err = legacy.List(ctx, p.Source, l, names)
+	return l, err
 }
 
 func (p logPlace) names(ctx context.Context, dir string) ([]string, error) {

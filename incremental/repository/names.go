@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/legacy"
 )
 
 // HistoryDirs returns the directories that have a history, all but its blobs; "" is the repository itself. The newest
@@ -53,7 +54,7 @@ func QuarantineDir(at time.Time) string { return layout.QuarantinePrefix + strin
 // IsKnownName reports whether zodbrepl or repozo names a finished file so. Names without a stamp are not ours.
 func IsKnownName(name string) bool {
 	switch s := StampOf(name); strings.TrimPrefix(name, string(s)) {
-	case layout.DatExt, layout.IndexExt, layout.BlobsExt:
+	case layout.DatExt, layout.IndexExt, layout.BlobsExt, legacy.ManifestExt:
 		return s != ""
 	}
 	_, isData := ParseFileName(name)

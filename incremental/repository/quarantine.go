@@ -40,7 +40,11 @@ func QuarantineStale(ctx context.Context, p backend.Place, log *history.Log, for
 			files = append(files, r.Data.File)
 		}
 	}
-	return QuarantineFiles(ctx, p, files)
+	strays, err := straysIn(ctx, p, log)
+	if err != nil {
+		return nil, err
+	}
+	return QuarantineFiles(ctx, p, append(files, strays...))
 }
 
 // shippedWithoutEntry returns the data files of the entries after fork in its epoch that only have a temporary name.

@@ -21,8 +21,8 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// Copy decodes the increment, writes its raw bytes to w and verifies them: the raw size, and with an entry their tree
-// hash and the stored size, else the md5. It detects damage only after w has received the bytes, so on an error the
+// Copy decodes the increment, writes its raw bytes to w and verifies them: the raw size, their tree hash or else the
+// md5, and with an entry the stored size. It detects damage only after w has received the bytes, so on an error the
 // caller must discard them. It returns an error of kind fault.Corrupt when the stored increment is damaged, of kind
 // fault.Gap when its file is missing, and otherwise the error of src or w.
 func (r *Repository) Copy(ctx context.Context, inc Increment, w io.Writer) error {
@@ -199,7 +199,7 @@ func copyRaw(raw codec.Reader, most int64, out, sum io.Writer) (n int64, err err
 
 // rawSum returns a hash for the raw bytes, and the check of its sum.
 func (i Increment) rawSum() (io.Writer, func() error) {
-	if i.Entry == nil {
+	if !i.HasTree() {
 		sum := md5.New()
 		return sum, func() error {
 			if got := hex.EncodeToString(sum.Sum(nil)); got != i.MD5 {

@@ -156,7 +156,9 @@ type Past struct {
 	// Increments of the timeline, oldest first. They need not be contiguous: retention removes chains.
 	Increments []Increment
 	// Stale increments are no part of the timeline: a promotion did not have them.
-	Stale    []Increment
+	Stale []Increment
+	// Strays are stale too, and have no entry: files that a master of the first release has added after a migration.
+	Strays   []string
 	Problems []Problem
 
 	named map[string]bool // files that an entry names, also one that is being removed
@@ -244,8 +246,10 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		if slices.Contains(p.Timeline, e.Ref()) {
 			ends[e.Ref()] = true
 		}
-		if e.Kind == history.Promoted && p.Timeline.Has(name) && !ends[*e.Previous] {
-			p.unjoined = append(p.unjoined, e.Entry)
+		if e.Kind == history.Promoted && p.Timeline.Has(name) {
+			if fork, _ := r.log.Before(ctx, e.Entry); !ends[fork] { // the timeline has found it
+				p.unjoined = append(p.unjoined, e.Entry)
+			}
 		}
 		if e.Data == nil {
 			continue
@@ -267,6 +271,9 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		default:
 			p.Stale = append(p.Stale, inc)
 		}
+	}
+	if err := r.findStrays(ctx, p); err != nil {
+		return nil, err
 	}
 	r.past = p
 	return p, nil

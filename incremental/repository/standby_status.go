@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/strictjson"
 )
 
@@ -74,7 +75,10 @@ func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) e
 	if err != nil {
 		return err
 	}
-	return backend.WriteFile(ctx, p, a.name(), append(b, '\n'))
+	if err := backend.WriteFile(ctx, p, a.name(), append(b, '\n')); err != nil {
+		return err
+	}
+	return legacy.WriteAnswer(ctx, p, a.forFirstRelease())
 }
 
 // ReadStandbyStatuses reads the statuses of all standbys that follow the repository in src. A status that cannot be
@@ -82,10 +86,7 @@ func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) e
 func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []StandbyStatus, problems []Problem,
 	err error) {
 	entries, err := src.List(ctx, layout.StandbyDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, nil // no standby has ever followed it
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // then no standby of this release has followed it
 		return nil, nil, err
 	}
 	for i, e := range entries {
@@ -106,7 +107,7 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []St
 			statuses = append(statuses, a)
 		}
 	}
-	return statuses, problems, nil
+	return withAnswers(ctx, src, statuses, problems)
 }
 
 // ReadStandbyStatus reads the status of the standby with that id. The error is fs.ErrNotExist when there is none, and

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
 // Options say what stays in a repository.
@@ -103,7 +104,9 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		if p.held != nil {
 			p.held.Announce()
 		}
-		err = p.removal.run(ctx)
+		if err = legacy.Migrate(ctx, place); err == nil || isFull(err) { // a prune makes room
+			err = p.removal.run(ctx)
+		}
 	}
 	if err == nil && o.Local != "" {
 		hints.Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/streams"
 )
 
@@ -294,8 +295,10 @@ func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 func (r *removal) files() (data, lists []string) {
 	names := slices.Clone(r.loose)
 	for _, inc := range r.listed {
-		if index := string(inc.Stamp) + layout.IndexExt; r.repo.Has(index) {
-			names = append(names, index)
+		for _, ext := range []string{layout.IndexExt, legacy.ManifestExt} {
+			if name := string(inc.Stamp) + ext; r.repo.Has(name) {
+				names = append(names, name)
+			}
 		}
 		if !inc.Empty() {
 			names = append(names, inc.File)

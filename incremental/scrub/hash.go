@@ -1,10 +1,14 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
+	"crypto/md5"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"syscall"
 
@@ -36,7 +40,7 @@ func (c *comparison) hash(ctx context.Context, incs []repository.Increment) (dif
 		err error
 	}
 	sum := func(_ context.Context, p piece) hashed {
-		if p.inc.Entry == nil {
+		if !p.inc.HasTree() {
 			return hashed{}
 		}
 		buf := pieceBuffers.Get()
@@ -73,12 +77,12 @@ func (c *comparison) hash(ctx context.Context, incs []repository.Increment) (dif
 	return different, nil
 }
 
-// pieces yields the pieces of the increments from a position on. An increment of repozo is one piece.
+// pieces yields the pieces of the increments from a position on. An increment without a tree hash is one piece.
 func pieces(incs []repository.Increment, begin int64) func(func(piece) bool) {
 	return func(yield func(piece) bool) {
 		for i := range incs {
 			inc, size := &incs[i], int64(streams.TreePiece)
-			if inc.Entry == nil {
+			if !inc.HasTree() {
 				size = inc.End
 			}
 			for pos := max(inc.Start, begin); pos < inc.End; pos += size {
@@ -90,9 +94,9 @@ func pieces(incs []repository.Increment, begin int64) func(func(piece) bool) {
 	}
 }
 
-// hasHash reports whether Data.fs has the bytes of an increment, given their tree hash. repozo records only an md5.
+// hasHash reports whether Data.fs has the bytes of an increment, given their tree hash. Some have only an md5.
 func (c *comparison) hasHash(ctx context.Context, inc repository.Increment, tree history.Hash) (bool, error) {
-	if inc.Entry != nil {
+	if inc.HasTree() {
 		return tree == inc.Entry.Data.RawTreeSHA256, nil
 	}
 	i, err := repository.FirstDifferent(ctx, c.file, []repository.Increment{inc}, nil)
@@ -108,6 +112,7 @@ type Guard struct {
 
 	pos   int64
 	delta streams.Tree
+	md5   hash.Hash // of an increment without a tree hash
 }
 
 // Write implements io.Writer. It fails with streams.ErrEnough at the end of the first increment that differs.
@@ -116,17 +121,26 @@ func (g *Guard) Write(p []byte) (int, error) {
 	for len(rest) > 0 && len(g.Chain) > 0 {
 		inc, tree := g.Chain[0], &g.Tree
 		part := rest[:min(int64(len(rest)), inc.End-g.pos)]
-		if g.Tree.Write(part); inc.Kind == history.Delta {
+		switch g.Tree.Write(part); {
+		case !inc.HasTree():
+			g.md5 = cmp.Or(g.md5, md5.New())
+			g.md5.Write(part)
+		case inc.Kind == history.Delta:
 			tree = &g.delta
 			tree.Write(part)
 		}
 		if rest, g.pos = rest[len(part):], g.pos+int64(len(part)); g.pos < inc.End {
 			break
 		}
-		if g.Differs = tree.Sum() != inc.Entry.Data.RawTreeSHA256; g.Differs {
+		if inc.HasTree() {
+			g.Differs = tree.Sum() != inc.Entry.Data.RawTreeSHA256
+		} else {
+			g.Differs = hex.EncodeToString(g.md5.Sum(nil)) != inc.MD5
+		}
+		if g.Differs {
 			return 0, streams.ErrEnough
 		}
-		g.Chain, g.delta = g.Chain[1:], streams.Tree{}
+		g.Chain, g.delta, g.md5 = g.Chain[1:], streams.Tree{}, nil
 	}
 	g.Tree.Write(rest)
 	return len(p), nil

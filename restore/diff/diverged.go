@@ -22,6 +22,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/strictjson"
 )
@@ -112,6 +113,8 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	}
 	doc, _, whole := bytes.Cut(doc, []byte("\n"))
 	d = &Diverged{}
+	start = int64(len(divergedLine) + len(doc) + 1)
+	doc = legacy.Diverged(doc, io.NewSectionReader(osf, start, repository.EndHashSpan))
 	if err := strictjson.Decode(doc, d); err != nil || !whole {
 		return nil, 0, fmt.Errorf("its header cannot be read (%v)", cmp.Or(err, io.ErrUnexpectedEOF))
 	}
@@ -119,7 +122,6 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	start = int64(len(divergedLine) + len(doc) + 1)
 	switch {
 	case d.Validate() != nil:
 		return nil, 0, fmt.Errorf("its header is damaged: %w", d.Validate())

@@ -207,6 +207,9 @@ func (h *handover) already(ctx context.Context) (res Result, done bool, err erro
 	} else if m.Last.Entry != nil && m.Last.Kind == history.Offered {
 		h.offer = m.Last
 	}
+	if h.offer.Entry != nil && h.offer.IsMigrated() { // the place may have it only after a listing
+		_, _ = repository.ReadLog(h.Place).Listing(ctx) // outcome reports a place that cannot be read
+	}
 	switch {
 	case standby && h.offer.Entry != nil && follows(st, h.offer.Ref()):
 		res = h.result(HandedOver)

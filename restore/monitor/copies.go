@@ -249,7 +249,8 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 		s.Copies = append(s.Copies, c)
 	}
 	for _, a := range statuses {
-		if a.Role != string(node.Standby) || a.Host == host && a.Data == s.Data {
+		isUnnoticed := a.IsOlder() && a.Epoch > s.Epoch // the next shipment finds its promotion
+		if a.Role != string(node.Standby) && !isUnnoticed || a.Host == host && a.Data == s.Data {
 			continue // it was promoted, or is this node as it was
 		}
 		c := Copy{Where: a.Host + ":" + a.Data, Standby: true, LastTID: a.LastTID, updated: a.Updated,

@@ -65,8 +65,11 @@ func filesOf(ctx context.Context, src backend.Source, full, newest history.Recor
 		if r.Previous == nil || r.Data != nil && r.Data.Start <= end {
 			break
 		}
-		var err error
-		if r, err = log.Read(ctx, r.Previous.Name); err != nil {
+		before, err := log.Before(ctx, r.Entry)
+		if err == nil {
+			r, err = log.Read(ctx, before.Name)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

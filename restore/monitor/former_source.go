@@ -40,10 +40,11 @@ func (s *Status) judgeFormerSource(ctx context.Context, o StatusOptions, st node
 	}
 	head := sight.Epochs[len(sight.Epochs)-1].Head
 	last, err := repository.ReadLog(o.Source).Read(ctx, head.Name)
+	fork, ferr := repository.ReadLog(o.Source).Before(ctx, promotion)
 	now, nerr := clock.Now()
 	switch {
-	case err != nil || nerr != nil: // it is not known
-	case head != *promotion.Previous && last.Created.After(promotion.Created) && now.Sub(last.Created) < stillActive:
+	case err != nil || ferr != nil || nerr != nil: // it is not known
+	case head != fork && last.Created.After(promotion.Created) && now.Sub(last.Created) < stillActive:
 		s.setUndelivered(c.about, fmt.Sprintf("the old master, %s, has made a backup into %s after the promotion of "+
 			"this host, at %s", last.Host, c.about, fault.Time(last.Created)),
 			fault.Text("on the old master, stop ZEO and the backups, and run zodbrepl rejoin; this warning ends "+

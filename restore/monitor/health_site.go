@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"zodbrepl/incremental/history"
 )
 
 // lateFrom is the lag from which on it is remembered: a picture of a day shows no shorter one.
@@ -30,7 +32,11 @@ func (h *Health) site() Site {
 		LastTime: r.LastTime, Applied: h.state.Applied.Time, Size: r.Position, Condition: r.Condition,
 		LockedBy: os.Getpid(), Newest: r.Newest}
 	if r.Newest.Entry != r.Entry {
-		st.Pending = max(r.Newest.Entry.Number-r.Entry.Number, 1)
+		applied := r.Entry.Number
+		if n := h.newest; n != nil && n.Data.Chain.Number >= history.FirstSparse { // the numbers before count nothing
+			applied = max(applied, n.Data.Chain.Number-1)
+		}
+		st.Pending = max(r.Newest.Entry.Number-applied, 1)
 		st.PendingBytes, st.BehindSince = r.Newest.Position-r.Position, r.Created
 	}
 	if h.Clients != nil {

@@ -134,6 +134,9 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	if err != nil {
 		return s, err
 	}
+	if o.Source != nil {
+		st.Locate(ctx, o.Source)
+	}
 	f, closer, err := filestorage.Open(o.Data)
 	if err == nil {
 		defer closer.Close()
@@ -346,13 +349,17 @@ func (s *Status) count(ctx context.Context, src backend.Source, v history.Verdic
 		}
 		return nil
 	}
-	s.Pending = head.Number + 1 - v.Entry.Number
 	if next, err := log.Read(ctx, v.Entry.Name); err == nil {
 		s.BehindSince = madeAt(ctx, src, next)
 	}
-	for epoch := v.Entry.Epoch; epoch < head.Epoch; epoch++ {
-		if last, on, _ := sight.End(epoch); on {
-			s.Pending += last.Number + 1
+	s.Pending = 0
+	for first := v.Entry.Name; first.Epoch <= head.Epoch; first = (history.Name{Epoch: first.Epoch + 1}) {
+		last, on, open := sight.End(first.Epoch)
+		if open {
+			last = head
+		}
+		if on {
+			s.Pending += log.Count(ctx, history.Range{First: first, Last: last.Name})
 		}
 	}
 	s.PendingBytes = s.Newest.Position

@@ -27,5 +27,9 @@ func Backup(ctx context.Context, o incremental.BackupOptions) (incremental.Backu
 		v := history.Judge(history.Backup, history.View{Node: st.View("")})
 		return incremental.BackupResult{}, incremental.Refusal(v)
 	}
-	return incremental.Backup(ctx, o)
+	res, err := incremental.Backup(ctx, o)
+	if err == nil && st.isOlder {
+		migrateAgain(ctx, o.Data)
+	}
+	return res, err
 }

@@ -75,6 +75,8 @@ type State struct {
 	Unserved bool `json:"unserved,omitempty"`
 	// Blobs is where the blobs are that Data.fs names; nil when that is not known, or when other means keep them.
 	Blobs *Blobs `json:"blob_directory,omitempty"`
+
+	isOlder bool // the file is of the first release
 }
 
 // Blobs is the blob directory of a node.
@@ -133,7 +135,7 @@ func ReadState(data string) (s State, ok bool, err error) {
 	}
 	if format := strictjson.Format(b); format > stateFormat {
 		err = fault.Later(nil, "a state", format, stateFormat)
-	} else if err = strictjson.Decode(b, &s); err == nil {
+	} else if err = s.decode(b, data); err == nil {
 		err = s.validate()
 	}
 	if err == nil {

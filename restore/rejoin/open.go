@@ -46,7 +46,8 @@ func (r *rejoin) unused() error {
 // notPromoted refuses when this node was promoted since its state was read: a master's promotion needs no lock.
 func (r *rejoin) notPromoted() error {
 	st, _, err := node.ReadState(r.Data)
-	if err == nil && (st.Role != r.state.Role || st.Applied != r.state.Applied) {
+	if err == nil && (st.Role != r.state.Role || st.Epoch() != r.state.Epoch() ||
+		st.Applied.Boundary.Boundary != r.state.Applied.Boundary.Boundary) {
 		err = fault.New(fault.Busy, "%s was promoted while it was compared", r.Data).Keeping("nothing was changed").
 			Remedy("see %s", fault.Run("status", "--data", r.Data))
 	}

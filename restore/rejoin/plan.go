@@ -21,6 +21,7 @@ import (
 // for. It changes nothing.
 func (r *rejoin) plan(ctx context.Context) error {
 	r.log = repository.ReadLog(r.Source)
+	r.state.Locate(ctx, r.Source)
 	head, must, err := r.judge(ctx)
 	if err != nil {
 		return err

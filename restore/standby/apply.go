@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 )
@@ -37,6 +38,9 @@ func (s *follower) look(ctx context.Context) history.Sight {
 		s.hint, s.listed = history.Hint{}, now
 	}
 	sight := s.log.Sight(ctx, s.state.Line(), s.hint)
+	if sight.Known && s.state.Locate(ctx, s.src) {
+		sight = s.log.Sight(ctx, s.state.Line(), s.hint)
+	}
 	if sight.Known {
 		s.hint = sight.Hint()
 	}
@@ -147,12 +151,15 @@ func unreadable(ctx context.Context, err error) error {
 	return nil
 }
 
+// mostAtOnce bounds the entries of one applyNext: the numbers before a migrated full are millions.
+const mostAtOnce = 1 << 16
+
 // applyNext applies the entry of a name, and those behind it up to the end of the epoch as the log was seen: they need
 // no further judgement, as each names the hash of the one before.
 func (s *follower) applyNext(ctx context.Context, name history.Name, sight history.Sight) error {
 	last, _, _ := sight.End(name.Epoch)
 	names := []history.Name{name}
-	for ; name.Number < last.Number; name = names[len(names)-1] {
+	for ; name.Number < last.Number && len(names) < mostAtOnce; name = names[len(names)-1] {
 		names = append(names, name.Next())
 	}
 	var st step
@@ -193,7 +200,11 @@ func (s *follower) take(ctx context.Context, st *step, e history.Reading, delta 
 	if err := unreadable(ctx, e.Err); err != nil || r.Kind.Closes() {
 		return false, err
 	}
-	if at := st.end(s.state.Applied).Entry; *r.Previous != at {
+	before, err := s.log.Before(ctx, r.Entry)
+	if err != nil {
+		return false, unreadable(ctx, err)
+	}
+	if at := st.end(s.state.Applied).Entry; before != at {
 		return false, unusable(fault.New(fault.Corrupt, "%s: %s does not follow %s, which was applied last", s.src,
 			e.Name, at.Name).
 			Remedy("to list the entries that do not belong together: %s", fault.Run("verify", "-r", s.src)))
@@ -361,7 +372,7 @@ type quiet struct {
 
 // still reports whether the next entry does not exist yet.
 func (s *follower) still(ctx context.Context, q quiet) bool {
-	if q.next == (history.Name{}) || time.Since(q.seen) >= lookEvery {
+	if q.next == (history.Name{}) || time.Since(q.seen) >= lookEvery || legacy.IsContinued(s.src) {
 		return false
 	}
 	s.o.Polling()

@@ -118,6 +118,12 @@ func (s *follower) open(ctx context.Context) (err error) {
 		s.state.Condition = node.Condition{Name: node.ConditionBehind, Since: s.now().UTC(),
 			Message: "the first run of watch has not finished"}
 	}
+	if s.src != nil {
+		s.state.Locate(ctx, s.src)
+	}
+	if err := s.state.Migrate(ctx, s.data); err != nil {
+		return s.unwritable(err)
+	}
 	if err := s.useBlobs(ctx); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 // Look returns what a watch in the state st would do next with the source, and what the log of the source shows. It
 // changes nothing and needs no lock. Refusal makes an error of the verdict.
 func Look(ctx context.Context, src backend.Source, st node.State) (history.Verdict, history.Sight) {
+	st.Locate(ctx, src)
 	sight := repository.ReadLog(src).Sight(ctx, st.Line(), history.Hint{})
 	return history.Judge(history.Watch, history.View{Node: st.View(""), Log: sight}), sight
 }

@@ -118,7 +118,9 @@ func (c comparison) deltasOfStep(ctx context.Context) (deltas []repository.Incre
 			}
 			deltas = append(deltas, inc)
 		}
-		at = *r.Previous
+		if at, err = log.Before(ctx, r.Entry); err != nil {
+			return nil
+		}
 	}
 	slices.Reverse(deltas)
 	return deltas

@@ -29,6 +29,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
 	{"internal/notify", "internal/clock internal/fault internal/hook internal/plain internal/problem"},
 	{"internal/web", "internal/fault internal/timeout"},
+	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
+		"incremental/blob incremental/history"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
