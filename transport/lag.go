@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"time"
 
 	"zodbrepl/incremental/history"
@@ -46,6 +47,9 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 		s.Log.Log(ctx, warnIf(isNew), "a standby status cannot be read", "target", s.where, "err", p)
 	}
 	s.res.Standbys = append(s.res.Standbys, statuses...)
+	s.hint.Older = slices.ContainsFunc(statuses, func(a repository.StandbyStatus) bool {
+		return a.IsOlder() && (a.IsStandby() || a.Epoch > s.hint.Log.Head.Epoch)
+	})
 	var master history.Epoch
 	if n := len(s.from.Epochs); n > 0 {
 		master = s.from.Epochs[n-1]
@@ -75,8 +79,7 @@ func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
 	level := func(reason string) slog.Level { return warnIf(s.reported().IsNewReason(file, reason)) }
 	switch {
-	case a.Role == "promoted" && a.IsOlder(): // noticePromotion reports it
-	case a.Role == "promoted":
+	case a.Role == "promoted" && !a.IsOlder():
 		s.Log.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there (after a "+
 			"failover, run zodbrepl rejoin first)", "target", s.where, "host", a.Host)
 	case a.Condition != "" && a.Condition != "current" && a.Condition != "behind":

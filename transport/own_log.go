@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -85,23 +84,6 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 		v.Err = fmt.Errorf("%w; this could not be recorded in %s: %w", v.Err, s.Repository, recorded)
 	}
 	return v.Error()
-}
-
-// noticePromotion refuses when a standby of the first release has reported that it was promoted.
-func (s *shipment) noticePromotion(ctx context.Context) error {
-	head := s.hint.Log.Head
-	isPromoted := func(a repository.StandbyStatus) bool { return a.Epoch > head.Epoch && a.IsOlder() }
-	if !slices.ContainsFunc(s.res.Standbys, isPromoted) {
-		return nil
-	}
-	repo, err := repository.Open(ctx, s.target)
-	if err != nil {
-		return err
-	}
-	if noticed, err := repo.NoticePromotion(ctx, s.target, head); !noticed {
-		return err
-	}
-	return s.run(ctx)
 }
 
 // timeOf returns when an entry was created, for people.

@@ -77,11 +77,11 @@ func (s *shipment) ship(ctx context.Context) error {
 	recalled := hints.Read(ctx, s.Repository, hints.TargetPrefix+id)
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hint.Unswept = recalled.Unswept || lock.Died()
-	if err = s.run(ctx); err == nil {
-		err = s.finish(ctx)
+	if err = s.noticePromotion(ctx); err == nil {
+		err = s.run(ctx)
 	}
 	if err == nil {
-		err = s.noticePromotion(ctx)
+		err = s.finish(ctx)
 	}
 	if errors.Is(err, backend.ErrNotExclusive) {
 		s.hint.Exclusive = ""
@@ -97,12 +97,29 @@ func (s *shipment) ship(ctx context.Context) error {
 		}
 	}
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
-		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept ||
+		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || s.hint.Older != recalled.Older ||
 		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
 		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)
 	}
 	if err == nil && s.Findings {
 		s.damage = s.knownDamage(ctx)
+	}
+	return err
+}
+
+// noticePromotion adds the promotion of a standby of the first release to the log of the target, before anything is
+// sent. Such a standby writes no entry itself.
+func (s *shipment) noticePromotion(ctx context.Context) error {
+	if !s.hint.Older {
+		return nil
+	}
+	there := s.log.Sight(ctx, history.Line{}, s.hint.Log)
+	if n := len(there.Epochs); n == 0 || there.Epochs[n-1].Kind.Closes() { // the judge reports an error
+		return nil
+	}
+	repo, err := repository.Open(ctx, s.target)
+	if err == nil {
+		_, err = repo.NoticePromotion(ctx, s.target, there.Hint().Head)
 	}
 	return err
 }

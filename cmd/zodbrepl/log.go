@@ -59,6 +59,8 @@ type loggedEntry struct {
 	Created time.Time    `json:"created_at"`
 	Adopted bool         `json:"adopted,omitempty"`
 	Stale   bool         `json:"is_stale,omitempty"`
+	// Migrated: the entry stands for files of the first release.
+	Migrated bool `json:"migrated,omitempty"`
 	// Fork is, of a promotion, the last entry that the promoted host had.
 	Fork history.Ref `json:"fork,omitzero"`
 	// Successor is the host to which an offer was made.
@@ -139,7 +141,7 @@ func readHistory(ctx context.Context, src backend.Source) (logDocument, error) {
 
 func logged(r history.Record) loggedEntry {
 	e := loggedEntry{Entry: r.Ref(), Kind: r.Kind, Host: r.Host, Data: r.Entry.Path, Created: r.Created,
-		Adopted: r.Adopted}
+		Adopted: r.Adopted, Migrated: r.IsMigrated()}
 	switch {
 	case r.Data != nil:
 		e.File, e.Transactions, e.LastTID = r.Data.File, r.Data.Transactions, r.Data.LastTID
@@ -162,7 +164,8 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 	stale := false
 	for i := 0; i < len(doc.Entries); i++ {
 		first := doc.Entries[i]
-		if i > 0 && first.Entry.Number > 0 && first.Entry.Name != doc.Entries[i-1].Entry.Next() {
+		isSparse := first.Migrated && first.Kind == history.Full // its number does not tell what is missing
+		if i > 0 && first.Entry.Number > 0 && first.Entry.Name != doc.Entries[i-1].Entry.Next() && !isSparse {
 			fmt.Fprintln(t, "...\t\t\tentries that are not in this repository")
 		}
 		deltas, transactions := 1, first.Transactions
@@ -183,7 +186,11 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 			text += " (stale)"
 			stale = true
 		}
-		plain.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Entry.Name, timeText(e.Created), e.Host, text)
+		at := timeText(e.Created)
+		if e.Migrated && e.Kind == history.Begin {
+			at = history.Unrecorded
+		}
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Entry.Name, at, e.Host, text)
 	}
 	t.Flush()
 	if stale {

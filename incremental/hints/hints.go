@@ -27,6 +27,8 @@ type Hint struct {
 	Log  history.Hint `json:"log,omitzero"`
 	// Exclusive is the place that was proven to create names exclusively. See backend.ProveExclusive.
 	Exclusive string `json:"exclusive,omitempty"`
+	// Older: a standby of the first release follows the target.
+	Older bool `json:"older_standby,omitempty"`
 	// Tidy is the repository's own directory as a backup left it that had listed it, or knew it, and left nothing to
 	// settle there.
 	Tidy dirstate.Files `json:"tidy,omitzero"`

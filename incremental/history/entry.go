@@ -126,9 +126,9 @@ type Data struct {
 	Transactions int64           `json:"transaction_count"` // 0 in a full of an empty Data.fs, and see Empty
 	PackedTo     filestorage.TID `json:"packed_to"`         // last transaction here with status 'p'; 0s: none
 
-	MD5           string `json:"md5"`                      // of the raw bytes, as in .dat
-	RawTreeSHA256 Hash   `json:"raw_tree_sha256,omitzero"` // SHA-256 over the SHA-256 of each MiB of the raw bytes
-	StoredSize    int64  `json:"stored_bytes"`             // of the stored file, in bytes
+	MD5           string `json:"md5"`             // of the raw bytes, as in .dat
+	RawTreeSHA256 Hash   `json:"raw_tree_sha256"` // SHA-256 over the SHA-256 of each MiB of the raw bytes
+	StoredSize    int64  `json:"stored_bytes"`    // of the stored file, in bytes
 	// ChainStored and ChainBlobs are the sums of StoredSize and of the bytes of blobs over the chain up to here: see
 	// Sum. So an entry of each chain tells the size of a repository.
 	ChainStored  int64 `json:"chain_stored_bytes"`

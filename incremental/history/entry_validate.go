@@ -136,7 +136,7 @@ func (d *Data) validate(e *Entry) error {
 	case d.RawTreeSHA256 == (Hash{}) && !e.IsMigrated() || d.StoredSHA256 == (Hash{}):
 		return errors.New("no hash of the raw or the stored bytes")
 	case d.RawTreeSHA256 != (Hash{}) && e.IsMigrated():
-		return fmt.Errorf("raw_tree_sha256: not allowed in format %d", e.Format)
+		return fmt.Errorf("raw_tree_sha256: must be 0s in format %d", e.Format)
 	}
 	if d.Blobs != nil {
 		if err := d.Blobs.validate(stamp); err != nil {

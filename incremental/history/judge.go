@@ -120,19 +120,12 @@ func (v View) ended() (Verdict, bool) {
 		return Verdict{}, false
 	}
 	if last.Fenced {
-		return v.fenced(last), true
+		return v.about(Superseded, Stop, Ref{Name: Name{last.Head.Epoch + 1, 0}}), true
 	}
 	if last.Kind == Taken && v.Node.Promotion == "" {
 		return v.by(HandedOver, RecordStandby, last.Head, last), true
 	}
 	return v.by(NoMaster, Stop, last.Head, last), true
-}
-
-// fenced returns the verdict for the master of a fenced epoch.
-func (v View) fenced(e Epoch) Verdict {
-	d := v.about(Superseded, Stop, Ref{Name: Name{e.Head.Epoch + 1, 0}})
-	d.Host = "another host"
-	return d
 }
 
 // deliver returns the step that brings the node's newest epoch to a log of an earlier one. An epoch begins only

@@ -16,7 +16,7 @@ import (
 // An entry of MigratedFormat was made from the files of a release that kept no log. Every host makes the same bytes,
 // whichever chains its copy has, and without reading an increment. So such an entry differs from one of Format:
 //
-//   - An increment has no raw_tree_sha256, and the boundary of a promotion no end hash.
+//   - The raw_tree_sha256 of an increment is 0s, and the boundary of a promotion has no end hash.
 //   - The number of a full is NumberAt its stamp, so a hole is before each, and no file marks that.
 //   - The previous of a promotion is a Locator.
 //   - What was not recorded of the writer is Unrecorded.

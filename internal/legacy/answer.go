@@ -83,6 +83,10 @@ func (a answer) status(isMigrated bool) Status {
 	if isMigrated {
 		s.Condition, s.Message = ConditionOlder, messageOlder
 	}
+	if isMigrated && a.Role == rolePromoted {
+		s.Message = fmt.Sprintf("an older release (%s) has promoted it to epoch %d: stop the ZEO server of every "+
+			"earlier master, and upgrade zodbrepl on that host", Release, a.Epoch)
+	}
 	return s
 }
 

@@ -33,6 +33,7 @@ type derivation struct {
 	epochs  map[int]branch           // that are known to have begun
 	last    map[int]history.Record   // the newest entry of each
 	byStamp map[stamp]history.Record // the increments
+	damaged []history.Name
 }
 
 // derive returns the entries of a repository by their names. manifests are in the order of their stamps.
@@ -110,7 +111,9 @@ func (d *derivation) addIncrement(f found, before history.Name) history.Name {
 		}
 		var r history.Record
 		if r, err = d.increment(f.manifest); err == nil {
-			d.byStamp[f.stamp] = r
+			if d.byStamp[f.stamp] = r; r.Kind == history.Full {
+				d.forgetDamage(r.Name)
+			}
 			return r.Name
 		}
 		err = damaged(d.src, f.stamp, err)
@@ -119,9 +122,20 @@ func (d *derivation) addIncrement(f found, before history.Name) history.Name {
 		name.Number = history.NumberAt(f.stamp.time())
 	}
 	if _, taken := d.entries[name]; !taken {
-		d.entries[name] = derived{err: err}
+		d.entries[name], d.damaged = derived{err: err}, append(d.damaged, name)
 	}
 	return name
+}
+
+// forgetDamage removes the damaged entries before a full. They hide nothing newer, and the .dat of their chain lists
+// their increments.
+func (d *derivation) forgetDamage(full history.Name) {
+	d.damaged = slices.DeleteFunc(d.damaged, func(n history.Name) bool {
+		if n.Compare(full) < 0 {
+			delete(d.entries, n)
+		}
+		return n.Compare(full) < 0
+	})
 }
 
 // beforeFull stands for the hash of the entry before a full, which no log has.

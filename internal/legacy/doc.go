@@ -12,7 +12,7 @@
 //   - Until the log has an entry of today's format at its end, the manifests continue it. So a master of the first
 //     release may go on writing, and a migration that died has changed nothing for a reader.
 //   - A migration only adds files.
-//   - A manifest that cannot be read is a damaged entry, never an absent one.
+//   - A manifest that cannot be read is a damaged entry, unless a later full follows.
 //   - A master of the first release is fenced before a promotion ends its epoch.
 //
 // # What is where

@@ -93,7 +93,7 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 		}
 		return
 	}
-	o := OtherMaster{Host: v.Host, Epoch: v.Entry.Epoch, Relation: relation}
+	o := OtherMaster{Host: cmp.Or(v.Host, history.Unrecorded), Epoch: v.Entry.Epoch, Relation: relation}
 	if zero, err := log.Read(ctx, v.Entry.Zero()); err == nil && zero.Kind == history.Promoted {
 		o.Host = zero.Host
 		common := *zero.Promotion.Boundary

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
 // entries repairs the log from its end to its beginning: each entry has the hash of the one before it. It adds no
@@ -56,6 +57,11 @@ func readEntry(ctx context.Context, src backend.Source, name history.Name) (hist
 
 // vouchedEntry repairs the entry with a known hash. It returns that entry, or the zero Record.
 func (r *repositoryRepair) vouchedEntry(ctx context.Context, ref history.Ref) (entry history.Record, err error) {
+	if legacy.IsContinued(r.Place) { // a manifest may stand for it
+		if entry, err = readEntry(ctx, r.Place, ref.Name); err == nil && entry.Ref() == ref {
+			return entry, nil
+		}
+	}
 	ok, err := r.file(ctx, ref.Path(), func(src backend.Source) error {
 		b, err := backend.ReadSmall(ctx, src, ref.Path(), history.MaxEntry)
 		if err == nil && history.HashOf(b) != ref.SHA256 {
