@@ -32,6 +32,10 @@ func (r *Repository) findStrays(ctx context.Context, p *Past) error {
 	if p.Head.Epoch < 2 {
 		return nil
 	}
+	zeros, err := r.log.Zeros(ctx, p.Head)
+	if err != nil || len(zeros) == 0 || !zeros[0].IsMigrated() {
+		return err
+	}
 	for _, f := range r.files {
 		if p.named[f.File] || !r.Has(string(f.Stamp)+legacy.ManifestExt) {
 			continue
@@ -40,8 +44,7 @@ func (r *Repository) findStrays(ctx context.Context, p *Past) error {
 		if errors.Is(err, fault.Corrupt) || errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		zeros, zerr := r.log.Zeros(ctx, p.Head)
-		if err := errors.Join(err, zerr); err != nil {
+		if err != nil {
 			return err
 		}
 		end := slices.IndexFunc(zeros, func(z *history.Entry) bool { return z.Epoch > epoch })

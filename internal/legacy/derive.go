@@ -82,22 +82,12 @@ func (d *derivation) add(e *history.Entry) (history.Record, error) {
 // begin adds the entries that begin the epochs of a branch. Of two promotions to one epoch, the first stays.
 func (d *derivation) begin(b branch) {
 	for i := range len(b) + 1 {
-		if _, known := d.epochs[b[:i].epoch()]; known {
+		if _, known := d.epochs[b[:i].epoch()]; known || !b[:i].isKnown() {
 			continue
 		}
-		zero := b[:i].zero(d.lineage)
-		d.epochs[zero.Epoch] = b[:i]
-		if _, err := d.add(zero); err != nil {
-			d.entries[zero.Name] = derived{err: damaged(d.src, b[:i].stampOfLast(), err)}
-		}
+		d.epochs[b[:i].epoch()] = b[:i]
+		_, _ = d.add(b[:i].zero(d.lineage)) // the lineage and the branch are valid
 	}
-}
-
-func (b branch) stampOfLast() stamp {
-	if len(b) == 0 {
-		return "*"
-	}
-	return b[len(b)-1].Stamp
 }
 
 // addIncrement adds the entry of a manifest and returns its name. One that cannot be made is a damaged entry where it

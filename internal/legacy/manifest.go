@@ -2,6 +2,7 @@ package legacy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -134,7 +135,7 @@ func parseManifest(s stamp, r io.Reader) (*manifest, []blob.ID, error) {
 	case m.Stamp != s || !strings.HasPrefix(m.File, string(s)):
 		return nil, nil, fmt.Errorf("it is the manifest of %.40q", m.File)
 	}
-	if err := m.Promotions.validate(m.Epoch); err != nil {
+	if err := cmp.Or(m.Promotions.validate(m.Epoch), branch{}.zero(m.Lineage).Validate()); err != nil {
 		return nil, nil, err
 	}
 	slices.SortFunc(ids, blob.ID.Compare)

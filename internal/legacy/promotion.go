@@ -2,6 +2,8 @@ package legacy
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -31,10 +33,31 @@ type promotion struct {
 	place
 }
 
-// branch is the promotions that led to an increment or a node, oldest first: at most the last maxBranch.
+// branch is the promotions that led to an increment or a node, oldest first.
 type branch []promotion
 
+// maxBranch is the number of promotions that a file has at most. Earlier ones are forgotten.
 const maxBranch = 32
+
+// UnmarshalJSON lets a promotion that has only its epoch stand for those that are forgotten.
+func (b *branch) UnmarshalJSON(doc []byte) error {
+	var all []promotion
+	if err := json.Unmarshal(doc, &all); err != nil {
+		return err
+	}
+	if len(all) > maxBranch || slices.ContainsFunc(all, promotion.isForgotten) {
+		return errors.New("its promotions are too many, or have no id")
+	}
+	if *b = all; len(all) == maxBranch && all[0].Epoch > 2 {
+		*b = slices.Insert(all, 0, promotion{Epoch: all[0].Epoch - 1})
+	}
+	return nil
+}
+
+func (p promotion) isForgotten() bool { return p.ID == "" }
+
+// isKnown reports whether the branch tells how its epoch began.
+func (b branch) isKnown() bool { return len(b) == 0 || !b[len(b)-1].isForgotten() }
 
 // epoch returns the epoch that the branch leads to.
 func (b branch) epoch() int {
@@ -44,9 +67,13 @@ func (b branch) epoch() int {
 	return b[len(b)-1].Epoch
 }
 
+// validate checks that the promotions lead to the epoch, and that each has an entry, in any lineage.
 func (b branch) validate(epoch int) error {
 	for i, p := range b {
-		if uuid.Validate(p.ID) != nil || !p.Stamp.isValid() || p.Epoch <= b[:i].epoch() {
+		if p.isForgotten() && i+1 < len(b) {
+			continue
+		}
+		if !p.Stamp.isValid() || p.Epoch <= b[:i].epoch() || b[:i+1].zero(p.ID).Validate() != nil {
 			return fmt.Errorf("the promotion %.40q to epoch %d is not valid", p.ID, p.Epoch)
 		}
 	}
@@ -60,9 +87,6 @@ func (b branch) validate(epoch int) error {
 // later transaction counts as much as a later stamp.
 func (b branch) locator(at place) history.Ref {
 	epoch := 1
-	if len(b) == maxBranch { // earlier ones are forgotten
-		epoch = b[0].Epoch - 1
-	}
 	for _, p := range b {
 		if at.Stamp > p.Stamp || at.LastTID > p.LastTID {
 			epoch = p.Epoch
@@ -101,7 +125,7 @@ func (b branch) zero(lineage string) *history.Entry {
 func (b branch) zeros(lineage string) history.Zeros {
 	zeros := history.Zeros{b.zero(lineage)}
 	for i := len(b) - 1; i >= 0; i-- {
-		if fork := zeros[0].Previous; fork != nil && fork.Epoch == b[:i].epoch() {
+		if fork := zeros[0].Previous; fork != nil && fork.Epoch == b[:i].epoch() && b[:i].isKnown() {
 			zeros = slices.Insert(zeros, 0, b[:i].zero(lineage))
 		}
 	}
