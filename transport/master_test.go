@@ -243,3 +243,7 @@ func logged() (*slog.Logger, *bytes.Buffer) {
 	var b bytes.Buffer
 	return slog.New(slog.NewTextHandler(&b, nil)), &b
 }
+
+func closing(log history.Sight, promoted *history.Entry) *history.Entry {
+	return history.ClosedFor(promoted, log.Hint().Head)
+}

@@ -46,7 +46,9 @@ func (i Increment) Made(now time.Time) time.Time {
 }
 
 // HasTree reports whether the tree hash of the raw bytes is known. Otherwise only their md5 is.
-func (i Increment) HasTree() bool { return i.Entry != nil && !i.Entry.IsMigrated() }
+func (i Increment) HasTree() bool {
+	return i.Entry != nil && i.Entry.Data.RawTreeSHA256 != history.Hash{}
+}
 
 // Codec returns the name of the increment's codec.
 func (i Increment) Codec() string { return i.codec.Name() }
