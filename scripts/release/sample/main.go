@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -67,10 +68,8 @@ func makeSample(binary, release string) error {
 		return err
 	}
 	defer os.RemoveAll(staged)
-	for _, name := range slices.Sorted(maps.Keys(scenarios)) {
-		if err := makeScenario(binary, name, staged); err != nil {
-			return fmt.Errorf("scenario %s: %w", name, err)
-		}
+	if err := makeScenarios(binary, staged); err != nil {
+		return err
 	}
 	sums, err := checksums(staged)
 	if err != nil {
@@ -83,7 +82,29 @@ func makeSample(binary, release string) error {
 	return os.Rename(staged, out)
 }
 
-func makeScenario(binary, name, out string) (err error) {
+// makeScenarios makes the scenarios that the release of a binary can play. They mostly wait for the clock, so they run
+// at the same time.
+func makeScenarios(binary, out string) error {
+	chosen := scenarios
+	if first, err := isFirstRelease(binary); err != nil {
+		return err
+	} else if first {
+		chosen = firstScenarios
+	}
+	var running sync.WaitGroup
+	errs := make([]error, len(chosen))
+	for i, name := range slices.Sorted(maps.Keys(chosen)) {
+		running.Go(func() {
+			if err := makeScenario(binary, name, chosen[name], out); err != nil {
+				errs[i] = fmt.Errorf("scenario %s: %w", name, err)
+			}
+		})
+	}
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+func makeScenario(binary, name string, play func(*site), out string) (err error) {
 	parent, err := os.MkdirTemp("", "sample")
 	if err != nil {
 		return err
@@ -98,7 +119,7 @@ func makeScenario(binary, name, out string) (err error) {
 		}
 	}()
 	s := newSite(t, binary, parent, true)
-	scenarios[name](s)
+	play(s)
 	s.MadeAt = time.Now().UTC()
 	require.NoError(t, writeArchive(filepath.Join(out, name+archiveExt), s.dir))
 	doc, err := json.MarshalIndent(s.expected, "", "  ")

@@ -60,7 +60,7 @@ func probeNamespaces(binary string) error {
 	if err := os.Mkdir(filepath.Join(parent, siteName), 0o755); err != nil {
 		return err
 	}
-	cmd := exec.Command(binary, "--version")
+	cmd := exec.Command(binary, "version")
 	onHost(cmd, "bms1", parent)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot run %s in user, mount and UTS namespaces: %w\n%s", binary, err, out)
@@ -109,8 +109,8 @@ type process struct {
 	stdout, stderr bytes.Buffer
 }
 
-// start starts zodbrepl on a host. line has arguments that are separated by spaces, and more has further ones.
-func (s *site) start(host, line string, more ...string) *process {
+// command prepares a run of zodbrepl on a host. line has arguments that are separated by spaces, and more has others.
+func (s *site) command(host, line string, more ...string) *process {
 	p := &process{Cmd: exec.Command(s.binary, append(strings.Fields(line), more...)...)}
 	p.Dir, p.Stdout, p.Stderr = s.dir, &p.stdout, &p.stderr
 	// Neither the environment nor the configuration file of this machine may add a setting.
@@ -121,6 +121,12 @@ func (s *site) start(host, line string, more ...string) *process {
 	if s.inPlace {
 		onHost(p.Cmd, host, filepath.Dir(s.dir))
 	}
+	return p
+}
+
+// start starts a command.
+func (s *site) start(host, line string, more ...string) *process {
+	p := s.command(host, line, more...)
 	require.NoError(s.t, p.Start())
 	return p
 }
