@@ -27,6 +27,25 @@ var checks = map[string]check{
 	"quarantine":  {readQuarantine, resumeQuarantine},
 	"records":     {resume: resumeRecords},
 	"config":      {read: readConfig},
+
+	"first-gzip":           {readFirstChains, resumeFirstChains},
+	"first-zstd":           {readFirstChains, resumeFirstChains},
+	"first-none":           {readFirstChains, resumeFirstChains},
+	"first-frames":         {readFirstFrames, resumeFirstFrames},
+	"first-trimmed-master": {readFirstTrimmed("bms1/repo", "share"), resumeFirstTrimmed},
+	"first-trimmed-target": {readFirstTrimmed("share", "bms1/repo"), resumeFirstTrimmed},
+	"first-packed":         {readFirstPacked, resumeFirstPacked},
+	"first-repozo":         {readFirstRepozo, resumeFirstRepozo},
+	"first-failover":       {readFirstFailover, resumeFirstFailover},
+	"first-crosswise":      {readFirstExchanged, resumeFirstCrosswise},
+	"first-promoted":       {readFirstPromoted, resumeFirstPromoted},
+	"first-stale":          {readFirstStale, resumeFirstStale},
+	"first-set-aside":      {readFirstStale, resumeFirstStale},
+	"first-twice":          {readFirstTwice, resumeFirstTwice},
+	"first-handover":       {readFirstHandover, resumeFirstHandover},
+	"first-withdrawn":      {readFirstOffered, resumeFirstWithdrawn},
+	"first-offer":          {readFirstOffered, resumeFirstOffer},
+	"first-rejoin":         {readFirstRejoin, resumeFirstRejoin},
 }
 
 func readChains(s *site) {

@@ -59,16 +59,21 @@ func forEachSample(t *testing.T, inPlace bool, pick func(check) func(*site)) {
 			}
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				s := newSite(t, binary, t.TempDir(), inPlace)
-				extract(t, archive, s.dir)
-				doc, err := os.ReadFile(filepath.Join(dir, name+expectedExt))
-				require.NoError(t, err)
-				require.NoError(t, json.Unmarshal(doc, &s.expected))
-				s.clock = s.MadeAt.Add(time.Hour)
-				test(s)
+				test(openSample(t, dir, name, inPlace))
 			})
 		}
 	})
+}
+
+// openSample returns a copy of a scenario in the sample directory of a release.
+func openSample(t *testing.T, dir, name string, inPlace bool) *site {
+	s := newSite(t, binary, t.TempDir(), inPlace)
+	extract(t, filepath.Join(dir, name+archiveExt), s.dir)
+	doc, err := os.ReadFile(filepath.Join(dir, name+expectedExt))
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(doc, &s.expected))
+	s.clock = s.MadeAt.Add(time.Hour)
+	return s
 }
 
 func extract(t *testing.T, path, dir string) {
@@ -112,7 +117,8 @@ func TestASampleIsNotMadeAgain(t *testing.T) {
 }
 
 func TestEveryScenarioHasACheck(t *testing.T) {
-	require.Equal(t, slices.Sorted(maps.Keys(scenarios)), slices.Sorted(maps.Keys(checks)))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(scenarios)), maps.Keys(firstScenarios))
+	require.ElementsMatch(t, names, slices.Collect(maps.Keys(checks)))
 }
 
 func TestReleasedDataIsReadAndLeftUnchanged(t *testing.T) {
@@ -120,16 +126,26 @@ func TestReleasedDataIsReadAndLeftUnchanged(t *testing.T) {
 		if c.read == nil {
 			return nil
 		}
-		return func(s *site) { s.unchanged(".", func() { c.read(s) }) }
+		return func(s *site) {
+			logs := func() []string { return append(s.glob("*/log"), s.glob("*/repo/log")...) }
+			before := logs()
+			s.unchanged(".", func() { c.read(s) })
+			require.Equal(s.t, before, logs(), "a reader has begun a migration")
+		}
 	})
 }
 
-// This is an upgrade: each node has its host name and its paths, and finds its own state and hints.
-func TestReleasedNodesContinueInPlace(t *testing.T) {
+// needNamespaces skips a test if this machine cannot run commands in place.
+func needNamespaces(t *testing.T) {
 	if err := probeNamespaces(binary); err != nil {
 		require.Empty(t, os.Getenv("TEST_NAMESPACES"), "TEST_NAMESPACES is set: %v", err)
 		t.Skip(err)
 	}
+}
+
+// This is an upgrade: each node has its host name and its paths, and finds its own state and hints.
+func TestReleasedNodesContinueInPlace(t *testing.T) {
+	needNamespaces(t)
 	forEachSample(t, true, func(c check) func(*site) { return c.resume })
 }
 
