@@ -62,7 +62,13 @@ type writer struct {
 // newWriter starts one. It also writes blobs, and undoes, when it is given the blob directory of the server.
 func newWriter(t *testing.T, socket, name string, blobs ...string) *writer {
 	t.Helper()
-	args := append([]string{"zeo.py", "write", socket, name}, blobs...)
+	return startWriter(t, "write", socket, name, blobs...)
+}
+
+// startWriter starts one with a command of zeo.py.
+func startWriter(t *testing.T, command, socket, name string, blobs ...string) *writer {
+	t.Helper()
+	args := append([]string{"zeo.py", command, socket, name}, blobs...)
 	w := &writer{cmd: exec.Command(python(t, ".venv"), args...), done: make(chan struct{})}
 	stdin, err := w.cmd.StdinPipe()
 	require.NoError(t, err)

@@ -2,6 +2,7 @@
 
     zeo.py write ADDRESS NAME [BLOBS]   commits and aborts until standard input ends; prints the tid of every commit.
                                         With the server's blob directory it also writes blobs, and undoes
+    zeo.py trickle ADDRESS NAME         writes with a pause after each transaction, which keeps the database small
     zeo.py pack ADDRESS                 packs
     zeo.py read ADDRESS                 loads every object; prints the server's last tid and how many there are
 """
@@ -47,13 +48,13 @@ def undo(db, name):
             return
 
 
-def write(db, name, blobs=None):
+def write(db, name, blobs=None, pause=0):
     done = threading.Event()
     threading.Thread(target=lambda: (sys.stdin.read(), done.set()), daemon=True).start()
     connection = db.open()
     root = connection.root()
     for n in itertools.count():
-        if done.is_set():
+        if done.wait(pause):
             break
         try:
             if name not in root:
@@ -85,6 +86,10 @@ def write(db, name, blobs=None):
                 print(root[name]._p_serial.hex(), flush=True)
 
 
+def trickle(db, name):
+    write(db, name, pause=0.03)
+
+
 def pack(db):
     db.pack(time.time())
 
@@ -107,7 +112,7 @@ def read(db):
 def main(what, address, *args):
     shared = {"blob_dir": args[1], "shared_blob_dir": True} if len(args) > 1 else {}
     db = ZEO.DB(address, wait=True, wait_timeout=30, **shared)
-    {"write": write, "pack": pack, "read": read}[what](db, *args)
+    {"write": write, "trickle": trickle, "pack": pack, "read": read}[what](db, *args)
     transaction.abort()
     os._exit(0 if sys.stdout.flush() is None else 1)  # a server that is gone must not hold us
 
