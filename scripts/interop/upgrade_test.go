@@ -171,7 +171,9 @@ func (u upgrading) standbyFirstAndPromoted() {
 	u.promoteStandby()
 	u.requireRefused()
 	u.b.exits(0, u.b.backupArgs()...)
-	u.a.exits(3, "ship", "-r", u.a.incoming, "--to", u.b.address)
+	if u.release == firstRelease { // later ones may ship the part of the history that is not stale
+		u.a.exits(3, "ship", "-r", u.a.incoming, "--to", u.b.address)
+	}
 	u.a.upgrade()
 	u.requireRefused()
 	u.rejoin()

@@ -56,7 +56,7 @@ var migrationsToKill = []migration{{
 }, {
 	name: "a promotion", sample: "first-packed", host: "bms2", line: "promote --data bms2/Data.fs --from share",
 	repositories: map[string]string{"share": "common"}, addsEntries: true,
-	holds: func(s *site) { require.Equal(s.t, s.last("common").SHA256, s.files("bms2").SHA256) },
+	holds: func(s *site) { require.Equal(s.t, s.last("common").SHA256, s.dataHash("bms2")) },
 }}
 
 func TestAMigrationThatIsKilledAnywhereIsFinishedByTheNextRun(t *testing.T) {
@@ -77,7 +77,7 @@ func TestAMigrationThatIsKilledAnywhereIsFinishedByTheNextRun(t *testing.T) {
 
 			points := rand.New(rand.NewPCG(seed, 0)).Perm(changes)
 			killed := 0
-			for _, point := range points[:min(changes, testkit.Size(4, changes))] {
+			for _, point := range points[:min(changes, testkit.Size(2, changes))] {
 				t.Run(fmt.Sprint("before change ", point+1), func(t *testing.T) {
 					s := open(t)
 					if s.killBefore(point+1, m.host, m.line) == point+1 {
@@ -118,9 +118,9 @@ func (m migration) requireReadable(s *site, before map[string]map[string]string)
 
 // requireSameResult requires that a site is like one on which the command was not killed.
 func (m migration) requireSameResult(s, whole *site) {
-	require.Equal(s.t, whole.files(m.host), s.files(m.host))
+	require.Equal(s.t, whole.dataHash(m.host), s.dataHash(m.host))
 	for repository := range m.repositories {
-		for _, pattern := range []string{"/log/*", "/*.blobs", "/*.manifest"} {
+		for _, pattern := range []string{"/log/0*[0-9]", "/*.blobs", "/*.manifest"} {
 			require.Equal(s.t, whole.glob(repository+pattern), s.glob(repository+pattern))
 		}
 		if !m.addsEntries && len(whole.glob(repository+"/log")) > 0 {

@@ -46,8 +46,19 @@ func readFirstTrimmed(trimmed, whole string) func(*site) {
 
 func readFirstPacked(s *site) { s.requireHolds("share", "common") }
 
+// requireRepozoChains requires the moments of both chains. The second begins with the last transaction of the first,
+// and recover prefers a chain in the log, so that moment is recovered in its packed form.
+func requireRepozoChains(s *site) {
+	older := s.moments("older")
+	recovered := func(m moment) string { return s.run("bms1", "recover --stdout --no-blobs -r bms1/repo --at "+m.TID) }
+	require.Equal(s.t, older[0].SHA256, hash([]byte(recovered(older[0]))))
+	require.Contains(s.t, recovered(older[1]), older[1].TID)
+	s.requireData("bms1/repo", "adopted")
+}
+
 func readFirstRepozo(s *site) {
-	s.requireHolds("bms1/repo", "older", "adopted")
+	s.verify("bms1/repo")
+	requireRepozoChains(s)
 	s.requireHolds("share", "adopted")
 	s.requireOneHistory("bms1/repo", "share")
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func (s *site) dataHash(host string) string { return hash(s.read(host + "/Data.fs")) }
+
 // logOf returns the SHA-256 of each entry that log shows, by the name of its file.
 func (s *site) logOf(repository string) map[string]string {
 	var log struct {
@@ -151,7 +153,7 @@ func (s *site) requireContinues(host, kind string, copies ...string) moment {
 func (s *site) requireReaches(host, from string, m moment) {
 	logs := s.glob(from + "/log")
 	s.requireMigrates(host, watchLine(host, from)+"--once")
-	require.Equal(s.t, m.SHA256, s.files(host).SHA256, "%s/Data.fs", host)
+	require.Equal(s.t, m.SHA256, s.dataHash(host), "%s/Data.fs", host)
 	require.False(s.t, isFirstState(s.read(host+"/Data.fs.zodbrepl")), "the state of %s", host)
 	require.Equal(s.t, logs, s.glob(from+"/log"), "watch must not migrate %s", from)
 }
@@ -186,11 +188,22 @@ func (s *site) requireFenced(host, repository string, targets ...string) {
 	require.Subset(s.t, increments, s.glob(repository+"/*fsz"))
 }
 
+// requireShipsNothingStale lets the former master bms1 ship when its log has the promotion. Then ship may succeed, as
+// it may from any copy, but the newest moment in the target stays the same.
+func (s *site) requireShipsNothingStale(target string, newest moment) {
+	increments := s.glob(target + "/*fsz")
+	p := s.start("bms1", "ship -r bms1/repo --to "+target)
+	_ = p.Wait()
+	require.Contains(s.t, []int{0, 3}, p.ProcessState.ExitCode(), &p.stderr)
+	require.Equal(s.t, increments, s.glob(target+"/*fsz"))
+	s.requireNewest(target, newest)
+}
+
 // requireStaysPromoted requires that watch refuses to overwrite a promoted node.
 func (s *site) requireStaysPromoted(host, from string, epoch int) {
-	before := s.files(host)
+	before := s.dataHash(host)
 	s.fail(3, host, watchLine(host, from)+"--once")
-	require.Equal(s.t, before, s.files(host))
+	require.Equal(s.t, before, s.dataHash(host))
 	s.requireRole(host, "promoted", epoch)
 }
 

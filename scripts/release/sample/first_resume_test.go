@@ -36,7 +36,8 @@ func resumeFirstFrames(s *site) {
 
 // resumeFirstTrimmed lets each host migrate one copy, and the master continue in both.
 func resumeFirstTrimmed(s *site) {
-	s.requireMigrates("bms2", "prune -r share --keep-last -1", "share")
+	s.mkdir("archive")
+	s.requireMigrates("bms2", "ship -r share --to archive", "share")
 	s.requireContinues("bms1", "delta", "bms1/repo")
 	s.requireOneHistory("bms1/repo", "share")
 	s.requireAppends("bms2", "share", s.requireContinues("bms1", "delta", "bms1/repo", "share"))
@@ -55,7 +56,7 @@ func resumeFirstPacked(s *site) {
 
 func resumeFirstRepozo(s *site) {
 	s.requireAppends("bms2", "share", s.requireContinues("bms1", "delta", "bms1/repo", "share"))
-	s.requireData("bms1/repo", "older", "adopted")
+	requireRepozoChains(s)
 }
 
 // resumeFirstFailover upgrades the fenced master first, while only files of the first release can stop it.
@@ -87,7 +88,8 @@ func resumeFirstPromoted(s *site) {
 	s.Moments["diverged"], s.Moments["today"] = s.Moments["today"], nil
 	s.fail(3, "bms1", "ship -r bms1/repo --to bms2/repo")
 	s.requireNewest("bms2/repo", s.last("common"))
-	s.requireFenced("bms1", "bms1/repo", "bms2/repo")
+	s.requireFenced("bms1", "bms1/repo")
+	s.requireShipsNothingStale("bms2/repo", s.last("common"))
 	s.requireStaysPromoted("bms2", "bms1/repo", 2)
 	today := s.requireContinues("bms2", "delta", "bms2/repo", "bms1/repo")
 	s.requireRole("bms2", "promoted", 2)
@@ -101,7 +103,8 @@ func resumeFirstStale(s *site) {
 	s.requireAppends("bms3", "share", today)
 	s.requireData("share", "common", "promoted")
 	s.requireIgnored("share", "diverged")
-	s.requireFenced("bms1", "bms1/repo", "share")
+	s.requireFenced("bms1", "bms1/repo")
+	s.requireShipsNothingStale("share", today)
 }
 
 func resumeFirstTwice(s *site) {
