@@ -95,10 +95,11 @@ var errNoLog = errors.New("the repository has no log")
 // backupLocked is one attempt of Backup, under the lock of the repository.
 func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	started := time.Now()
-	b := &backup{BackupOptions: o, id: randomID(), log: repository.OpenLog(o.Repository)}
+	b := &backup{BackupOptions: o, id: randomID()}
 	if err := b.prepare(); err != nil {
 		return BackupResult{}, err
 	}
+	b.log = repository.WriteLog(b.Repository, b.Log)
 	lock, err := repository.Lock(b.Repository)
 	if err != nil {
 		return BackupResult{}, err

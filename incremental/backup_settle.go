@@ -51,7 +51,7 @@ func (b *backup) settle(ctx context.Context) error {
 			if err := b.mustBeThePromoted(ctx, s); err != nil {
 				return err
 			}
-			return legacy.Migrate(ctx, b.Repository)
+			return legacy.Migrate(ctx, b.Repository, b.Log)
 		}
 		e, err := b.step(ctx, s, v)
 		if err != nil {
@@ -77,7 +77,7 @@ func (b *backup) noticePromotion(ctx context.Context) error {
 	if noticed, err := b.repo.NoticePromotion(ctx, b.Repository, b.head); !noticed {
 		return err
 	}
-	b.log = repository.OpenLog(b.Repository)
+	b.log = repository.WriteLog(b.Repository, b.Log)
 	return b.settle(ctx)
 }
 

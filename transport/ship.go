@@ -139,7 +139,7 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 		return from, history.Judge(history.Backup, history.View{Log: from,
 			Node: history.Node{Role: history.Master}}).Error()
 	}
-	if err := legacy.Migrate(ctx, o.Repository); err != nil {
+	if err := legacy.Migrate(ctx, o.Repository, o.Log); err != nil {
 		return from, err
 	}
 	if now := from.Hint(); now.Head != hint.Log.Head {

@@ -177,7 +177,7 @@ func (s *shipment) run(ctx context.Context) error {
 			err = s.prepare(ctx)
 		}
 		if v.Rule == history.NothingNew {
-			err = legacy.Migrate(ctx, s.target)
+			err = legacy.Migrate(ctx, s.target, s.Log)
 		}
 		switch {
 		case err != nil:
@@ -353,7 +353,7 @@ func (s *shipment) prepare(ctx context.Context) error {
 		}
 		s.hint.Exclusive = name
 	}
-	if err := legacy.Migrate(ctx, s.target); err != nil {
+	if err := legacy.Migrate(ctx, s.target, s.Log); err != nil {
 		return err
 	}
 	if isNew {

@@ -20,7 +20,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/journald"
-	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
@@ -58,7 +57,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		}
 		if err == nil {
 			defer warnOfForeignFiles(r.log)()
-			if err = r.run(legacy.WithLog(ctx, r.log)); o.recover && r.hasLog() {
+			if err = r.run(ctx); o.recover && r.hasLog() {
 				recordDamage(ctx, &common{command: "repozo", repository: r.dir.String()}, r.log, err)
 			}
 		}

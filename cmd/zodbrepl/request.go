@@ -12,7 +12,6 @@ import (
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/journald"
-	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/notify"
 )
 
@@ -132,7 +131,6 @@ func (j job) run(ctx context.Context, stdout, stderr io.Writer, do action) error
 	byCron := slices.Contains(notifying, o.command) && !isTerminal(stderr) && notify.ByCron()
 	out = out.notifying(ctx, j.options, byCron)
 	defer warnOfForeignFiles(out.logger())()
-	ctx = legacy.WithLog(ctx, out.logger())
 	err := j.invalid
 	if err == nil {
 		err = withHooks(ctx, j.options, out, func() (any, error) { return do(ctx, j.options, out) })

@@ -32,10 +32,11 @@ type Epoch struct {
 	Fenced bool `json:"fenced,omitempty"`
 }
 
-// isWrittenBy reports whether the node has written the head. Where the path was not recorded, the id tells, which a
-// master of the first epoch does not have.
+// isWrittenBy reports whether the node has written the head. Where the path was not recorded, its state tells, which
+// a master of the first epoch does not have.
 func (e Epoch) isWrittenBy(n Node) bool {
-	return e.Host == n.Host && (e.Path == n.Path || e.Path == Unrecorded && (e.Head.Epoch == 1 || e.Node == n.ID))
+	isOwn := e.Head.Epoch == 1 || e.Node == n.ID || e.Head == n.At
+	return e.Host == n.Host && (e.Path == n.Path || e.Path == Unrecorded && isOwn)
 }
 
 // closed reports whether nothing can follow in the epoch.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -16,9 +17,13 @@ import (
 )
 
 // OpenLog returns the log of the repository in p. It does no I/O.
-func OpenLog(p backend.Place) *history.Log {
+func OpenLog(p backend.Place) *history.Log { return WriteLog(p, slog.New(slog.DiscardHandler)) }
+
+// WriteLog is OpenLog with a logger. A repository of the first release is migrated before it gets an entry, and the
+// logger is told of that.
+func WriteLog(p backend.Place, logger *slog.Logger) *history.Log {
 	create := func(ctx context.Context, name history.Name, content []byte) error {
-		if err := legacy.Prepare(ctx, p, name, content); err != nil {
+		if err := legacy.Prepare(ctx, p, name, content, logger); err != nil {
 			return err
 		}
 		return p.Create(ctx, name.Path(), content)

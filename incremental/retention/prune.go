@@ -104,7 +104,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		if p.held != nil {
 			p.held.Announce()
 		}
-		if err = legacy.Migrate(ctx, place); err == nil || isFull(err) { // a prune makes room
+		if err = legacy.Migrate(ctx, place, p.Log); err == nil || isFull(err) { // a prune makes room
 			err = p.removal.run(ctx)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"slices"
 
@@ -18,7 +19,7 @@ import (
 // at the point:
 //
 //	fenced   a fence, which ends the epoch for the master of either release; the promotion continues after it
-func Prepare(ctx context.Context, p backend.Place, name history.Name, doc []byte) error {
+func Prepare(ctx context.Context, p backend.Place, name history.Name, doc []byte, log *slog.Logger) error {
 	v := viewOf(p)
 	if v == nil && (name.Number > 0 || name.Epoch == 1) {
 		return nil
@@ -38,7 +39,7 @@ func Prepare(ctx context.Context, p backend.Place, name history.Name, doc []byte
 		}
 	}
 	if err == nil {
-		err = Migrate(ctx, p)
+		err = Migrate(ctx, p, log)
 	}
 	if err == nil && e.Kind == history.Withdrawn { // now that the offer is stored
 		err = v.withdraw(ctx, p)

@@ -17,29 +17,12 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-type logKey struct{}
-
-// WithLog returns a context in which each migration says so in the log, whichever step of a command begins it.
-func WithLog(ctx context.Context, log *slog.Logger) context.Context {
-	return context.WithValue(ctx, logKey{}, log)
-}
-
-func logOf(ctx context.Context) *slog.Logger {
-	log, _ := ctx.Value(logKey{}).(*slog.Logger)
-	return cmp.Or(log, slog.New(slog.DiscardHandler))
-}
-
-// StateMigrated says that the state of a Data.fs was written in today's format.
-func StateMigrated(ctx context.Context, data string) {
-	logOf(ctx).Warn("migrated the state from release "+Release, "data", data)
-}
-
 // Migrate stores the entries that List has added, and says so. For any other repository it does and costs nothing. It
 // takes no lock: hosts that migrate at the same time write the same bytes. A crash leaves, at each point:
 //
 //	migration begun   the marker, and statuses that refer to the answers of standbys
 //	entry migrated    any of the entries, each with its list of blobs; the manifests stand for the others
-func Migrate(ctx context.Context, p backend.Place) error {
+func Migrate(ctx context.Context, p backend.Place, log *slog.Logger) error {
 	v := viewOf(p)
 	if v == nil {
 		return nil
@@ -57,7 +40,7 @@ func Migrate(ctx context.Context, p backend.Place) error {
 	rest := &view{files: v.files, unstored: maps.Clone(v.unstored), isMarked: true}
 	maps.DeleteFunc(rest.unstored, func(_ history.Name, e derived) bool { return e.err == nil })
 	views.CompareAndSwap(p.String(), v, rest)
-	logOf(ctx).Warn("migrated the repository from release "+Release, "repository", p, "entries", len(names))
+	log.Warn("migrated the repository from release "+Release, "repository", p, "entries", len(names))
 	return nil
 }
 

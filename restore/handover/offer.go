@@ -67,7 +67,7 @@ func (h *handover) makeOffer(ctx context.Context) error {
 	e := h.master.NewEntry(history.Offered, at.Next(), at, h.Now(), h.Version)
 	e.Offer = &history.Offer{Successor: s.Node, SuccessorHost: history.Printable(s.Host), Acceptance: s.Acceptance,
 		Target: h.target()}
-	r, won, err := repository.OpenLog(h.Repository).Append(ctx, e)
+	r, won, err := repository.WriteLog(h.Repository, h.Log).Append(ctx, e)
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (h *handover) withdraw(ctx context.Context, why error) error {
 	r, err := h.outcome(ctx)
 	if err == nil && r.Entry == nil {
 		offer := h.offer.Ref()
-		r, _, err = repository.OpenLog(h.Place).Append(ctx,
+		r, _, err = repository.WriteLog(h.Place, h.Log).Append(ctx,
 			h.master.NewEntry(history.Withdrawn, offer.Next(), offer, h.Now(), h.Version))
 	}
 	if err != nil {
@@ -203,7 +203,7 @@ func (h *handover) settle(ctx context.Context, outcome history.Record, withdrawn
 		}
 	}
 	// The place may be the repository, or a ship that runs meanwhile have been faster, with the same outcome.
-	if _, _, err := repository.OpenLog(h.Repository).Append(ctx, outcome.Entry); err != nil {
+	if _, _, err := repository.WriteLog(h.Repository, h.Log).Append(ctx, outcome.Entry); err != nil {
 		return h.pending(err)
 	}
 	crashpoint.At(ctx, "copied")

@@ -29,7 +29,7 @@ func Backup(ctx context.Context, o incremental.BackupOptions) (incremental.Backu
 	}
 	res, err := incremental.Backup(ctx, o)
 	if err == nil && st.isOlder {
-		migrateAgain(ctx, o.Data)
+		migrateMaster(o.Data, o.Log)
 	}
 	return res, err
 }

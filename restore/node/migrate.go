@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -27,7 +29,7 @@ func (s *State) decode(doc []byte, data string) error {
 
 // Migrate writes a state that was read from a file of the first release, and says so. The caller holds the lock of
 // Data.fs. After a crash the file is one of the two, which mean the same.
-func (s *State) Migrate(ctx context.Context, data string) error {
+func (s *State) Migrate(data string, log *slog.Logger) error {
 	if !s.isOlder {
 		return nil
 	}
@@ -35,14 +37,20 @@ func (s *State) Migrate(ctx context.Context, data string) error {
 		return err
 	}
 	s.isOlder = false
-	legacy.StateMigrated(ctx, data)
+	log.Warn("migrated the state from release "+legacy.Release, "data", data)
 	return nil
 }
 
-// migrateAgain is Migrate for a master, whose server has the lock. If it fails, the next backup tries again.
-func migrateAgain(ctx context.Context, data string) {
-	if st, _, err := ReadState(data); err == nil && st.Role == Promoted {
-		_ = st.Migrate(ctx, data)
+// migrateMaster is Migrate for a master, whose server has the lock. Its state is read again, since a backup may have
+// taken hours. log may be nil.
+func migrateMaster(data string, log *slog.Logger) {
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	st, _, err := ReadState(data)
+	if err == nil && st.Role == Promoted {
+		err = st.Migrate(data, log)
+	}
+	if err != nil {
+		log.Info("cannot migrate the state, so it is read as it is", "data", data, "err", err)
 	}
 }
 
@@ -50,30 +58,31 @@ func migrateAgain(ctx context.Context, data string) {
 // from the first release. It reports whether it has changed s. What cannot be found or read stays as it is: the judge
 // reports that.
 func (s *State) Locate(ctx context.Context, src backend.Source) (changed bool) {
-	if s.Role != Standby || len(s.Zeros) == 0 || !s.Zeros[0].IsMigrated() {
+	if !s.followsMigrated() {
 		return false
 	}
 	log := repository.ReadLog(src)
 	if s.Next != nil {
 		_, _ = log.Listing(ctx) // the entries of the interrupted step may not be stored yet
 		next := *s.Next
-		changed, s.Next = next.locate(ctx, log, src), &next
+		changed, s.Next = next.locate(ctx, log, next.Entry), &next
 	}
-	return s.Applied.locate(ctx, log, src) || changed
+	return s.Applied.locate(ctx, log, s.Applied.Entry) || changed
 }
 
-func (a *Applied) locate(ctx context.Context, log *history.Log, src backend.Source) (changed bool) {
-	wanted := a.Entry
-	if !wanted.IsLocator() {
-		if !legacy.IsContinued(src) || wanted.Number == 0 {
-			return false
-		}
-		// It may be an offer that a master of the first release has withdrawn since, which leaves no entry.
-		if r, err := log.Read(ctx, wanted.Name); err == nil && r.Ref() == wanted {
-			return false
-		}
-		wanted = history.Locator(wanted.Epoch, a.Stamp.Time(), a.Position, a.LastTID)
-	}
+// Relocate is Locate for a standby whose last entry the repository does not have. It may be an offer that a master of
+// the first release has withdrawn, which leaves no entry.
+func (s *State) Relocate(ctx context.Context, src backend.Source) (changed bool) {
+	a := &s.Applied
+	return s.followsMigrated() && a.Entry.Number > 0 &&
+		a.locate(ctx, repository.ReadLog(src), history.Locator(a.Entry.Epoch, a.Stamp.Time(), a.Position, a.LastTID))
+}
+
+func (s *State) followsMigrated() bool {
+	return s.Role == Standby && len(s.Zeros) > 0 && s.Zeros[0].IsMigrated()
+}
+
+func (a *Applied) locate(ctx context.Context, log *history.Log, wanted history.Ref) (changed bool) {
 	found, err := log.Locate(ctx, wanted)
 	if err != nil || found.IsLocator() || found == a.Entry {
 		return false

@@ -150,7 +150,7 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	if err := r.notPromoted(); err != nil {
 		return r.res, err
 	}
-	if err := r.state.Migrate(ctx, r.Data); err != nil {
+	if err := r.state.Migrate(r.Data, r.Log); err != nil {
 		return r.res, r.unwritable(err)
 	}
 	return r.res, r.carryOut(ctx)

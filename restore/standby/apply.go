@@ -33,12 +33,13 @@ const listEvery = 10 * time.Minute
 // look reads what is new in the log of the source.
 func (s *follower) look(ctx context.Context) history.Sight {
 	s.o.Polling()
-	s.log = repository.OpenLog(s.src)
+	s.log = repository.WriteLog(s.src, s.logger)
 	if now := s.now(); now.Sub(s.listed).Abs() >= listEvery {
 		s.hint, s.listed = history.Hint{}, now
 	}
 	sight := s.log.Sight(ctx, s.state.Line(), s.hint)
-	if sight.Known && s.state.Locate(ctx, s.src) {
+	isGone := sight.Here == history.Other || sight.Here == history.Absent && legacy.IsContinued(s.src)
+	if sight.Known && (s.state.Locate(ctx, s.src) || isGone && s.state.Relocate(ctx, s.src)) {
 		sight = s.log.Sight(ctx, s.state.Line(), s.hint)
 	}
 	if sight.Known {

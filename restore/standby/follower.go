@@ -121,7 +121,7 @@ func (s *follower) open(ctx context.Context) (err error) {
 	if s.src != nil {
 		s.state.Locate(ctx, s.src)
 	}
-	if err := s.state.Migrate(ctx, s.data); err != nil {
+	if err := s.state.Migrate(s.data, s.logger); err != nil {
 		return s.unwritable(err)
 	}
 	if err := s.useBlobs(ctx); err != nil {

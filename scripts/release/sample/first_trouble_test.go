@@ -1,0 +1,255 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The samples of the first release, with what may happen to them before or during an upgrade.
+var troubles = []struct {
+	name, sample string
+	test         func(*site)
+}{
+	{"the newest manifest is damaged", "first-gzip", damagedManifest},
+	{"a fence is damaged", "first-failover", damagedFence},
+	{"Data.fs is damaged", "first-zstd", damagedData},
+	{"an increment is damaged", "first-gzip", damagedIncrement},
+	{"the old master ships during a promotion", "first-gzip", lateShipment},
+	{"the target is two chains behind", "first-gzip", unsentChains},
+	{"the path has a symbolic link", "first-gzip", linkedPath},
+	{"the standby died in a delta", "first-none", interruptedDelta},
+	{"the promotion finds no repository", "first-gzip", blindPromotion},
+	{"both died after the offer was taken", "first-offer", takenOffer},
+	{"the old master withdraws its offer", "first-offer", vanishedOffer},
+	{"a promoted node hands over first", "first-promoted", handoverFirst},
+}
+
+func TestTroubleWithTheFilesOfTheFirstRelease(t *testing.T) {
+	t.Parallel()
+	needNamespaces(t)
+	for _, c := range troubles {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.test(openSample(t, filepath.Join(released, "aa0274d", sampleDir), c.sample, true))
+		})
+	}
+}
+
+func (s *site) write(name string, content []byte) {
+	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
+}
+
+func (s *site) rename(from, to string) { require.NoError(s.t, os.Rename(s.path(from), s.path(to))) }
+
+// edit changes the members of a JSON file.
+func (s *site) edit(name string, change func(members map[string]any)) {
+	members := s.members(name)
+	change(members)
+	doc, err := json.Marshal(members)
+	require.NoError(s.t, err)
+	s.write(name, doc)
+}
+
+func (s *site) members(name string) (members map[string]any) {
+	require.NoError(s.t, json.Unmarshal(s.read(name), &members))
+	return members
+}
+
+func (s *site) flip(name string, at int) {
+	content := s.read(name)
+	content[at] ^= 1
+	s.write(name, content)
+}
+
+func (s *site) newestManifest(repository string) string {
+	return slices.Max(s.glob(repository + "/*.manifest"))
+}
+
+func damagedManifest(s *site) {
+	name := s.newestManifest("bms1/repo")
+	s.write(name, s.read(name)[:100])
+	s.unchanged("bms1/repo", func() {
+		require.Contains(s.t, s.fail(4, "bms1", s.cronLine("bms1", "bms1/repo")), path.Base(name))
+	})
+	s.fail(4, "bms1", "verify -r bms1/repo")
+	s.requireNewest("bms1/repo", s.last("newest")) // its .dat lists the increment
+
+	s.write(name, s.read(s.newestManifest("share")))
+	s.requireContinues("bms1", "delta", "bms1/repo", "share")
+}
+
+func damagedFence(s *site) {
+	s.write("bms1/repo/zodbrepl.fence", nil)
+	s.mkdir("fresh")
+	s.unchanged(".", func() {
+		require.Contains(s.t, s.fail(4, "bms1", s.cronLine("bms1", "bms1/repo")), "another host was promoted")
+		s.fail(4, "bms1", "ship -r bms1/repo --to fresh")
+	})
+}
+
+// damagedData requires that the md5 of a migrated increment protects as a tree hash does.
+func damagedData(s *site) {
+	s.run("bms1", "verify -r bms1/repo -f bms1/Data.fs")
+	s.flip("bms1/Data.fs", 1000)
+	fulls := s.glob("bms1/repo/*.fszst")
+	s.fail(4, "bms1", s.cronLine("bms1", "bms1/repo")+" --full")
+	require.Equal(s.t, fulls, s.glob("bms1/repo/*.fszst"))
+	s.fail(4, "bms1", "verify -r bms1/repo -f bms1/Data.fs")
+	s.run("bms1", "repair -r bms1/repo -f bms1/Data.fs")
+	require.Equal(s.t, s.last("newest").SHA256, s.dataHash("bms1"))
+	s.run("bms1", s.cronLine("bms1", "bms1/repo")+" --full")
+	require.Len(s.t, s.glob("bms1/repo/*.fszst"), len(fulls)+1)
+}
+
+func damagedIncrement(s *site) {
+	name := slices.Max(s.glob("share/*.fsz"))
+	s.flip(name, 100)
+	s.fail(4, "bms2", "verify -r share")
+	s.run("bms2", "repair -r share --from bms1/repo")
+	s.requireHolds("share", allChains...)
+	s.requireContinues("bms1", "delta", "bms1/repo", "share")
+}
+
+// lateShipment has a ship that has read the fence before the promotion, and publishes a delta after it.
+func lateShipment(s *site) {
+	stamp := strings.TrimSuffix(s.newestManifest("share"), ".manifest")
+	dat := slices.Max(s.glob("share/*.dat"))
+	lines := s.read(dat)
+	s.write(dat, lines[:bytes.LastIndex(lines, []byte(path.Base(stamp)))])
+	for _, name := range s.glob(stamp + ".*") {
+		require.NoError(s.t, os.Remove(s.path(name)))
+	}
+	s.run("bms2", "promote --data bms2/Data.fs")
+	require.EqualValues(s.t, 2, s.members("share/zodbrepl.fence")["epoch"])
+	s.copyNewIncrements("bms1/repo", "share")
+	s.write(dat, lines)
+
+	s.requireNewest("share", s.moments("newest")[1])
+	s.mkdir("bms2/repo")
+	s.requireContinues("bms2", "delta", "bms2/repo", "share")
+	s.only(stamp + ".deltafsz.quarantine")
+}
+
+func unsentChains(s *site) {
+	second := strings.TrimSuffix(s.glob("share/*.dat")[1], ".dat")
+	for _, name := range s.glob("share/2*") {
+		if name > second {
+			require.NoError(s.t, os.Remove(s.path(name)))
+		}
+	}
+	s.mkdir("bms3")
+	s.firstWatch("bms3", "share")
+	s.run("bms1", "ship -r bms1/repo --to share")
+	s.requireHolds("share", allChains...)
+
+	var status struct {
+		Pending int `json:"pending_count"`
+	}
+	s.decode("bms3", "status --data bms3/Data.fs", &status)
+	require.Equal(s.t, 3, status.Pending, "the increments of the newest chain")
+	var shipped []struct {
+		Lags []struct {
+			Host  string
+			Count int `json:"behind_count"`
+		}
+	}
+	s.decode("bms1", "ship -r bms1/repo --to share", &shipped)
+	behind := map[string]int{}
+	for _, lag := range shipped[0].Lags {
+		behind[lag.Host] = lag.Count
+	}
+	require.Equal(s.t, map[string]int{"bms2": 1, "bms3": 5}, behind)
+}
+
+func linkedPath(s *site) {
+	for _, host := range []string{"bms1", "bms2"} {
+		s.rename(host, host+".real")
+		require.NoError(s.t, os.Symlink(host+".real", s.path(host)))
+	}
+	s.requireAppends("bms2", "share", s.last("newest"))
+	require.EqualValues(s.t, s.last("newest").Size, s.members(s.only("share/*.standby"))["position"],
+		"the old master must see how far its standby is")
+	s.requireAppends("bms2", "share", s.requireContinues("bms1", "delta", "bms1/repo", "share"))
+	s.only("share/standby/*")
+}
+
+func interruptedDelta(s *site) {
+	m := s.members(s.newestManifest("share"))
+	s.edit("bms2/Data.fs.zodbrepl", func(state map[string]any) {
+		state["next"] = map[string]any{"chain": m["chain"], "stamp": m["stamp"], "position": m["end"],
+			"last_tid": m["last_tid"], "tail": m["tail"], "time": m["created"]}
+	})
+	s.write("bms2/Data.fs", s.read("bms1/Data.fs")[:s.last("newest").Size-10])
+	s.requireAppends("bms2", "share", s.last("newest"))
+	require.Empty(s.t, s.glob("bms2/Data.fs.tr*"), "the bytes could be compared with the repository")
+}
+
+// blindPromotion promotes a standby whose state has never met a log.
+func blindPromotion(s *site) {
+	s.rename("share", "away")
+	s.run("bms2", "promote --data bms2/Data.fs")
+	s.rename("away", "share")
+	s.mkdir("bms2/repo")
+	today := s.commit("bms2", "today", small)
+	s.run("bms2", s.cronLine("bms2", "bms2/repo", "share"))
+	s.requireHolds("share", "middle", "today")
+	s.only("share/*.deltafsz.quarantine")
+	require.EqualValues(s.t, 2, s.members("share/zodbrepl.fence")["epoch"])
+	s.fail(3, "bms1", "ship -r bms1/repo --to share")
+	s.requireRejoins("bms1", "share", today)
+}
+
+func takenOffer(s *site) {
+	s.firstWatch("bms2", "bms2/repo")
+	offer := s.only("bms2/repo/*.handover")
+	m := s.members(s.newestManifest("bms2/repo"))
+	s.write("bms2/Data.fs.zodbrepl", []byte("{}"))
+	s.edit("bms2/Data.fs.zodbrepl", func(state map[string]any) {
+		state["format"], state["lineage"], state["epoch"], state["role"] = 1, m["lineage"], 1, "standby"
+		state["offer"] = s.members(offer)["promotions"]
+		state["applied"] = map[string]any{"chain": m["chain"], "stamp": m["stamp"], "position": m["end"],
+			"last_tid": m["last_tid"], "tail": m["tail"], "time": m["created"]}
+	})
+	s.rename(offer, offer+"-taken")
+
+	s.fail(3, "bms1", handoverLine+"--cancel")
+	s.firstWatch("bms2", "bms2/repo")
+	s.requireRole("bms2", "promoted", 2)
+	s.run("bms1", handoverLine)
+	s.requireRole("bms1", "standby", 1)
+	today := s.commit("bms2", "today", small)
+	s.run("bms2", s.cronLine("bms2", "bms2/repo", "bms1/repo"))
+	s.requireAppends("bms1", "bms1/repo", today)
+}
+
+// vanishedOffer has an upgraded standby, which must not take an offer that its master can still withdraw.
+func vanishedOffer(s *site) {
+	s.run("bms2", watchLine("bms2", "bms2/repo")+"--once --accept-handover")
+	s.requireRole("bms2", "standby", 1)
+	require.NotContains(s.t, s.members(s.only("bms2/repo/*.standby")), "accepts_handover")
+	for _, offer := range s.glob("bms?/repo/*.handover") {
+		s.rename(offer, offer+"-withdrawn")
+	}
+	s.requireAppends("bms2", "bms2/repo", s.last("common"))
+	s.requireAppends("bms2", "bms2/repo", s.requireContinues("bms1", "delta", "bms1/repo", "bms2/repo"))
+}
+
+// handoverFirst begins with a master of which no entry has the path.
+func handoverFirst(s *site) {
+	s.run("bms1", "rejoin --from bms2/repo --data bms1/Data.fs")
+	s.run("bms2", "ship -r bms2/repo --to bms1/repo")
+	watch := s.start("bms1", watchLine("bms1", "bms1/repo")+"--accept-handover --interval 50ms")
+	defer watch.kill()
+	s.await("the acceptance", func() bool { return s.contains("bms1/repo/standby/*", `"acceptance"`) })
+	s.run("bms2", "handover --data bms2/Data.fs -r bms2/repo --to bms1/repo --wait 1m")
+	s.wait(watch, 0)
+	s.requireRole("bms1", "promoted", 3)
+}
