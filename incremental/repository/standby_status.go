@@ -39,6 +39,10 @@ type StandbyStatus struct {
 	Updated   time.Time `json:"updated_at,omitzero"`
 }
 
+// StandbyStatusFormat is the format of the statuses that this program reads and writes. A status without the member
+// "format" has format 1.
+const StandbyStatusFormat = 1
+
 const (
 	roleStandby  = "standby"
 	rolePromoted = "promoted"
@@ -110,27 +114,24 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []St
 }
 
 // ReadStandbyStatus reads the status of the standby with that id. The error is fs.ErrNotExist when there is none, and
-// of the kind fault.Corrupt when it cannot be one.
+// of the kind fault.Corrupt when it cannot be one or has a later format. Unknown members are ignored.
 func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a StandbyStatus, err error) {
 	b, err := backend.ReadSmall(ctx, src, layout.StandbyDir+"/"+id, maxStandbyStatus)
 	if err != nil {
 		return a, err
 	}
-	if format := strictjson.Format(b); format > 1 { // the first format has no such member
-		return a, fault.Later(fault.Corrupt, "a standby status", format, 1)
+	if format := strictjson.Format(b); format > StandbyStatusFormat {
+		return a, fault.Later(fault.Corrupt, "a standby status", format, StandbyStatusFormat)
 	}
-	if err = strictjson.Decode(b, &a); err == nil {
+	if err = strictjson.DecodeKnown(b, &a); err == nil {
 		err = a.validate()
 	}
 	if err == nil && a.Node != id {
 		err = fmt.Errorf("the file belongs to node %.40q", a.Node)
 	}
 	if err != nil {
-		next := fault.Text("remove the file: a running watch writes it again")
-		if strictjson.IsUnknownKey(err) {
-			next = fault.PerhapsLater(next)
-		}
-		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).Remedy("%s", next)
+		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).
+			Remedy("remove the file: a running watch writes it again")
 	}
 	return a, nil
 }

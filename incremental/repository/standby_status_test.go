@@ -51,6 +51,10 @@ func TestAStandbyStatusThatIsNotExactlyOneIsAProblem(t *testing.T) {
 		return string(b)
 	}
 	docs := notExactly(encoded(func(*StandbyStatus) {}))
+	docs["good, with an unknown field"] = docs["an unknown field"]
+	docs["an unknown field twice"] = `{"a": 1, "a": 2,` + docs["an unknown field"][1:]
+	docs["bytes after an unknown field"] = docs["an unknown field"] + "{}"
+	delete(docs, "an unknown field")
 	docs["no role"] = encoded(func(a *StandbyStatus) { a.Role = "" })
 	docs["another role"] = encoded(func(a *StandbyStatus) { a.Role = "king" })
 	docs["an epoch below 0"] = encoded(func(a *StandbyStatus) { a.Epoch = -1 })

@@ -1,6 +1,6 @@
-// Package strictjson decodes the JSON documents that decide what may be written: manifests, states, standby statuses,
-// fences, handovers. A document that is not exactly what its reader knows is refused, so that the reader overlooks
-// nothing in it. WithLists prepares a value for readers that are as strict.
+// Package strictjson decodes the JSON documents that decide what may be written: entries, states and the headers of
+// journals. A document that is not exactly what its reader knows is refused, so that the reader overlooks nothing in
+// it. WithLists prepares a value for readers that are as strict.
 package strictjson
 
 import (
@@ -33,6 +33,14 @@ func Decode(doc []byte, v any) error {
 	}
 	if bytes.TrimSpace(doc)[0] != '{' { // null would leave v unchanged
 		return errors.New("not a JSON object")
+	}
+	return noKeyTwice(json.NewDecoder(bytes.NewReader(doc)))
+}
+
+// DecodeKnown is Decode for a document to which a later release may add members: it ignores unknown ones.
+func DecodeKnown(doc []byte, v any) error {
+	if err := Decode(doc, v); !IsUnknownKey(err) {
+		return err
 	}
 	return noKeyTwice(json.NewDecoder(bytes.NewReader(doc)))
 }
