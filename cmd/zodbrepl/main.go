@@ -50,7 +50,7 @@ func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		return runRepozo(ctx, args[2:], stdout, stderr)
 	}
 	if len(args) > 1 && args[1] == "--version" {
-		args = append([]string{args[0], "version"}, args[2:]...)
+		args = append([]string{args[0], "version", "--short"}, args[2:]...)
 	}
 	if len(args) > 1 && args[1] == "check" {
 		return checkMain(ctx, args, stdout)

@@ -1,13 +1,24 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"runtime"
+	"strings"
+	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/plain"
+	"zodbrepl/restore/diff"
+	"zodbrepl/restore/node"
+	"zodbrepl/restore/repair"
 )
 
 // The linker sets them (see the Makefile).
@@ -18,9 +29,11 @@ var (
 
 func versionCommand() *command {
 	return &command{
-		name:    "version",
-		usage:   "print the version and the commit, as --version does",
-		text:    "Prints the version of the program, its commit, and the version of Go.",
+		name:  "version",
+		usage: "print the version, and the formats of the stored files",
+		text: `Prints the version of the program, its commit, and the version of Go. The
+other lines list the formats that it reads and writes, for each kind of
+stored file. A file of a later format is refused and left unchanged.`,
 		example: "zodbrepl version",
 		usual:   "json",
 		options: func() options { return &versionOptions{} },
@@ -28,20 +41,64 @@ func versionCommand() *command {
 	}
 }
 
-type versionOptions struct{ common }
+type versionOptions struct {
+	common
+	short bool
+}
 
-func (o *versionOptions) flags() []cli.Flag { return []cli.Flag{o.jsonFlag()} }
+func (o *versionOptions) flags() []cli.Flag {
+	return []cli.Flag{boolFlag(&o.short, "short", "omit the formats, as --version does"), o.jsonFlag()}
+}
 
-func runVersion(_ context.Context, _ *versionOptions, out *console) error {
-	v := versionDocument{version, commit, runtime.Version()}
+func runVersion(_ context.Context, o *versionOptions, out *console) error {
+	v := versionDocument{Version: version, Commit: commit, Go: runtime.Version()}
+	if !o.short {
+		v.Formats, v.Releases = fileFormats(), []string{"aa0274d"}
+	}
 	return out.report(v, func(w io.Writer) {
 		plain.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
+		if !o.short {
+			printFormats(w, v)
+		}
 	})
 }
 
 // versionDocument is the result of version in JSON.
 type versionDocument struct {
-	Version string `json:"version"`
-	Commit  string `json:"commit"`
-	Go      string `json:"go"`
+	Version string       `json:"version"`
+	Commit  string       `json:"commit"`
+	Go      string       `json:"go"`
+	Formats []fileFormat `json:"formats,omitempty"`
+	// Releases are those whose files are read although they have none of these formats.
+	Releases []string `json:"also_reads_releases,omitempty"`
+}
+
+// fileFormat has the formats of one kind of versioned file.
+type fileFormat struct {
+	Kind   string `json:"file_kind"`
+	Reads  []int  `json:"read_formats"`
+	Writes int    `json:"written_format"`
+}
+
+func fileFormats() []fileFormat {
+	both := func(kind string, format int) fileFormat { return fileFormat{kind, []int{format}, format} }
+	return []fileFormat{
+		both("entry", history.Format),
+		both("journal", journal.Format),
+		both("state", node.StateFormat),
+		both("standby-status", repository.StandbyStatusFormat),
+		both("finding", finding.Format),
+		both("diverged-bytes", diff.DivergedFormat),
+		{Kind: "overwritten-bytes", Writes: repair.OverwrittenFormat},
+	}
+}
+
+func printFormats(w io.Writer, v versionDocument) {
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(t, "FILE\tREADS\tWRITES")
+	for _, f := range v.Formats {
+		plain.Fprintf(t, "%s\t%s\t%d\n", f.Kind, cmp.Or(strings.Trim(fmt.Sprint(f.Reads), "[]"), "-"), f.Writes)
+	}
+	t.Flush()
+	plain.Fprintf(w, "also reads: the files of release %s\n", strings.Join(v.Releases, ", "))
 }

@@ -15,8 +15,10 @@ import (
 	"zodbrepl/internal/fault"
 )
 
+// Format is the format of the stored findings that this program reads and writes.
+const Format = 1
+
 const (
-	format     = 1
 	fileExt    = ".json"
 	readTries  = 3
 	maxFiles   = 200     // in a directory: there is one for each kind and depth
@@ -99,9 +101,9 @@ func (f *file) read(ctx context.Context) error {
 	var doc document
 	err = json.Unmarshal(b, &doc)
 	switch {
-	case doc.Format > format:
-		return fault.Later(nil, where+": a finding", doc.Format, format)
-	case err != nil || doc.Format != format || doc.Kind != f.Kind || doc.Depth != f.Depth:
+	case doc.Format > Format:
+		return fault.Later(nil, where+": a finding", doc.Format, Format)
+	case err != nil || doc.Format != Format || doc.Kind != f.Kind || doc.Depth != f.Depth:
 		return fault.New(nil, "the finding %s is damaged", where).Because(err).
 			Remedy("repeat the examination that clears this kind of finding; the manual lists them under " +
 				"\"Findings\"")
@@ -119,7 +121,7 @@ func (d directory) write(ctx context.Context, found Finding) (file, error) {
 	var id [8]byte
 	rand.Read(id[:]) // never fails
 	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, fileExt)}
-	b, err := json.MarshalIndent(document{format, found, found.next.Parts()}, "", "  ")
+	b, err := json.MarshalIndent(document{Format, found, found.next.Parts()}, "", "  ")
 	if err != nil {
 		return file{}, err
 	}

@@ -18,8 +18,11 @@ import (
 	"zodbrepl/internal/strictjson"
 )
 
+// Format is the format of the journals that this program reads and writes.
+const Format = 1
+
 const (
-	magic      = "zrjrnl1\n"
+	magic      = "zrjrnl" + string('0'+Format) + "\n"
 	anyMagic   = "zrjrnl%d\n"
 	headerSize = 512 // with magic
 	hashSize   = sha256.Size
@@ -32,6 +35,9 @@ const (
 	// worthPacking is the size from which on a payload is compressed, in bytes.
 	worthPacking = 256
 )
+
+// HeaderBytes is the size of a journal without frames. So many bytes show its format.
+const HeaderBytes = headerSize + hashSize
 
 // Dir is the directory of a repository that holds the journals. Usually there is one.
 const Dir = "journal"
@@ -166,9 +172,9 @@ func (d *Decoder) Torn(b []byte) bool {
 func (d *Decoder) header(b []byte) (n int, err error) {
 	if got := b[:min(len(b), len(magic))]; string(got) != magic[:len(got)] {
 		var format int
-		if _, err := fmt.Sscanf(string(b[:min(len(b), 16)]), anyMagic, &format); err == nil && format > 1 &&
+		if _, err := fmt.Sscanf(string(b[:min(len(b), 16)]), anyMagic, &format); err == nil && format > Format &&
 			!isDamagedMagic(b) {
-			return 0, fault.Later(nil, "a file", format, 1)
+			return 0, fault.Later(nil, "a file", format, Format)
 		}
 		return 0, fmt.Errorf("the journal begins with %q", got)
 	}

@@ -49,12 +49,15 @@ type Diverged struct {
 	Saved               time.Time `json:"saved_at,omitzero"`
 }
 
+// DivergedFormat is the format of the files of diverged bytes that this program reads and writes.
+const DivergedFormat = 1
+
 const (
 	DivergedExt   = ".diverged-" // and the last common tid
 	ListingExt    = ".txt"       // of the listing for the operator
 	BlobsExt      = ".blobs"     // of the directory of the blobs that the file names
 	divergedMagic = "zodbrepl diverged "
-	divergedLine  = divergedMagic + "1\n"
+	divergedLine  = divergedMagic + string('0'+DivergedFormat) + "\n"
 	maxDiverged   = 64 << 10 // bytes of a head
 )
 
@@ -105,8 +108,8 @@ func readDiverged(osf *os.File) (d *Diverged, start int64, err error) {
 	if !known {
 		line, _, _ := bytes.Cut(head[:min(n, 80)], []byte("\n"))
 		number := line[min(len(line), len(divergedMagic)):]
-		if format, err := strconv.Atoi(string(number)); err == nil && format > 1 {
-			return nil, 0, fault.Later(nil, "diverged bytes", format, 1)
+		if format, err := strconv.Atoi(string(number)); err == nil && format > DivergedFormat {
+			return nil, 0, fault.Later(nil, "diverged bytes", format, DivergedFormat)
 		}
 		return nil, 0, fmt.Errorf("its header is damaged: it begins with %q", line)
 	}

@@ -38,7 +38,6 @@ const (
 )
 
 const (
-	stateFormat = 1
 	// maxState bounds the state, in bytes. Each promotion that led to it adds 1 to 7 KiB.
 	maxState = 16 << 20
 )
@@ -118,6 +117,9 @@ type Condition struct {
 	Since   time.Time `json:"since,omitzero"`
 }
 
+// StateFormat is the format of the states that this program reads and writes.
+const StateFormat = 1
+
 // StatePath returns the path of the state of the Data.fs at the path data.
 func StatePath(data string) string { return data + stateExt }
 
@@ -131,8 +133,8 @@ func ReadState(data string) (s State, ok bool, err error) {
 	if err != nil {
 		return s, false, err
 	}
-	if format := strictjson.Format(b); format > stateFormat {
-		err = fault.Later(nil, "a state", format, stateFormat)
+	if format := strictjson.Format(b); format > StateFormat {
+		err = fault.Later(nil, "a state", format, StateFormat)
 	} else if err = strictjson.Decode(b, &s); err == nil {
 		err = s.validate()
 	}
@@ -150,8 +152,8 @@ func ReadState(data string) (s State, ok bool, err error) {
 
 func (s State) validate() error {
 	switch {
-	case s.Format != stateFormat:
-		return fmt.Errorf("format %d is not supported; this program reads format %d", s.Format, stateFormat)
+	case s.Format != StateFormat:
+		return fmt.Errorf("format %d is not supported; this program reads format %d", s.Format, StateFormat)
 	case s.Role != Standby && s.Role != Promoted:
 		return fmt.Errorf("unknown role %q", s.Role)
 	case s.Lineage == "" && s.Role == Standby && s.Applied == (Applied{}) && s.Next == nil:
@@ -276,7 +278,7 @@ func (s State) NewEntry(kind history.Kind, name history.Name, previous history.R
 
 // Write replaces the state of the Data.fs at the path data, durably. Everything that s claims must be durable before.
 func (s State) Write(data string) error {
-	s.Format = stateFormat
+	s.Format = StateFormat
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return err

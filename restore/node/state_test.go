@@ -41,7 +41,7 @@ func following() State {
 	begin := zero(nil, lineage)
 	fork := history.Ref{Name: history.Name{Epoch: 1, Number: 7}, SHA256: history.HashOf([]byte("7"))}
 	promoted := zero(&fork, lineage)
-	return State{Format: stateFormat, Node: uuid.NewString(), Host: "bms2", Data: "/srv/Data.fs", Lineage: lineage,
+	return State{Format: StateFormat, Node: uuid.NewString(), Host: "bms2", Data: "/srv/Data.fs", Lineage: lineage,
 		Role: Standby, Zeros: history.Zeros{begin, promoted},
 		Applied: Applied{Boundary: repository.Boundary{Entry: promoted.Ref(), Boundary: boundary(300)}}}
 }

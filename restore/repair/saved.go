@@ -17,8 +17,11 @@ import (
 //	<position> <length>\n<bytes>     for each range; the numbers are decimal
 const (
 	savedExt  = ".overwritten-"
-	savedHead = "zodbrepl overwritten 1\n"
+	savedHead = "zodbrepl overwritten " + string('0'+OverwrittenFormat) + "\n"
 )
+
+// OverwrittenFormat is the format of the files of overwritten bytes. They are for people: no command reads them.
+const OverwrittenFormat = 1
 
 // save stores the ranges of the Data.fs at the path data in a new file, durably. The caller holds the lock.
 func save(data string, f io.ReaderAt, ranges []scrub.Range) (path string, err error) {

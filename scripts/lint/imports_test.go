@@ -98,7 +98,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
 		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
 		"restore/rejoin restore/standby restore/zeo incremental/finding incremental/blob incremental/scrub " +
-		"filestorage/objects restore/integrity restore/repair"},
+		"filestorage/objects restore/integrity restore/repair incremental/journal"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},
