@@ -39,6 +39,11 @@ func (b *backup) tidy(ctx context.Context) error {
 	if b.last != nil && b.hint.Tidy.Unchanged(b.Repository) && b.recalled.Log.Head.Epoch == b.head.Epoch {
 		return b.settleCodec(map[codec.Family]string{b.last.Family(): b.last.File})
 	}
+	if b.last != nil && b.recalled.Log.Head != b.head { // the chain has entries that this host may not have read
+		if err := repository.RefuseLater(ctx, b.Repository, b.last.Entry.Data.Chain); err != nil {
+			return err
+		}
+	}
 	b.files = dirstate.Files{}
 	was := dirstate.Mark(b.Repository) // first: so what changes while it is listed is seen by the next run
 	if err := b.list(ctx); err != nil {

@@ -87,6 +87,9 @@ func TestAnEntryWithinAChainThatCannotBeReadIsNamed(t *testing.T) {
 			const name = "log/00001-0000000002"
 			d.do(t, w.repo.Path(name))
 			before := snapshot(t, w.repo)
+			if d.name == "it is of a later format" { // but the next entry shows that it was not written so
+				d.want = "does not have the hash that the next entry records"
+			}
 			w.verifiesTo(d.code, name, d.want)
 			require.Equal(t, before, snapshot(t, w.repo))
 

@@ -165,7 +165,7 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 				return nil
 			}
 		}
-		e := fault.New(fault.Gap, "the chain %s is broken after position %d", c.Stamp, c.End()).
+		e := fault.New(fault.Gap, "the chain %s %s after position %d", c.Stamp, p.Effect(), c.End()).
 			Because(p).
 			Keeping("nothing was written")
 		restore := fault.UnlessLater(p, fault.FromCopy(r.Source.String()))

@@ -76,7 +76,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	}
 	isFault := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, fault.Diverged)
 	isRepository := len(log.Entries) > 0 || len(d.all) > 0 // and not any directory
-	if err != nil && !(isFault && isRepository) {
+	if err != nil && (!isFault || !isRepository || errors.Is(err, fault.LaterFormat)) {
 		return res, err
 	}
 	if res.OK = err == nil; !res.OK {

@@ -17,13 +17,14 @@ import (
 )
 
 // isOther reports whether a target holds another history, or one that cannot be understood. A target where another
-// host was promoted, or that cannot be reached, does not.
+// host was promoted, that cannot be reached, or that has a later format, does not.
 func isOther(v history.Verdict) bool {
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.Foreign, history.Incomparable:
 		return true
 	case history.Unreadable:
-		return errors.Is(v.Err, fault.Corrupt) || errors.Is(v.Err, fault.Diverged)
+		return !errors.Is(v.Err, fault.LaterFormat) &&
+			(errors.Is(v.Err, fault.Corrupt) || errors.Is(v.Err, fault.Diverged))
 	}
 	return false
 }
@@ -51,6 +52,9 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 //	                continues, with another directory
 func (s *shipment) beginAnew(ctx context.Context) error {
 	if err := s.checkQuarantine(); err != nil {
+		return err
+	}
+	if err := repository.RefuseLater(ctx, s.target, history.Name{}); err != nil {
 		return err
 	}
 	if err := backend.ProveExclusive(ctx, s.target); err != nil {

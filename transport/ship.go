@@ -127,6 +127,9 @@ const sourceHint = "source"
 func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 	hint := hints.Read(ctx, o.Repository, sourceHint)
 	from := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, hint.Log)
+	if err := repository.RefuseLaterJournals(ctx, o.Repository, from.Hint().Head.Name); err != nil {
+		return from, err
+	}
 	switch {
 	case from.Err != nil:
 		return from, from.Err

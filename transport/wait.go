@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -44,6 +45,7 @@ type waiting struct {
 	WaitOptions
 	held  *repository.Held // the transaction, once it was found in the place
 	again time.Time        // when to look for it again
+	later error            // of a status of a later format, whose standby does not count
 }
 
 // wait returns the standbys that have it, as soon as they are enough.
@@ -53,7 +55,14 @@ func (w *waiting) wait(ctx context.Context) ([]repository.StandbyStatus, error) 
 	var have []repository.StandbyStatus
 	for lineage := ""; ; {
 		if lineage == "" { // the first increment may not be there yet
-			lineage = repository.ReadLog(w.Places[0]).Sight(short, history.Line{}, history.Hint{}).Lineage
+			sight := repository.ReadLog(w.Places[0]).Sight(short, history.Line{}, history.Hint{})
+			if errors.Is(sight.Err, fault.LaterFormat) {
+				return nil, sight.Err
+			}
+			if err := repository.RefuseLaterJournals(short, w.Places[0], sight.Hint().Head.Name); err != nil {
+				return nil, err
+			}
+			lineage = sight.Lineage
 		}
 		now, err := w.have(short, lineage)
 		if err == nil {
@@ -70,9 +79,9 @@ func (w *waiting) wait(ctx context.Context) ([]repository.StandbyStatus, error) 
 			return nil, ctx.Err()
 		}
 		return nil, fault.New(fault.Gap, "timed out after %s: transaction %s has reached %d of %s", w.Timeout, w.TID,
-			len(have), fault.Count(w.Standbys, "required standby")).
-			Remedy("check the condition of the standbys: %s",
-				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))
+			len(have), fault.Count(w.Standbys, "required standby")).Because(w.later).
+			Remedy("%s", fault.UnlessLater(w.later, fault.Stepf("check the condition of the standbys: %s",
+				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))))
 	}
 }
 
@@ -82,7 +91,8 @@ func (w *waiting) have(ctx context.Context, lineage string) ([]repository.Standb
 	have := []repository.StandbyStatus{}
 	var errs []error
 	for _, place := range w.Places {
-		all, _, err := repository.ReadStandbyStatuses(ctx, place)
+		all, problems, err := repository.ReadStandbyStatuses(ctx, place)
+		w.later = cmp.Or(repository.FirstLater(problems), w.later)
 		if err != nil {
 			errs = append(errs, err)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -60,12 +61,12 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 	if stamp := o.chain; stamp != "" {
 		other := func(l repository.ListedChain) bool { return string(l.Chain) != stamp }
 		if listing.Chains = slices.DeleteFunc(listing.Chains, other); len(listing.Chains) == 0 {
-			return fault.New(fault.Gap, "%s has no chain %s", source, stamp).
-				Remedy("%s", fault.Run("list", "-r", source))
+			return cmp.Or(listing.Later(), error(fault.New(fault.Gap, "%s has no chain %s", source, stamp).
+				Remedy("%s", fault.Run("list", "-r", source))))
 		}
 		all = true
 	}
-	return out.report(listing, func(w io.Writer) { printListing(w, listing, all) })
+	return cmp.Or(out.report(listing, func(w io.Writer) { printListing(w, listing, all) }), listing.Later())
 }
 
 func printListing(w io.Writer, l repository.Listing, all bool) {

@@ -88,7 +88,11 @@ func runLog(ctx context.Context, o *logOptions, out *console) error {
 		return err
 	}
 	err = out.report(doc, func(w io.Writer) { printHistory(w, doc, o.entries) })
-	return cmp.Or(err, doc.damaged)
+	var last history.Name
+	if n := len(doc.Entries); n > 0 {
+		last = doc.Entries[n-1].Entry.Name
+	}
+	return cmp.Or(err, doc.damaged, repository.RefuseLaterJournals(ctx, place, last))
 }
 
 // maxDamaged is the number of damaged entries that are reported.

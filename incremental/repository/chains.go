@@ -75,7 +75,7 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 		}
 		add(at, c)
 	}
-	return chains, others, nil
+	return p.beforeLater(chains), others, nil
 }
 
 // FirstNewer returns the index of the first chain whose entries show that it went on after a chain without entries, or

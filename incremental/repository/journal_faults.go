@@ -62,6 +62,10 @@ func journalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 		name, err := history.ParseName(f.Name())
 		if err == nil && name.Compare(head.Name) >= 0 { // else an increment has it
 			names = append(names, name)
+		} else if err == nil && name.Next() == head.Name { // it may go on after that increment
+			if err := refuseLaterJournal(ctx, src, name); err != nil {
+				found = append(found, Problem{journal.Name(name), err})
+			}
 		}
 	}
 	slices.SortFunc(names, history.Name.Compare)

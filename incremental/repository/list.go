@@ -14,7 +14,12 @@ type Listing struct {
 	Lineage    string        `json:"lineage,omitempty"` // absent when repozo alone has written there
 	Chains     []ListedChain `json:"chains"`
 	Problems   []string      `json:"problems"`
+
+	later error
 }
+
+// Later returns the refusal of an entry or a journal of a later format, before which the listing ends, or nil.
+func (l Listing) Later() error { return l.later }
 
 // ListedChain is a chain of a Listing.
 type ListedChain struct {
@@ -81,6 +86,11 @@ func List(ctx context.Context, src backend.Source) (Listing, error) {
 	}
 	for _, p := range others {
 		l.Problems = append(l.Problems, p.Error())
+	}
+	if l.later = FirstLater(others); l.later == nil {
+		if l.later = RefuseLaterJournals(ctx, src, repo.past.Head.Name); l.later != nil {
+			l.Problems = append(l.Problems, l.later.Error())
+		}
 	}
 	for _, name := range repo.Unpublished(ctx, chains) {
 		if len(repo.past.Listing.Entries) == 0 {

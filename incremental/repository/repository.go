@@ -55,6 +55,14 @@ func (p Problem) Error() string {
 // Unwrap returns the cause.
 func (p Problem) Unwrap() error { return p.Err }
 
+// Effect returns the words for a chain that ends at the problem. A file of a later format is no damage.
+func (p Problem) Effect() string {
+	if errors.Is(p, fault.LaterFormat) {
+		return "cannot be read"
+	}
+	return "is broken"
+}
+
 // Open lists the repository in src and reads no file. It returns src's error when the listing fails.
 func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 	entries, err := src.List(ctx, "")
@@ -162,6 +170,7 @@ type Past struct {
 	named map[string]bool // files that an entry names, also one that is being removed
 	// unjoined are the promotions on the timeline that follow an entry which this log does not have.
 	unjoined []*history.Entry
+	later    history.Name // the first entry of a later format that is not stale; zero: there is none
 }
 
 // Mentions reports whether an entry names a file, also a stale entry or one that is being removed.
@@ -268,6 +277,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 			p.Stale = append(p.Stale, inc)
 		}
 	}
+	p.findLater(ctx, r.src)
 	r.past = p
 	return p, nil
 }

@@ -282,8 +282,8 @@ func (p *prune) standbys(ctx context.Context) (all []repository.StandbyStatus, e
 	if err != nil {
 		return nil, fault.New(nil, "cannot read the positions of the standbys").Because(err).
 			Keeping("nothing was removed").
-			Remedy("repair or remove that status file\n" +
-				"to prune even the increments that a standby still needs, give --ignore-standbys")
+			Remedy("%s\nto prune even the increments that a standby still needs, give --ignore-standbys",
+				fault.UnlessLater(err, fault.Text("repair or remove that status file")))
 	}
 	for _, s := range statuses {
 		if s.IsStandby() && s.Entry != (history.Ref{}) {

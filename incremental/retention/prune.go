@@ -155,6 +155,9 @@ func (p *prune) plan(ctx context.Context) error {
 	if p.past, err = repo.Past(ctx); err != nil {
 		return err
 	}
+	if err := repository.RefuseLaterJournals(ctx, p.removal.place, p.past.Head.Name); err != nil {
+		return err // it may refer to any blob
+	}
 	p.removal.repo, p.removal.past = repo, p.past
 	p.repo, p.chains, p.keep = repo, chains, make([]int, len(chains))
 	p.res.Chains, p.res.Expired = []PrunedChain{}, 0

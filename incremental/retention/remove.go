@@ -34,6 +34,9 @@ func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Incr
 	if err != nil {
 		return err
 	}
+	if err := repository.FirstLater(past.Problems); err != nil {
+		return err
+	}
 	reading, err := findReaders(ctx, place, "")
 	if err != nil {
 		return err

@@ -54,6 +54,16 @@ func Chains(ctx context.Context, src backend.Source) (chains [][]repository.Incr
 	return chains, past.Problems, err
 }
 
+// refuseLaterJournals refuses a journal of a later format after the newest chain: its bytes cannot be compared.
+func refuseLaterJournals(ctx context.Context, src backend.Source, chain []repository.Increment) error {
+	for _, inc := range slices.Backward(chain) {
+		if inc.Entry != nil {
+			return repository.RefuseLaterJournals(ctx, src, inc.Entry.Name)
+		}
+	}
+	return nil
+}
+
 func lastOf(chain []repository.Increment) repository.Increment { return chain[len(chain)-1] }
 
 // FileOptions say which Data.fs to compare, and with what. Path and Sources are required. Of the embedded Options,
@@ -88,11 +98,14 @@ func (r Result) Close() error { return errors.Join(r.Report.Close(), r.file.Clos
 func File(ctx context.Context, o FileOptions) (res Result, err error) {
 	// The log is read first: a commit and its backup meanwhile must not look like a rollback.
 	chains, unread, err := Chains(ctx, o.Sources[0])
-	if err == nil && len(chains) == 0 {
+	if err = cmp.Or(err, repository.FirstLater(unread)); err == nil && len(chains) == 0 {
 		err = fault.New(fault.Gap, "repository %s holds no increment", o.Sources[0]).
 			Remedy("make a backup: %s", fault.Run("backup"))
 	}
 	if err != nil {
+		return res, err
+	}
+	if err := refuseLaterJournals(ctx, o.Sources[0], chains[len(chains)-1]); err != nil {
 		return res, err
 	}
 	if res.file, err = durable.Open(o.Path, os.O_RDONLY, 0); err != nil {

@@ -97,7 +97,7 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 	}
 	for _, p := range slices.Concat(s.chain.Problems, hidden) {
 		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
-			return nil, fault.New(fault.Gap, "%s: the chain %s is broken after position %d", src, s.chain.Stamp,
+			return nil, fault.New(fault.Gap, "%s: the chain %s %s after position %d", src, s.chain.Stamp, p.Effect(),
 				s.chain.End()).
 				Because(p).
 				Remedy("%s", fault.UnlessLater(p, fault.FromCopy(src.String())))

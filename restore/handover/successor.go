@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -15,6 +16,11 @@ import (
 func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error) {
 	if err := h.stillMaster(ctx); err != nil {
 		return repository.StandbyStatus{}, err
+	}
+	for _, src := range []backend.Source{h.Repository, h.Place} {
+		if err := repository.RefuseLaterJournals(ctx, src, h.master.Applied.Entry.Name); err != nil {
+			return repository.StandbyStatus{}, err
+		}
 	}
 	statuses, problems, err := repository.ReadStandbyStatuses(ctx, h.Place)
 	if err != nil {
@@ -56,10 +62,10 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	if len(others) > 0 {
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}
-	return repository.StandbyStatus{}, e.Remedy(
+	return repository.StandbyStatus{}, e.Remedy("%s", fault.UnlessLater(repository.FirstLater(problems), fault.Stepf(
 		"if the standby does not accept a handover, start there: zodbrepl watch --accept-handover\n"+
 			"otherwise check that the standby is current: %s",
-		fault.Run("status"))
+		fault.Run("status"))))
 }
 
 // rehearse reports the plan of a handover.

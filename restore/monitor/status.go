@@ -343,6 +343,7 @@ func (s *Status) count(ctx context.Context, src backend.Source, v history.Verdic
 	if v.Step != history.ApplyNext && v.Step != history.ApplyFull {
 		if ok && standby.Refusal(v, st) == nil {
 			s.countJournal(ctx, src, head, newest, st)
+			return repository.RefuseLaterJournals(ctx, src, head.Name)
 		}
 		return nil
 	}

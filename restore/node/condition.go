@@ -63,6 +63,7 @@ func ConditionOf(err error) Condition {
 		kind error
 		name string
 	}{
+		{fault.LaterFormat, ConditionNoSource}, // it is no damage
 		{fault.Diverged, ConditionDiverged}, {fault.Refused, ConditionRefused}, {fault.Unreachable, ConditionNoSource},
 		{fault.Gap, conditionGap}, {fault.Corrupt, conditionBad},
 	} {

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 )
@@ -130,6 +131,9 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	there := false
 	if r.state, there, err = node.ReadState(o.Data); err != nil {
 		return res, err
+	}
+	if err := repository.RefuseLaterJournals(ctx, o.Source, r.state.Applied.Entry.Name); err != nil {
+		return res, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	r.stateless = !there
 	if r.Blobs == "" && r.state.Blobs != nil {

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
@@ -57,6 +58,10 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
 	r := &repositoryRepair{RepositoryOptions: o, res: &res, view: &view{o.Place, o.From, map[string]bool{}}}
 	if _, err := o.From.List(ctx, ""); err != nil {
+		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
+	}
+	head := repository.ReadLog(o.Place).Sight(ctx, history.Line{}, history.Hint{}).Hint().Head // zero if it is damaged
+	if err := repository.RefuseLaterJournals(ctx, o.Place, head.Name); err != nil {
 		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	for _, step := range []func(context.Context) error{r.entries, r.files} {
