@@ -83,7 +83,7 @@ func TestHowOftenACommandListsARepositoryDoesNotDependOnItsIncrements(t *testing
 		"ship": {2, 3}, "ship, in its repository": {0, 0}, "ship, nothing new": {0, 0},
 		"list": {1, 1}, "log": {0, 1}, "verify": {1, 1}, "recover": {1, 1}, "status": {1, 2}, "rejoin": {0, 1},
 		"watch": {0, 1}, "watch, nothing new": {0, 1},
-		"promote": {0, 5}, "promote, all applied": {0, 3}, "promote again": {0, 2},
+		"promote": {0, 6}, "promote, all applied": {0, 3}, "promote again": {0, 2},
 		"backup": {1, 2}, "backup, nothing new": {0, 0},
 	}
 	p := newPair(t, sshtest.Options{})

@@ -31,7 +31,8 @@ watch refuses to run on this node. A second run changes nothing, but runs the
 A damaged increment, an unreachable repository or a missing blob does not
 prevent the promotion. The output lists the transactions that are known to be
 missing. If the old master cannot be notified, the next backup or ship from
-this node notifies it.
+this node notifies it. A file of a later format does prevent it: upgrade
+zodbrepl, or give --ignore-later-formats.
 
 Afterwards, start the backups on this host: until then, new commits have no
 copy.
@@ -49,6 +50,7 @@ connect until its cache file is removed.`,
 type promoteOptions struct {
 	common
 	noDrain, mostAdvanced bool
+	ignoreLater           bool
 	drainLimit, wait      time.Duration
 	exec                  string
 }
@@ -63,6 +65,8 @@ func (o *promoteOptions) flags() []cli.Flag {
 			"promote the standby as it is: apply nothing, and keep the transactions that a ZEO server has committed "+
 				"to it by mistake"),
 		boolFlag(&o.mostAdvanced, "most-advanced", "refuse if another standby has more transactions"),
+		boolFlag(&o.ignoreLater, "ignore-later-formats",
+			"promote without the entries and journals that a newer zodbrepl has written in a later format"),
 		timeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
 			"read the repository for at most `TIME`, then promote without the rest of it"),
 		textFlag(&o.repository, "repository r", "",
@@ -75,7 +79,7 @@ func (o *promoteOptions) flags() []cli.Flag {
 
 func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, error) {
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
-		Blobs: o.blobs, Version: version, Log: out.logger()}
+		IgnoreLaterFormats: o.ignoreLater, Blobs: o.blobs, Version: version, Log: out.logger()}
 	from, err := o.followed()
 	if err != nil {
 		return nil, err

@@ -24,7 +24,10 @@ func (s *follower) adopt(ctx context.Context) error {
 	if err != nil {
 		return node.Unreadable(err)
 	}
-	chains, _, err := repo.Chains(ctx)
+	chains, others, err := repo.Chains(ctx)
+	if err == nil && !s.ignoresLater {
+		err = repository.FirstLater(others)
+	}
 	if err != nil {
 		return node.Unreadable(err)
 	}

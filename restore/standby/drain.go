@@ -26,7 +26,8 @@ type promotion struct {
 
 	limited context.Context // of all that needs the source
 	cancel  context.CancelFunc
-	late    bool // the source has used up DrainLimit
+	late    bool          // the source has used up DrainLimit
+	spent   time.Duration // of DrainLimit, before run
 
 	compared bool          // with the other standbys
 	failures int           // of writing to the log
@@ -45,7 +46,7 @@ const answerLimit = 10 * time.Second
 
 // run does the steps of the promotion. Its crash points are those of succession.go.
 func (p *promotion) run(ctx context.Context) error {
-	p.limit(ctx, p.DrainLimit)
+	p.limit(ctx, p.DrainLimit-p.spent)
 	defer func() { p.cancel() }()
 	for {
 		if p.limited.Err() != nil && ctx.Err() == nil && !p.late {
@@ -59,6 +60,9 @@ func (p *promotion) run(ctx context.Context) error {
 		}
 		if p.limited.Err() != nil && !p.late {
 			continue
+		}
+		if err := p.s.refuseLater(view.Log.Err); err != nil { // it has arrived since refuseLaterFiles
+			return err
 		}
 		v := p.judge(view)
 		if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
@@ -182,7 +186,16 @@ func (p *promotion) compareOthers() error {
 			s.logger.Info("the journal cannot be read", "data", s.data, "err", err)
 		}
 	}
-	statuses, _, err := repository.ReadStandbyStatuses(p.limited, s.src)
+	statuses, problems, err := repository.ReadStandbyStatuses(p.limited, s.src)
+	if later := repository.FirstLater(problems); later != nil {
+		if p.MostAdvanced {
+			return fault.New(fault.Refused, "cannot read the position of another standby").Because(later).
+				Keeping("nothing was promoted").
+				Remedy("%s\nif no other standby has later transactions, promote without --most-advanced",
+					fault.NextStep(later))
+		}
+		s.logger.Warn("cannot read the position of another standby", "repository", s.src, "err", later)
+	}
 	if err != nil {
 		if p.MostAdvanced {
 			return fault.New(fault.Refused, "cannot read the positions of the other standbys").Because(err).
@@ -223,6 +236,8 @@ func (p *promotion) compareOthers() error {
 func (p *promotion) bear(v history.Verdict, err error) error {
 	var unusable *unusableError
 	switch {
+	case errors.Is(err, fault.LaterFormat) && !p.IgnoreLaterFormats:
+		return p.s.refuseLater(err)
 	case p.limited.Err() != nil && !p.late:
 		return nil // run says so
 	case p.limited.Err() == nil && !errors.As(err, &unusable):

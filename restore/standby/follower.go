@@ -41,12 +41,13 @@ type follower struct {
 	lineage string
 	accepts bool // the node takes over when the master offers its role
 	// acceptance is the id that an offer of the master must name, "" when none is accepted.
-	acceptance string
-	noDrain    bool // a promotion does without what is not applied
-	proven     bool // src was proven to create names exclusively
-	ownTail    bool // what Data.fs has behind the position was committed here, as by a master, and stays
-	applied    int  // increments
-	wasCurrent bool // this run has seen that nothing was missing
+	acceptance   string
+	noDrain      bool // a promotion does without what is not applied
+	ignoresLater bool // a promotion does without files of a later format
+	proven       bool // src was proven to create names exclusively
+	ownTail      bool // what Data.fs has behind the position was committed here, as by a master, and stays
+	applied      int  // increments
+	wasCurrent   bool // this run has seen that nothing was missing
 
 	tail tail // of the source
 	late tail // of applyLateJournal

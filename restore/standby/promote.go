@@ -36,6 +36,9 @@ type PromoteOptions struct {
 	// NoDrain promotes the standby as it is: what Source has beyond it is not applied, and what a server has committed
 	// to it by mistake is kept.
 	NoDrain bool
+	// IgnoreLaterFormats does without an entry or a journal of a later format, as without a damaged one. Otherwise
+	// such a file is refused. It is for a person's decision.
+	IgnoreLaterFormats bool
 	// DrainLimit bounds the time that Source has. After it the promotion goes on without what was not read; 0 is
 	// DefaultDrainLimit. A Data.fs without a state is compared first, which it does not bound.
 	DrainLimit time.Duration
@@ -86,7 +89,7 @@ type PromoteResult struct {
 // old master cannot be notified yet. Neither do increments that cannot be applied, which are among Missing, nor a
 // source that hangs. A blob directory that is full, hangs or is not mounted does not either: BlobCheck tells what is
 // missing there. When another host was promoted first, the node stays a standby, and the error is of the kind
-// Refused.
+// Refused. So it is for an entry or a journal of a later format, unless IgnoreLaterFormats is set.
 //
 // A master is promoted as well when its epoch was closed by a promotion that never ended, and when the place to which
 // it has offered its role is gone. Its server may go on running.
@@ -132,7 +135,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	}()
 	s := newFollower(o.Data, o.Source, unobserved{})
 	s.promoting, s.noDrain, s.logger, s.now, s.version = true, o.NoDrain, o.Log, o.Now, o.Version
-	s.patience = o.DrainLimit
+	s.patience, s.ignoresLater = o.DrainLimit, o.IgnoreLaterFormats
 	p := &promotion{PromoteOptions: o, s: s}
 	before, there, err := node.ReadState(o.Data)
 	if err != nil {
@@ -143,6 +146,13 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	}
 	master, err := p.findMaster(ctx, before, there)
 	if err != nil {
+		return res, err
+	}
+	reached := before.Applied.Entry
+	if master {
+		reached = s.state.Applied.Entry
+	}
+	if err := p.refuseLaterFiles(ctx, reached.Name); err != nil {
 		return res, err
 	}
 	if master {
@@ -209,6 +219,8 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	defer cancel()
 	m, err := node.OfMaster(ctx, p.Data, repository.ReadLog(repo))
 	switch {
+	case p.s.refuseLater(err) != nil:
+		return false, p.s.refuseLater(err)
 	case err != nil && !there:
 		return false, node.Unreadable(err)
 	case err != nil || !m.Owns || there && m.Epoch() != st.Epoch():
@@ -237,6 +249,9 @@ func (p *promotion) askOwnLog(ctx context.Context) error {
 	case history.OfferOpen, history.HandedOver, history.NoMaster, history.Superseded:
 		return incremental.Refusal(v)
 	case history.Unreadable:
+		if err := p.s.refuseLater(v.Err); err != nil {
+			return err
+		}
 		p.Log.Warn("cannot determine whether this master has offered its role", "repository", p.Backups,
 			"err", v.Err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -90,6 +91,12 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 		return s.aim(ctx, v.Entry.Epoch, false)
 	}
 	if s.state.Promoting.Entry == nil {
+		if !s.state.Promoting.Taking { // an offer follows the last commit
+			later := repository.RefuseLaterJournals(ctx, s.src, s.state.Applied.Entry.Name)
+			if err := s.refuseLater(later); err != nil {
+				return err
+			}
+		}
 		if !s.noDrain { // nothing follows in the log, and the journal may have more
 			if _, err := s.applyJournalTo(ctx, math.MaxInt64); err != nil {
 				s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err", err)
