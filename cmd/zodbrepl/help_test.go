@@ -222,7 +222,7 @@ func TestOptionsBehindArgumentsAreExplained(t *testing.T) {
 		{"inspect", "it's Data.fs", "--from", "2024-01-01", "--json"},
 		{"inspect", "--json", "it's Data.fs", "--records"},
 		{"check-fs", "it's Data.fs", "--json"},
-		{"check-fs", "it's Data.fs"},
+		{"status", "it's Data.fs"},
 	} {
 		var out, err bytes.Buffer
 		require.Equal(t, 2, run(append([]string{"zodbrepl"}, args...), &out, &err))

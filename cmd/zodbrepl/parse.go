@@ -86,18 +86,19 @@ var errParsed = errors.New("parsed")
 // forParser returns the command for cli, which only fills in line.
 func (c *command) forParser(line *commandLine, help helpKind) *cli.Command {
 	flags := c.flagsOf(c.options())
-	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: flags,
+	accepted := slices.Concat(flags, c.aliasFlags(flags))
+	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: accepted,
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
 			if name, ok := strings.CutPrefix(err.Error(), undefinedFlag); ok {
 				return c.unknownOption(name, flags)
 			}
 			text := strings.TrimSuffix(err.Error(), ": parse error")
 			option := strings.Trim(text[strings.LastIndex(text, " -")+1:], "-")
-			return fault.New(fault.Usage, "command line").Because(explained(findFlag(flags, option), err))
+			return fault.New(fault.Usage, "command line").Because(explained(findFlag(accepted, option), err))
 		},
 		Action: func(given *cli.Context) error {
-			line.command, line.given, line.arguments = c, givenOptions(given, flags), given.Args().Slice()
-			return errParsed
+			line.command, line.given, line.arguments = c, givenOptions(given, accepted), given.Args().Slice()
+			return cmp.Or(line.respell(), errParsed)
 		}}
 	switch help {
 	case shortHelp:
