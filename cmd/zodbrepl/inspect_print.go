@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,7 +17,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
-	"zodbrepl/internal/strictjson"
 	"zodbrepl/restore/diff"
 )
 
@@ -239,13 +237,6 @@ func (in *inspection) end(e filestorage.Extent) error {
 	}
 	printTail(in.out, e.End, e.InFlight, e.Tail.String(), e.Reason)
 	return nil
-}
-
-// printLine prints a JSON object on one line.
-func printLine(w io.Writer, v any) error {
-	enc := json.NewEncoder(w)
-	enc.SetEscapeHTML(false)
-	return enc.Encode(strictjson.WithLists(v))
 }
 
 func tailReason(e filestorage.Extent) string {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"io"
 	"log/slog"
 	"os"
@@ -14,7 +13,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/plain"
-	"zodbrepl/internal/strictjson"
 )
 
 // outputOptions say how a command prints its result and its log.
@@ -45,9 +43,7 @@ func isTerminal(w io.Writer) bool {
 // report prints a result as JSON with --json, else through text.
 func (c *console) report(result any, text func(w io.Writer)) error {
 	if c.json {
-		enc := json.NewEncoder(c.stdout)
-		enc.SetIndent("", "  ")
-		return enc.Encode(strictjson.WithLists(result))
+		return printDocument(c.stdout, result)
 	}
 	text(c.resultWriter())
 	return nil

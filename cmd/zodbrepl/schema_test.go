@@ -189,7 +189,7 @@ func readSchemas(t *testing.T) object {
 	return files
 }
 
-// bare removes from a schema what a Go type does not say.
+// bare removes from a schema what a Go type does not say. Another test checks the deprecated keys.
 func bare(v any) any {
 	switch v := v.(type) {
 	case object:
@@ -201,7 +201,9 @@ func bare(v any) any {
 					continue
 				}
 			}
-			to[key] = bare(value)
+			if property, ok := value.(object); !ok || property["deprecated"] == nil {
+				to[key] = bare(value)
+			}
 		}
 		return to
 	case []any:

@@ -89,7 +89,9 @@ type Report struct {
 	Lineage string `json:"lineage,omitempty"`
 	Epoch   int    `json:"epoch,omitempty"`
 	repository.Boundary
-	LastTime time.Time `json:"last_time,omitzero"` // of the last transaction, by the master's clock
+	// Stamp is that of the newest increment that was applied; "" when it is not known.
+	Stamp    repository.Stamp `json:"stamp,omitempty"`
+	LastTime time.Time        `json:"last_time,omitzero"` // of the last transaction, by the master's clock
 	// Newest is the boundary of the newest increment that is known.
 	Newest repository.Boundary `json:"newest"`
 	// Created is when the master made the newest increment, by its clock; zero: this watch has seen none arrive.
@@ -122,6 +124,7 @@ func (h *Health) Report() Report {
 		Lineage:   h.state.Lineage,
 		Epoch:     h.state.Epoch(),
 		Boundary:  a.Boundary,
+		Stamp:     a.Stamp,
 		Newest:    a.Boundary,
 		Condition: h.cond,
 	}

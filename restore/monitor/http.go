@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
@@ -43,7 +44,19 @@ func (h *Health) serveHealth(w http.ResponseWriter, q *http.Request) {
 	if !r.Healthy {
 		code = http.StatusServiceUnavailable
 	}
-	respond(w, q, code, r, r.String())
+	respond(w, q, code, healthDocument(r), r.String())
+}
+
+// healthDocument is a Report whose JSON also has the keys of the first release.
+type healthDocument Report
+
+// MarshalJSON implements json.Marshaler.
+func (d healthDocument) MarshalJSON() ([]byte, error) {
+	b, err := json.Marshal(Report(d))
+	if err != nil {
+		return nil, err
+	}
+	return legacy.AddResultKeys("healthz", b), nil
 }
 
 // RoleReport is the answer to GET /role in JSON.

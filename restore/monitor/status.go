@@ -39,6 +39,8 @@ type Status struct {
 	Lineage string `json:"lineage,omitempty"`
 	Epoch   int    `json:"epoch,omitempty"`
 	repository.Boundary
+	// Stamp is that of the newest increment that a standby has applied; "" when it is not known.
+	Stamp        repository.Stamp    `json:"stamp,omitempty"`
 	LastTime     time.Time           `json:"last_time,omitzero"`
 	Applied      time.Time           `json:"applied_at,omitzero"`
 	Size         int64               `json:"size_bytes"` // of Data.fs now
@@ -162,7 +164,7 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	}
 	s.Role, s.Lineage, s.Epoch = string(st.Role), st.Lineage, st.Epoch()
 	s.Condition, s.Promotion, s.Blobs = st.Condition, st.Promotion, st.Blobs
-	s.Boundary, s.Applied = st.Applied.Boundary, st.Applied.Time
+	s.Boundary, s.Stamp, s.Applied = st.Applied.Boundary, st.Applied.Stamp, st.Applied.Time
 	if s.LastTID != 0 {
 		s.LastTime = s.LastTID.Time()
 	}
