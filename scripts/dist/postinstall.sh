@@ -17,6 +17,13 @@ configure/ | 1/)
 	;;
 esac
 
+# The PATH has it first, and the units of the first release name it.
+if [ -e /usr/local/bin/zodbrepl ] && [ "$(realpath /usr/local/bin/zodbrepl)" != "$(realpath /usr/bin/zodbrepl)" ]; then
+	echo "zodbrepl: /usr/local/bin/zodbrepl is used instead of the package's program; run:" \
+		"ln -sf /usr/bin/zodbrepl /usr/local/bin/zodbrepl &&" \
+		"systemctl try-restart 'zodbrepl-watch*' 'zodbrepl-live*' 'zodbrepl-serve*'" >&2
+fi
+
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 systemctl try-restart zodbrepl-serve.service 'zodbrepl-live*.service'

@@ -9,5 +9,5 @@ esac
 systemctl stop 'zodbrepl-*'
 # A template stands for the units of all databases.
 cd /usr/lib/systemd/system && systemctl disable zodbrepl-*.timer zodbrepl-watch@.service zodbrepl-live@.service \
-	zodbrepl-serve.service
+	zodbrepl-serve.service zodbrepl-watch.service
 exit 0

@@ -8,48 +8,79 @@
 #                                  has not made it the master already, for then ZEO is dead
 #
 # ZEO is asked at 127.0.0.1:8100, or at ZODBREPL_ZEO_ADDRESS in /etc/default/zodbrepl.
+#
+# Without DATABASE, as in the first release, that file has ZODBREPL_DATA, ZODBREPL_FROM and perhaps ZODBREPL_HEALTHZ,
+# and ZEO is asked only if it has ZODBREPL_ZEO_ADDRESS.
 set -u
 
+# usage PROBLEM
+usage() {
+	echo "$1; usage: $0 DATABASE" >&2
+	exit 2
+}
+
+if [ $# -eq 0 ]; then
+	set -- ''
+elif [ $# -gt 1 ] || [ -z "$1" ]; then
+	usage "wrong arguments: $*"
+fi
 database=$1
 defaults=${ZODBREPL_DEFAULTS:-/etc/default/zodbrepl}
 # shellcheck source=/dev/null
 [ ! -e "$defaults" ] || . "$defaults"
 : "${ZODBREPL_BINARY:=zodbrepl}"
-: "${ZODBREPL_ZEO_ADDRESS:=127.0.0.1:8100}"
 run=${ZODBREPL_RUN:-/run/zodbrepl-notify/$database}
 
-# A mistake in the configuration stops nothing: the last one without counts, here and in notify.sh.
-config=${ZODBREPL_CONFIG:-/etc/zodbrepl/zodbrepl.yaml}
-export ZODBREPL_CONFIG="$run/zodbrepl.yaml"
-mkdir -p "$run"
-cmp -s "$config" "$ZODBREPL_CONFIG" || {
-	cp -p "$config" "$run/new.yaml" && "$ZODBREPL_BINARY" config --config "$run/new.yaml" show >"$run/new" &&
-		grep -q "^$database " "$run/new" && mv "$run/new" "$run/settings" && mv "$run/new.yaml" "$ZODBREPL_CONFIG"
+# configure sets the paths and the URL from the configuration. A mistake in it stops nothing: the last one without
+# counts, here and in notify.sh.
+configure() {
+	: "${ZODBREPL_ZEO_ADDRESS:=127.0.0.1:8100}"
+	config=${ZODBREPL_CONFIG:-/etc/zodbrepl/zodbrepl.yaml}
+	export ZODBREPL_CONFIG="$run/zodbrepl.yaml"
+	cmp -s "$config" "$ZODBREPL_CONFIG" || {
+		cp -p "$config" "$run/new.yaml" && "$ZODBREPL_BINARY" config --config "$run/new.yaml" show >"$run/new" &&
+			grep -q "^$database " "$run/new" && mv "$run/new" "$run/settings" && mv "$run/new.yaml" "$ZODBREPL_CONFIG"
+	}
+	data='' from='' http='' scheme=http
+	while read -r of name _ value; do
+		case $of/$name in
+		"$database/data") data=$value ;;
+		"$database/from") from=$value ;;
+		"$database/http") http=$value ;;
+		"$database/tls-cert") scheme=https ;;
+		esac
+	done <"$run/settings"
+	host=${http%:*}
+	healthz=$scheme://${host:-127.0.0.1}:${http##*:}/healthz
 }
-data='' from='' http='' scheme=http
-while read -r of name _ value; do
-	case $of/$name in
-	"$database/data") data=$value ;;
-	"$database/from") from=$value ;;
-	"$database/http") http=$value ;;
-	"$database/tls-cert") scheme=https ;;
-	esac
-done <"$run/settings"
+
+mkdir -p "$run"
+if [ -n "$database" ]; then
+	configure
+	set -- --storage "$database"
+else
+	data=${ZODBREPL_DATA-} from=${ZODBREPL_FROM-} healthz=${ZODBREPL_HEALTHZ:-http://127.0.0.1:8001/healthz}
+	if [ -z "$data" ] || [ -z "$from" ]; then
+		usage "no DATABASE, and $defaults does not set ZODBREPL_DATA and ZODBREPL_FROM"
+	fi
+	set -- --data "$data" --from "$from"
+fi
 
 status=$("$ZODBREPL_BINARY" status --json --offline --data "$data") || exit 1
 field() { echo "$status" | sed -n "s/^  \"$1\": \"\\{0,1\\}\\([^\",]*\\)\"\\{0,1\\},\$/\\1/p"; }
 
 if [ "$(field role)" = standby ]; then
-	host=${http%:*}
 	# -k: the certificate is for the names that other hosts use.
-	exec curl -fksS -o /dev/null -m 2 "$scheme://${host:-127.0.0.1}:${http##*:}/healthz"
+	exec curl -fksS -o /dev/null -m 2 "$healthz"
 fi
 
 if [ "$(field locked_by_pid)" != 0 ]; then
-	# One that still reads its index refuses the connection at once.
-	address=/dev/tcp/${ZODBREPL_ZEO_ADDRESS%:*}/${ZODBREPL_ZEO_ADDRESS##*:}
-	timeout 1 bash -c "exec 3<>'$address' && printf '\\0\\0\\0\\4ruok' >&3 && head -c 1 <&3" >/dev/null 2>&1
-	[ $? != 124 ] || exit 1
+	if [ -n "${ZODBREPL_ZEO_ADDRESS-}" ]; then
+		# One that still reads its index refuses the connection at once.
+		address=/dev/tcp/${ZODBREPL_ZEO_ADDRESS%:*}/${ZODBREPL_ZEO_ADDRESS##*:}
+		timeout 1 bash -c "exec 3<>'$address' && printf '\\0\\0\\0\\4ruok' >&3 && head -c 1 <&3" >/dev/null 2>&1
+		[ $? != 124 ] || exit 1
+	fi
 	# A repository that is silent is no reason to stop. Its reader may hang, and keeps the lock.
 	exec 9>"$run/look" && flock -n 9 || exit 0
 	! timeout 2 "$ZODBREPL_BINARY" status --json --data "$data" --from "$from" 2>/dev/null |
@@ -60,7 +91,7 @@ fi
 if [ "$(cat "$run/wish" 2>/dev/null)" = MASTER ] && flock -n "$run/lock" true; then
 	exit 1
 fi
-"$ZODBREPL_BINARY" rejoin --dry-run --storage "$database" >/dev/null 2>&1
+"$ZODBREPL_BINARY" rejoin --dry-run "$@" >/dev/null 2>&1
 case $? in
 3) exit 0 ;; # otherwise another node was promoted, or it is unknown
 *) exit 1 ;;

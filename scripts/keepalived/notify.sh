@@ -3,7 +3,9 @@
 #
 #   notify.sh DATABASE {GROUP|INSTANCE} NAME {MASTER|BACKUP|FAULT|STOP} [PRIORITY]
 #
-# DATABASE is a name in /etc/zodbrepl/zodbrepl.yaml, which has the paths. keepalived adds the rest.
+# DATABASE is a name in /etc/zodbrepl/zodbrepl.yaml, which has the paths. keepalived adds the rest. Without DATABASE,
+# as in the first release, the paths are ZODBREPL_DATA and ZODBREPL_FROM in /etc/default/zodbrepl, and there is no last
+# backup unless that file has ZODBREPL_LAST_BACKUP.
 #
 #   MASTER              applies every increment that has arrived, promotes the standby, starts ZEO and the backups. On
 #                       a node that was promoted before, starts ZEO and the backups again. On a former master, refuses
@@ -16,25 +18,49 @@
 #
 # keepalived does not wait for the script, so it may run twice at the same time. The runs take turns, and the last
 # state counts. A second run changes nothing. Each step is logged (logger -t zodbrepl-notify). The exit code is 0 if
-# the node is in the wanted state, 3 if the script refuses, 1 otherwise.
+# the node is in the wanted state, 2 for wrong arguments, 3 if the script refuses, 1 otherwise.
 #
 # ZEO and the rest are started and stopped by the commands below; each may run twice. /etc/default/zodbrepl may have
 # other ones.
 set -u
 
-if [ $# -lt 4 ]; then
-	echo "usage: $0 DATABASE {GROUP|INSTANCE} NAME {MASTER|BACKUP|FAULT|STOP} [PRIORITY]" >&2
+say() {
+	echo "$*" >&2
+	logger -t zodbrepl-notify -- "$*" 2>/dev/null || :
+}
+
+# usage PROBLEM
+usage() {
+	say "$1; usage: $0 DATABASE {GROUP|INSTANCE} NAME {MASTER|BACKUP|FAULT|STOP} [PRIORITY]"
 	exit 2
+}
+
+# is_state WORD reports whether keepalived has such a state or event.
+is_state() {
+	case $1 in
+	MASTER | BACKUP | FAULT | STOP | DELETED | MASTER_RX_LOWER_PRI | MASTER_PRIORITY | BACKUP_PRIORITY) ;;
+	*) return 1 ;;
+	esac
+}
+
+arguments=$*
+case ${1-} in
+GROUP | INSTANCE) is_state "${4-}" || set -- '' "$@" ;; # a database may have such a name
+esac
+if [ $# -lt 4 ] || [ $# -gt 5 ] || ! is_state "$4"; then
+	usage "wrong arguments: $arguments"
 fi
 database=$1
 shift
 ZODBREPL_ZEO_START="systemctl start zeo"
 ZODBREPL_ZEO_STOP="systemctl stop zeo"
-ZODBREPL_WATCH_START="systemctl start zodbrepl-watch@$database"
-ZODBREPL_BACKUP_START="systemctl start zodbrepl-backup@$database.timer"
-ZODBREPL_BACKUP_STOP="systemctl stop zodbrepl-backup@$database.timer zodbrepl-backup@$database"
+instance=${database:+@$database}
+ZODBREPL_WATCH_START="systemctl start zodbrepl-watch$instance"
+ZODBREPL_BACKUP_START="systemctl start zodbrepl-backup$instance.timer"
+ZODBREPL_BACKUP_STOP="systemctl stop zodbrepl-backup$instance.timer zodbrepl-backup$instance"
 # Not by systemd, which starts no unit while the host shuts down.
 ZODBREPL_LAST_BACKUP="env -u ZODBREPL_CONFIG runuser zope -s /bin/sh -c 'zodbrepl backup --storage $database'"
+[ -n "$database" ] || ZODBREPL_LAST_BACKUP=
 defaults=${ZODBREPL_DEFAULTS:-/etc/default/zodbrepl}
 # shellcheck source=/dev/null
 [ ! -e "$defaults" ] || . "$defaults"
@@ -42,10 +68,15 @@ defaults=${ZODBREPL_DEFAULTS:-/etc/default/zodbrepl}
 run=${ZODBREPL_RUN:-/run/zodbrepl-notify/$database}
 [ ! -e "$run/zodbrepl.yaml" ] || export ZODBREPL_CONFIG="$run/zodbrepl.yaml" # see check.sh
 
-say() {
-	echo "$*" >&2
-	logger -t zodbrepl-notify -- "$*" 2>/dev/null || :
-}
+# $selected is the option that selects the database, and $from the repository if the configuration does not have it.
+if [ -n "$database" ]; then
+	selected=--storage=$database from='' rejoin="zodbrepl rejoin --storage $database"
+elif [ -n "${ZODBREPL_DATA-}" ] && [ -n "${ZODBREPL_FROM-}" ]; then
+	selected=--data=$ZODBREPL_DATA from=$ZODBREPL_FROM
+	rejoin="zodbrepl rejoin --data $ZODBREPL_DATA --from $from"
+else
+	usage "no DATABASE, and $defaults does not set ZODBREPL_DATA and ZODBREPL_FROM"
+fi
 
 # try COMMAND: runs a command line, and logs its failure.
 try() {
@@ -56,7 +87,7 @@ try() {
 
 # is prints the role of the node: standby, promoted, master (a Data.fs that was never a standby's) or none.
 is() {
-	role=$("$ZODBREPL_BINARY" status --json --offline --storage "$database" 2>/dev/null |
+	role=$("$ZODBREPL_BINARY" status --json --offline "$selected" 2>/dev/null |
 		sed -n 's/^  "role": "\(.*\)",$/\1/p')
 	case $role in
 	none) echo master ;;
@@ -67,7 +98,7 @@ is() {
 master() {
 	case $(is) in
 	standby)
-		if ! told=$("$ZODBREPL_BINARY" promote --storage "$database" --exec '' 2>&1 9>&-); then
+		if ! told=$("$ZODBREPL_BINARY" promote "$selected" --exec '' 2>&1 9>&-); then
 			say "not promoted: $told"
 			return 1
 		fi
@@ -76,12 +107,12 @@ master() {
 	promoted | master)
 		# Another node may have been promoted meanwhile. If a server runs here already, rejoin refuses too, because of
 		# the lock; then this was checked when the server was started.
-		told=$("$ZODBREPL_BINARY" rejoin --dry-run --storage "$database" 2>&1 9>&-)
+		told=$("$ZODBREPL_BINARY" rejoin --dry-run "$selected" ${from:+--from "$from"} 2>&1 9>&-)
 		case $? in
 		3) ;; # no newer master is known
 		0)
 			say "ZEO is not started: another node was promoted since this one. Give the address to that node." \
-				"Here, run: zodbrepl rejoin --storage $database"
+				"Here, run: $rejoin"
 			return 3
 			;;
 		*)
@@ -92,7 +123,7 @@ If none was, run: $ZODBREPL_ZEO_START; $ZODBREPL_BACKUP_START"
 		esac
 		;;
 	*)
-		say "there is no Data.fs of $database, see zodbrepl status: nothing can be promoted"
+		say "there is no Data.fs of ${database:-$ZODBREPL_DATA}, see zodbrepl status: nothing can be promoted"
 		return 1
 		;;
 	esac
@@ -115,7 +146,7 @@ backup() {
 		return $bad
 		;;
 	esac
-	if [ -n "$was" ]; then
+	if [ -n "$was" ] && [ -n "$ZODBREPL_LAST_BACKUP" ]; then
 		exec 9>&- # the next state does not wait for the backup
 		if try "$ZODBREPL_LAST_BACKUP"; then
 			say "the last backup is made"
@@ -123,8 +154,7 @@ backup() {
 			say "the last backup failed; its transactions are only on this node"
 		fi
 	fi
-	say "this is a former master; when the other node was promoted, run:" \
-		"zodbrepl rejoin --storage $database && $ZODBREPL_WATCH_START"
+	say "this is a former master; when the other node was promoted, run: $rejoin && $ZODBREPL_WATCH_START"
 	return $bad
 }
 
