@@ -2,6 +2,7 @@ package transport
 
 import (
 	"cmp"
+	"context"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/plain"
@@ -14,6 +15,24 @@ import (
 // and Timing.Flush is Options.WriteTimeout.
 func Open(where string, o ssh.Options) (backend.Place, error) {
 	return OpenWith(where, Options{}.or(o))
+}
+
+// Of the first release.
+
+//go:fix inline
+type (
+	Target        = backend.Place
+	TargetOptions = ssh.Options
+)
+
+// DefaultPatience is [ssh.DefaultPatience].
+//
+//go:fix inline
+const DefaultPatience = ssh.DefaultPatience
+
+// OpenTarget is [Open].
+func OpenTarget(_ context.Context, where string, o ssh.Options) (backend.Place, error) {
+	return Open(where, o)
 }
 
 // WithoutPassword removes the possible passwords from the URLs in a text: messages are logged and mailed. After the

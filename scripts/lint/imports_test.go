@@ -69,7 +69,7 @@ var allowed = []struct{ from, to string }{
 
 	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/finding " +
 		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
-		"filestorage/objects"},
+		"filestorage/objects " + onlyForCompat},
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
 		"incremental/repository incremental/scrub"},
 	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
@@ -103,6 +103,9 @@ var allowed = []struct{ from, to string }{
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},
 }
+
+// onlyForCompat are the packages that restore imports in its compat.go alone.
+const onlyForCompat = "restore/diff restore/handover restore/monitor restore/rejoin restore/standby"
 
 // libraries lists, for a library of another module, the packages that may import it: the others use those packages.
 var libraries = map[string][]string{

@@ -36,9 +36,12 @@ func qualifiedNames(t *testing.T, visit func(file, name string)) {
 // The names in a compat.go exist for other programs, which were written against a release.
 func TestOwnCodeUsesNoNameOfACompatFile(t *testing.T) {
 	released := map[string]bool{"node.Pause": true}
-	for _, pkg := range []string{"incremental", "transport"} {
-		file, err := parser.ParseFile(token.NewFileSet(), "../../"+pkg+"/compat.go", nil, parser.SkipObjectResolution)
+	paths, err := filepath.Glob("../../*/compat*.go")
+	require.NoError(t, err)
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 		require.NoError(t, err)
+		pkg := file.Name.Name
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
 			case *ast.FuncDecl:
@@ -56,6 +59,22 @@ func TestOwnCodeUsesNoNameOfACompatFile(t *testing.T) {
 			t.Errorf("%s: %s is only kept for other programs", file, name)
 		}
 	})
+}
+
+func TestRecoveryDoesNotDependOnTheStandby(t *testing.T) {
+	paths, err := filepath.Glob("../../restore/*.go")
+	require.NoError(t, err)
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") || filepath.Base(path) == "compat.go" {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
+		require.NoError(t, err)
+		for _, spec := range file.Imports {
+			imported := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), "zodbrepl/")
+			require.NotContains(t, strings.Fields(onlyForCompat), imported, path)
+		}
+	}
 }
 
 // A command receives its options in a struct and returns its result. It never runs another command line.
