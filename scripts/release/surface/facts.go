@@ -20,6 +20,12 @@ func (f facts) add(subject string, properties ...string) {
 	f[subject] = slices.Compact(all)
 }
 
+// has reports whether a subject exists with all the properties.
+func (f facts) has(subject string, properties []string) bool {
+	have, exists := f[subject]
+	return exists && !slices.ContainsFunc(properties, func(p string) bool { return !slices.Contains(have, p) })
+}
+
 func (f facts) line(subject string) string {
 	if len(f[subject]) == 0 {
 		return subject

@@ -46,8 +46,8 @@ type extractor struct {
 	paths        []string // that the HTTP servers are asked for
 }
 
-// extract returns the facts of a checkout. The routes of known are requested even if the source does not show them.
-// With an error it also returns the facts that it could find.
+// extract returns the facts of a checkout. The routes, options and arguments of known are tried even if the source
+// and the help do not show them. With an error it also returns the facts that it could find.
 func extract(ctx context.Context, tree, binary string, known facts) (facts, error) {
 	binary, err := filepath.Abs(binary)
 	if err != nil {
@@ -66,7 +66,8 @@ func extract(ctx context.Context, tree, binary string, known facts) (facts, erro
 	}
 	// In this order: settings and site use facts of the steps before them.
 	err = errors.Join(e.source(), e.schemas(), e.pages(), e.units(), e.cron(), e.keepalived(), e.agent(ctx),
-		e.commands(ctx), e.settings(ctx), e.site(ctx))
+		e.commands(ctx), e.settings(ctx), e.site(ctx), e.keepalivedWithoutDatabase(ctx))
+	e.aliases(ctx, known)
 	for category := range strings.FieldsSeq(categories) {
 		if !strings.Contains("\n"+e.String(), "\n"+category+" ") {
 			err = errors.Join(err, fmt.Errorf("found no fact of the category %q", category))

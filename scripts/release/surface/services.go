@@ -17,8 +17,8 @@ var (
 	optionUse    = regexp.MustCompile(`--[a-z-]+(?: [^- ]\S*)?`)
 	cronJob      = regexp.MustCompile(`(?m)^(?:[\d*]\S* +){5}(\S+) .*?zodbrepl ([a-z-]+)`)
 	cronVariable = regexp.MustCompile(`(?m)^([A-Z_]+)=`)
-	// A variable that a script reads, with the default that it gives in the same place.
-	scriptVariable = regexp.MustCompile(`\$\{?(ZODBREPL_[A-Z_]+)(?::[-=]([^}$]+)\})?`)
+	// A variable that a script reads, with the default that it gives in the same place, without the database.
+	scriptVariable = regexp.MustCompile(`\$\{?(ZODBREPL_[A-Z_]+)(?::[-=]([^}$]+?)(?:/\$database)?\})?`)
 	scriptArgument = regexp.MustCompile(`(?m)^(\w+)=\$(\d)$`)
 	scriptCount    = regexp.MustCompile(`\[ \$# -lt (\d) \]`)
 	scriptCase     = regexp.MustCompile(`(?m)^case \$(\d) in\n([A-Z| ]+)\)`)
@@ -62,7 +62,7 @@ func (e *extractor) cron() error {
 	return err
 }
 
-// keepalived reads the code of the scripts. Running them would start and stop the services of this host.
+// keepalived reads the code of the scripts.
 func (e *extractor) keepalived() error {
 	scripts, err := e.files("scripts/keepalived/*.sh")
 	for name, text := range scripts {

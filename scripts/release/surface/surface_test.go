@@ -47,6 +47,9 @@ func broken(released, today facts) (all []string) {
 	return all
 }
 
+// notYetIn has the categories that a release did not have.
+var notYetIn = map[string][]string{"aa0274d": {"environment", "log", "metric", "setting"}}
+
 func TestTheInterfaceOfEveryReleaseIsKept(t *testing.T) {
 	dirs, err := os.ReadDir(filepath.Join(root, "fixtures/released"))
 	require.NoError(t, err)
@@ -58,11 +61,13 @@ func TestTheInterfaceOfEveryReleaseIsKept(t *testing.T) {
 		b, err := os.ReadFile(filepath.Join(root, "fixtures/released", dir.Name(), "interface.txt"))
 		require.NoError(t, err)
 		for category := range strings.FieldsSeq(categories) {
-			require.True(t, strings.Contains("\n"+string(b), "\n"+category+" "), "release %s has no fact of %q",
-				dir.Name(), category)
+			require.Equal(t, !slices.Contains(notYetIn[dir.Name()], category),
+				strings.Contains("\n"+string(b), "\n"+category+" "), "facts of %q in release %s", category, dir.Name())
 		}
 		releases[dir.Name()] = parse(string(b))
-		maps.Copy(known, releases[dir.Name()])
+		for subject, properties := range releases[dir.Name()] {
+			known.add(subject, properties...)
+		}
 	}
 	require.NotEmpty(t, releases, "fixtures/released has no release")
 
