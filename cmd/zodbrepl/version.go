@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
@@ -53,7 +54,7 @@ func (o *versionOptions) flags() []cli.Flag {
 func runVersion(_ context.Context, o *versionOptions, out *console) error {
 	v := versionDocument{Version: version, Commit: commit, Go: runtime.Version()}
 	if !o.short {
-		v.Formats, v.Releases = fileFormats(), []string{"aa0274d"}
+		v.Formats, v.Releases = fileFormats(), []string{legacy.Release}
 	}
 	return out.report(v, func(w io.Writer) {
 		plain.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
@@ -83,7 +84,7 @@ type fileFormat struct {
 func fileFormats() []fileFormat {
 	both := func(kind string, format int) fileFormat { return fileFormat{kind, []int{format}, format} }
 	return []fileFormat{
-		both("entry", history.Format),
+		{"entry", []int{history.MigratedFormat, history.Format}, history.Format},
 		both("journal", journal.Format),
 		both("state", node.StateFormat),
 		both("standby-status", repository.StandbyStatusFormat),
