@@ -24,5 +24,5 @@
 //	answer.go                the statuses of standbys
 //	state.go, diverged.go    the files beside a Data.fs
 //	zstd.go                  its zstd files
-//	keys.go                  its JSON keys
+//	keys.go, options.go      its JSON keys and its options
 package legacy
