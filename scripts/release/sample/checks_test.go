@@ -30,7 +30,7 @@ var checks = map[string]check{
 
 	"first-gzip":           {readFirstChains, resumeFirstChains},
 	"first-zstd":           {readFirstChains, resumeFirstChains},
-	"first-none":           {readFirstChains, resumeFirstChains},
+	"first-none":           {readFirstChains, resumeFirstWithoutBackup},
 	"first-frames":         {readFirstFrames, resumeFirstFrames},
 	"first-trimmed-master": {readFirstTrimmed("bms1/repo", "share"), resumeFirstTrimmed},
 	"first-trimmed-target": {readFirstTrimmed("share", "bms1/repo"), resumeFirstTrimmed},

@@ -8,6 +8,15 @@ import (
 
 // This file has the checks in which the nodes of the first release continue.
 
+// requireShipRefused requires that the replaced master bms1 is refused at share. After a move the log does not know it
+// as the former master, and its repository is a copy like any other.
+func requireShipRefused(s *site, newest moment) {
+	if s.inPlace {
+		s.fail(3, "bms1", "ship -r bms1/repo --to share")
+	}
+	s.requireShipsNothingStale("share", newest)
+}
+
 // resumeFirstChains upgrades the standby first.
 func resumeFirstChains(s *site) {
 	s.requireAppends("bms2", "share", s.last("newest"))
@@ -26,6 +35,19 @@ func resumeFirstChains(s *site) {
 	s.run("bms2", "promote --data bms2/Data.fs --from share")
 	s.requireRole("bms2", "promoted", 2)
 	s.fail(3, "bms1", "ship -r bms1/repo --to share")
+}
+
+// resumeFirstWithoutBackup lets prune and promote be the commands that migrate.
+func resumeFirstWithoutBackup(s *site) {
+	require.Equal(s.t, 1, migrations(s.wait(s.start("bms1", "prune -r bms1/repo --keep-last 1"), 0)))
+	s.requireChains("bms1/repo", 3)
+	require.Len(s.t, s.glob("bms1/repo/*.manifest"), 3, "the manifests of the newest chain")
+	s.requireHolds("bms1/repo", "newest")
+
+	s.requireMigrates("bms2", "promote --data bms2/Data.fs --from share", "share")
+	require.Equal(s.t, s.last("newest").SHA256, s.dataHash("bms2"))
+	s.requireOneHistory("bms1/repo", "share")
+	requireShipRefused(s, s.requireContinues("bms2", "delta", "share"))
 }
 
 func resumeFirstFrames(s *site) {
@@ -103,13 +125,15 @@ func resumeFirstStale(s *site) {
 	s.requireAppends("bms3", "share", today)
 	s.requireData("share", "common", "promoted")
 	s.requireIgnored("share", "diverged")
-	s.requireFenced("bms1", "bms1/repo")
+	if s.inPlace { // after a pack and a move, nothing ties its Data.fs to the history
+		s.requireFenced("bms1", "bms1/repo")
+	}
 	s.requireShipsNothingStale("share", today)
 }
 
 func resumeFirstTwice(s *site) {
 	s.requireFenced("bms2", "share")
-	s.fail(3, "bms1", "ship -r bms1/repo --to share")
+	requireShipRefused(s, s.last("third"))
 	today := s.requireContinues("bms3", "delta", "share")
 	s.requireStaysPromoted("bms3", "share", 3)
 	s.requireAppends("bms4", "share", today)
@@ -138,7 +162,12 @@ func resumeFirstOffer(s *site) {
 	for range 2 {
 		require.Contains(s.t, s.fail(3, "bms1", s.cronLine("bms1", "bms1/repo")), "handover")
 	}
+	if !s.inPlace { // only the host that made an offer withdraws it
+		return
+	}
 	s.run("bms1", handoverLine+"--cancel")
+	s.requireOneHistory("bms1/repo", "bms2/repo")
+	require.NotEmpty(s.t, s.storedLog("bms2/repo"))
 	resumeFirstWithdrawn(s)
 }
 
