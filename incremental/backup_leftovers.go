@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
 // tidy makes the directory what the log says, when a run that died, a promotion, repozo or a person has left it
@@ -87,6 +88,10 @@ func (b *backup) tidy(ctx context.Context) error {
 
 // repair makes repozo's view that of the log, and sets broken when it cannot.
 func (b *backup) repair(ctx context.Context) (err error) {
+	if err := legacy.Broken(b.Repository); err != nil { // no other copy would derive the entries that adopt makes
+		b.broken = b.lostFile("the chain is broken: " + err.Error())
+		return nil
+	}
 	b.broken, err = b.disorder(ctx)
 	for _, step := range []func(context.Context) error{b.mendDat, b.completeOrphans, b.adopt} {
 		if err != nil || b.broken == "" {
@@ -172,7 +177,10 @@ func (b *backup) hole(ctx context.Context) (string, error) {
 			return fmt.Sprintf("the chain is broken: %s is missing", hole.First.Path()), nil
 		}
 	}
-	return "", err
+	if err != nil {
+		return "", err
+	}
+	return b.missingFork(ctx)
 }
 
 // ofRun ends the stem of a temporary file: the id of the run that writes it.
@@ -234,12 +242,7 @@ func (b *backup) quarantineStale(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	stale := past.Strays
-	for _, inc := range past.Stale {
-		if b.repo.Has(inc.File) && !inc.Empty() {
-			stale = append(stale, inc.File)
-		}
-	}
+	stale := slices.DeleteFunc(past.StaleFiles(), func(file string) bool { return !b.repo.Has(file) })
 	return b.quarantine(ctx, "the increment is stale: the promoted host did not have it", stale...)
 }
 

@@ -66,7 +66,7 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 				"if that file is not needed, remove it")
 	}
 	b.files.Last, b.named = stamp, nil
-	e := b.entry(history.Full, b.head)
+	e := b.entry(history.Full, b.previous(stamp))
 	d := &history.Data{Chain: e.Name, Codec: b.codec.Name(), Start: ext.Start, Reason: b.reason}
 	if b.src != (hints.SourceFile{}) { // else a journal
 		d.Source = &history.Source{Device: b.src.Device, Inode: b.src.Inode}

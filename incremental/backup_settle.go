@@ -72,15 +72,6 @@ func (b *backup) settle(ctx context.Context) error {
 	}
 }
 
-// noticePromotion refuses when a standby of the first release was promoted in the repository, which was just listed.
-func (b *backup) noticePromotion(ctx context.Context) error {
-	if noticed, err := b.repo.NoticePromotion(ctx, b.Repository, b.head); !noticed {
-		return err
-	}
-	b.log = repository.WriteLog(b.Repository, b.Log)
-	return b.settle(ctx)
-}
-
 // recollect adds to Node what the hint tells: the last entry that this host has published. If that entry got lost, the
 // judge refuses, and no other entry takes its number. A hint of another log tells nothing. A full that was asked for
 // continues without the lost entry.

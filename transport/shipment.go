@@ -77,11 +77,15 @@ func (s *shipment) ship(ctx context.Context) error {
 	recalled := hints.Read(ctx, s.Repository, hints.TargetPrefix+id)
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hint.Unswept = recalled.Unswept || lock.Died()
-	if err = s.noticePromotion(ctx); err == nil {
-		err = s.run(ctx)
+	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
+	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
+		s.hint.Log = history.Hint{}
 	}
-	if err == nil {
+	if err = s.run(ctx); err == nil {
 		err = s.finish(ctx)
+	}
+	if !s.hint.Migrated && legacy.WasMigrated(s.target) {
+		s.hint.Migrated, s.hint.Older = true, s.hint.Older || err != nil // then its statuses may not have been read
 	}
 	if errors.Is(err, backend.ErrNotExclusive) {
 		s.hint.Exclusive = ""
@@ -98,28 +102,12 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
 		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || s.hint.Older != recalled.Older ||
+		s.hint.Migrated != recalled.Migrated ||
 		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
 		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)
 	}
 	if err == nil && s.Findings {
 		s.damage = s.knownDamage(ctx)
-	}
-	return err
-}
-
-// noticePromotion adds the promotion of a standby of the first release to the log of the target, before anything is
-// sent. Such a standby writes no entry itself.
-func (s *shipment) noticePromotion(ctx context.Context) error {
-	if !s.hint.Older {
-		return nil
-	}
-	there := s.log.Sight(ctx, history.Line{}, s.hint.Log)
-	if n := len(there.Epochs); n == 0 || there.Epochs[n-1].Kind.Closes() { // the judge reports an error
-		return nil
-	}
-	repo, err := repository.Open(ctx, s.target)
-	if err == nil {
-		_, err = repo.NoticePromotion(ctx, s.target, there.Hint().Head)
 	}
 	return err
 }
@@ -277,10 +265,13 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 	if o.Head == history.Absent && head == s.sent {
 		o.Head = history.Same // retention has removed it here since
 	}
+	if o.Head == history.Absent && o.Chain.Compare(head.Name) > 0 && isMigrated(ctx, s.log, head) {
+		o.Head = history.Same // it was removed here by hand, and the next chain does not depend on it
+	}
 	if s.lacks == head.Next() {
 		o.Next = ""
 	}
-	if head == line.At || err != nil || !s.All && !(o.Next == "" && s.isMigrated(ctx, head)) {
+	if head == line.At || err != nil || !s.All && !(o.Next == "" && isMigrated(ctx, s.log, head)) {
 		return o, err
 	}
 	listing, err := s.own.Listing(ctx)
@@ -303,8 +294,11 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 
 // isMigrated reports whether an entry is a migrated increment. If its chain ends there, the next one follows across a
 // hole in which nothing is missing.
-func (s *shipment) isMigrated(ctx context.Context, entry history.Ref) bool {
-	r, err := s.own.Read(ctx, entry.Name)
+func isMigrated(ctx context.Context, log *history.Log, entry history.Ref) bool {
+	if entry.Epoch == 1 && entry.Number < history.FirstSparse {
+		return false
+	}
+	r, err := log.Read(ctx, entry.Name)
 	return err == nil && r.IsMigrated() && r.Data != nil
 }
 

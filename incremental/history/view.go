@@ -35,6 +35,9 @@ type Epoch struct {
 // isWrittenBy reports whether the node has written the head. Where the path was not recorded, its state tells, which
 // a master of the first epoch does not have.
 func (e Epoch) isWrittenBy(n Node) bool {
+	if e.Kind == Begin && e.Host == Unrecorded { // no chain is whole, and the lineage must not end with that
+		return true
+	}
 	isOwn := e.Head.Epoch == 1 || e.Node == n.ID || e.Head == n.At
 	return e.Host == n.Host && (e.Path == n.Path || e.Path == Unrecorded && isOwn)
 }

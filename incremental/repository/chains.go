@@ -188,12 +188,13 @@ func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
 	}
 	if !r.Has(inc.File) {
 		by := string(c.Stamp) + layout.DatExt
+		rest := fault.Text("the files with the stamps that the .dat lists, and the .dat") // prune goes by entries
 		if inc.Entry != nil {
-			by = inc.Entry.Name.Path()
+			by, rest = inc.Entry.Name.Path(), fault.Stepf("%s", fault.Run("prune", "-r", r.src, "--orphans"))
 		}
 		return fault.New(fault.Gap, "missing, although %s refers to it (positions %d to %d)", by, inc.Start, inc.End).
 			Remedy("%s\nif the file was removed on purpose, back up, then remove the rest of its chain: %s",
-				inc.NextStep(r.src.String()), fault.Run("prune", "-r", r.src, "--orphans"))
+				inc.NextStep(r.src.String()), rest)
 	}
 	if err := r.CheckRegular(inc.File); err != nil {
 		return err

@@ -26,7 +26,7 @@ func openList(ctx context.Context, src backend.Source, e *history.Entry) (io.Rea
 	return io.NopCloser(list), err
 }
 
-// findStrays sets p.Strays: increments with a manifest and no entry, which are later than the promotion that has ended
+// findStrays sets p.strays: increments with a manifest and no entry, which are later than the promotion that has ended
 // their epoch. Their .dat lists them, so they would pass for repozo's.
 func (r *Repository) findStrays(ctx context.Context, p *Past) error {
 	if p.Head.Epoch < 2 {
@@ -49,7 +49,7 @@ func (r *Repository) findStrays(ctx context.Context, p *Past) error {
 		}
 		end := slices.IndexFunc(zeros, func(z *history.Entry) bool { return z.Epoch > epoch })
 		if end >= 0 && f.Stamp > Stamp(zeros[end].Promotion.NewestStamp) {
-			p.named[f.File], p.Strays = true, append(p.Strays, f.File)
+			p.named[f.File], p.strays = true, append(p.strays, f.File)
 		}
 	}
 	return nil
@@ -68,33 +68,7 @@ func straysIn(ctx context.Context, src backend.Source, log *history.Log) ([]stri
 	if err != nil {
 		return nil, err
 	}
-	return past.Strays, nil
-}
-
-// NoticePromotion adds a promotion to the log that a standby of the first release has made after the repository was
-// migrated, and reports whether there was one. p is the place of r, and head the last entry of its log. A crash leaves
-// the epoch closed, which stops its master too.
-func (r *Repository) NoticePromotion(ctx context.Context, p backend.Place, head history.Ref) (bool, error) {
-	if !slices.ContainsFunc(r.names, legacy.IsNotice) {
-		return false, nil
-	}
-	log := OpenLog(p)
-	last, err := log.Read(ctx, head.Name)
-	if errors.Is(err, fs.ErrNotExist) { // the log is about to begin
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	promoted, err := legacy.LaterEpoch(ctx, p, r.names, last.Entry)
-	if promoted == nil {
-		return false, err
-	}
-	_, won, err := log.Append(ctx, history.ClosedFor(promoted, head))
-	if won {
-		_, _, err = log.Append(ctx, promoted)
-	}
-	return err == nil, err
+	return past.strays, nil
 }
 
 // IsOlder reports whether the standby runs the first release, and cannot follow the repository any more.
@@ -142,6 +116,9 @@ func withAnswers(ctx context.Context, src backend.Source, statuses []StandbyStat
 			if !found.IsLocator() {
 				entry = found
 			}
+		}
+		if r, ok, _ := log.NewestIncrement(ctx, entry); ok && r.Data.Position == a.Position { // it has no end hash
+			a.EndHash = r.Data.EndHash
 		}
 		all = append(all, StandbyStatus{Node: a.Node, Host: a.Host, Data: a.Data, Lineage: a.Lineage, Epoch: a.Epoch,
 			Role: a.Role, Boundary: Boundary{entry, a.Boundary}, Applied: a.Applied, Condition: a.Condition,

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
 // Repository is a repository that is read as a whole: its files were listed by Open, its log is read on first use.
@@ -164,12 +165,12 @@ type Past struct {
 	// Increments of the timeline, oldest first. They need not be contiguous: retention removes chains.
 	Increments []Increment
 	// Stale increments are no part of the timeline: a promotion did not have them.
-	Stale []Increment
-	// Strays are stale too, and have no entry: files that a master of the first release has added after a migration.
-	Strays   []string
+	Stale    []Increment
 	Problems []Problem
 
 	named map[string]bool // files that an entry names, also one that is being removed
+	// strays are stale too, and have no entry: files that a master of the first release has added after a migration.
+	strays []string
 	// unjoined are the promotions on the timeline that follow an entry which this log does not have.
 	unjoined []*history.Entry
 	later    history.Name // the first entry of a later format that is not stale; zero: there is none
@@ -177,6 +178,22 @@ type Past struct {
 
 // Mentions reports whether an entry names a file, also a stale entry or one that is being removed.
 func (p *Past) Mentions(file string) bool { return p.named[file] }
+
+// StaleFiles returns the data files that are no part of the history. Two masters may have used one name in the same
+// second: then the file is that of the timeline.
+func (p *Past) StaleFiles() []string {
+	live := make(map[string]bool, len(p.Increments))
+	for _, inc := range p.Increments {
+		live[inc.File] = !inc.Empty()
+	}
+	files := slices.Clone(p.strays)
+	for _, inc := range p.Stale {
+		if !inc.Empty() && !live[inc.File] {
+			files = append(files, inc.File)
+		}
+	}
+	return files
+}
 
 // maxProblems is the number of damaged entries that are reported one by one.
 const maxProblems = 1000
@@ -280,6 +297,9 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		default:
 			p.Stale = append(p.Stale, inc)
 		}
+	}
+	if err := legacy.Broken(r.src); err != nil {
+		p.add(Problem{legacy.ManifestExt, err})
 	}
 	if err := r.findStrays(ctx, p); err != nil {
 		return nil, err

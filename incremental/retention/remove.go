@@ -298,21 +298,10 @@ func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 func (r *removal) files() (data, lists []string) {
 	names := slices.Clone(r.loose)
 	for _, inc := range r.listed {
-		for _, ext := range []string{layout.IndexExt, legacy.ManifestExt} {
-			if name := string(inc.Stamp) + ext; r.repo.Has(name) {
-				names = append(names, name)
-			}
-		}
-		if !inc.Empty() {
-			names = append(names, inc.File)
-		}
-		if inc.Kind == history.Full {
-			names = append(names, string(inc.Stamp)+layout.DatExt)
-		}
-		if list := inc.Entry.Data.Blobs; list != nil {
-			names = append(names, list.File)
-		}
+		names = append(names, r.filesOf(inc)...)
 	}
+	used := r.stillUsed()
+	names = slices.DeleteFunc(names, func(name string) bool { return used[name] })
 	slices.Sort(names)
 	names = slices.Compact(names) // the .dat of a full is before it
 	var fulls []string
@@ -329,6 +318,39 @@ func (r *removal) files() (data, lists []string) {
 	}
 	slices.Reverse(data)
 	return append(data, fulls...), lists
+}
+
+// filesOf returns the names that belong to an increment with an entry.
+func (r *removal) filesOf(inc repository.Increment) (names []string) {
+	for _, ext := range []string{layout.IndexExt, legacy.ManifestExt} {
+		if name := string(inc.Stamp) + ext; r.repo.Has(name) {
+			names = append(names, name)
+		}
+	}
+	if !inc.Empty() {
+		names = append(names, inc.File)
+	}
+	if inc.Kind == history.Full {
+		names = append(names, string(inc.Stamp)+layout.DatExt)
+	}
+	if list := inc.Entry.Data.Blobs; list != nil {
+		names = append(names, list.File)
+	}
+	return names
+}
+
+// stillUsed returns the names of the increments on the timeline that stay. A stale master may have used the same ones,
+// in the same second.
+func (r *removal) stillUsed() map[string]bool {
+	used := make(map[string]bool)
+	for _, inc := range r.past.Increments {
+		if _, goes := slices.BinarySearchFunc(r.names, inc.Entry.Name, history.Name.Compare); !goes {
+			for _, name := range r.filesOf(inc) {
+				used[name] = true
+			}
+		}
+	}
+	return used
 }
 
 // removals is the number of steps in which many files are removed. Each takes an fsync or more.

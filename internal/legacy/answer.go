@@ -130,7 +130,7 @@ func ReadAnswer(ctx context.Context, src backend.Source, host, data string) (Sta
 // be of the first release. It accepts no handover there.
 func WriteAnswer(ctx context.Context, p backend.Place, s Status) error {
 	v := viewOf(p)
-	if v == nil {
+	if v == nil || v.isOvertaken {
 		return nil
 	}
 	for _, a := range v.answers {

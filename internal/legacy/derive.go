@@ -1,19 +1,20 @@
 package legacy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
+	"time"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
 )
 
 // found is a manifest of a listing.
 type found struct {
-	stamp  stamp
-	isFull bool // by the name of its increment
+	stamp stamp
 	*manifest
 	err error // why there is no manifest
 }
@@ -23,6 +24,8 @@ type derived struct {
 	doc  []byte
 	list string // the list of blobs that it names
 	err  error
+
+	isIncrement bool
 }
 
 // derivation makes the log of a repository from its manifests and notices.
@@ -33,27 +36,32 @@ type derivation struct {
 	epochs  map[int]branch           // that are known to have begun
 	last    map[int]history.Record   // the newest entry of each
 	byStamp map[stamp]history.Record // the increments
-	damaged []history.Name
+	// broken is why a manifest has no entry that is later than the newest increment; nil: there is none.
+	broken error
 }
 
 // derive returns the entries of a repository by their names. manifests are in the order of their stamps.
 func derive(src fmt.Stringer, manifests []found, n notices) *derivation {
 	d := &derivation{src: src, entries: make(map[history.Name]derived), epochs: make(map[int]branch),
 		last: make(map[int]history.Record), byStamp: make(map[stamp]history.Record)}
-	var newest branch
+	newest, epoch := branch{}, 1
 	for _, f := range manifests {
-		if f.err == nil && f.Epoch >= newest.epoch() {
-			d.lineage, newest = f.Lineage, f.Promotions
+		if f.err == nil && f.Epoch >= epoch {
+			d.lineage, newest, epoch = f.Lineage, f.Promotions, f.Epoch
 		}
 	}
 	if d.lineage == "" { // no manifest can be read
-		d.entries[history.Name{Epoch: 1}] = derived{err: manifests[0].err}
+		d.entries[beginName] = derived{err: manifests[0].err}
 		return d
 	}
 	d.begin(newest)
-	at := history.Name{Epoch: 1}
 	for _, f := range manifests {
-		at = d.addIncrement(f, at)
+		if err := d.addIncrement(f); f.manifest == nil || f.Epoch == epoch {
+			d.broken = cmp.Or(d.broken, err)
+			if err == nil {
+				d.broken = nil
+			}
+		}
 	}
 	for _, o := range n.offers {
 		d.addOffer(o, n.offers)
@@ -71,11 +79,14 @@ func (d *derivation) add(e *history.Entry) (history.Record, error) {
 	if err != nil {
 		return history.Record{}, err
 	}
-	r, made := history.Record{Entry: e, SHA256: history.HashOf(doc)}, derived{doc: doc}
+	r, made := history.Record{Entry: e, SHA256: history.HashOf(doc)}, derived{doc: doc, isIncrement: e.Data != nil}
 	if e.Data != nil && e.Data.Blobs != nil {
 		made.list = e.Data.Blobs.File
 	}
-	d.entries[e.Name], d.last[e.Epoch] = made, r
+	if last := d.last[e.Epoch]; last.Entry == nil || last.Number < e.Number {
+		d.last[e.Epoch] = r
+	}
+	d.entries[e.Name] = made
 	return r, nil
 }
 
@@ -90,51 +101,35 @@ func (d *derivation) begin(b branch) {
 	}
 }
 
-// addIncrement adds the entry of a manifest and returns its name. One that cannot be made is a damaged entry where it
-// would be; before is the name of the entry for the manifest before.
-func (d *derivation) addIncrement(f found, before history.Name) history.Name {
-	name, err := before.Next(), f.err
-	if err == nil {
-		d.begin(f.Promotions)
-		if name.Epoch != f.Epoch {
-			name = d.last[f.Epoch].Next()
-		}
-		var r history.Record
-		if r, err = d.increment(f.manifest); err == nil {
-			if d.byStamp[f.stamp] = r; r.Kind == history.Full {
-				d.forgetDamage(r.Name)
-			}
-			return r.Name
-		}
-		err = damaged(d.src, f.stamp, err)
+// addIncrement adds the entry of a manifest, or returns why it has none. Its increment is then read like one of repozo.
+// Only a second master in one epoch is a damaged entry: a person must decide.
+func (d *derivation) addIncrement(f found) error {
+	if f.err != nil {
+		return f.err
 	}
-	if f.isFull {
-		name.Number = history.NumberAt(f.stamp.time())
+	d.begin(f.Promotions)
+	if !f.isUnbranched() && f.Promotions.node(d.lineage) != d.epochs[f.Epoch].node(d.lineage) {
+		err := fault.New(fault.Corrupt, "%s: two hosts were promoted to epoch %d, and both have written there", d.src,
+			f.Epoch).Remedy("decide which host is the master, then move the other one's files to another directory; "+
+			"%s is of host %s", f.File, recorded(f.Host))
+		d.entries[history.Name{Epoch: f.Epoch, Number: history.MaxNumber}] = derived{err: err}
+		return err
 	}
-	if _, taken := d.entries[name]; !taken {
-		d.entries[name], d.damaged = derived{err: err}, append(d.damaged, name)
+	r, err := d.increment(f.manifest)
+	if err != nil {
+		return damaged(d.src, f.stamp, err)
 	}
-	return name
+	d.byStamp[f.stamp] = r
+	return nil
 }
 
-// forgetDamage removes the damaged entries before a full. They hide nothing newer, and the .dat of their chain lists
-// their increments.
-func (d *derivation) forgetDamage(full history.Name) {
-	d.damaged = slices.DeleteFunc(d.damaged, func(n history.Name) bool {
-		if n.Compare(full) < 0 {
-			delete(d.entries, n)
-		}
-		return n.Compare(full) < 0
-	})
+// BeforeFull returns what a full with a stamp of that time follows, in an epoch. No log has that entry.
+func BeforeFull(epoch int, stamp time.Time) history.Ref {
+	return history.Ref{Name: history.Name{Epoch: epoch, Number: history.NumberAt(stamp) - 1},
+		SHA256: history.HashOf([]byte("zodbrepl: a migrated chain begins"))}
 }
-
-// beforeFull stands for the hash of the entry before a full, which no log has.
-var beforeFull = history.HashOf([]byte("zodbrepl: a migrated chain begins"))
 
 func (d *derivation) increment(m *manifest) (history.Record, error) {
-	if m.Promotions.node(d.lineage) != d.epochs[m.Epoch].node(d.lineage) {
-		return history.Record{}, fmt.Errorf("two hosts were promoted to epoch %d, and both have written here", m.Epoch)
-	}
 	e := m.Promotions.entry(m.Lineage, m.Kind, m.Host, m.Source.Path, m.Created)
 	e.Version = recorded(m.Version)
 	e.Data = &history.Data{File: m.File, Codec: m.Codec, Start: m.Start, FirstTID: m.FirstTID,
@@ -145,8 +140,7 @@ func (d *derivation) increment(m *manifest) (history.Record, error) {
 		e.Data.Source = &history.Source{Device: m.Source.Device, Inode: m.Source.Inode}
 	}
 	if m.Kind == history.Full {
-		follow(e, history.Ref{Name: history.Name{Epoch: m.Epoch, Number: history.NumberAt(m.Stamp.time()) - 1},
-			SHA256: beforeFull})
+		follow(e, BeforeFull(m.Epoch, m.Stamp.time()))
 		e.Data.Chain, e.Data.Reason = e.Name, history.Printable(m.Reason)
 		e.Data.Sum(nil)
 		return d.add(e)
@@ -155,7 +149,7 @@ func (d *derivation) increment(m *manifest) (history.Record, error) {
 	switch {
 	case !ok:
 		return history.Record{}, fmt.Errorf("it continues %.40s, whose manifest is missing or damaged", m.Previous)
-	case before.Epoch > m.Epoch || before.Data.Position != m.Start:
+	case before.Epoch > m.Epoch, before.Epoch < m.Epoch && m.isUnbranched(), before.Data.Position != m.Start:
 		return history.Record{}, errors.New("it does not continue the increment that it names")
 	case before.Epoch < m.Epoch:
 		follow(e, m.Promotions.zero(d.lineage).Ref())
@@ -202,41 +196,37 @@ func (d *derivation) addOffer(o offer, all []offer) {
 // addPromotions adds what the fence and the answers tell of later epochs, in which nothing was backed up here.
 func (d *derivation) addPromotions(n notices) {
 	var known []promotion
-	seen := fence{}
-	if n.fence.Lineage == d.lineage {
-		if seen = n.fence; seen.Promotion != nil {
-			known = append(known, *seen.Promotion)
-		}
+	if n.fence.Lineage == d.lineage && n.fence.Promotion != nil {
+		known = append(known, *n.fence.Promotion)
 	}
 	for _, a := range n.answers {
-		if a.Lineage == d.lineage && a.Epoch > 1 {
-			if known = append(known, a.Promotion); a.Epoch > seen.Epoch {
-				seen = fence{Epoch: a.Epoch, Seen: a.Updated}
-			}
+		if a.Lineage == d.lineage {
+			known = append(known, a.Promotion)
 		}
 	}
 	slices.SortStableFunc(known, func(a, b promotion) int { return a.Epoch - b.Epoch })
 	for _, p := range known {
-		b := append(slices.Clip(d.newest()), p)
-		// Otherwise it may follow a promotion that is not known here, and its entry would be a wrong one.
-		_, isJoined := d.byStamp[p.Stamp]
-		if b.validate(p.Epoch) == nil && (isJoined || p.Epoch == d.newest().epoch()+1) {
+		// Its entry names the epoch of the increment that it follows, which must not be guessed.
+		r, isJoined := d.byStamp[p.Stamp]
+		isJoined = isJoined && r.Data.Position == p.Position && r.Data.LastTID == p.LastTID
+		b := branch{p}
+		if isJoined {
+			b = append(slices.Clip(d.epochs[r.Epoch]), p)
+		}
+		if b.validate(p.Epoch) == nil && (isJoined || p.Epoch == 2) {
 			d.begin(b)
 		}
 	}
-	b := d.newest()
-	if last := d.last[b.epoch()]; seen.Epoch > b.epoch() && last.Entry != nil {
-		e := b.entry(d.lineage, history.Closed, "", "", seen.Seen)
-		e.Promotion = &history.Promotion{ID: idOf(fenceName)}
-		follow(e, last.Ref())
-		_, _ = d.add(e) // if the name is taken, it is that of a damaged entry, which stops a master too
+	newest := slices.Max(slices.Collect(maps.Keys(d.last)))
+	if seen := n.highest(d.lineage); seen.Epoch > newest && !d.last[newest].Kind.Closes() {
+		_, _ = d.add(closedByFence(d.last[newest].Entry, seen))
 	}
 }
 
-// newest returns the branch of the newest epoch.
-func (d *derivation) newest() branch {
-	return d.epochs[slices.Max(slices.Collect(maps.Keys(d.epochs)))]
+// closedByFence returns the entry that ends an epoch after its head, for a promotion of which only the fence is known.
+func closedByFence(head *history.Entry, f fence) *history.Entry {
+	e := branch{}.entry(head.Lineage, history.Closed, "", "", f.Seen)
+	e.Node, e.Promotion = head.Node, &history.Promotion{ID: idOf(fenceName)}
+	follow(e, head.Ref())
+	return e
 }
-
-// isFullName reports whether a file is a full with that stamp.
-func isFullName(name string, s stamp) bool { return strings.HasPrefix(name, string(s)+".fs") }

@@ -31,6 +31,7 @@ type writer struct {
 	seconds    int
 	docs       map[stamp][]byte
 	chains     [][]stamp
+	broken     error // of the last derivation
 }
 
 func newWriter(t require.TestingT) *writer { return &writer{t: t, docs: map[stamp][]byte{}} }
@@ -68,13 +69,15 @@ func (w *writer) promote(leap int) {
 func (w *writer) derive(stamps []stamp, n notices) map[history.Name]derived {
 	var all []found
 	for _, s := range stamps {
-		f := found{stamp: s, isFull: bytes.Contains(w.docs[s], []byte(`.fsz`))}
+		f := found{stamp: s}
 		if f.manifest, _, f.err = parseManifest(s, bytes.NewReader(w.docs[s])); f.err != nil {
 			f.err = damaged(backend.Dir("/repo"), s, f.err)
 		}
 		all = append(all, f)
 	}
-	return derive(backend.Dir("/repo"), all, n).entries
+	d := derive(backend.Dir("/repo"), all, n)
+	w.broken = d.broken
+	return d.entries
 }
 
 func (w *writer) all() []stamp { return slices.Concat(w.chains...) }
@@ -197,19 +200,23 @@ func TestWhatTellsOfALaterEpoch(t *testing.T) {
 	}
 }
 
-func TestAManifestThatCannotBeUsedIsADamagedEntryUnlessAFullFollows(t *testing.T) {
+func TestAManifestWithoutAnEntryIsReportedUnlessAFullFollows(t *testing.T) {
 	w := newWriter(t)
 	full, middle := w.add(history.Full), w.add(history.Delta)
 	last := w.add(history.Delta)
-	require.Equal(t, "begin full damaged", kinds(t, w.derive([]stamp{full, last}, notices{})), "one is missing")
-	require.Equal(t, "begin damaged damaged", kinds(t, w.derive([]stamp{middle, last}, notices{})))
+	require.Equal(t, "begin full", kinds(t, w.derive([]stamp{full, last}, notices{})))
+	require.ErrorContains(t, w.broken, "it continues "+string(middle))
+	require.Equal(t, "begin", kinds(t, w.derive([]stamp{middle, last}, notices{})))
+	require.ErrorContains(t, w.broken, "it continues "+string(full))
 
 	w.docs[middle] = w.docs[middle][:40]
-	require.Equal(t, "begin full damaged damaged", kinds(t, w.derive(w.all(), notices{})))
-	require.Equal(t, "damaged", kinds(t, w.derive([]stamp{middle}, notices{})))
+	require.Equal(t, "begin full", kinds(t, w.derive(w.all(), notices{})))
+	require.ErrorContains(t, w.broken, string(middle)+".manifest: not a manifest")
+	require.Equal(t, "damaged", kinds(t, w.derive([]stamp{middle}, notices{})), "the lineage is not known")
 
 	w.add(history.Full)
 	require.Equal(t, "begin full full", kinds(t, w.derive(w.all(), notices{})))
+	require.NoError(t, w.broken)
 }
 
 func TestTwoPromotionsToOneEpochAreNotOneHistory(t *testing.T) {
@@ -219,12 +226,32 @@ func TestTwoPromotionsToOneEpochAreNotOneHistory(t *testing.T) {
 	w.add(history.Full)
 	w.promotions[0].ID = idOf("the other")
 	w.add(history.Full)
-	require.Contains(t, kinds(t, w.derive(w.all(), notices{})), "full promoted")
-	w.promotions[0].ID = idOf("2")
+	require.Equal(t, "begin full promoted full damaged", kinds(t, w.derive(w.all(), notices{})))
+}
+
+func TestAChainThatAPromotedNodeHasAdoptedStaysInItsEpoch(t *testing.T) {
+	w := newWriter(t)
+	adopted := w.add(history.Full)
+	w.docs[adopted] = bytes.Replace(w.docs[adopted], []byte(`"epoch":1`), []byte(`"epoch":2`), 1)
+	w.promote(1)
 	w.add(history.Delta)
-	entries := w.derive(w.all(), notices{})
-	names := sorted(entries)
-	require.ErrorContains(t, entries[names[len(names)-2]].err, "two hosts were promoted")
+	require.Equal(t, "begin promoted full delta", kinds(t, w.derive(w.all(), notices{})))
+	require.NoError(t, w.broken)
+}
+
+// The standby that was promoted last had applied an increment that the one before it had not.
+func TestAPromotionThatLeapsHasTheEntryOfItsOwnState(t *testing.T) {
+	w := newWriter(t)
+	w.add(history.Full)
+	w.promote(1)
+	first := w.promotions[0]
+	w.promotions = nil
+	w.add(history.Delta)
+	w.promote(2)
+	entries := w.derive(w.all(), notices{answers: []answer{{Lineage: lineage, Epoch: 2, Promotion: first},
+		{Lineage: lineage, Epoch: 3, Promotion: w.promotions[0]}}})
+	own := w.promotions.zero(lineage).Ref()
+	require.Equal(t, own.SHA256, history.HashOf(entries[own.Name].doc))
 }
 
 func TestAListOfBlobsIsReadAsAnyOther(t *testing.T) {

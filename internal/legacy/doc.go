@@ -12,7 +12,8 @@
 //   - Until the log has an entry of today's format at its end, the manifests continue it. So a master of the first
 //     release may go on writing, and a migration that died has changed nothing for a reader.
 //   - A migration only adds files.
-//   - A manifest that cannot be read is a damaged entry, unless a later full follows.
+//   - A manifest that has no entry is reported, unless a later increment follows: see Broken and Unlogged.
+//   - A promotion by the first release ends an epoch also after the migration.
 //   - A master of the first release is fenced before a promotion ends its epoch.
 //
 // # What is where

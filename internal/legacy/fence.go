@@ -28,23 +28,44 @@ func Prepare(ctx context.Context, p backend.Place, name history.Name, doc []byte
 	if err != nil {
 		return err
 	}
-	switch e.Kind {
-	case history.Closed:
+	switch {
+	case e.Kind == history.Closed:
 		err = raiseFence(ctx, p, e, e.Epoch+1)
-	case history.Promoted:
-		if _, err = backend.ReadSmall(ctx, p, history.Dir+"/"+markerName, 0); err == nil || v != nil {
-			err = raiseFence(ctx, p, e, e.Epoch)
-		} else if errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
+	// Also in a new repository: a stale master may find it.
+	case e.Kind == history.Promoted && (WasMigrated(p) || v != nil || e.Previous.Number >= history.FirstSparse):
+		err = raiseFence(ctx, p, e, e.Epoch)
 	}
 	if err == nil {
 		err = Migrate(ctx, p, log)
 	}
-	if err == nil && e.Kind == history.Withdrawn { // now that the offer is stored
-		err = v.withdraw(ctx, p)
+	switch {
+	case err != nil:
+		return err
+	case e.Kind == history.Closed:
+		return v.storeLate(ctx, p)
+	case e.Kind == history.Withdrawn: // now that the offer is stored
+		return v.withdraw(ctx, p)
 	}
-	return err
+	return nil
+}
+
+// storeLate stores the increments that the master has added before the fence stopped it. One of them then has the
+// number of the closed entry, and the promotion applies them.
+func (v *view) storeLate(ctx context.Context, p backend.Place) error {
+	if v.isOvertaken {
+		return nil
+	}
+	now, err := readFiles(ctx, p)
+	if now == nil {
+		return err
+	}
+	late := make(map[history.Name]derived)
+	for name, e := range now.entries {
+		if _, known := v.entries[name]; !known && e.isIncrement {
+			late[name] = e
+		}
+	}
+	return storeEntries(ctx, p, late, slices.SortedFunc(maps.Keys(late), history.Name.Compare))
 }
 
 func raiseFence(ctx context.Context, p backend.Place, e *history.Entry, epoch int) error {
@@ -84,23 +105,10 @@ func (v *view) withdraw(ctx context.Context, p backend.Place) error {
 	return nil
 }
 
-// LaterEpoch returns the entry of a promotion that a host of the first release has made after the repository was
-// migrated, nil if there is none after the epoch of head. names are the files of the repository's own directory.
-func LaterEpoch(ctx context.Context, src backend.Source, names []string, head *history.Entry) (*history.Entry, error) {
-	n, err := readNotices(ctx, src, names)
-	isLater := func(lineage string, epoch int) bool { return lineage == head.Lineage && epoch > head.Epoch }
-	if err != nil || !isLater(n.fence.Lineage, n.fence.Epoch) &&
-		!slices.ContainsFunc(n.answers, func(a answer) bool { return isLater(a.Lineage, a.Epoch) }) {
-		return nil, err
-	}
-	f, err := readFiles(ctx, src)
-	if f == nil {
-		return nil, err
-	}
-	for _, name := range slices.SortedFunc(maps.Keys(f.entries), history.Name.Compare) {
-		if e := f.entries[name]; name.Number == 0 && e.err == nil && isLater(f.lineage, name.Epoch) {
-			return history.Decode(name, e.doc)
-		}
-	}
-	return nil, nil
+// MayBeOvertaken reports whether the fence of a repository shows a later epoch, or cannot be read. Then only a listing
+// of the log shows its end.
+func MayBeOvertaken(ctx context.Context, src backend.Source, epoch int) bool {
+	var there fence
+	err := readNotice(ctx, src, fenceName, &there)
+	return !errors.Is(err, fs.ErrNotExist) && (err != nil || there.Epoch > epoch)
 }

@@ -90,6 +90,10 @@ type manifest struct {
 	list *history.BlobList // nil: the transactions name no blob
 }
 
+// isUnbranched reports whether a promoted node has adopted the increment, which repozo had made before the promotion.
+// Its manifest has the epoch of that node, and no promotions.
+func (m *manifest) isUnbranched() bool { return m.Epoch > 1 && len(m.Promotions) == 0 }
+
 // readManifest reads a manifest, and returns its blobs in the order of a list. The error is fault.Corrupt for a file
 // that is no manifest.
 func readManifest(ctx context.Context, src backend.Source, s stamp) (*manifest, []blob.ID, error) {
@@ -112,9 +116,8 @@ func readManifest(ctx context.Context, src backend.Source, s stamp) (*manifest, 
 // damaged returns the fault of a manifest that cannot be used.
 func damaged(src fmt.Stringer, s stamp, err error) error {
 	return fault.New(fault.Corrupt, "%s/%s%s", src, s, ManifestExt).Because(err).
-		Remedy("restore the manifests of that chain from another copy of the repository\n" +
-			"if no copy has them, move this manifest and the later ones of its chain to another directory: their " +
-			"increments are then read like those of repozo")
+		Remedy("if another copy of the repository has the files of that chain, copy the missing or damaged ones\n"+
+			"otherwise begin a new chain on the master, and ship it: %s", fault.Run("backup", "--full"))
 }
 
 func parseManifest(s stamp, r io.Reader) (*manifest, []blob.ID, error) {
@@ -135,7 +138,11 @@ func parseManifest(s stamp, r io.Reader) (*manifest, []blob.ID, error) {
 	case m.Stamp != s || !strings.HasPrefix(m.File, string(s)):
 		return nil, nil, fmt.Errorf("it is the manifest of %.40q", m.File)
 	}
-	if err := cmp.Or(m.Promotions.validate(m.Epoch), branch{}.zero(m.Lineage).Validate()); err != nil {
+	err = branch{}.zero(m.Lineage).Validate()
+	if !m.isUnbranched() {
+		err = cmp.Or(err, m.Promotions.validate(m.Epoch))
+	}
+	if err != nil {
 		return nil, nil, err
 	}
 	slices.SortFunc(ids, blob.ID.Compare)

@@ -37,12 +37,19 @@ func Migrate(ctx context.Context, p backend.Place, log *slog.Logger) error {
 			Keeping("every increment and manifest is unchanged").
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text("fix the cause; the next run continues")))
 	}
-	rest := &view{files: v.files, unstored: maps.Clone(v.unstored), isMarked: true}
+	rest := *v
+	rest.unstored, rest.isMarked = maps.Clone(v.unstored), true
 	maps.DeleteFunc(rest.unstored, func(_ history.Name, e derived) bool { return e.err == nil })
-	views.CompareAndSwap(p.String(), v, rest)
-	log.Warn("migrated the repository from release "+Release, "repository", p, "entries", len(names))
+	views.CompareAndSwap(p.String(), v, &rest)
+	level := slog.LevelInfo // a relay does it at each run, as long as its master is of that release
+	if names[0] == beginName {
+		level = slog.LevelWarn
+	}
+	log.Log(ctx, level, "migrated the repository from release "+Release, "repository", p, "files", len(names))
 	return nil
 }
+
+var beginName = history.Name{Epoch: 1}
 
 func (v *view) store(ctx context.Context, p backend.Place, names []history.Name) error {
 	if err := backend.ProveExclusive(ctx, p); err != nil {
@@ -55,8 +62,15 @@ func (v *view) store(ctx context.Context, p backend.Place, names []history.Name)
 		return err
 	}
 	crashpoint.At(ctx, "migration begun")
+	if err := storeEntries(ctx, p, v.unstored, names[1:]); err != nil {
+		return err
+	}
+	return storeEntries(ctx, p, v.unstored, names[:1]) // last, so the run that completes the migration reports it
+}
+
+func storeEntries(ctx context.Context, p backend.Place, entries map[history.Name]derived, names []history.Name) error {
 	create := func(ctx context.Context, name history.Name) error {
-		e := v.unstored[name]
+		e := entries[name]
 		if e.list != "" {
 			if err := storeList(ctx, p, e.list); err != nil {
 				return err

@@ -55,6 +55,19 @@ type notices struct {
 	answers []answer
 }
 
+// highest returns the highest epoch of a lineage that the fence or an answer shows.
+func (n notices) highest(lineage string) (seen fence) {
+	if n.fence.Lineage == lineage {
+		seen = n.fence
+	}
+	for _, a := range n.answers {
+		if a.Lineage == lineage && a.Epoch > seen.Epoch {
+			seen = fence{Epoch: a.Epoch, Seen: a.Updated}
+		}
+	}
+	return seen
+}
+
 // IsNotice reports whether a file of a repository is a fence, an offer that counts, or an answer.
 func IsNotice(name string) bool {
 	switch ext := path.Ext(name); ext {

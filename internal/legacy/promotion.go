@@ -109,7 +109,7 @@ func (b branch) entryAt(lineage string, at place) history.Ref {
 func (b branch) zero(lineage string) *history.Entry {
 	if len(b) == 0 {
 		e := b.entry(lineage, history.Begin, "", "", time.Time{})
-		e.Name = history.Name{Epoch: 1}
+		e.Name = beginName
 		return e
 	}
 	p := b[len(b)-1]

@@ -302,7 +302,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		s.sampleStandbyBlobs(ctx, src, st)
 	}
 	s.Newest = st.Applied.Boundary
-	err := standby.Refusal(v, st)
+	err := cmp.Or(standby.Unlogged(ctx, src, v, st), standby.Refusal(v, st))
 	if len(sight.Epochs) > 0 {
 		if failed := s.count(ctx, src, v, sight, st); failed != nil {
 			err = node.Unreadable(failed)

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (s *follower) catchUp(ctx context.Context) error {
 		v := history.Judge(history.Watch, s.view(sight))
 		s.tell(ctx, v, sight)
 		if v.Step == history.Stop {
-			if err := Refusal(v, s.state); err != nil {
+			if err := cmp.Or(Unlogged(ctx, s.src, v, s.state), Refusal(v, s.state)); err != nil {
 				return err
 			}
 			s.single = false
@@ -294,6 +295,15 @@ func (s *follower) rebuild(ctx context.Context, r history.Record) error {
 	}
 	if seg.Zeros, err = s.zeros(ctx, r); err != nil {
 		return err
+	}
+	for _, z := range seg.Zeros {
+		// The judge cannot compare numbers with a fork point that the log no longer has.
+		at := s.state.Applied
+		if z.Kind == history.Promoted && z.Previous.IsLocator() && z.Previous.Epoch == at.Entry.Epoch &&
+			at.LastTID > z.Promotion.Boundary.LastTID {
+			return s.diverged(fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
+				z.Promotion.Boundary.LastTID, z.Host))
+		}
 	}
 	return s.replace(ctx, seg)
 }

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 )
@@ -277,6 +278,10 @@ func (p *promotion) report(ctx context.Context, v history.Verdict) node.Promotio
 	}
 	if p.seen.Known && p.s.state.Role == node.Standby {
 		if err := p.s.lostInJournal(p.limited); err != nil {
+			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
+		}
+		st := p.s.state
+		if err := legacy.Unlogged(ctx, p.s.src, st.Epoch(), string(st.Applied.Stamp)); err != nil {
 			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
 		}
 		p.lookBack(ctx, &r)

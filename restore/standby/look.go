@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 	"zodbrepl/restore/node"
 )
 
@@ -17,6 +18,15 @@ func Look(ctx context.Context, src backend.Source, st node.State) (history.Verdi
 	st.Locate(ctx, src)
 	sight := repository.ReadLog(src).Sight(ctx, st.Line(), history.Hint{})
 	return history.Judge(history.Watch, history.View{Node: st.View(""), Log: sight}), sight
+}
+
+// Unlogged returns the gap of a standby that has nothing to apply, although its source has later increments of the
+// first release. v is the verdict of the last look.
+func Unlogged(ctx context.Context, src backend.Source, v history.Verdict, st node.State) error {
+	if v.Rule != history.Current && v.Rule != history.StaleSource {
+		return nil
+	}
+	return legacy.Unlogged(ctx, src, st.Epoch(), string(st.Applied.Stamp))
 }
 
 // Refusal returns the error with which a watch in the state st would record a verdict; nil when it follows the source,

@@ -19,6 +19,11 @@ var troubles = []struct {
 	test         func(*site)
 }{
 	{"the newest manifest is damaged", "first-gzip", damagedManifest},
+	{"the newest chain was cut by hand", "first-gzip", cutChain},
+	{"wait meets an old standby", "first-gzip", oldStandbyCounts},
+	{"an old standby is promoted after the migration", "first-gzip", oldPromotion},
+	{"an old program backs up after the migration", "first-gzip", oldCron},
+	{"the new master fills a new target", "first-gzip", newTarget},
 	{"a fence is damaged", "first-failover", damagedFence},
 	{"Data.fs is damaged", "first-zstd", damagedData},
 	{"an increment is damaged", "first-gzip", damagedIncrement},
@@ -42,6 +47,8 @@ func TestTroubleWithTheFilesOfTheFirstRelease(t *testing.T) {
 		})
 	}
 }
+
+func (p *process) output() string { return p.stdout.String() + p.stderr.String() }
 
 func (s *site) write(name string, content []byte) {
 	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
@@ -76,14 +83,75 @@ func (s *site) newestManifest(repository string) string {
 func damagedManifest(s *site) {
 	name := s.newestManifest("bms1/repo")
 	s.write(name, s.read(name)[:100])
-	s.unchanged("bms1/repo", func() {
-		require.Contains(s.t, s.fail(4, "bms1", s.cronLine("bms1", "bms1/repo")), path.Base(name))
-	})
-	s.fail(4, "bms1", "verify -r bms1/repo")
+	require.Contains(s.t, s.wait(s.start("bms1", "verify -r bms1/repo"), 4).output(), path.Base(name))
 	s.requireNewest("bms1/repo", s.last("newest")) // its .dat lists the increment
+	requireNewChain(s)
+}
 
-	s.write(name, s.read(s.newestManifest("share")))
+// cutChain has what find -mtime leaves of a database that was not packed for long.
+func cutChain(s *site) {
+	deltas := strings.TrimSuffix(s.glob("share/*.manifest")[5], ".manifest")
+	for _, repository := range []string{"bms1/repo", "share"} {
+		for _, name := range s.glob(repository + "/2*") {
+			if path.Base(name) < path.Base(deltas) {
+				require.NoError(s.t, os.Remove(s.path(name)))
+			}
+		}
+	}
+	require.Contains(s.t, s.fail(6, "bms2", watchLine("bms2", "share")+"--once"), "backup --full")
+	requireNewChain(s)
+}
+
+// requireNewChain requires that the cron line makes a full backup, which the target and the standby accept.
+func requireNewChain(s *site) {
+	today := s.commit("bms1", "today", small)
+	require.Contains(s.t, s.run("bms1", s.cronLine("bms1", "bms1/repo", "share")), `"action": "full"`)
+	s.requireNewest("share", today)
+	s.requireReaches("bms2", "share", today)
+	today = s.commit("bms1", "today", small)
+	require.Contains(s.t, s.run("bms1", s.cronLine("bms1", "bms1/repo", "share")), `"action": "delta"`)
+	s.requireAppends("bms2", "share", today)
+}
+
+func oldStandbyCounts(s *site) {
+	s.run("bms1", "wait --from share --data bms1/Data.fs --timeout 1m --tid "+s.moments("newest")[1].TID)
+}
+
+// oldPromotion has a master that was upgraded first. Its old standby is promoted, and only fences the target.
+func oldPromotion(s *site) {
+	require.NoError(s.t, os.Remove(s.path(s.only("share/*.standby"))))
 	s.requireContinues("bms1", "delta", "bms1/repo", "share")
+	lineage := s.members(s.newestManifest("share"))["lineage"].(string)
+	s.write("share/zodbrepl.fence", []byte(`{"lineage": "`+lineage+`", "epoch": 2}`))
+	s.commit("bms1", "diverged", small)
+	s.unchanged("share", func() {
+		p := s.start("bms1", "rejoin --from share --data bms1/Data.fs")
+		require.Error(s.t, p.Wait())
+		require.NotContains(s.t, p.output(), "is the master")
+		s.fail(3, "bms1", s.cronLine("bms1", "bms1/repo", "share"))
+	})
+}
+
+// oldCron has a program of the first release that adds a delta after the migration.
+func oldCron(s *site) {
+	stamp := path.Base(strings.TrimSuffix(s.newestManifest("share"), ".manifest"))
+	s.requireAppends("bms2", "share", s.requireContinues("bms1", "delta", "bms1/repo", "share"))
+	const later = "2099-01-01-00-00-00"
+	s.write("share/"+later+".manifest", bytes.ReplaceAll(s.read("share/"+stamp+".manifest"), []byte(stamp),
+		[]byte(later)))
+	require.Contains(s.t, s.fail(6, "bms2", watchLine("bms2", "share")+"--once"), "after the migration")
+	require.Equal(s.t, "gap", s.status("bms2", "").Condition.Name)
+	require.Contains(s.t, s.run("bms2", "promote --data bms2/Data.fs"), later)
+}
+
+// newTarget requires a fence also where the first release has never written.
+func newTarget(s *site) {
+	s.run("bms2", "promote --data bms2/Data.fs")
+	s.mkdir("bms2/repo", "fresh")
+	s.run("bms2", s.cronLine("bms2", "bms2/repo", "fresh"))
+	for _, repository := range []string{"bms2/repo", "fresh"} {
+		require.EqualValues(s.t, 2, s.members(repository + "/zodbrepl.fence")["epoch"])
+	}
 }
 
 func damagedFence(s *site) {
