@@ -101,8 +101,8 @@ func (d *derivation) begin(b branch) {
 	}
 }
 
-// addIncrement adds the entry of a manifest, or returns why it has none. Its increment is then read like one of repozo.
-// Only a second master in one epoch is a damaged entry: a person must decide.
+// addIncrement adds the entry of a manifest, or returns why it has none. Its increment is then read like one of
+// repozo. Only a second master in one epoch is a damaged entry: a person must decide.
 func (d *derivation) addIncrement(f found) error {
 	if f.err != nil {
 		return f.err

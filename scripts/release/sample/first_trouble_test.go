@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"os"
 	"path"
 	"path/filepath"
@@ -20,10 +19,12 @@ var troubles = []struct {
 }{
 	{"the newest manifest is damaged", "first-gzip", damagedManifest},
 	{"the newest chain was cut by hand", "first-gzip", cutChain},
-	{"wait meets an old standby", "first-gzip", oldStandbyCounts},
+	{"wait meets an old standby", "first-repozo", oldStandbyCounts},
 	{"an old standby is promoted after the migration", "first-gzip", oldPromotion},
 	{"an old program backs up after the migration", "first-gzip", oldCron},
 	{"the new master fills a new target", "first-gzip", newTarget},
+	{"the fork point was never in the repository", "first-twice", missingFork},
+	{"the fork point was pruned", "first-gzip", prunedFork},
 	{"a fence is damaged", "first-failover", damagedFence},
 	{"Data.fs is damaged", "first-zstd", damagedData},
 	{"an increment is damaged", "first-gzip", damagedIncrement},
@@ -46,38 +47,6 @@ func TestTroubleWithTheFilesOfTheFirstRelease(t *testing.T) {
 			c.test(openSample(t, filepath.Join(released, "aa0274d", sampleDir), c.sample, true))
 		})
 	}
-}
-
-func (p *process) output() string { return p.stdout.String() + p.stderr.String() }
-
-func (s *site) write(name string, content []byte) {
-	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
-}
-
-func (s *site) rename(from, to string) { require.NoError(s.t, os.Rename(s.path(from), s.path(to))) }
-
-// edit changes the members of a JSON file.
-func (s *site) edit(name string, change func(members map[string]any)) {
-	members := s.members(name)
-	change(members)
-	doc, err := json.Marshal(members)
-	require.NoError(s.t, err)
-	s.write(name, doc)
-}
-
-func (s *site) members(name string) (members map[string]any) {
-	require.NoError(s.t, json.Unmarshal(s.read(name), &members))
-	return members
-}
-
-func (s *site) flip(name string, at int) {
-	content := s.read(name)
-	content[at] ^= 1
-	s.write(name, content)
-}
-
-func (s *site) newestManifest(repository string) string {
-	return slices.Max(s.glob(repository + "/*.manifest"))
 }
 
 func damagedManifest(s *site) {
@@ -114,7 +83,7 @@ func requireNewChain(s *site) {
 }
 
 func oldStandbyCounts(s *site) {
-	s.run("bms1", "wait --from share --data bms1/Data.fs --timeout 1m --tid "+s.moments("newest")[1].TID)
+	s.run("bms1", "wait --from share --data bms1/Data.fs --timeout 1m")
 }
 
 // oldPromotion has a master that was upgraded first. Its old standby is promoted, and only fences the target.
@@ -320,4 +289,40 @@ func handoverFirst(s *site) {
 	s.run("bms2", "handover --data bms2/Data.fs -r bms2/repo --to bms1/repo --wait 1m")
 	s.wait(watch, 0)
 	s.requireRole("bms1", "promoted", 3)
+}
+
+// missingFork has a chain that goes on after a promotion, at an increment that only another repository had.
+func missingFork(s *site) {
+	const elsewhere = "2099-01-01-00-00-00"
+	move := func(members map[string]any) {
+		promotions := members["promotions"].([]any)
+		promotions[len(promotions)-1].(map[string]any)["stamp"] = elsewhere
+	}
+	s.edit(s.newestManifest("share"), move)
+	s.edit("bms3/Data.fs.zodbrepl", func(state map[string]any) {
+		move(state)
+		state["applied"].(map[string]any)["stamp"] = elsewhere
+	})
+	today := s.commit("bms3", "today", small)
+	require.Contains(s.t, s.run("bms3", s.cronLine("bms3", "share")), `"action": "full"`)
+	s.mkdir("bms5")
+	s.requireReaches("bms5", "share", today)
+}
+
+// prunedFork has a standby with a stale delta, which a pack of the new master would seem to explain.
+func prunedFork(s *site) {
+	manifests := s.glob("share/*.manifest")
+	s.restamp(manifests[len(manifests)-2], "2099-01-01-00-00-00") // its number is far above those of the chain
+	s.restamp(manifests[len(manifests)-1], "2099-01-01-00-00-01")
+	s.mkdir("bms3", "bms2/repo")
+	s.firstWatch("bms3", "share")
+	s.rename("share", "away")
+	s.run("bms2", "promote --data bms2/Data.fs")
+	s.rename("away", "share")
+	s.commit("bms2", "today", small)
+	s.pack("bms2")
+	s.run("bms2", s.cronLine("bms2", "bms2/repo", "share"))
+	s.run("bms2", "prune -r share --keep-last 1 --ignore-standbys")
+	require.Contains(s.t, s.fail(5, "bms3", watchLine("bms3", "share")+"--once"), "when it was promoted")
+	require.Equal(s.t, s.last("newest").SHA256, s.dataHash("bms3"))
 }

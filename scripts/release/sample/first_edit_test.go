@@ -1,0 +1,55 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/stretchr/testify/require"
+)
+
+// This file has the steps that change the files of a sample.
+
+func (p *process) output() string { return p.stdout.String() + p.stderr.String() }
+
+func (s *site) write(name string, content []byte) {
+	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
+}
+
+func (s *site) rename(from, to string) { require.NoError(s.t, os.Rename(s.path(from), s.path(to))) }
+
+// edit changes the members of a JSON file.
+func (s *site) edit(name string, change func(members map[string]any)) {
+	members := s.members(name)
+	change(members)
+	doc, err := json.Marshal(members)
+	require.NoError(s.t, err)
+	s.write(name, doc)
+}
+
+func (s *site) members(name string) (members map[string]any) {
+	require.NoError(s.t, json.Unmarshal(s.read(name), &members))
+	return members
+}
+
+func (s *site) flip(name string, at int) {
+	content := s.read(name)
+	content[at] ^= 1
+	s.write(name, content)
+}
+
+// restamp gives the increment of a manifest in share another stamp, there and in the state of bms2.
+func (s *site) restamp(manifest, stamp string) {
+	old := strings.TrimSuffix(path.Base(manifest), ".manifest")
+	for _, name := range slices.Concat(s.glob("share/*"), s.glob("bms2/*.zodbrepl")) {
+		s.write(name, bytes.ReplaceAll(s.read(name), []byte(old), []byte(stamp)))
+		s.rename(name, strings.ReplaceAll(name, old, stamp))
+	}
+}
+
+func (s *site) newestManifest(repository string) string {
+	return slices.Max(s.glob(repository + "/*.manifest"))
+}
