@@ -78,7 +78,8 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	without := fault.Stepf("recover all transactions without them: %s", r.again(ctx, "--skip-missing-blobs"))
 	if r.scratch != "" {
 		scratch, _ := filepath.Abs(r.scratch) // check shows the step, and may run elsewhere
-		remedy = fault.Stepf("%sif the master has the missing blobs, run there: zodbrepl backup --deep\n", remedy)
+		remedy = fault.Stepf("%sif the master has the missing blobs, run there: zodbrepl backup --deep "+
+			"--blobs DIR\n", remedy)
 		without = fault.Stepf("drill without them: %s",
 			fault.Run("drill", "--scratch", scratch, "--skip-missing-blobs"))
 	} else if r.Output != "" {

@@ -40,7 +40,7 @@
 //	watch.go, promote.go     the two commands; drain.go is the loop of a promotion
 //	condition.go             what a watch reports of itself: log, state file and standby status
 //	takeover.go              the end of a watch whose node has become the master
-//	look.go, apply.go        looking at the log, and applying its entries
+//	look.go, apply.go        looking at the log, and applying its entries; quiet.go: when nothing is new
 //	succession.go            the steps that make a node the master
 //	replay.go, pack.go       an increment in Data.fs; what a pack may have removed
 //	sound.go, adopt.go       Data.fs and its state after a crash, or without a state

@@ -1,0 +1,50 @@
+package transport
+
+import (
+	"context"
+
+	"zodbrepl/incremental/history"
+)
+
+// origin returns what the own log shows of the target's head.
+func (s *shipment) origin(ctx context.Context, line history.Line, head history.Ref) (history.Origin, error) {
+	o, err := s.own.Origin(ctx, line, head)
+	if o.Head == history.Absent && head == s.sent {
+		o.Head = history.Same // retention has removed it here since
+	}
+	if o.Head == history.Absent && o.Chain.Compare(head.Name) > 0 && isMigrated(ctx, s.log, head) {
+		o.Head = history.Same // it was removed here by hand, and the next chain does not depend on it
+	}
+	if s.lacks == head.Next() {
+		o.Next = ""
+	}
+	if head == line.At || err != nil || !s.All && !(o.Next == "" && isMigrated(ctx, s.log, head)) {
+		return o, err
+	}
+	listing, err := s.own.Listing(ctx)
+	if err != nil {
+		return o, err
+	}
+	timeline, err := s.own.Timeline(ctx, line.At)
+	for _, name := range listing.Entries {
+		if err != nil || name.Compare(head.Name) <= 0 || name.Compare(s.lacks) <= 0 || !timeline.Has(name) {
+			continue
+		}
+		var r history.Record
+		if r, err = s.own.Read(ctx, name); r.Entry != nil && r.Kind == history.Full {
+			o.Chain = name
+			break
+		}
+	}
+	return o, err
+}
+
+// isMigrated reports whether an entry is a migrated increment. If its chain ends there, the next one follows across a
+// hole in which nothing is missing.
+func isMigrated(ctx context.Context, log *history.Log, entry history.Ref) bool {
+	if entry.Epoch == 1 && entry.Number < history.FirstSparse {
+		return false
+	}
+	r, err := log.Read(ctx, entry.Name)
+	return err == nil && r.IsMigrated() && r.Data != nil
+}
