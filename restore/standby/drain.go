@@ -159,12 +159,12 @@ func (p *promotion) judge(view history.View) history.Verdict {
 }
 
 // beforeClosing refuses to end an epoch for a node that is not on the timeline of the log. Where the log can be read
-// and not written, it lets the node apply what there is.
+// and not written, it lets the node apply what there is. So it does before a migration, which may use up DrainLimit.
 func (p *promotion) beforeClosing(v history.Verdict, view history.View) history.Verdict {
 	view.Node.Promotion = ""
 	f := history.Judge(history.Watch, view)
 	applies := f.Step == history.ApplyNext || f.Step == history.ApplyFull
-	if f.Rule == history.Diverged || p.failures > 0 && applies {
+	if f.Rule == history.Diverged || applies && (p.failures > 0 || legacy.IsContinued(p.s.src)) {
 		return f
 	}
 	return v

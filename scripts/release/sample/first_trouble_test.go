@@ -25,6 +25,7 @@ var troubles = []struct {
 	{"the new master fills a new target", "first-gzip", newTarget},
 	{"the fork point was never in the repository", "first-twice", missingFork},
 	{"the fork point was pruned", "first-gzip", prunedFork},
+	{"the migration may use up the drain limit", "first-gzip", drainFirst},
 	{"a fence is damaged", "first-failover", damagedFence},
 	{"Data.fs is damaged", "first-zstd", damagedData},
 	{"an increment is damaged", "first-gzip", damagedIncrement},
@@ -325,4 +326,10 @@ func prunedFork(s *site) {
 	s.run("bms2", "prune -r share --keep-last 1 --ignore-standbys")
 	require.Contains(s.t, s.fail(5, "bms3", watchLine("bms3", "share")+"--once"), "when it was promoted")
 	require.Equal(s.t, s.last("newest").SHA256, s.dataHash("bms3"))
+}
+
+func drainFirst(s *site) {
+	log := s.wait(s.start("bms2", "promote -v --data bms2/Data.fs"), 0).stderr.String()
+	require.Regexp(s.t, `(?s)msg=applied .*msg="migrated the repository`, log)
+	require.Equal(s.t, s.last("newest").SHA256, s.dataHash("bms2"))
 }
