@@ -132,9 +132,6 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	if r.state, there, err = node.ReadState(o.Data); err != nil {
 		return res, err
 	}
-	if err := repository.RefuseLaterJournals(ctx, o.Source, r.state.Applied.Entry.Name); err != nil {
-		return res, fault.New(nil, "").Because(err).Keeping("nothing was changed")
-	}
 	r.stateless = !there
 	if r.Blobs == "" && r.state.Blobs != nil {
 		r.Blobs = r.state.Blobs.Directory
@@ -143,7 +140,12 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 		return res, err
 	}
 	r.res = Result{Data: o.Data, Source: o.Source.String(), DryRun: o.DryRun, Shown: []diff.Change{}}
-	if err := r.plan(ctx); err != nil || o.DryRun {
+	if err = r.plan(ctx); !errors.Is(err, fault.Unreachable) { // a second read would wait as long
+		if later := repository.RefuseLaterJournals(ctx, o.Source, r.state.Applied.Entry.Name); later != nil {
+			return res, fault.New(nil, "").Because(later).Keeping("nothing was changed")
+		}
+	}
+	if err != nil || o.DryRun {
 		return r.res, err
 	}
 	r.res.Next = cmp.Or(o.Next, r.watch())

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -119,8 +120,10 @@ func (s *follower) open(ctx context.Context) (err error) {
 		s.state.Condition = node.Condition{Name: node.ConditionBehind, Since: s.now().UTC(),
 			Message: "the first run of watch has not finished"}
 	}
-	if s.src != nil {
-		s.state.Locate(ctx, s.src)
+	if s.src != nil && (!s.promoting || s.state.Next != nil) { // otherwise look does it, within DrainLimit
+		limited, cancel := context.WithTimeout(ctx, cmp.Or(s.patience, 24*time.Hour))
+		s.state.Locate(limited, s.src)
+		cancel()
 	}
 	if err := s.state.Migrate(s.data, s.logger); err != nil {
 		return s.unwritable(err)
