@@ -53,3 +53,10 @@ func (s *site) restamp(manifest, stamp string) {
 func (s *site) newestManifest(repository string) string {
 	return slices.Max(s.glob(repository + "/*.manifest"))
 }
+
+// endOf returns how the state of a standby names the end of the increment with this file.
+func (s *site) endOf(file string) map[string]any {
+	m := s.members(strings.TrimSuffix(file, path.Ext(file)) + ".manifest")
+	return map[string]any{"chain": m["chain"], "stamp": m["stamp"], "position": m["end"], "last_tid": m["last_tid"],
+		"tail": m["tail"], "time": m["created"]}
+}

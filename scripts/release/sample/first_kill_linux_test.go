@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
@@ -21,6 +22,8 @@ type migration struct {
 	repositories map[string]string
 	// addsEntries is true if the command also writes entries with random ids.
 	addsEntries bool
+	// prunes is true if it also removes entries.
+	prunes bool
 	// holds checks what must be true after each kill, and after the next run.
 	holds func(*site)
 }
@@ -57,6 +60,14 @@ var migrationsToKill = []migration{{
 	name: "a promotion", sample: "first-packed", host: "bms2", line: "promote --data bms2/Data.fs --from share",
 	repositories: map[string]string{"share": "common"}, addsEntries: true,
 	holds: func(s *site) { require.Equal(s.t, s.last("common").SHA256, s.dataHash("bms2")) },
+}, {
+	name: "a cancelled handover", sample: "first-offer", host: "bms1", line: handoverLine + "--cancel",
+	repositories: map[string]string{"bms1/repo": "common", "bms2/repo": "common"}, addsEntries: true,
+	holds: func(s *site) { s.requireRole("bms2", "standby", 1) },
+}, {
+	name: "a prune", sample: "first-gzip", host: "bms1", line: "prune -r bms1/repo --keep-last 1",
+	repositories: map[string]string{"bms1/repo": "newest"}, prunes: true,
+	holds: func(s *site) { s.requireOneHistory("bms1/repo", "share") },
 }}
 
 func TestAMigrationThatIsKilledAnywhereIsFinishedByTheNextRun(t *testing.T) {
@@ -106,9 +117,11 @@ func (m migration) logs(s *site) map[string]map[string]string {
 // requireReadable requires that readers give the results that they gave before the migration.
 func (m migration) requireReadable(s *site, before map[string]map[string]string) {
 	for repository, log := range m.logs(s) {
-		require.Subset(s.t, log, before[repository], "the log of %s", repository)
+		if !m.prunes {
+			require.Subset(s.t, log, before[repository], "the log of %s", repository)
+		}
 		if !m.addsEntries {
-			require.Len(s.t, log, len(before[repository]), "the log of %s", repository)
+			require.Subset(s.t, before[repository], log, "the log of %s", repository)
 		}
 		s.verify(repository)
 		s.requireNewest(repository, s.last(m.repositories[repository]))
@@ -124,7 +137,11 @@ func (m migration) requireSameResult(s, whole *site) {
 			require.Equal(s.t, whole.glob(repository+pattern), s.glob(repository+pattern))
 		}
 		if !m.addsEntries && len(whole.glob(repository+"/log")) > 0 {
-			require.Equal(s.t, whole.storedLog(repository), s.storedLog(repository), "the log of %s", repository)
+			log := s.storedLog(repository)
+			if m.prunes { // it leaves the temporary files of a run that died to the next backup
+				maps.DeleteFunc(log, func(name, _ string) bool { return filepath.Ext(name) == ".tmp" })
+			}
+			require.Equal(s.t, whole.storedLog(repository), log, "the log of %s", repository)
 		}
 	}
 }

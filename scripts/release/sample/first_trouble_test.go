@@ -20,6 +20,7 @@ var troubles = []struct {
 	{"the newest manifest is damaged", "first-gzip", damagedManifest},
 	{"the newest chain was cut by hand", "first-gzip", cutChain},
 	{"wait meets an old standby", "first-repozo", oldStandbyCounts},
+	{"the master is upgraded first", "first-gzip", masterFirst},
 	{"an old standby is promoted after the migration", "first-gzip", oldPromotion},
 	{"an old program backs up after the migration", "first-gzip", oldCron},
 	{"the new master fills a new target", "first-gzip", newTarget},
@@ -85,6 +86,17 @@ func requireNewChain(s *site) {
 
 func oldStandbyCounts(s *site) {
 	s.run("bms1", "wait --from share --data bms1/Data.fs --timeout 1m")
+}
+
+// masterFirst has a standby that calls itself current, and cannot read the new entries.
+func masterFirst(s *site) {
+	s.commit("bms1", "today", small)
+	backup := s.start("bms1", s.cronLine("bms1", "bms1/repo", "share"))
+	require.Contains(s.t, s.wait(backup, 0).output(), "older release")
+	const check = "check --data bms1/Data.fs -r bms1/repo --target share --json"
+	require.Contains(s.t, s.wait(s.start("bms1", check), 2).output(), "older-release")
+	s.requireAppends("bms2", "share", s.last("today"))
+	require.NotContains(s.t, s.wait(s.start("bms1", check), 1).output(), "older-release") // it warns of the blobs
 }
 
 // oldPromotion has a master that was upgraded first. Its old standby is promoted, and only fences the target.
@@ -219,14 +231,21 @@ func linkedPath(s *site) {
 	s.only("share/standby/*")
 }
 
+// interruptedDelta has a standby that died in the second of two transactions. The repository must show the first.
 func interruptedDelta(s *site) {
-	m := s.members(s.newestManifest("share"))
+	newest := strings.TrimSuffix(slices.Max(s.glob("share/*.fs")), ".fs")
+	for _, name := range s.glob("share/2*") {
+		if name > newest {
+			require.NoError(s.t, os.Remove(s.path(name)))
+		}
+	}
+	full, delta := slices.Max(s.glob("share/*.fs")), slices.Max(s.glob("share/*.deltafs"))
 	s.edit("bms2/Data.fs.zodbrepl", func(state map[string]any) {
-		state["next"] = map[string]any{"chain": m["chain"], "stamp": m["stamp"], "position": m["end"],
-			"last_tid": m["last_tid"], "tail": m["tail"], "time": m["created"]}
+		state["applied"], state["next"] = s.endOf(full), s.endOf(delta)
 	})
-	s.write("bms2/Data.fs", s.read("bms1/Data.fs")[:s.last("newest").Size-10])
-	s.requireAppends("bms2", "share", s.last("newest"))
+	data := slices.Concat(s.read(full), s.read(delta))
+	s.write("bms2/Data.fs", data[:len(data)-10])
+	s.requireAppends("bms2", "share", s.last("middle"))
 	require.Empty(s.t, s.glob("bms2/Data.fs.tr*"), "the bytes could be compared with the repository")
 }
 
@@ -253,8 +272,7 @@ func takenOffer(s *site) {
 	s.edit("bms2/Data.fs.zodbrepl", func(state map[string]any) {
 		state["format"], state["lineage"], state["epoch"], state["role"] = 1, m["lineage"], 1, "standby"
 		state["offer"] = s.members(offer)["promotions"]
-		state["applied"] = map[string]any{"chain": m["chain"], "stamp": m["stamp"], "position": m["end"],
-			"last_tid": m["last_tid"], "tail": m["tail"], "time": m["created"]}
+		state["applied"] = s.endOf(s.newestManifest("bms2/repo"))
 	})
 	s.rename(offer, offer+"-taken")
 
@@ -304,10 +322,9 @@ func missingFork(s *site) {
 		move(state)
 		state["applied"].(map[string]any)["stamp"] = elsewhere
 	})
-	today := s.commit("bms3", "today", small)
-	require.Contains(s.t, s.run("bms3", s.cronLine("bms3", "share")), `"action": "full"`)
+	require.Contains(s.t, s.run("bms3", s.cronLine("bms3", "share")), `"action": "full"`, "also without a commit")
 	s.mkdir("bms5")
-	s.requireReaches("bms5", "share", today)
+	s.requireReaches("bms5", "share", s.last("third"))
 }
 
 // prunedFork has a standby with a stale delta, which a pack of the new master would seem to explain.
