@@ -355,8 +355,11 @@ func (m *machine) build(op byte, arg []byte) {
 		m.require(name[0].isString() && name[1].isString(), errStack)
 		result = m.sequence(isNamed, name)
 	case pickle.OpExt1, pickle.OpExt2, pickle.OpExt4:
-	case pickle.OpInst, pickle.OpObj:
+	case pickle.OpInst:
 		m.takeMarked()
+	case pickle.OpObj:
+		call := m.takeMarked()
+		m.require(len(call) > 0 && call[0].isCallable(), errStack)
 	case pickle.OpNewObjEx:
 		m.pop() // the keywords
 		fallthrough

@@ -207,6 +207,8 @@ var unreadable = []struct {
 	{"a set has a set", state5("\x8f(\x8f\x90"), errKey},
 	{"a frozen set has a list", state5("(]\x91"), errKey},
 	{"a number is called", state("K\x01)R"), errStack},
+	{"the class of an instance is a number", state("(K\x01No"), errStack},
+	{"an instance has no class", state("(o"), errStack},
 	{"arguments are a list", state(item + "]R"), errStack},
 	{"a dict gets a state", state("}}b"), errStack},
 	{"a global is named by numbers", state5("K\x01K\x02\x93"), errStack},
