@@ -16,6 +16,7 @@ package layout
 //	zodbrepl.earlier-blobs     changes when blobs of chains that had ended were stored
 //	standby/<node id>          a standby status
 //	drills/<stamp>.json        the evidence of a recovery on trial
+//	names/<id>[.dropped]       the name of a moment, and its end
 //	findings/                  the faults that commands have found; see package finding
 //	hints/                     what this host remembers; see package hints
 //	zodbrepl.lock              flock'ed by the run that changes the repository
@@ -37,6 +38,7 @@ const (
 	PrunedDir        = "pruned"
 	StandbyDir       = "standby"
 	DrillsDir        = "drills"
+	NamesDir         = "names"
 	FindingsDir      = "findings"
 	HintsDir         = "hints"
 )
