@@ -71,8 +71,7 @@ func (o *recoverOptions) flags() []cli.Flag {
 		o.repositoryFlag(),
 		textFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
 			"verified; an earlier recovery is extended"),
-		textFlag(&o.at, "at", "", "the `MOMENT`: a tid; a time in UTC such as 2024-03-01 or \"2024-03-01 10:30\"; an "+
-			"RFC 3339 time; yesterday; latest. Without it, recover takes the latest, or asks at a terminal"),
+		atFlag(&o.at, "recover takes the latest, or asks at a terminal"),
 		boolFlag(&o.discard, "discard",
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
 		textFlag(&o.blobs, "blobs", "",

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/zeo"
@@ -63,18 +64,12 @@ func (o served) recoverTo(ctx context.Context, data, blobs string) error {
 	if o.repository == "" {
 		return fault.New(fault.Usage, "serve: --at needs a repository").Remedy("give it with --repository")
 	}
-	at, err := restore.ParseMoment(o.at)
-	if err != nil {
+	return o.withMoment(ctx, o.at, o.out, func(source backend.Place, at restore.Moment) error {
+		tell, tellBlobs, done := o.out.siteProgress("recover")
+		defer done()
+		_, err := restore.Recover(ctx, restore.RecoverOptions{Source: source, Output: data, At: at,
+			Log: o.out.logger(), Progress: tell,
+			Blobs: restore.BlobOptions{Directory: blobs, SkipMissing: true, Progress: tellBlobs}})
 		return err
-	}
-	source, err := o.open(o.repository, o.out.logger())
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	tell, tellBlobs, done := o.out.siteProgress("recover")
-	defer done()
-	_, err = restore.Recover(ctx, restore.RecoverOptions{Source: source, Output: data, At: at, Log: o.out.logger(),
-		Progress: tell, Blobs: restore.BlobOptions{Directory: blobs, SkipMissing: true, Progress: tellBlobs}})
-	return err
+	})
 }

@@ -179,8 +179,8 @@ func roomText(c monitor.Copy, now time.Time) string {
 	return text
 }
 
-// moment returns a time as the clock of this host shows it, and how long ago it was.
-func moment(t, now time.Time) string {
+// timeWithAge returns a time as the clock of this host shows it, and how long ago it was.
+func timeWithAge(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
@@ -217,10 +217,10 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("position", "%d, transaction %s, entry %s", s.Position, s.LastTID, s.Entry.Name)
 	}
 	if !s.LastTime.IsZero() {
-		add("last", "transaction of %s", moment(s.LastTime, now))
+		add("last", "transaction of %s", timeWithAge(s.LastTime, now))
 	}
 	if s.Role == string(node.Standby) {
-		add("applied", "%s", moment(s.Applied, now))
+		add("applied", "%s", timeWithAge(s.Applied, now))
 	}
 	switch b := s.Blobs; {
 	case b != nil && s.Role == string(node.Standby):
@@ -252,7 +252,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 			s.Newest.LastTID)
 	}
 	for _, c := range s.Copies {
-		text := copyText(c, "since "+moment(c.Since, now))
+		text := copyText(c, "since "+timeWithAge(c.Since, now))
 		if s.Role == string(node.Standby) {
 			text = appliedText(s, c, now)
 		}
@@ -261,7 +261,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 			add("", "%s", room)
 		}
 		if !c.Verified.IsZero() {
-			add("", "verified since %s", moment(c.Verified, now))
+			add("", "verified since %s", timeWithAge(c.Verified, now))
 		}
 	}
 	s.LastTime, s.Drilled = time.Time{}, time.Time{} // there is more of them
@@ -269,10 +269,10 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("last run", "%s", runs)
 	}
 	if d := s.Drill; d != nil && d.OK {
-		add("drill", "%s, of %s: recovered in %s", moment(d.Started, now), d.Repository,
+		add("drill", "%s, of %s: recovered in %s", timeWithAge(d.Started, now), d.Repository,
 			units.Seconds(d.Moments[0].Seconds))
 	} else if d != nil {
-		add("drill", "%s, of %s: failed", moment(d.Started, now), d.Repository)
+		add("drill", "%s, of %s: failed", timeWithAge(d.Started, now), d.Repository)
 	}
 	for _, o := range s.Others {
 		text := fmt.Sprintf("%s: host %s, epoch %d", o.Relation, o.Host, o.Epoch)
@@ -325,7 +325,7 @@ func blobsText(b node.Blobs) string {
 func conditionRows(c node.Condition, v monitor.Verdict, now time.Time) []row {
 	text := c.Name
 	if !c.Since.IsZero() {
-		text += " since " + moment(c.Since, now)
+		text += " since " + timeWithAge(c.Since, now)
 	}
 	rows := []row{{label: "condition", text: text}}
 	if slices.ContainsFunc(v.Findings, func(f monitor.Finding) bool { return strings.Contains(f.Text, c.Message) }) {
@@ -341,7 +341,7 @@ func promotionRows(p *node.PromotionReport, now time.Time) []row {
 	if p == nil {
 		return nil
 	}
-	rows := []row{{label: "promoted", text: fmt.Sprintf("%s on %s, after transaction %s (%s)", moment(p.Time, now),
+	rows := []row{{label: "promoted", text: fmt.Sprintf("%s on %s, after transaction %s (%s)", timeWithAge(p.Time, now),
 		p.Host, p.LastTID, tidClock(p.LastTID))}}
 	if p.Replaced != "" {
 		rows = append(rows, row{label: "replaced", text: "the former master, " + p.Replaced})

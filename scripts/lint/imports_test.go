@@ -31,6 +31,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/web", "internal/fault internal/timeout"},
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history"},
+	{"internal/moment", "internal/fault filestorage"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
