@@ -16,23 +16,28 @@ type Moment struct {
 	Time time.Time       `json:"time,omitzero"` // for people; of the tid
 	// Named reports that the tid was given, as that of a transaction, and not a time.
 	Named bool `json:"-"`
+	// Exact refuses to recover up to an earlier transaction if none has the tid: the error is ErrMomentMissing.
+	Exact bool `json:"-"`
+	// Before reports that the moment was given as the last state before a tid or a time.
+	Before bool `json:"-"`
 }
 
-// ParseMoment parses a value of --at: the end of what ParseSpan returns. "" and "latest" are the newest moment.
+// ParseMoment parses a value of --at, other than a name: the end of what ParseSpan returns. "" and "latest" are the
+// newest moment.
 func ParseMoment(s string) (Moment, error) {
 	if s == "" || s == "latest" {
 		return Moment{}, nil
 	}
-	_, last, err := ParseSpan(s)
+	v, err := parseBound(s)
 	if err != nil {
 		return Moment{}, err
 	}
-	m := MomentAt(last)
-	m.Named = moment.IsTID(s)
-	return m, nil
+	_, last := v.Span()
+	return Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}, nil
 }
 
-// ParseSpan returns the first and the last tid of a time. An error is of kind Usage. The forms are:
+// ParseSpan returns the first and the last tid of a tid or a time. An error is of kind Usage.
+// docs/recovery-points.md has all forms; the plain ones are:
 //
 //	a tid                      16 hexadecimal digits, with or without 0x
 //	a date, and a time         2024-03-01 10:30[:00[.25]][+01:00], also with a T, as RFC 3339 has it
@@ -42,11 +47,20 @@ func ParseMoment(s string) (Moment, error) {
 // Without a zone it is UTC. A time is that whole day, hour, minute or second. With a fraction it is exact: so this
 // program prints the times of transactions.
 func ParseSpan(s string) (first, last filestorage.TID, err error) {
+	v, err := parseBound(s)
+	if err != nil {
+		return 0, 0, err
+	}
+	first, last = v.Span()
+	return first, last, nil
+}
+
+func parseBound(s string) (moment.Value, error) {
 	now, err := clock.Now()
 	if err != nil {
-		return 0, 0, fault.New(fault.Usage, "recovery point %q", s).Because(err)
+		return moment.Value{}, fault.New(fault.Usage, "recovery point %q", s).Because(err)
 	}
-	return moment.ParseSpan(s, now)
+	return moment.ParseBound(s, now.Local())
 }
 
 // MomentAt returns the moment whose last transaction is tid.
@@ -63,6 +77,9 @@ func (m Moment) String() string {
 func (m Moment) asGiven() string {
 	if m.TID == 0 || m.Named {
 		return m.String()
+	}
+	if m.Before {
+		return "the state before " + fault.Time((m.TID + 1).Time().Truncate(time.Microsecond))
 	}
 	t := m.Time
 	if time.Duration(t.Nanosecond()) >= time.Second-time.Microsecond { // the last tid of a second, minute, hour or day

@@ -341,8 +341,8 @@ func promotionRows(p *node.PromotionReport, now time.Time) []row {
 	if p == nil {
 		return nil
 	}
-	rows := []row{{label: "promoted", text: fmt.Sprintf("%s on %s, after transaction %s (%s)", timeWithAge(p.Time, now),
-		p.Host, p.LastTID, tidClock(p.LastTID))}}
+	rows := []row{{label: "promoted", text: fmt.Sprintf("%s on %s, after transaction %s (%s)",
+		timeWithAge(p.Time, now), p.Host, p.LastTID, tidClock(p.LastTID))}}
 	if p.Replaced != "" {
 		rows = append(rows, row{label: "replaced", text: "the former master, " + p.Replaced})
 	}

@@ -1,81 +1,228 @@
-// Package moment parses tids and times as people write them.
+// Package moment parses tids and times as people and programs write them. docs/recovery-points.md has the forms.
+//
+// It never guesses. A text with two readings, such as 03/04/2026 or a time that the clocks of its zone have shown
+// twice, is an error that lists both. A time without a zone is UTC, and its other readings are returned beside it.
+// Value.String returns a text that has the same meaning on every host and on every later day.
 package moment
 
 import (
-	"cmp"
 	"errors"
-	"regexp"
+	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 )
 
-// ParseSpan returns the first and the last tid of a tid or a time. An error is of kind Usage.
-func ParseSpan(s string, now time.Time) (first, last filestorage.TID, err error) {
-	if IsTID(s) {
-		tid, err := filestorage.ParseTID(s)
-		if err == nil && tid == 0 {
-			err = errors.New("tid 0 is before every transaction")
+// Value is a tid, a time, a name or the newest moment.
+type Value struct {
+	// Before selects the last state before it.
+	Before bool
+	// Latest is the newest moment, and Name the name of one. Only a repository has their tids.
+	Latest bool
+	Name   string
+	// TID is the tid that was given, 0 for the other forms.
+	TID filestorage.TID
+	// Start and End are the first instant of a time, and the first one after it. They are in its zone.
+	Start, End time.Time
+
+	// Local are the readings of a time without a zone by the clocks of the host, if they differ from UTC.
+	Local []Value
+	// Yesterday reports that a time had no date, and is still to come today.
+	Yesterday bool
+	// Relative reports that the meaning of the text depends on the day or on the host.
+	Relative bool
+
+	rounded bool // to microseconds, as ZODB prints the time of a tid
+}
+
+const (
+	beforePrefix = "before:"
+	namePrefix   = "name:"
+	maxText      = 1000 // in bytes
+)
+
+// errNoForm is the error of a text that does not even resemble a moment.
+var errNoForm = errors.New("neither a tid nor a time")
+
+// Parse parses a moment. The location of now is the zone of the host. An error is of kind Usage.
+func Parse(s string, now time.Time) (Value, error) {
+	rest, before := cutPrefixFold(strings.TrimLeft(s, " \t"), beforePrefix)
+	v, err := parse(rest, now)
+	v.setBefore(before)
+	if err == nil && v.HasTIDs() {
+		if first, last := v.Span(); last == 0 || before && first == 1 { // 0 would mean the newest
+			err = errors.New("no transaction is that old: tids begin in 1900")
 		}
-		if err != nil {
-			return 0, 0, badMoment(s, err)
-		}
-		return tid, tid, nil
 	}
-	start, length, err := parseTime(s, now)
 	if err != nil {
-		return 0, 0, badMoment(s, err)
+		return Value{}, explain(s, err, before)
 	}
-	if last = filestorage.LastTIDBefore(start.Add(length)); last == 0 { // 0 would mean the newest
-		return 0, 0, badMoment(s, errors.New("no transaction is that old: tids begin in 1900"))
-	}
-	return filestorage.LastTIDBefore(start) + 1, last, nil
+	return v, nil
 }
 
-// IsTID reports whether s has the form of a tid.
-func IsTID(s string) bool {
-	return len(strings.TrimPrefix(s, "0x")) == 16 && !strings.ContainsAny(s, "-:")
+// ParseSpan returns the first and the last tid of a tid or a time: see Value.Span. An error is of kind Usage.
+func ParseSpan(s string, now time.Time) (first, last filestorage.TID, err error) {
+	v, err := ParseBound(s, now)
+	if err != nil {
+		return 0, 0, err
+	}
+	first, last = v.Span()
+	return first, last, nil
 }
 
-// dateTime matches a date and a time as people write them. time.Parse alone accepts more: an hour of one digit, a
-// comma.
-var dateTime = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(\.\d+)?)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)?$`)
-})
-
-// parseTime returns the start and the length of a time.
-func parseTime(s string, now time.Time) (start time.Time, length time.Duration, err error) {
-	if s == "yesterday" {
-		s = now.UTC().AddDate(0, 0, -1).Format(time.DateOnly)
+// ParseBound is Parse for a caller without a repository: it refuses a name and the newest moment.
+func ParseBound(s string, now time.Time) (Value, error) {
+	v, err := Parse(s, now)
+	if err == nil && !v.HasTIDs() {
+		return Value{}, explain(s, errors.New("only a tid or a time is accepted here"), false)
 	}
-	if m := dateTime().FindStringSubmatch(s); m != nil {
-		seconds, fraction, zone := m[3], m[4], m[5]
-		switch {
-		case seconds == "":
-			length = time.Minute
-		case fraction == "":
-			length = time.Second
-		default:
-			length = 1 // tids are exact to the nanosecond below
+	return v, err
+}
+
+// Resembles reports whether s is meant as a moment, also if it is ambiguous or has a mistake.
+func Resembles(s string, now time.Time) bool {
+	_, err := Parse(s, now)
+	return !errors.Is(err, errNoForm)
+}
+
+func parse(s string, now time.Time) (Value, error) {
+	if len(s) > maxText {
+		return Value{}, errNoForm
+	}
+	if tid, err := parseTID(s); !errors.Is(err, errNoForm) {
+		return Value{TID: tid}, err
+	}
+	s = strings.Join(strings.Fields(s), " ")
+	if name, ok := cutPrefixFold(s, namePrefix); ok {
+		if name = strings.TrimSpace(name); name == "" {
+			return Value{}, errors.New("the name is missing")
 		}
-		start, err = time.Parse(time.RFC3339Nano, m[1]+"T"+m[2]+cmp.Or(seconds, ":00")+cmp.Or(zone, "Z"))
-		return start, length, err
+		return Value{Name: name}, nil
 	}
-	for i, length := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
-		layout := "2006-01-02-15-04-05"[:len(time.DateOnly)+3*i]
-		if t, err := time.Parse(layout, s); err == nil && t.Format(layout) == s {
-			return t, length, nil
-		}
+	if strings.EqualFold(s, "latest") {
+		return Value{Latest: true}, nil
 	}
-	return start, 0, errors.New("neither a tid nor a time")
+	return parseTime(s, now)
 }
 
-func badMoment(s string, err error) error {
-	return fault.New(fault.Usage, "recovery point %q", s).Because(err).
-		Keeping("nothing was written").
-		Remedy("give a tid (16 hexadecimal digits), or a time in UTC such as 2024-03-01 or \"2024-03-01 10:30\", or " +
-			"with a zone such as 2024-03-01T10:30:00+01:00")
+func (v *Value) setBefore(before bool) {
+	v.Before = before
+	for i := range v.Local {
+		v.Local[i].Before = before
+	}
+}
+
+// HasTIDs reports whether v is a tid or a time.
+func (v Value) HasTIDs() bool { return !v.Latest && v.Name == "" }
+
+// Span returns the first and the last tid of a tid or a time. With Before, both are the last tid before it.
+func (v Value) Span() (first, last filestorage.TID) {
+	first, last = v.TID, v.TID
+	if v.TID == 0 {
+		first, last = filestorage.LastTIDBefore(v.Start)+1, filestorage.LastTIDBefore(v.End)
+	}
+	switch {
+	case !v.Before:
+		return first, last
+	case v.rounded: // the transaction that is meant may be a little older
+		last = filestorage.LastTIDBefore(v.Start.Add(-time.Microsecond))
+		return last, last
+	}
+	return first - 1, first - 1
+}
+
+// String returns a value of --at that selects the same recovery point on any host, at any time.
+func (v Value) String() string {
+	prefix, t := "", v.End.Add(-time.Second)
+	if v.Before {
+		prefix, t = beforePrefix, v.Start
+	}
+	switch {
+	case v.Latest:
+		return prefix + "latest"
+	case v.Name != "":
+		return prefix + namePrefix + v.Name
+	case v.TID != 0:
+		return prefix + v.TID.String()
+	}
+	layout := time.RFC3339
+	switch length := v.End.Sub(v.Start); {
+	case v.rounded:
+		t, layout = v.Start, "2006-01-02T15:04:05.000000Z07:00"
+	case length < time.Second:
+		t, layout = v.Start, "2006-01-02T15:04:05.000000000Z07:00"
+	case length >= time.Minute && v.Start.Second() == 0:
+		layout = "2006-01-02T15:04Z07:00"
+	}
+	if _, offset := t.Zone(); offset%60 != 0 { // local mean time, which RFC 3339 cannot express
+		return prefix + t.UTC().Format(strings.Replace(layout, "15:04Z", "15:04:05Z", 1))
+	}
+	return prefix + t.Format(layout)
+}
+
+// Reading returns a time for people: as the clocks of its zone show it, and as those of another one do.
+//
+//	2026-12-25 19:31 UTC (20:31 CET)
+func (v Value) Reading(other *time.Location) string {
+	layout := "15:04 MST"
+	if v.End.Sub(v.Start) < time.Minute {
+		layout = "15:04:05 MST"
+	}
+	t, prefix := v.Start, ""
+	if v.End.Sub(v.Start) > time.Minute && !v.Before {
+		t, prefix = v.End.Add(-time.Second), "up to "
+	}
+	text, there := prefix+t.Format(time.DateOnly+" "+layout), t.In(other)
+	if there.Format(time.DateTime) == t.Format(time.DateTime) {
+		return text
+	}
+	if there.Day() != t.Day() {
+		layout = time.DateOnly + " " + layout
+	}
+	return text + " (" + there.Format(layout) + ")"
+}
+
+// ambiguity is the error of a text with several readings.
+type ambiguity struct {
+	why      string
+	readings []Value
+}
+
+func (a *ambiguity) Error() string {
+	var texts []string
+	for _, v := range a.readings {
+		texts = append(texts, v.Reading(time.UTC))
+	}
+	return fmt.Sprintf("%s: it may mean %s", a.why, strings.Join(texts, " or "))
+}
+
+// mistake is an error with its own next step.
+type mistake struct{ what, next string }
+
+func (m *mistake) Error() string { return m.what }
+
+func explain(s string, err error, before bool) error {
+	next := `give a tid, or a time such as "2024-03-01 10:30 CET", "yesterday 14:00 UTC" or "2 hours ago"`
+	if m, ok := errors.AsType[*mistake](err); ok {
+		next = m.next
+	}
+	if a, ok := errors.AsType[*ambiguity](err); ok {
+		var texts []string
+		for i := range a.readings {
+			a.readings[i].Before = before
+			texts = append(texts, a.readings[i].String())
+		}
+		next = "give one of them: " + strings.Join(texts, " or ")
+	}
+	return fault.New(fault.Usage, "recovery point %.200q", s).Because(err).Keeping("nothing was written").
+		Remedy("%s", next)
+}
+
+func cutPrefixFold(s, prefix string) (rest string, ok bool) {
+	if len(s) < len(prefix) || !strings.EqualFold(s[:len(prefix)], prefix) {
+		return s, false
+	}
+	return s[len(prefix):], true
 }
