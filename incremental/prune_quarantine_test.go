@@ -38,7 +38,7 @@ func begunAnew(t *testing.T) (w *blobWorld, dir string, old []repository.Increme
 	dir = repository.QuarantineDir(time.Now())
 	for _, from := range repository.HistoryDirs() {
 		entries, err := w.repo.List(t.Context(), from)
-		if from != "journal" && from != "pruned" {
+		if from != "journal" && from != "pruned" && from != "names" {
 			require.NoError(t, err)
 		}
 		for _, e := range entries {

@@ -61,7 +61,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 		return err
 	}
 	s.Anew, s.hint.Log, s.before = false, history.Hint{}, history.Ref{}
-	s.hint.EarlierBlobs = ""
+	s.hint.EarlierBlobs, s.hint.Names, s.namesSent = "", "", false
 	dir, err := s.quarantineDir(ctx)
 	if err != nil {
 		return err

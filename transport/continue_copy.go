@@ -30,6 +30,9 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 	if err != nil {
 		return err
 	}
+	if err := o.copyNames(ctx, from); err != nil {
+		return err
+	}
 	temp := backend.Dir(repo.Path("continued" + durable.TempSuffix))
 	if err := makeLike(string(temp), string(repo)); err != nil {
 		return err
@@ -57,6 +60,21 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 	}
 	crashpoint.At(ctx, "renamed")
 	return nil
+}
+
+// copyNames gives the repository the names of moments that the target has. They come before the log: a repository
+// with a log does not ask again.
+func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
+	target, err := OpenWith(from.where, o.Connect)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	if _, err = repository.CopyNames(ctx, target, o.Repository); errors.Is(err, fault.Corrupt) {
+		o.Log.Warn("a name of a moment was not copied from the target", "target", from.where, "err", err)
+		return nil // it must not prevent a backup
+	}
+	return err
 }
 
 // readLog returns what the repository gets of a target's log: the entries that the next backup needs, and all of them

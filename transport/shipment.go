@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,8 @@ type shipment struct {
 	reporting sync.Mutex   // held by report
 	res       TargetResult
 	damage    error // see ShipOptions.Findings
+	namesSent bool  // by this run
+	namesErr  error // see sendNames
 }
 
 // ship locks the target against other runs of this host, and remembers what it learned.
@@ -102,14 +105,15 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
 		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || s.hint.Older != recalled.Older ||
-		s.hint.Migrated != recalled.Migrated ||
+		s.hint.Migrated != recalled.Migrated || s.hint.Names != recalled.Names ||
+		s.hint.NamesEpoch != recalled.NamesEpoch ||
 		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
 		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)
 	}
 	if err == nil && s.Findings {
 		s.damage = s.knownDamage(ctx)
 	}
-	return err
+	return cmp.Or(err, s.namesError())
 }
 
 // reported returns the problems of the target that earlier runs have warned about.
@@ -170,6 +174,7 @@ func (s *shipment) run(ctx context.Context) error {
 		switch {
 		case err != nil:
 		case v.Step == history.CopyNext && v.Entry.Number > 0:
+			s.sendNames(ctx, false)
 			done, err = s.send(ctx, v.Entry.Name)
 			if s.Anew && errors.Is(err, repository.ErrWentBack) {
 				err = s.beginAnew(ctx)
@@ -360,6 +365,8 @@ func (s *shipment) finish(ctx context.Context) error {
 	if err := s.completeDat(ctx); err != nil {
 		return err
 	}
+	s.sendNames(ctx, s.dat.full)
+	s.fetchNames(ctx)
 	if err := s.sendEarlierBlobs(ctx); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -56,11 +57,16 @@ With --wait-for N, backup exits with code 0 when N standbys of the repository
 and the targets have stored everything durably, and with code 6 after the
 timeout. A script can use this to confirm that a deployment is replicated.
 
+With --name, the last commit gets a name, also if nothing is new, and also
+while a live backup runs. recover --at name:NAME finds that recovery point,
+in the repository and on the targets, and prune keeps it until you run
+prune --drop-name NAME. If another run holds a lock, this one waits for it.
+
 Run by cron, it prints nothing on success. If it writes a full backup that no
 option asked for, it prints a warning on standard error.`,
 		example: "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
 		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "data repository blobs ship full live storage",
+		usual:   "data repository blobs ship full name live storage",
 		options: func() options { return &backupOptions{} },
 		run:     backupAll,
 	}
@@ -78,10 +84,13 @@ type backupOptions struct {
 	prune, pruneTargets     bool
 	waitFor                 int
 	timeout                 time.Duration
+	name                    optional
+	named                   repository.NamedMoment // the moment that has that name; no flag sets it
 }
 
 func (o *backupOptions) flags() []cli.Flag {
 	own := slices.Concat([]cli.Flag{o.dataFlag("the live `DATA.FS`"), o.dirFlag()}, o.fullFlags(), []cli.Flag{
+		optionalFlag(&o.name, "name", "give the recovery point a `NAME`, such as before-upgrade; prune keeps it"),
 		boolFlag(&o.deep, "deep", "first compare everything that is backed up with Data.fs, not only its end; with "+
 			"--blobs, also read the blobs in the repository, and replace damaged ones"),
 		textFlag(&o.codec, "codec", "", "how increments are compressed: `CODEC` is gzip, zstd or none; repozo "+
@@ -100,7 +109,7 @@ func (o *backupOptions) flags() []cli.Flag {
 			"policy comes from the configuration or the environment"),
 		pruneTargetsFlag(&o.pruneTargets),
 		intFlag(&o.waitFor, "wait-for", 0, "then wait until `N` standbys have everything, as zodbrepl wait does"),
-		timeFlag(&o.timeout, "timeout", time.Minute, "with --wait-for: fail after `TIME`"),
+		timeFlag(&o.timeout, "timeout", time.Minute, "with --wait-for or --name: stop waiting after `TIME`"),
 		o.jsonFlag(), o.verboseFlag(),
 	})
 	return slices.Concat(o.withPlace(own...), o.blobFlags(&o.blobs), o.liveFlags())
@@ -150,6 +159,9 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	}
 	repo, err := localRepository(o.repository)
 	if err != nil {
+		return nil, err
+	}
+	if err := o.checkName(ctx); err != nil {
 		return nil, err
 	}
 	log := out.logger()

@@ -65,6 +65,9 @@ func backupAll(ctx context.Context, r *request) error {
 	if !r.isForSeveral() {
 		return r.forEach(ctx, do)
 	}
+	if err := checkNames(ctx, r.jobs); err != nil {
+		return err
+	}
 	turn = &fullTurn{}
 	b := newBatch(r)
 	b.run(ctx, r.jobs, do)

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
+	"zodbrepl/internal/problem"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -74,11 +75,7 @@ func (b *backup) runLive(ctx context.Context) error {
 			return err
 		}
 		defer place.Close()
-		o.Targets = append(o.Targets, live.Target{Place: place, Ship: func(ctx context.Context, known bool) error {
-			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: repo, Targets: []string{where},
-				Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known})
-			return err
-		}})
+		o.Targets = append(o.Targets, live.Target{Place: place, Ship: b.liveShipments(where)})
 	}
 	stop, err := b.serveLive(ctx, observer, log)
 	if err != nil {
@@ -100,6 +97,23 @@ func (b *backup) runLive(ctx context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// liveShipments returns the function that ships to a target. A name that cannot be copied must not stop the commits.
+func (b *backup) liveShipments(where string) func(context.Context, bool) error {
+	var reported problem.Tracker
+	return func(ctx context.Context, known bool) error {
+		_, err := transport.Ship(ctx, transport.ShipOptions{Repository: b.base.Repository, Targets: []string{where},
+			Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known})
+		if err != nil && !errors.Is(err, transport.ErrNames) {
+			return err
+		}
+		if reported.IsNew("names", problem.Of(err)) && err != nil {
+			b.base.Log.Warn("a name was not shipped; the next shipment retries", "target", where, "err", err, "next",
+				fault.Next(err))
+		}
+		return nil
+	}
 }
 
 // liveIncrements returns the function that makes an increment, and a full backup if one is due then. service is the

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -16,32 +15,28 @@ import (
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
-	"zodbrepl/transport/live"
 )
 
 // runOnce backs up, ships and prunes.
 func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, error) {
-	repo := b.base.Repository
-	lock, err := live.Lock(repo)
-	if errors.Is(err, fault.Busy) {
-		from := slices.Concat(b.targets, []string{repo.String()})[0]
-		err = fault.New(nil, "").Because(err).Remedy("if another backup is running, wait until it has finished\n"+
-			"if it is a live backup, it copies every commit; to wait until a standby has them: %s\n"+
-			"if you must back up by hand, stop the live backup first: systemctl stop zodbrepl-live@%s",
-			fault.Run("wait", "--from", from, "--data", b.data), cmp.Or(b.storage, "NAME"))
-	}
+	lock, err := b.lockOrLive(ctx)
 	if err != nil {
 		return backupDocument{}, err
 	}
-	defer lock.Close()
-	doc, err := turn.withDueFull(b.storage, func(due incremental.DueFull) (backupDocument, error) {
-		return b.backUpAndShip(ctx, due)
-	})
+	var doc backupDocument
+	if lock == nil {
+		doc, err = b.nameBesideLive(ctx)
+	} else {
+		defer lock.Close()
+		doc, err = turn.withDueFull(b.storage, func(due incremental.DueFull) (backupDocument, error) {
+			return b.backUpAndShip(ctx, due)
+		})
+	}
 	if doc.Action == "" {
 		return doc, err
 	}
-	err = cmp.Or(err, b.out.quietly(doc, func(w io.Writer) { printBackup(w, doc.BackupResult) }))
-	daily := dailyPrune{&b.common, b.out, repo}
+	err = cmp.Or(err, b.out.quietly(doc, func(w io.Writer) { doc.print(w) }))
+	daily := dailyPrune{&b.common, b.out, b.base.Repository}
 	if err == nil && b.prune {
 		err = daily.ofRepository(ctx)
 	}
@@ -51,22 +46,44 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 	return doc, err
 }
 
+// liveIsRunning adds the next steps to the refusal of the lock for live backups.
+func (b *backup) liveIsRunning(busy error) error {
+	from := slices.Concat(b.targets, []string{b.base.Repository.String()})[0]
+	return fault.New(nil, "").Because(busy).Remedy("if another backup is running, wait until it has finished\n"+
+		"if it is a live backup, it copies every commit; to wait until a standby has them: %s\n"+
+		"if you must back up by hand, stop the live backup first: systemctl stop zodbrepl-live@%s",
+		fault.Run("wait", "--from", from, "--data", b.data), cmp.Or(b.storage, "NAME"))
+}
+
 func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (doc backupDocument, err error) {
 	o := b.base
 	var done func()
 	o.Progress, o.Blobs.Progress, done = b.out.siteProgress("backup")
 	o.Due = due
-	doc.BackupResult, err = node.Backup(ctx, o)
+	err = b.patiently(ctx, func() (err error) {
+		doc.BackupResult, err = node.Backup(ctx, o)
+		return err
+	})
 	done()
 	if err != nil {
 		return doc, err
 	}
 	tellFull(o.Log, doc.BackupResult)
+	unnamed := b.giveName(ctx, doc.BackupResult)
+	doc.Name, doc.NamedTID = b.named.Name, b.named.TID
 	if len(b.targets) > 0 {
-		doc.Ship, err = ship(ctx, b.out, transport.ShipOptions{Repository: o.Repository, Targets: b.targets,
-			Connect: b.to, Replaced: o.Replaced, Blobs: o.Blobs.Directory})
+		doc.Ship, err = b.shipAll(ctx)
 	}
-	return doc, cmp.Or(doc.Damage, err)
+	return doc, cmp.Or(doc.Damage, unnamed, err)
+}
+
+func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult, err error) {
+	err = b.patiently(ctx, func() (err error) {
+		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
+			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory})
+		return err
+	})
+	return results, err
 }
 
 // waitForStandbys waits until enough standbys of the repository and the targets have a transaction.
@@ -87,7 +104,24 @@ func (b *backup) waitForStandbys(ctx context.Context, tid filestorage.TID) error
 // backupDocument is the result of backup in JSON.
 type backupDocument struct {
 	incremental.BackupResult
-	Ship []transport.TargetResult `json:"ship,omitempty"`
+	Ship     []transport.TargetResult `json:"ship,omitempty"`
+	Name     string                   `json:"moment_name,omitempty"`
+	NamedTID filestorage.TID          `json:"named_tid,omitzero"`
+
+	byLive bool // a live backup has done the work
+}
+
+func (d backupDocument) print(w io.Writer) {
+	if d.byLive {
+		plain.Fprintf(w, "the live backup has every commit (position %d, last transaction %s)\n", d.Position,
+			d.LastTID)
+	} else {
+		printBackup(w, d.BackupResult)
+	}
+	if d.Name != "" {
+		plain.Fprintf(w, "named %s (%s): --at %s\n", d.NamedTID, timeText(d.NamedTID.Time()),
+			fault.Quote("name:"+d.Name))
+	}
 }
 
 func printBackup(w io.Writer, r incremental.BackupResult) {

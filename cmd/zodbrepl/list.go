@@ -23,7 +23,8 @@ func listCommand() *command {
 		usage: "list the chains and increments of a repository",
 		text: `Lists every chain, the oldest first: a full backup and the deltas that
 continue it. recover can restore the state after each of their transactions.
-list reads only the log and the .dat files.`,
+Then it lists the names that backup --name has given, each with the chain
+that has its recovery point. list reads no increment.`,
 		example: "zodbrepl list -r /var/backups/zodb",
 		codes:   []int{4},
 		usual:   "repository increments json storage",
@@ -64,6 +65,9 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 			return cmp.Or(listing.Later(), error(fault.New(fault.Gap, "%s has no chain %s", source, stamp).
 				Remedy("%s", fault.Run("list", "-r", source))))
 		}
+		listing.Names = slices.DeleteFunc(listing.Names, func(n repository.ListedName) bool {
+			return string(n.Chain) != stamp
+		})
 		all = true
 	}
 	return cmp.Or(out.report(listing, func(w io.Writer) { printListing(w, listing, all) }), listing.Later())
@@ -83,9 +87,28 @@ func printListing(w io.Writer, l repository.Listing, all bool) {
 	} else {
 		printChains(w, l.Chains)
 	}
+	if len(l.Names) > 0 {
+		printNames(w, l.Names)
+	}
 	for _, p := range l.Problems {
 		plain.Fprintf(w, "problem: %s\n", p)
 	}
+}
+
+var absenceTexts = map[repository.Absence]string{
+	repository.NotStored:    "not in this repository",
+	repository.GivenUp:      "given up in a failover",
+	repository.OtherLineage: "of another history",
+}
+
+func printNames(w io.Writer, names []repository.ListedName) {
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(t, "\nNAME\tTID\tTIME\tNAMED AT\tCHAIN")
+	for _, n := range names {
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", n.Name, n.TID, timeText(n.Time), timeText(n.Named),
+			cmp.Or(string(n.Chain), absenceTexts[n.Absence], "unknown"))
+	}
+	t.Flush()
 }
 
 func printChains(w io.Writer, chains []repository.ListedChain) {

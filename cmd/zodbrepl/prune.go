@@ -33,6 +33,10 @@ anything is removed. Increments that a standby has not applied yet are kept,
 too, and chains that are being read. --dry-run shows the chains to be
 removed, and why the others are kept.
 
+The chain of a recovery point with a name (backup --name) is kept until
+--drop-name ends that name. The next shipment drops it on the targets, too.
+Without a retention policy, --drop-name removes nothing.
+
 If another program has removed a full backup or a delta, the deltas after it
 cannot be recovered. They are kept, because the file may be restored, until
 you run prune --orphans on the host of the repository. --quarantine-age also
@@ -54,6 +58,7 @@ type pruneOptions struct {
 	keep                               retention.Keep // without Within
 	keepWithin, quarantineAge          optional
 	cutChains, orphans, ignoreStandbys bool
+	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
 
@@ -79,6 +84,7 @@ func (o *pruneOptions) flags() []cli.Flag {
 			"also remove files that have been in quarantine for `AGE`: 90d. By default they are kept"),
 		boolFlag(&o.ignoreStandbys, "ignore-standbys",
 			"also remove increments that a standby has not applied yet; it then applies the newest full backup"),
+		listFlag(&o.dropNames, "drop-name", "first drop the `NAME` of a recovery point, so that it is no longer kept"),
 		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
 }
@@ -107,7 +113,7 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 // policy returns what to keep and to remove. The words of the repository's URL take precedence.
 func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
-		DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(transport.LocalDir(o.repository))}
+		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(transport.LocalDir(o.repository))}
 	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (retention.Keep{}) {
 		if p.Keep = o.keep; o.keepWithin.given {
 			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)
@@ -128,6 +134,16 @@ func pruneOptionsFor(c *common, where string) (*pruneOptions, error) {
 }
 
 func printPrune(w io.Writer, r retention.Result) {
+	for _, name := range r.Dropped {
+		if r.DryRun {
+			plain.Fprintf(w, "the name %s would be dropped\n", name)
+		} else {
+			plain.Fprintf(w, "dropped the name %s\n", name)
+		}
+	}
+	if len(r.Dropped) > 0 && len(r.Chains) == 0 {
+		return
+	}
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "CHAIN\tMOMENTS\tFROM\tTO\tSTORED\tREMOVED\tKEPT BECAUSE")
 	for _, c := range r.Chains {

@@ -89,6 +89,7 @@ func fileFormats() []fileFormat {
 		both("state", node.StateFormat),
 		both("standby-status", repository.StandbyStatusFormat),
 		both("finding", finding.Format),
+		both("name", repository.NameFormat),
 		both("diverged-bytes", diff.DivergedFormat),
 		{Kind: "overwritten-bytes", Writes: repair.OverwrittenFormat},
 	}

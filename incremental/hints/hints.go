@@ -59,6 +59,10 @@ type Hint struct {
 	Unswept bool `json:"unswept,omitempty"`
 	// EarlierBlobs is a hash of the repository's mark when a target last got the blobs of earlier chains.
 	EarlierBlobs string `json:"earlier_blobs,omitempty"`
+	// Names is a hash of the repository's names of moments when a target last got them. NamesEpoch is the epoch in
+	// which the repository last got those of the target.
+	Names      string `json:"names,omitempty"`
+	NamesEpoch int    `json:"names_epoch,omitempty"`
 	// Pruned is when a prune has last followed a backup or a shipment, by the name of the place.
 	Pruned map[string]time.Time `json:"pruned_at,omitempty"`
 	// Missing has the orphans that a prune has seen, and when it first did.

@@ -1,7 +1,9 @@
 package repository
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -13,12 +15,13 @@ type Listing struct {
 	Repository string        `json:"repository"`
 	Lineage    string        `json:"lineage,omitempty"` // absent when repozo alone has written there
 	Chains     []ListedChain `json:"chains"`
+	Names      []ListedName  `json:"named_moments"`
 	Problems   []string      `json:"problems"`
 
 	later error
 }
 
-// Later returns the refusal of an entry or a journal of a later format, before which the listing ends, or nil.
+// Later returns the refusal of an entry, a journal or a name of a later format, which the listing omits, or nil.
 func (l Listing) Later() error { return l.later }
 
 // ListedChain is a chain of a Listing.
@@ -47,10 +50,22 @@ type ListedIncrement struct {
 	BlobBytes    int64           `json:"blob_bytes"` // of those that the repository has
 }
 
-// List reads the log and the .dat files of a repository, and no increment. Faults are in the Listing's Problems; the
-// error is that of the listing of src or of ctx.
+// ListedName is a name of a Listing. Chain or Absence is set, unless a problem hides which.
+type ListedName struct {
+	Name    string          `json:"moment_name"`
+	ID      string          `json:"name_id"`
+	TID     filestorage.TID `json:"tid"`
+	Time    time.Time       `json:"time"`
+	Host    string          `json:"host"`
+	Named   time.Time       `json:"named_at"`
+	Chain   Stamp           `json:"chain,omitempty"`
+	Absence Absence         `json:"absence,omitempty"`
+}
+
+// List reads the log, the names and the .dat files of a repository, and no increment. Faults are in the Listing's
+// Problems; the error is that of the listing of src or of ctx.
 func List(ctx context.Context, src backend.Source) (Listing, error) {
-	l := Listing{Repository: src.String(), Chains: []ListedChain{}, Problems: []string{}}
+	l := Listing{Repository: src.String(), Chains: []ListedChain{}, Names: []ListedName{}, Problems: []string{}}
 	repo, err := Open(ctx, src)
 	if err != nil {
 		return l, err
@@ -97,5 +112,27 @@ func List(ctx context.Context, src backend.Source) (Listing, error) {
 			l.Problems = append(l.Problems, name+": no .dat lists it; recover uses it if it continues a chain")
 		}
 	}
-	return l, nil
+	l.addNames(ctx, repo, chains)
+	return l, ctx.Err()
+}
+
+func (l *Listing) addNames(ctx context.Context, repo *Repository, chains []Chain) {
+	names, problems, err := CheckNames(ctx, repo.src)
+	if err != nil {
+		l.Problems = append(l.Problems, err.Error())
+	}
+	for _, p := range problems {
+		l.Problems = append(l.Problems, p.Error())
+	}
+	l.later = cmp.Or(l.later, FirstLater(problems))
+	for _, m := range names {
+		at, err := repo.LocateName(ctx, chains, m)
+		listed := ListedName{Name: m.Name, ID: m.ID, TID: m.TID, Time: m.TID.Time(), Host: m.Host, Named: m.Created}
+		if err != nil {
+			l.Problems = append(l.Problems, "cannot locate the name "+m.Name+": "+err.Error())
+		} else if listed.Absence = at.Absence; at.Absence == "" {
+			listed.Chain = chains[at.Chain].Stamp
+		}
+		l.Names = append(l.Names, listed)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -34,8 +35,8 @@ const (
 	// NameFormat is the format of the files in names/.
 	NameFormat = 1
 
-	droppedExt  = ".dropped"
-	nameReaders = 16 // files that are read at once: each takes a round trip
+	droppedExt = ".dropped"
+	nameJobs   = 16 // files that are read or created at once: each takes a round trip
 )
 
 // NamedMoment is a recovery point to which an operator has given a name.
@@ -58,6 +59,9 @@ type nameFile struct {
 	// Nonce gives a name that is dropped and given again a new id, and keeps the text from being guessed from the id.
 	Nonce string `json:"nonce"`
 }
+
+// File returns the path of the name's file in a repository.
+func (m NamedMoment) File() string { return namePath(m.ID) }
 
 func namePath(file string) string { return layout.NamesDir + "/" + file }
 
@@ -115,9 +119,25 @@ func ListNames(ctx context.Context, src backend.Source) (ids NameIDs, err error)
 	return ids, err
 }
 
+// Has reports whether the repository knows of a name, in force or dropped.
+func (ids NameIDs) Has(id string) bool {
+	_, found := slices.BinarySearch(ids.InForce, id)
+	return found || ids.isDropped(id)
+}
+
 func (ids NameIDs) isDropped(id string) bool {
 	_, found := slices.BinarySearch(ids.Dropped, id)
 	return found
+}
+
+// NamesChanged returns when a name of a local repository was last given or dropped, or the zero time. It is cheap
+// enough to poll.
+func NamesChanged(dir backend.Dir) time.Time {
+	fi, err := os.Stat(dir.Path(layout.NamesDir))
+	if err != nil {
+		return time.Time{}
+	}
+	return fi.ModTime()
 }
 
 // ReadNames returns the names that are in force in a repository, the oldest moment first. If a name cannot be read, it
@@ -138,7 +158,7 @@ func CheckNames(ctx context.Context, src backend.Source) (names []NamedMoment, p
 	}
 	read, errs := make([]NamedMoment, len(ids.InForce)), make([]error, len(ids.InForce))
 	var g errgroup.Group
-	g.SetLimit(nameReaders)
+	g.SetLimit(nameJobs)
 	for i, id := range ids.InForce {
 		g.Go(func() error {
 			read[i], _, errs[i] = readName(ctx, src, id)
@@ -182,8 +202,8 @@ func readName(ctx context.Context, src backend.Source, id string) (NamedMoment, 
 	}
 	if err != nil {
 		return NamedMoment{}, nil, fault.New(fault.Corrupt, "the name in %s is damaged", where).Because(err).
-			Remedy("replace the file with the same file from another copy of the repository\n"+
-				"if there is no copy, give up the name: %s", fault.Run("prune", "-r", src, "--drop-name", id))
+			Remedy("%s\nif no copy has the file, give up the name: %s", fault.FromCopy(src.String()),
+				fault.Run("prune", "-r", src, "--drop-name", id))
 	}
 	f.ID = id
 	return f.NamedMoment, b, nil

@@ -3,6 +3,8 @@ package repository_test
 import (
 	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -90,4 +92,23 @@ func TestSpellingsOfNames(t *testing.T) {
 	}
 	names := []repository.NamedMoment{{Name: "Vor Übergabe"}, {Name: "Vor Ubergabe"}}
 	assert.Equal(t, names[:1], repository.FindNames(names, "vor u\u0308BERGABE "))
+}
+
+func TestOneOfSeveralRunsGivesAName(t *testing.T) {
+	dir := backend.Dir(t.TempDir())
+	var runs sync.WaitGroup
+	var refused atomic.Int64
+	for tid := range filestorage.TID(8) {
+		runs.Go(func() {
+			_, err := repository.GiveName(t.Context(), dir, repository.NamedMoment{Name: "a", TID: tid + 1})
+			if err != nil && assert.ErrorIs(t, err, fault.Usage) {
+				refused.Add(1)
+			}
+		})
+	}
+	runs.Wait()
+	names, err := repository.ReadNames(t.Context(), dir)
+	require.NoError(t, err)
+	assert.Len(t, names, 1)
+	assert.EqualValues(t, 7, refused.Load())
 }

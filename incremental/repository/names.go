@@ -14,7 +14,7 @@ import (
 // HistoryDirs returns the directories that have a history, all but its blobs; "" is the repository itself. The newest
 // entry is in the last one.
 func HistoryDirs() []string {
-	return []string{"", layout.PrunedDir, journal.Dir, layout.HintsDir, history.Dir}
+	return []string{"", layout.PrunedDir, journal.Dir, layout.HintsDir, layout.NamesDir, history.Dir}
 }
 
 // FileName returns the name of a stored increment.

@@ -238,6 +238,11 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 			}
 			kept = kept[1:]
 		}
+		for _, pin := range p.pins {
+			if pin.chain == c.Stamp {
+				because(pin.reason(), pin.increments)
+			}
+		}
 		for _, o := range p.orphans {
 			if o.stays != "" && o.of == c.Stamp {
 				because(o.stays, len(c.Increments))

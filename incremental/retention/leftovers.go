@@ -164,7 +164,7 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 
 // expiredDirs adds the directories that have been in quarantine for longer than they are to stay. Their names tell
 // since when, also for the next run if this one dies. A part of the history that is younger proves that the clock was
-// wrong. A directory with a file of somebody else stays.
+// wrong. A directory with a file of somebody else stays, and so does one with a name in force.
 func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) error {
 	for _, dir := range p.repo.QuarantineDirs() {
 		since, err := repository.ParseStamp(strings.TrimPrefix(dir, layout.QuarantinePrefix))
@@ -175,7 +175,15 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 		if err != nil {
 			return err
 		}
-		if len(reading.running) > 0 {
+		named, err := hasNames(ctx, p.repo.Source(), dir)
+		if err != nil {
+			return err
+		}
+		if named {
+			p.Log.Warn("a history in quarantine has named moments: it is kept until its names are dropped",
+				"directory", dir, "next", "run zodbrepl list and zodbrepl prune --drop-name with that directory as -r")
+		}
+		if named || len(reading.running) > 0 {
 			continue
 		}
 		var files []string
@@ -212,7 +220,8 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 }
 
 // origin reports whether zodbrepl or repozo gives a file of a repository such a name, and whether a command that only
-// reads the repository may have made it: a lock, a hint, a finding, a lease, or the evidence of a drill.
+// reads the repository may have made it: a lock, a hint, a finding, a lease, or the evidence of a drill. The
+// drop of a name counts as one too.
 func origin(name string) (ours, isPassing bool) {
 	dir, file := path.Split(name)
 	switch strings.TrimSuffix(dir, "/") {
@@ -221,7 +230,7 @@ func origin(name string) (ours, isPassing bool) {
 		return isLock || repository.StampOf(file) != "", isLock
 	case layout.DrillsDir, layout.ReadersDir:
 		return repository.StampOf(file) != "", true
-	case layout.HintsDir, layout.FindingsDir:
+	case layout.HintsDir, layout.FindingsDir, layout.NamesDir:
 		return true, true
 	}
 	return true, false

@@ -29,7 +29,9 @@ type Options struct {
 	Quarantine Age
 	// IgnoreStandbys removes also what standbys have not applied yet. Those apply the newest full.
 	IgnoreStandbys bool
-	DryRun         bool
+	// DropNames are names of moments to drop first, or their ids. Without anything else to do, nothing is removed.
+	DropNames []string
+	DryRun    bool
 	// Brief leaves the result empty when the names of the files show that nothing is old. Nothing else is read then.
 	Brief bool
 	// Local is the repository when it is a directory of this host: no backup runs meanwhile. Orphans need it, and
@@ -49,6 +51,7 @@ type Result struct {
 	Freed      int64         `json:"freed_bytes"`   // stored increments, blobs and files in quarantine
 	Blobs      int64         `json:"blob_count"`    // that are removed
 	Expired    int           `json:"expired_count"` // files in quarantine that are removed
+	Dropped    []string      `json:"dropped_names,omitempty"`
 }
 
 // PrunedChain is what a prune does with a chain, or with the orphans of one.
@@ -59,7 +62,7 @@ type PrunedChain struct {
 	Increments int              `json:"increment_count"`
 	Removed    int              `json:"removed_count"` // of them
 	Stored     int64            `json:"stored_bytes"`
-	// Reasons why it stays: words of Keep, "newest", standbys and readers that need it, and what else there is.
+	// Reasons why it stays: words of Keep, "newest", names, standbys and readers that need it, and what else there is.
 	Reasons []string `json:"reasons"`
 }
 
@@ -81,6 +84,9 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, err
 	}
 	p := &prune{Options: o, removal: removal{place: place, log: o.Log}, res: &res, now: now}
+	if err := p.dropNames(ctx, place); err != nil || !o.removes() {
+		return res, err
+	}
 	defer p.unlock()
 	for proven := []repository.Stamp(nil); ; proven = p.newest() {
 		if err = p.plan(ctx); err != nil || o.DryRun || p.removal.empty() || slices.Equal(proven, p.newest()) {
@@ -92,7 +98,11 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		}
 	}
 	if err != nil {
-		return res, fault.New(nil, "prune").Because(err).Keeping("nothing was removed").
+		kept := "nothing was removed"
+		if len(p.dropped) > 0 && !o.DryRun {
+			kept = "the names were dropped, and " + kept
+		}
+		return res, fault.New(nil, "prune").Because(err).Keeping("%s", kept).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf("see %s", fault.Run("verify"))))
 	}
 	if o.DryRun {
@@ -174,7 +184,7 @@ func (p *prune) plan(ctx context.Context) error {
 // check returns an error of kind fault.Usage for options that do not go together.
 func (o Options) check() error {
 	switch {
-	case o.Keep == (Keep{}) && !o.Orphans && o.Quarantine == (Age{}):
+	case !o.removes() && len(o.DropNames) == 0:
 		return fault.New(fault.Usage, "no retention policy is given").Keeping("nothing was removed").
 			Remedy("give at least one of the options --keep-...")
 	case o.Orphans && o.Local == "":
@@ -183,6 +193,9 @@ func (o Options) check() error {
 	}
 	return nil
 }
+
+// removes reports whether the options allow the removal of anything.
+func (o Options) removes() bool { return o.Keep != (Keep{}) || o.Orphans || o.Quarantine != (Age{}) }
 
 func (o Options) time() (time.Time, error) {
 	if o.Now != nil {
@@ -223,6 +236,9 @@ func (p *prune) judge(ctx context.Context) error {
 	}
 	if err == nil {
 		p.readers, err = findReaders(ctx, p.repo.Source(), "")
+	}
+	if err == nil {
+		err = p.pinNames(ctx)
 	}
 	if err == nil {
 		p.decide(standbys)
@@ -276,6 +292,8 @@ type prune struct {
 	chains  []repository.Chain
 	orphans []orphans
 	readers readers
+	pins    []pin
+	dropped []string         // ids of the names that this run drops
 	inLog   int              // index of the newest chain that the log names; -1: none
 	keep    []int            // how many increments stay of each
 	sizes   map[string]int64 // of the increments without an entry

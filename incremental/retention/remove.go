@@ -22,59 +22,6 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// RemoveBefore removes every chain before the full backup keep, which has an entry, and every other file of zodbrepl
-// or repozo with an earlier stamp, as repozo --kill-old-on-full does. Unlike Prune it verifies nothing and does not
-// wait for standbys. A chain that is being read stays, with those after it. The caller holds the lock of the
-// repository.
-func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
-	repo, err := repository.Open(ctx, place)
-	if err != nil {
-		return err
-	}
-	past, err := repo.Past(ctx)
-	if err != nil {
-		return err
-	}
-	if err := repository.FirstLater(past.Problems); err != nil {
-		return err
-	}
-	reading, err := findReaders(ctx, place, "")
-	if err != nil {
-		return err
-	}
-	r := removal{place: place, repo: repo, past: past, log: log}
-	stamp, entry := keep.Stamp, keep.Entry.Name // of the first that stay
-	if len(reading.running) > 0 {
-		chains, _, err := repo.Chains(ctx)
-		if err != nil {
-			return err
-		}
-		for _, c := range chains {
-			if reasons := reading.reasons(c); len(reasons) > 0 && c.Stamp < stamp {
-				log.Warn("a chain is being read: it is kept, and removed after a later full backup", "chain", c.Stamp,
-					"reason", reasons[0])
-				stamp = c.Stamp
-			}
-			if first := firstEntry(c.Increments); c.Stamp >= stamp && first == nil {
-				r.keepBlobs = true // it has no lists
-			} else if c.Stamp >= stamp && first.Name.Compare(entry) < 0 {
-				entry = first.Name
-			}
-		}
-	}
-	reading.forgetDead(ctx, place)
-	var older []string
-	for _, name := range repo.Names() {
-		if s := repository.StampOf(name); s != "" && s < stamp && repository.IsKnownName(name) {
-			older = append(older, name)
-		}
-	}
-	if err := r.find(ctx, func(n history.Name) bool { return n.Compare(entry) < 0 }, older); err != nil {
-		return err
-	}
-	return r.run(ctx)
-}
-
 // removal removes entries of a log with all that belongs to them. A crash leaves, at the point:
 //
 //	marked     everything; pruned/ names the entries, and nobody reads them any more

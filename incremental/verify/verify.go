@@ -127,6 +127,11 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 		return res, err
 	}
 	v.problems(journals)
+	_, names, err := repository.CheckNames(ctx, src)
+	if err != nil {
+		return res, err
+	}
+	v.problems(names)
 	for _, c := range chains {
 		if err := v.chain(ctx, c); err != nil {
 			return res, err

@@ -48,9 +48,10 @@ type repositoryRepair struct {
 	view *view
 }
 
-// Repository replaces the damaged or missing entries, increments, blob lists and blobs of a repository by those of
-// another copy, and writes a damaged .dat anew. Then it verifies the repository, which settles its findings. The error
-// is of the kind fault.Corrupt if damage is left. A crash leaves each file as it was or repaired, and perhaps a *.tmp.
+// Repository replaces the damaged or missing entries, increments, blob lists, blobs and names of a repository by those
+// of another copy, and writes a damaged .dat anew. Then it verifies the repository, which settles its findings. The
+// error is of the kind fault.Corrupt if damage is left. A crash leaves each file as it was or repaired, and perhaps a
+// *.tmp.
 func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error) {
 	if o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler)); o.Progress == nil {
 		o.Progress = func(int64, int64) {}
@@ -64,7 +65,7 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	if err := repository.RefuseLaterJournals(ctx, o.Place, head.Name); err != nil {
 		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
-	for _, step := range []func(context.Context) error{r.entries, r.files} {
+	for _, step := range []func(context.Context) error{r.entries, r.files, r.names} {
 		if err := step(ctx); err != nil {
 			return Result{}, err
 		}

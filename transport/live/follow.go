@@ -109,6 +109,9 @@ func (m *master) follow(ctx context.Context) (why error) {
 				if _, err := repository.ReadLog(m.Repository).Read(ctx, m.head.Next()); err == nil {
 					return fault.New(nil, "the log has an entry of another process")
 				}
+				if !repository.NamesChanged(m.Repository).Equal(m.named) { // the shipment after the backup has them
+					return errNamesChanged
+				}
 			}
 		}
 		pause := lookEvery
@@ -128,6 +131,9 @@ func (m *master) follow(ctx context.Context) (why error) {
 
 // errHasItsSize is why follow ends while a later call can go on.
 var errHasItsSize = errors.New("the journal has reached its maximum size")
+
+// errNamesChanged is why follow ends when a moment was given a name, or lost one.
+var errNamesChanged = errors.New("the names of moments have changed")
 
 // mustHaveMagic refuses a Data.fs that was converted in place: only a full has its first bytes.
 func (m *master) mustHaveMagic(data *filestorage.File) error {

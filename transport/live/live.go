@@ -230,6 +230,7 @@ type master struct {
 	magic   string       // of that chain
 	size    int64        // bytes of Data.fs in the journal
 	busy    bool         // Options.Backup is running
+	named   time.Time    // repository.NamesChanged before the last backup
 }
 
 // run alternates between backups and the journal.
@@ -237,6 +238,7 @@ func (m *master) run(ctx context.Context) error {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
 		begun := time.Now()
+		m.named = repository.NamesChanged(m.Repository)
 		err := m.backup(ctx)
 		if ctx.Err() == nil {
 			m.Observer.BackedUp(err)
@@ -264,7 +266,7 @@ func (m *master) run(ctx context.Context) error {
 			}
 			due, cancel := context.WithDeadline(ctx, begun.Add(wait))
 			why := m.follow(due)
-			if err != nil && due.Err() == nil && !errors.Is(why, errHasItsSize) {
+			if err != nil && due.Err() == nil && !errors.Is(why, errHasItsSize) && !errors.Is(why, errNamesChanged) {
 				m.Log.Warn("new commits are not copied to any repository until a backup succeeds", "data", m.Data,
 					"reason", why)
 			}

@@ -21,6 +21,7 @@ package layout
 //	hints/                     what this host remembers; see package hints
 //	zodbrepl.lock              flock'ed by the run that changes the repository
 //	zodbrepl.running.lock      flock'ed while a live backup runs
+//	zodbrepl.names.lock        flock'ed by the run that gives a name
 //	*.tmp                      left by a run that died; the next run removes it
 //	*.quarantine               data that is no part of the history; prune removes it when it is told to
 //	quarantine-<stamp>/        a repository: that of a target that was begun anew, without its blobs
@@ -31,6 +32,7 @@ const (
 	BlobsExt         = ".blobs"
 	LockName         = "zodbrepl.lock"
 	RunningName      = "zodbrepl.running.lock"
+	NamesLock        = "zodbrepl.names.lock"
 	IndexExt         = ".index"
 	QuarantinePrefix = "quarantine-"
 	EarlierBlobs     = "zodbrepl.earlier-blobs"

@@ -1,0 +1,62 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+)
+
+// nameLockLimit is how long GiveName waits for another one, which holds the lock for a few small files.
+const nameLockLimit = 30 * time.Second
+
+// CheckFreeName returns an error of kind Usage if a name is in force for another transaction than that of tid, which
+// is only called if the name is in force. If it is for that transaction, it is returned; otherwise the zero value.
+func CheckFreeName(ctx context.Context, src backend.Source, name string, tid func() (filestorage.TID, error)) (
+	same NamedMoment, err error) {
+	names, err := ReadNames(ctx, src)
+	if err != nil {
+		return same, err
+	}
+	for _, m := range FindNames(names, name) {
+		want, err := tid()
+		if err != nil {
+			return NamedMoment{}, err
+		}
+		if same = m; m.TID != want {
+			return NamedMoment{}, fault.New(fault.Usage, "%s has the name %q already, for transaction %s (%s)", src,
+				m.Name, m.TID, fault.Time(m.TID.Time())).
+				Remedy("choose another name\notherwise drop the old one, which lets prune remove its moment: %s",
+					fault.Run("prune", "-r", src, "--drop-name", m.Name))
+		}
+	}
+	return same, nil
+}
+
+// GiveName is WriteName unless the name is in force: see CheckFreeName. Of several runs that give one name at once,
+// one writes it. It does not need the lock of the repository. A crash leaves the whole name or none.
+func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMoment, err error) {
+	var lock *backend.Lock
+	stopped := clock.Poll(ctx, nameLockLimit, 20*time.Millisecond, func() bool {
+		lock, err = dir.Lock(layout.NamesLock)
+		return !errors.Is(err, fault.Busy)
+	})
+	if err != nil {
+		return NamedMoment{}, cmp.Or(stopped, err)
+	}
+	defer lock.Close()
+	same, err := CheckFreeName(ctx, dir, m.Name, func() (filestorage.TID, error) { return m.TID, nil })
+	if err != nil || same.ID != "" {
+		return same, err
+	}
+	if m, err = WriteName(ctx, dir, m); err != nil {
+		return NamedMoment{}, err
+	}
+	return m, nil
+}

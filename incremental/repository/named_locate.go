@@ -1,0 +1,100 @@
+package repository
+
+import (
+	"context"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/history"
+)
+
+// Absence says why a repository does not have the moment of a name.
+type Absence string
+
+// The reasons.
+const (
+	NotStored    Absence = "not-stored"    // it was never shipped here, has not arrived yet, or was removed
+	GivenUp      Absence = "given-up"      // a promoted host did not have the transaction
+	OtherLineage Absence = "other-lineage" // the name was given in another history
+)
+
+// NamePlace is where a repository has the moment of a name.
+type NamePlace struct {
+	Absence    Absence // "": the repository has the moment, and the other fields are set
+	Chain      int     // index of the chain
+	Increments int     // how many of the chain a recovery reads; all of them if the moment is in the journal
+}
+
+// LocateName finds the chain from which a recovery takes a named moment: the first that reaches it and was not packed
+// beyond it. chains are those of r.Chains, or the last ones of them. Only entries and the journal are read, so a
+// moment in an increment of repozo is NotStored.
+func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMoment) (NamePlace, error) {
+	past, err := r.Past(ctx)
+	if err != nil || len(past.Increments) == 0 {
+		return NamePlace{Absence: NotStored}, err
+	}
+	if m.Lineage != "" && m.Lineage != past.Increments[0].Entry.Lineage {
+		return NamePlace{Absence: OtherLineage}, nil
+	}
+	givenUp, err := r.isGivenUp(ctx, past, m)
+	if err != nil {
+		return NamePlace{}, err
+	}
+	for i, c := range chains {
+		// A pack may have removed the last transaction before the promotion: then an older chain ends with it.
+		if n := c.reaching(m.TID); n > 0 && (!givenUp || c.Increments[n-1].Entry.Data.LastTID == m.TID) {
+			return NamePlace{Chain: i, Increments: n}, nil
+		}
+	}
+	if givenUp {
+		return NamePlace{Absence: GivenUp}, nil
+	}
+	last := past.Increments[len(past.Increments)-1]
+	i := slices.IndexFunc(chains, func(c Chain) bool { return c.Last().Entry == last.Entry })
+	if i >= 0 && m.TID > last.Entry.Data.LastTID {
+		// The error is about a journal that is no part of the history.
+		if journal, err := past.Journal(ctx, r.src); err == nil && journal.LastJournalTID() >= m.TID {
+			return NamePlace{Chain: i, Increments: len(chains[i].Increments)}, nil
+		}
+	}
+	return NamePlace{Absence: NotStored}, ctx.Err()
+}
+
+// isGivenUp reports whether a host was promoted without the transaction of a name, after the name was given.
+func (r *Repository) isGivenUp(ctx context.Context, past *Past, m NamedMoment) (bool, error) {
+	for _, end := range past.Timeline {
+		if m.Epoch == 0 || end.Epoch <= m.Epoch {
+			continue
+		}
+		zero, err := r.log.Read(ctx, end.Zero())
+		if err != nil {
+			return false, err
+		}
+		if zero.Kind == history.Promoted && zero.Promotion.Boundary.LastTID < m.TID {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// reaching returns how many increments it takes to reach the state after a transaction, or 0 if the entries of the
+// chain do not show that state.
+func (c Chain) reaching(tid filestorage.TID) int {
+	var first filestorage.TID
+	for n, inc := range c.Increments {
+		if inc.Entry == nil {
+			continue
+		}
+		d := inc.Entry.Data
+		if first == 0 {
+			first = d.FirstTID
+		}
+		switch {
+		case tid < first || tid < d.PackedTo:
+			return 0
+		case tid <= d.LastTID:
+			return n + 1
+		}
+	}
+	return 0
+}
