@@ -3,7 +3,6 @@ package restore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path"
 	"slices"
 
@@ -25,7 +24,8 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 		return nil, nil, nil, err
 	}
 	if len(chains) == 0 {
-		e := fault.New(fault.Gap, "%s holds nothing that can be recovered", r.Source).Keeping("nothing was written")
+		e := fault.New(ErrMomentMissing, "%s holds nothing that can be recovered", r.Source).
+			Keeping("nothing was written")
 		if len(others) > 0 {
 			return nil, nil, nil, e.Because(others[0])
 		}
@@ -38,6 +38,9 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 	past, err := r.repo.Past(ctx)
 	if err != nil {
 		return nil, nil, nil, err
+	}
+	if r.head = past.Head; len(past.Increments) > 0 && past.Increments[len(past.Increments)-1].Entry != nil {
+		r.lineage = past.Increments[len(past.Increments)-1].Entry.Lineage
 	}
 	if r.now, err = clock.Now(); err != nil {
 		return nil, nil, nil, err
@@ -99,7 +102,7 @@ func (r *recovery) choose(ctx context.Context) error {
 		r.res.Size = inc.End
 	}
 	if len(r.increments) == 0 {
-		return fault.New(fault.Gap, "%s has no increment for %s", r.Source, r.At.asGiven()).
+		return fault.New(ErrMomentMissing, "%s has no increment for %s", r.Source, r.At.asGiven()).
 			Keeping("nothing was written")
 	}
 	missing := chain.Problems
@@ -121,7 +124,10 @@ func (r *recovery) choose(ctx context.Context) error {
 	if len(missing) > 0 {
 		r.end = 0 // it is not known
 	}
-	return r.reaches(ctx, chain, missing)
+	if err := r.reaches(ctx, chain, missing); err != nil || !r.At.Exact {
+		return err
+	}
+	return r.findExact(ctx)
 }
 
 // unlisted adds the increments that repozo made but no .dat lists, and logs those that it leaves out.
@@ -165,7 +171,7 @@ func (r *recovery) reaches(ctx context.Context, c repository.Chain, missing []re
 				return nil
 			}
 		}
-		e := fault.New(fault.Gap, "the chain %s %s after position %d", c.Stamp, p.Effect(), c.End()).
+		e := fault.New(ErrMomentMissing, "the chain %s %s after position %d", c.Stamp, p.Effect(), c.End()).
 			Because(p).
 			Keeping("nothing was written")
 		restore := fault.UnlessLater(p, fault.FromCopy(r.Source.String()))
@@ -227,7 +233,7 @@ func (r *recovery) chooseMoment(ctx context.Context, chains []repository.Chain) 
 	if r.At.TID == 0 {
 		return newest, nil
 	}
-	var spans []span
+	var spans []chainSpan
 	var unreadable error
 	var ended filestorage.TID
 	for _, c := range r.order(chains) {
@@ -249,7 +255,7 @@ func (r *recovery) chooseMoment(ctx context.Context, chains []repository.Chain) 
 			if s.last < r.At.TID {
 				ended = s.last
 			}
-			spans = append(spans, s)
+			spans = append(spans, chainSpan{s, c})
 		}
 	}
 	if unreadable != nil {
@@ -257,7 +263,7 @@ func (r *recovery) chooseMoment(ctx context.Context, chains []repository.Chain) 
 			Because(unreadable).
 			Keeping("nothing was written")
 	}
-	return newest, r.notThere(spans)
+	return newest, r.notThere(ctx, spans)
 }
 
 // order returns the chains in the order in which to look for the moment. Those of the log come first: their entries
@@ -279,33 +285,6 @@ func (r *recovery) order(chains []repository.Chain) []repository.Chain {
 	slices.Reverse(newer)
 	current := min(1, len(older))
 	return slices.Concat(logged, older[:current], newer, older[current:])
-}
-
-// notThere returns the error that no chain holds the moment. It names the nearest moments that can be recovered.
-func (r *recovery) notThere(spans []span) error {
-	var before, after filestorage.TID
-	for _, s := range spans {
-		if s.last < r.At.TID {
-			before = max(before, s.last)
-		}
-		if from := s.from(); from > r.At.TID && (after == 0 || from < after) {
-			after = from
-		}
-	}
-	had := fmt.Sprintf("%s (%s)", after, node.TimeText(after))
-	packed := slices.ContainsFunc(spans, func(s span) bool { return s.packed != 0 })
-	if before == 0 && !packed {
-		return fault.New(fault.Gap, "%s is before the first transaction that is backed up, %s", r.At.asGiven(), had).
-			Keeping("nothing was written").
-			Remedy("list the backups: %s", fault.Run("list", "-r", r.Source))
-	}
-	if before != 0 {
-		had = fmt.Sprintf("%s (%s) and %s", before, node.TimeText(before), had)
-	}
-	return fault.New(fault.Gap, "%s is in no chain: that recovery point was removed by a pack before it was "+
-		"backed up, or by prune", r.At.asGiven()).
-		Keeping("nothing was written").
-		Remedy("give one of the nearest recovery points with --at: %s", had)
 }
 
 // span is the part of the history that a chain holds. The zero span is empty.

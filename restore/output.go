@@ -64,6 +64,9 @@ func (r *recovery) copyTo(
 			break
 		}
 	}
+	if ctx.Err() == nil && r.At.Exact && ext.Last != r.At.TID {
+		return ext, r.noSuchTransaction()
+	}
 	if ctx.Err() == nil && ext.Last < r.ended {
 		return ext, &replacedError{had: r.ended, has: ext.Last}
 	}

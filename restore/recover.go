@@ -13,6 +13,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -40,6 +41,7 @@ type RecoverOptions struct {
 // RecoverResult describes the recovery that was made, or with DryRun would be made.
 type RecoverResult struct {
 	Output       string             `json:"output,omitempty"`
+	Repository   string             `json:"repository,omitempty"` // that was read
 	Chain        repository.Stamp   `json:"chain"`
 	Increments   []repository.Stamp `json:"used_stamps"`
 	At           Moment             `json:"at"`       // requested
@@ -124,7 +126,7 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	if r.repo, err = repository.Open(ctx, o.Source); err != nil {
 		return err
 	}
-	r.repo.Jobs, r.res.BlobDirectory = o.Jobs, o.Blobs.Directory
+	r.repo.Jobs, r.res.BlobDirectory, r.res.Repository = o.Jobs, o.Blobs.Directory, o.Source.String()
 	if err := r.choose(ctx); err != nil {
 		return err
 	}
@@ -133,7 +135,8 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	if isOlder := r.chain[len(r.chain)-1].File != r.all[len(r.all)-1].File; isOlder && !o.DryRun {
 		r.lease.Renew(ctx) // the next prune may remove it
 	}
-	if r.ended != 0 && (o.DryRun || o.Stdout != nil) { // it is known only now whether the chain is the right one
+	// Only reading shows whether the chain is the right one, and standard output cannot be taken back.
+	if r.ended != 0 && o.DryRun || (r.ended != 0 || r.unproven) && o.Stdout != nil && !o.DryRun {
 		if _, err := r.copyTo(ctx, &streams.Sink{W: io.Discard}, &filestorage.Index{}); err != nil {
 			return err
 		}
@@ -183,11 +186,14 @@ type recovery struct {
 	repo       *repository.Repository
 	lease      *repository.Lease // on the increments; nil until they are chosen
 	now        time.Time
+	head       history.Ref // of the log; zero without one
+	lineage    string      // of its newest increment
 	increments []repository.Increment
 	chain      []repository.Increment    // that the increments are the beginning of
 	all        []repository.Increment    // of all chains
 	end        int64                     // position after all that is backed up, if the newest chain was chosen
 	ended      filestorage.TID           // last of the chain before, if the full of this one is later than the moment
+	unproven   bool                      // only reading shows whether an exact moment is there
 	spans      map[repository.Stamp]span // of the increments without an entry, which had to be read
 
 	scratch string // of the drill that this recovery belongs to; "": it is no trial

@@ -70,6 +70,10 @@ type common struct {
 	arguments []string
 	given     map[string]bool // the options that the command line, the environment or the configuration has set
 	file      *configFile     // nil: no configuration was read
+
+	moment       *sharedMoment // nil: --at is for this database alone
+	exactAt      string        // --at as a suggested command repeats it; "": as it was given
+	givenTargets []string      // those of the command line
 }
 
 func (c *common) flags() []cli.Flag { return nil }

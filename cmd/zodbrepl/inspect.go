@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
+	"zodbrepl/internal/moment"
 	"zodbrepl/restore/diff"
 )
 
@@ -79,16 +81,8 @@ func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 		in.limit = tailCount
 	}
 	var err error
-	if s := o.since; s != "" {
-		if in.from, _, err = restore.ParseSpan(s); err != nil {
-			return err
-		}
-	}
-	in.to = ^filestorage.TID(0)
-	if s := o.until; s != "" {
-		if _, in.to, err = restore.ParseSpan(s); err != nil {
-			return err
-		}
+	if in.from, in.to, err = o.bounds(out.logger()); err != nil {
+		return err
 	}
 	for _, s := range o.oids {
 		oid, err := filestorage.ParseOID(s)
@@ -112,6 +106,31 @@ func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 		fmt.Fprintln(in.out, "no transaction matches")
 	}
 	return unreadable(errors.Join(err, in.out.Flush()))
+}
+
+// bounds returns the first and the last tid that --from and --to select.
+func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err error) {
+	now, err := hostNow()
+	if to = ^to; err == nil && o.since != "" {
+		var v moment.Value
+		v, err = parseBound("--from", o.since, now, log)
+		from, _ = v.Span()
+		if err == nil && v.Before {
+			err = fault.New(fault.Usage, "inspect: --from does not take before:").
+				Remedy("for the transactions before it, give --to %s", fault.Quote(o.since))
+		}
+	}
+	if err != nil || o.until == "" {
+		return from, to, err
+	}
+	if v, err := moment.ParseBound(o.until, now); err == nil && v.Yesterday {
+		if _, last := v.Span(); last < from { // at noon, from 8:00 to 18:00 is today
+			now = now.Add(24 * time.Hour)
+		}
+	}
+	v, err := parseBound("--to", o.until, now, log)
+	_, to = v.Span()
+	return from, to, err
 }
 
 // unreadable adds the next step to an error of a command that reads a Data.fs.

@@ -1,52 +1,149 @@
 package main
 
 import (
+	"bufio"
 	"context"
-	"slices"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
 
-	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
-	"zodbrepl/restore"
-	"zodbrepl/transport"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/moment"
+	"zodbrepl/internal/plain"
 )
 
 // atFlag returns the option --at. withoutIt completes the sentence "Without it, ...".
 func atFlag(p *string, withoutIt string) cli.Flag {
-	return textFlag(p, "at", "", "the `MOMENT`: a tid; a time in UTC such as 2024-03-01 or \"2024-03-01 10:30\"; an "+
-		"RFC 3339 time; yesterday; latest. Without it, "+withoutIt)
+	return textFlag(p, "at", "", "the `MOMENT`: a tid; a time such as \"2024-03-01 10:30 CET\", \"yesterday 14:00\" "+
+		"or \"2 hours ago\", in UTC unless it has a zone; name:NAME; latest; or before:MOMENT. Without it, "+withoutIt)
 }
 
-// withMoment calls do with the repository and the moment that a value of --at names.
-func (c *common) withMoment(ctx context.Context, at string, out *console,
-	do func(source backend.Place, at restore.Moment) error) error {
-	m, err := restore.ParseMoment(at)
-	if err != nil {
-		return err
-	}
-	source, err := c.open(c.repository, out.logger())
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	return do(source, m)
+// hostNow returns the current time in the zone of this host.
+func hostNow() (time.Time, error) {
+	now, err := clock.Now()
+	return now.Local(), err
 }
 
-// otherCopies returns the paths and URLs of the other repositories that hold this database's backups.
-func (c *common) otherCopies() (copies []string) {
-	var all []string
-	if dir := transport.LocalDir(c.repository); c.file != nil {
-		s, _ := c.file.storage(c.storage) // it was read a moment ago
-		all = slices.Concat(s.Settings["targets"].Values, s.Settings["from"].Values)
-	} else if dir != "" {
-		all = hints.Targets(context.Background(), backend.Dir(dir))
+// sharedMoment is the value of --at for all databases of a command line: "2 hours ago" is the same time for each, and
+// a question is asked once.
+type sharedMoment struct {
+	once  sync.Once
+	value moment.Value
+	err   error
+}
+
+// readMoment parses a value of --at, of which "" is the newest moment. It settles the zone of a time that has none.
+func (c *common) readMoment(ctx context.Context, at string, out *console) (moment.Value, error) {
+	m := c.moment
+	if m == nil {
+		m = &sharedMoment{}
 	}
-	seen := []string{transport.TargetName(c.repository)}
-	for _, where := range all {
-		if name := transport.TargetName(where); !slices.Contains(seen, name) {
-			copies, seen = append(copies, where), append(seen, name)
+	m.once.Do(func() {
+		if m.value = (moment.Value{Latest: true}); at != "" {
+			m.value, m.err = parseAt(ctx, at, out)
+		}
+	})
+	if v := m.value; m.err == nil && (v.Relative || len(v.Local) > 0) {
+		c.exactAt = v.String()
+	}
+	return m.value, m.err
+}
+
+func parseAt(ctx context.Context, at string, out *console) (v moment.Value, err error) {
+	now, err := hostNow()
+	if err == nil {
+		v, err = moment.Parse(at, now)
+	}
+	switch {
+	case err != nil:
+		return v, err
+	case len(v.Local) > 0 && mayAsk(out):
+		return askZone(ctx, at, v, &plain.Writer{W: withoutHead(out.stdout)})
+	}
+	warnOfReadings(out.logger(), "--at", v)
+	return v, nil
+}
+
+// mayAsk reports whether a person can answer a question. A job in the background would be stopped by reading.
+func mayAsk(out *console) bool {
+	if out.json || !isTerminal(os.Stdin) || !isTerminal(out.stdout) {
+		return false
+	}
+	foreground, err := unix.IoctlGetInt(int(os.Stdin.Fd()), unix.TIOCGPGRP)
+	return err != nil || foreground == unix.Getpgrp()
+}
+
+// withoutHead returns the standard output of all databases, which is never held back.
+func withoutHead(w io.Writer) io.Writer {
+	if h, ok := w.(*headed); ok {
+		return h.Writer
+	}
+	return w
+}
+
+// warnOfReadings logs how a time was read, if a person may have meant another one.
+func warnOfReadings(log *slog.Logger, option string, v moment.Value) {
+	var others, values []string
+	for _, local := range v.Local {
+		others, values = append(others, local.Reading(time.UTC)), append(values, option+" "+local.String())
+	}
+	switch {
+	case others != nil:
+		log.Warn("a time without a zone is UTC, and this host is in another zone",
+			"reason", fmt.Sprintf("%s means %s, not %s", option, v.Reading(time.Local), strings.Join(others, " or ")),
+			"next", fmt.Sprintf("for the time of this host, give %s; for UTC without this warning, %s %s",
+				strings.Join(values, " or "), option, v))
+	case v.Yesterday:
+		log.Warn("that time is still to come today, so it is one of yesterday",
+			"reason", fmt.Sprintf("%s means %s", option, v.Reading(time.Local)))
+	}
+}
+
+// askZone lets a person choose a reading of a time without a zone. There is no default: Enter is typed too easily.
+func askZone(ctx context.Context, text string, utc moment.Value, w io.Writer) (moment.Value, error) {
+	readings := append([]moment.Value{utc}, utc.Local...)
+	plain.Fprintf(w, "%q has no time zone, and this host is not in UTC. It may mean:\n", text)
+	plain.Fprintf(w, "%4d  %s\n", 1, utc.Reading(time.Local))
+	for i, v := range utc.Local {
+		plain.Fprintf(w, "%4d  %s, the time of this host\n", i+2, v.Reading(time.UTC))
+	}
+	for in := bufio.NewReader(os.Stdin); ; {
+		fmt.Fprint(w, "Which time do you mean? Type its number: ")
+		answer, err := readLine(ctx, in)
+		if err != nil {
+			fmt.Fprintln(w)
+			return utc, withStep(ctx, err, "give the time with its zone: --at %s or --at %s", utc, utc.Local[0])
+		}
+		if i, err := strconv.Atoi(strings.TrimSpace(answer)); err == nil && i >= 1 && i <= len(readings) {
+			v := readings[i-1]
+			v.Relative = true // the text alone does not have the answer
+			return v, nil
 		}
 	}
-	return copies
+}
+
+// withStep replaces the next step of an error, unless a signal has caused it.
+func withStep(ctx context.Context, err error, format string, args ...any) error {
+	if ctx.Err() != nil {
+		return err
+	}
+	return fault.New(nil, "").Because(err).Remedy(format, args...)
+}
+
+// parseBound parses the value of an option that takes a tid or a time, and has no repository.
+func parseBound(option, text string, now time.Time, log *slog.Logger) (moment.Value, error) {
+	v, err := moment.ParseBound(text, now)
+	if err == nil {
+		warnOfReadings(log, option, v)
+	}
+	return v, err
 }

@@ -90,7 +90,7 @@ func (c *command) forParser(line *commandLine, help helpKind) *cli.Command {
 	parsed := &cli.Command{Name: c.name, Usage: c.usage, Flags: accepted,
 		OnUsageError: func(_ *cli.Context, err error, _ bool) error {
 			if name, ok := strings.CutPrefix(err.Error(), undefinedFlag); ok {
-				return c.unknownOption(name, flags)
+				return c.explainMomentOption(c.unknownOption(name, flags), name, line.words)
 			}
 			text := strings.TrimSuffix(err.Error(), ": parse error")
 			option := strings.Trim(text[strings.LastIndex(text, " -")+1:], "-")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -24,15 +26,19 @@ func recoverCommand() *command {
 		name:  "recover",
 		usage: "restore a Data.fs and its blobs to any transaction",
 		text: `Writes every transaction up to and including MOMENT, the recovery point. A
-time means the end of that day, hour, minute or second. Everything is
-verified while it is written. The output is renamed into place, with its
-Data.fs.index, only after everything was verified; until then an existing
-file is unchanged. If that file has committed transactions that are not in
-the repository, recover refuses and exits with code 5. Repositories of repozo
-can be recovered too.
+time means the end of that day, hour, minute or second; before:MOMENT is the
+last state before it. If only a target has the recovery point, recover reads
+that target, and warns.
+
+Everything is verified while it is written. The output is renamed into place,
+with its Data.fs.index, only after everything was verified; until then an
+existing file is unchanged. If that file has committed transactions that are
+not in the repository, recover refuses and exits with code 5. Repositories of
+repozo can be recovered too.
 
 At a terminal, without --at, recover shows the last transactions and asks for
-the recovery point. It never asks with --json, --dry-run or --stdout.
+the recovery point. It never asks that with --json, --dry-run or --stdout.
+If this host is not in UTC, it asks what a time without a zone means.
 
 With --blobs, the blobs are in DIR before DATA.FS refers to them. Blobs that
 DIR already has with the right size are not copied, and only --deep reads
@@ -95,18 +101,14 @@ func (o *recoverOptions) advisor() advisor {
 		a.data = o.output
 		a = a.afterRecovery()
 	}
-	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: o.at, switches: switchesOn(map[string]bool{
+	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: cmp.Or(o.exactAt, o.at)}
+	a.recovery.switches = switchesOn(map[string]bool{
 		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,
-		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout})}
+		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout})
 	return a
 }
 
 func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, error) {
-	source, err := o.open(o.repository, out.logger())
-	if err != nil {
-		return nil, err
-	}
-	defer source.Close()
 	toStdout, dry := o.stdout, o.dryRun
 	switch output := o.output; {
 	case output != "" && toStdout:
@@ -122,7 +124,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		return nil, fault.New(fault.Usage, "recover: standard output is a terminal").
 			Remedy("to write a file, use --output\notherwise redirect standard output")
 	}
-	at, err := restore.ParseMoment(o.at)
+	at, err := o.readMoment(ctx, o.at, out)
 	if err != nil {
 		return nil, err
 	}
@@ -134,27 +136,28 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		return nil, err
 	}
 	if out.storage == "" && o.isAsking(out) {
-		if at, err = askMoment(ctx, source, out.resultWriter()); err != nil {
+		if at, err = o.askMoment(ctx, out); err != nil {
 			return nil, err
 		}
-		if o.at = "latest"; at.TID != 0 { // a next step repeats the answer
-			o.at = at.TID.String()
-		}
+		o.exactAt = at.String() // a next step repeats the answer
 	}
-	local := ""
-	if !o.limitRate.given {
-		local = transport.LocalDir(o.repository)
-	}
-	tell, tellBlobs, done := out.siteProgress("recover")
-	r := restore.RecoverOptions{Source: source, Output: o.output, At: at, DryRun: dry, Jobs: o.jobs,
-		Discard: o.discard, Log: out.logger(), Progress: tell,
+	r := restore.RecoverOptions{Output: o.output, DryRun: dry, Jobs: o.jobs, Discard: o.discard, Log: out.logger(),
 		Blobs: restore.BlobOptions{Directory: blobs.Directory, None: blobs.None, Link: blobs.Link,
-			Deep: o.deep, SkipMissing: blobs.SkipMissing, Local: local, Progress: tellBlobs}}
+			Deep: o.deep, SkipMissing: blobs.SkipMissing}}
 	if toStdout {
 		r.Stdout = out.stdout
 	}
-	res, err := restore.Recover(ctx, r)
-	done()
+	var res restore.RecoverResult
+	err = o.withValue(ctx, at, out, func(source backend.Place, at restore.Moment) (err error) {
+		if r.Source, r.At = source, at; !o.limitRate.given {
+			r.Blobs.Local = transport.LocalDir(source.String())
+		}
+		var done func()
+		r.Progress, r.Blobs.Progress, done = out.siteProgress("recover")
+		defer done()
+		res, err = restore.Recover(ctx, r)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -2,15 +2,17 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strconv"
 	"strings"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
 )
@@ -33,7 +35,13 @@ func (o *recoverOptions) isAsking(out *console) bool {
 
 // askMoment shows what can be recovered and returns the moment that a person chooses. An answer that is not understood
 // is asked for again.
-func askMoment(ctx context.Context, source backend.Place, w io.Writer) (at restore.Moment, err error) {
+func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment.Value, err error) {
+	source, err := o.open(o.repository, out.logger())
+	if err != nil {
+		return at, err
+	}
+	defer source.Close()
+	w := out.resultWriter()
 	m, err := restore.FindMoments(ctx, source, shownMoments)
 	if err != nil {
 		return at, err
@@ -46,10 +54,11 @@ func askMoment(ctx context.Context, source backend.Place, w io.Writer) (at resto
 		answer, err := readLine(ctx, in)
 		if err != nil {
 			fmt.Fprintln(w)
-			return at, err
+			return at, withStep(ctx, err, "--at latest recovers the newest transaction without asking")
 		}
-		if at, err = chosen(m, answer); err == nil {
-			return at, nil
+		at, err = parseAt(ctx, chosen(m, answer), out)
+		if err == nil || errors.Is(err, errNoAnswer) || ctx.Err() != nil {
+			return at, err
 		}
 		fmt.Fprintln(w, fault.Explain(err))
 	}
@@ -81,14 +90,17 @@ func shortened(s string) string {
 	return strconv.Quote(s)
 }
 
-// chosen returns the moment of an answer.
-func chosen(m restore.Moments, answer string) (restore.Moment, error) {
+// chosen returns an answer as a value of --at.
+func chosen(m restore.Moments, answer string) string {
 	answer = strings.TrimSpace(answer)
-	if i, err := strconv.Atoi(answer); err == nil && i >= 1 && i <= len(m.Newest) {
-		return restore.MomentAt(m.Newest[i-1].TID), nil
+	number, before := strings.CutPrefix(answer, "before:")
+	if i, err := strconv.Atoi(number); err == nil && i >= 1 && i <= len(m.Newest) {
+		return moment.Value{TID: m.Newest[i-1].TID, Before: before}.String()
 	}
-	return restore.ParseMoment(answer)
+	return cmp.Or(answer, "latest")
 }
+
+var errNoAnswer = errors.New("no recovery point was chosen")
 
 // readLine returns the next line that is typed. A signal ends the wait.
 func readLine(ctx context.Context, in *bufio.Reader) (string, error) {
@@ -106,9 +118,7 @@ func readLine(ctx context.Context, in *bufio.Reader) (string, error) {
 		return "", ctx.Err()
 	case a := <-typed:
 		if a.err != nil {
-			return "", fault.New(fault.Usage, "recover: no recovery point was chosen").
-				Keeping("nothing was written").
-				Remedy("--at latest recovers the newest transaction without asking")
+			return "", fault.New(fault.Usage, "").Because(errNoAnswer).Keeping("nothing was written")
 		}
 		return a.line, nil
 	}

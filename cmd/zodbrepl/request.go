@@ -45,6 +45,9 @@ func newRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 	if err = cmp.Or(err, worksOn(runtime.GOOS, r.command.name, os.Geteuid())); err != nil {
 		return r, err
 	}
+	if err := r.refuseMomentAsHook(); err != nil {
+		return r, err
+	}
 	copied := *r
 	resolved, err := interruptible(ctx, func() (*request, error) { return &copied, copied.resolve(v) })
 	if resolved == nil {
@@ -67,8 +70,10 @@ func (r *request) resolve(v *values) error {
 	if len(r.arguments) != len(r.command.arguments) {
 		return r.checkArguments(v)
 	}
+	at := &sharedMoment{}
 	for _, storage := range several {
-		r.jobs = append(r.jobs, r.jobFor(v.options.shared().file, storage))
+		j := r.jobFor(v.options.shared().file, storage)
+		j.options.shared().moment, r.jobs = at, append(r.jobs, j)
 	}
 	sharePings(r.jobs)
 	return v.options.shared().checkShared()

@@ -52,8 +52,7 @@ func (o *serveOptions) flags() []cli.Flag {
 	return o.withPlace(slices.Concat(o.nodeFlags(),
 		o.httpFlags("127.0.0.1:8230", "listen at `HOST:PORT`; without HOST on the loopback interface only"),
 		o.zeoFlags(), []cli.Flag{
-			textFlag(&o.at, "at", "",
-				"with --zeo: recover the `MOMENT` from the repository, as recover --at does, and serve the result"),
+			atFlag(&o.at, "--zeo serves Data.fs"),
 			textFlag(&o.scratch, "scratch", "/var/tmp", "with --at: recover to a new directory in `DIR`"),
 			timeFlag(&o.refresh, "refresh", 30*time.Second, "read the status every `TIME`"),
 		})...)

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
 	"zodbrepl/transport"
 )
@@ -43,7 +44,7 @@ type waitOptions struct {
 func (o *waitOptions) flags() []cli.Flag {
 	return o.withPlace(
 		needed{textFlag(&o.from, "from", "", "the `REPOSITORY` that the standbys follow")},
-		textFlag(&o.tid, "tid", "", "the `TID` to wait for, as 16 hexadecimal digits"),
+		textFlag(&o.tid, "tid", "", "the `TID` to wait for, as zodbrepl or ZODB prints it"),
 		textFlag(&o.data, "data f", "", "instead of --tid: wait for the last transaction that `DATA.FS` has now"),
 		intFlag(&o.standbys, "standbys", 1, "the number of standbys to wait for"),
 		timeFlag(&o.timeout, "timeout", time.Minute, "fail after `TIME`"),
@@ -68,9 +69,7 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 	case (tid == "") == (data == ""):
 		return fault.New(fault.Usage, "wait: give either --tid or --data")
 	case tid != "":
-		if err = doc.TID.UnmarshalText([]byte(tid)); err != nil {
-			err = fault.New(fault.Usage, "wait").Because(err).Remedy("zodbrepl inspect shows the tids of a Data.fs")
-		}
+		doc.TID, err = parseWaitedTID(tid)
 	default:
 		doc.TID, err = lastOf(ctx, data)
 	}
@@ -87,6 +86,20 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 			plain.Fprintf(w, "%s has transaction %s\n", s.Host, doc.TID)
 		}
 	})
+}
+
+func parseWaitedTID(text string) (filestorage.TID, error) {
+	tid, err := filestorage.ParseTID(text)
+	if err == nil {
+		return tid, nil
+	}
+	switch tid, other := moment.ParseTID(text); {
+	case other == nil:
+		return tid, nil
+	case fault.Next(other) != "":
+		return 0, other
+	}
+	return 0, fault.New(fault.Usage, "wait").Because(err).Remedy("zodbrepl inspect shows the tids of a Data.fs")
 }
 
 func lastOf(ctx context.Context, path string) (filestorage.TID, error) {

@@ -25,6 +25,15 @@ var (
 	undoForm = pattern(`[a-z0-9+/]{16}`)
 )
 
+// ParseTID parses the forms of a tid alone. If s resembles one, the error is of kind Usage and has a next step.
+func ParseTID(s string) (filestorage.TID, error) {
+	tid, err := parseTID(s)
+	if err != nil && !errors.Is(err, errNoForm) {
+		err = explain(s, err, false)
+	}
+	return tid, err
+}
+
 // parseTID returns errNoForm if s does not resemble a tid.
 func parseTID(untrimmed string) (filestorage.TID, error) {
 	s := strings.TrimSpace(untrimmed)

@@ -1,0 +1,287 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/moment"
+	"zodbrepl/internal/timeout"
+	"zodbrepl/restore"
+	"zodbrepl/restore/node"
+	"zodbrepl/transport"
+)
+
+// withMoment calls do with the moment that a value of --at names, and with a repository that has it: that of the
+// command, or else another copy. do may be called again after an error that matches restore.ErrMomentMissing. The
+// newest moment is always that of the command's repository.
+func (c *common) withMoment(ctx context.Context, at string, out *console,
+	do func(source backend.Place, at restore.Moment) error) error {
+	v, err := c.readMoment(ctx, at, out)
+	if err != nil {
+		return err
+	}
+	return c.withValue(ctx, v, out, do)
+}
+
+func (c *common) withValue(ctx context.Context, v moment.Value, out *console,
+	do func(source backend.Place, at restore.Moment) error) error {
+	own, err := c.open(c.repository, out.logger())
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	if v.Latest && !v.Before {
+		return do(own, restore.Moment{})
+	}
+	s := &search{common: c, own: own, log: out.logger(), do: do}
+	for _, where := range c.otherCopies() {
+		s.copies = append(s.copies, &otherCopy{where: where})
+	}
+	switch {
+	case v.Latest:
+		v.TID, err = newestTID(ctx, own)
+		c.exactAt = moment.Value{TID: v.TID, Before: true}.String()
+	case v.Name != "":
+		v.TID, err = s.findName(ctx, v.Name)
+	}
+	if err != nil {
+		c.exactAt = ""
+		return err
+	}
+	_, last := v.Span()
+	at := restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}
+	// A recovery to a tid that the repository does not have succeeds, with an earlier state. So a copy that has the
+	// transaction comes first, and for a name nothing else will do.
+	if v.Name != "" || v.TID != 0 && !v.Latest && s.copies != nil {
+		if err := s.run(ctx, at, v.TID); v.Name != "" || s.isChosen || !isMissing(err) {
+			return err
+		}
+		s.warnOfUnknown()
+	}
+	return s.run(ctx, at, 0)
+}
+
+func newestTID(ctx context.Context, src backend.Source) (filestorage.TID, error) {
+	m, err := restore.FindMoments(ctx, src, 1)
+	if err == nil && (m.Hidden != nil || len(m.Newest) == 0) {
+		err = fault.New(fault.Gap, "the newest transaction of %s is not known", src).Because(m.Hidden).
+			Keeping("nothing was written").Remedy("give its tid: --at before:TID")
+	}
+	if err != nil {
+		return 0, err
+	}
+	return m.Newest[0].TID, nil
+}
+
+// otherCopies returns the paths and URLs of the other repositories of this database: its targets, and the repository
+// that this node follows or has followed. Without a configuration, the targets are those that this host has shipped
+// to.
+func (c *common) otherCopies() (copies []string) {
+	all := slices.Concat(c.givenTargets, []string{c.configured("repository")})
+	if ship, err := resolve[*shipOptions](shipCommand(), c); err == nil && len(ship.targets) > 0 {
+		all = append(all, ship.targets...)
+	} else if dir := backend.Dir(transport.LocalDir(c.repository)); c.file == nil && dir != "" {
+		shipped, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: shortPatience},
+			func() ([]string, error) { return hints.Targets(context.Background(), dir), nil }, nil)
+		all = append(all, shipped...)
+	}
+	all = append(all, c.from, c.configured("from"))
+	if data := cmp.Or(c.data, c.configured("data")); data != "" {
+		state, _, _ := node.ReadState(data) // its disk may be the one that was lost
+		all = append(all, state.Source)
+	}
+	seen := []string{transport.TargetName(c.repository)}
+	for _, where := range all {
+		if name := transport.TargetName(where); where != "" && !slices.Contains(seen, name) {
+			copies, seen = append(copies, where), append(seen, name)
+		}
+	}
+	return copies
+}
+
+// search looks for a moment in the copies of a repository.
+type search struct {
+	*common
+	own    backend.Place
+	copies []*otherCopy
+	log    *slog.Logger
+	do     func(backend.Place, restore.Moment) error
+
+	isChosen bool         // another copy was used
+	notes    []string     // why each copy was not used
+	steps    []fault.Step // that use one nevertheless
+}
+
+type otherCopy struct {
+	where      string
+	unknown    error // it cannot be read; it is not asked again
+	isReported bool
+	restore.Location
+}
+
+func (o *otherCopy) String() string { return transport.TargetName(o.where) }
+
+// isMissing reports whether another copy may help with an error.
+func isMissing(err error) bool { return errors.Is(err, restore.ErrMomentMissing) }
+
+// run calls do with the first repository that has a moment, and the transaction with a tid unless that is 0.
+func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID) error {
+	at.Exact = tid == at.TID
+	if s.copies == nil && (tid == 0 || at.Exact) {
+		return s.do(s.own, at)
+	}
+	own, failure := locate(ctx, s.own, at, tid)
+	tried := false
+	switch {
+	case isMissing(failure) || fault.ExitCode(failure) == 1: // or the repository cannot be read
+		own.Entry = history.Name{}
+	case failure != nil || !own.Ends || tid != 0:
+		if failure, tried = s.do(s.own, at), true; !isMissing(failure) {
+			return failure
+		}
+	}
+	best := s.best(ctx, own, failure == nil, at, tid)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case best != nil:
+		return s.use(best, own, failure, at)
+	case failure == nil:
+		s.warnOfUnknown()
+		return s.do(s.own, at)
+	case !tried && tid == 0: // it fails as Locate did, but with its warnings
+		failure = s.do(s.own, at)
+	}
+	return s.explain(failure)
+}
+
+// locate finds a moment, in a repository that also has the transaction with a tid unless that is 0.
+func locate(ctx context.Context, src backend.Source, at restore.Moment, tid filestorage.TID) (
+	restore.Location, error) {
+	l, err := restore.Locate(ctx, src, at)
+	if err == nil && tid != 0 && tid != at.TID {
+		_, err = restore.Locate(ctx, src, restore.Moment{TID: tid, Time: tid.Time(), Named: true, Exact: true})
+		l.Ends = false
+	}
+	return l, err
+}
+
+// best returns the copy to use instead of the repository, or nil. ownEnds: the repository can be used, but its backups
+// end before the moment.
+func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, at restore.Moment,
+	tid filestorage.TID) (best *otherCopy) {
+	s.notes, s.steps = nil, nil
+	for _, c := range s.copies {
+		err := s.ask(ctx, c, func(p backend.Place) (err error) {
+			c.Location, err = locate(ctx, p, at, tid)
+			return err
+		})
+		switch {
+		case c.unknown != nil:
+		case own.Lineage != "" && c.Lineage != "" && c.Lineage != own.Lineage:
+			s.notes = append(s.notes, fmt.Sprintf("%s has the history of another database", c))
+		case err != nil, at.Exact && own.Entry == c.Entry && c.Entry != history.Name{}: // that increment was read
+			s.notes = append(s.notes, fmt.Sprintf("%s does not have it either", c))
+		case ownEnds && (c.Epoch < own.Epoch || c.Upto <= own.Upto):
+		case !ownEnds && c.Ends && !own.Completes(c.Location):
+			s.notes = append(s.notes, fmt.Sprintf("the backups in %s end before it, with transaction %s (%s)", c,
+				c.Upto, tidTimeText(c.Upto)))
+			s.steps = append(s.steps, fault.Stepf("for the newest recovery point of that copy, give -r %s --at %s",
+				fault.Quote(c.String()), c.Upto))
+		case best == nil || c.Epoch > best.Epoch || c.Epoch == best.Epoch && c.Upto > best.Upto:
+			if best = c; !c.Ends && c.Epoch >= own.Epoch {
+				return best
+			}
+		}
+	}
+	return best
+}
+
+// ask reads a copy, with a short timeout. Any error but a missing moment makes the copy unknown.
+func (s *search) ask(ctx context.Context, c *otherCopy, read func(backend.Place) error) error {
+	if c.unknown != nil {
+		return c.unknown
+	}
+	place, err := s.openBriefly(ctx, c.where, nil, s.log)
+	if err == nil {
+		defer place.Close()
+		err = read(place)
+	}
+	if !isMissing(err) {
+		c.unknown = err
+	}
+	return err
+}
+
+// use calls do with another copy. failure is the error of the repository; nil: its backups end before the moment.
+func (s *search) use(c *otherCopy, own restore.Location, failure error, at restore.Moment) error {
+	place, err := s.open(c.where, s.log)
+	if err != nil {
+		return err
+	}
+	defer place.Close()
+	reason := fmt.Sprintf("its backups end with transaction %s (%s)", own.Upto, tidTimeText(own.Upto))
+	if failure != nil {
+		reason = failure.Error()
+	}
+	if failure == nil || isMissing(failure) {
+		s.log.Warn("the repository does not have the recovery point: using another copy", "repository", s.own,
+			"target", c, "reason", reason)
+	} else {
+		s.log.Warn("the repository cannot be read: using another copy", "repository", s.own, "target", c, "err",
+			failure)
+	}
+	if own.Abandons(c.Location) {
+		s.log.Warn("that copy is of a former master: the recovery point may have transactions that were lost in the "+
+			"failover", "target", c)
+	}
+	if c.Ends {
+		s.warnOfUnknown()
+	}
+	err = s.do(place, at)
+	s.isChosen = !isMissing(err)
+	return err
+}
+
+// warnOfUnknown is for a recovery that may end before its moment.
+func (s *search) warnOfUnknown() {
+	for _, c := range s.copies {
+		if c.unknown != nil && !c.isReported {
+			c.isReported = true
+			s.log.Warn("it is not known whether another copy has more transactions up to the recovery point",
+				"target", c, "err", c.unknown)
+		}
+	}
+}
+
+// explain adds to the error of the repository what the other copies have.
+func (s *search) explain(err error) error {
+	if err == nil || len(s.copies) == 0 {
+		return err
+	}
+	all, next := []error{err}, fault.Advice(err)
+	for _, step := range s.steps {
+		next = fault.Stepf("%s\n%s", step, next)
+	}
+	for _, note := range s.notes {
+		all = append(all, errors.New(note))
+	}
+	for _, c := range s.copies {
+		if c.unknown != nil { // as text: the exit code stays that of the repository
+			all = append(all, fmt.Errorf("it is not known whether %s has it: %s", c,
+				strings.ReplaceAll(c.unknown.Error(), "\n", "; ")))
+			next = fault.Stepf("make %s readable, and run the command again\n%s", c, next)
+		}
+	}
+	return fault.New(nil, "").Because(errors.Join(all...)).Keeping("%s", fault.Kept(err)).Remedy("%s", next)
+}
