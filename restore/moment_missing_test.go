@@ -19,7 +19,7 @@ func TestAnExactMomentThatIsMissingWritesNothing(t *testing.T) {
 	for name, size := range map[string]int64{"small": 0, "too large to be read in advance": 33 << 20} {
 		t.Run(name, func(t *testing.T) {
 			if size > 0 {
-				testkit.Long(t)
+				testkit.Long(t, "it writes and reads 33 MiB several times")
 			}
 			v := restoretest.NewVault(t)
 			v.Commit(2)

@@ -163,8 +163,6 @@ func (d date) exists() bool {
 // wall returns the date and the time of day, as if they were in UTC. now completes the date: a recovery point is in
 // the past, so a missing day or year is the last one that fits.
 func (w written) wall(now time.Time) (wall time.Time, yesterday bool) {
-	_, offset := now.Zone()
-	shown := now.UTC().Add(time.Duration(offset) * time.Second)
 	at := func(year, month, day int) time.Time {
 		return time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC).Add(w.clock)
 	}
@@ -172,21 +170,21 @@ func (w written) wall(now time.Time) (wall time.Time, yesterday bool) {
 	case w.year != 0:
 		return at(w.year, w.month, w.day), false
 	case w.month != 0:
-		year := shown.Year()
-		for !(date{year: year, month: w.month, day: w.day}).exists() || at(year, w.month, w.day).After(shown) {
+		year := now.Year()
+		for !(date{year: year, month: w.month, day: w.day}).exists() || !hasCome(at(year, w.month, w.day), now) {
 			year--
 		}
 		return at(year, w.month, w.day), false
 	}
-	wall = at(shown.Year(), int(shown.Month()), shown.Day()+w.day)
-	if w.none && wall.After(shown) && !w.wasShown(wall, now) {
+	wall = at(now.Year(), int(now.Month()), now.Day()+w.day)
+	if w.none && !hasCome(wall, now) {
 		return wall.Add(-day), true
 	}
 	return wall, false
 }
 
-// wasShown reports whether the clocks have shown a time already, before they were set back.
-func (w written) wasShown(wall, now time.Time) bool {
+// hasCome reports whether the clocks have shown a time already. They may have been set back since.
+func hasCome(wall, now time.Time) bool {
 	starts, _ := instants(wall, now.Location())
 	return !starts[0].After(now)
 }

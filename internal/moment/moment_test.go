@@ -95,6 +95,15 @@ func TestAMonthAgoIsInTheMonthBefore(t *testing.T) {
 	require.Equal(t, "2026-02-28 09:00:00", v.Start.Format(time.DateTime))
 }
 
+func TestATimeHasComeAlthoughTheClocksWereSetBackSince(t *testing.T) {
+	setBack := time.Date(2026, 10, 25, 1, 5, 0, 0, time.UTC) // 02:05 CET
+	for _, text := range []string{"02:59 CEST", "25 Oct 02:59 CEST"} {
+		v, err := moment.Parse(text, setBack)
+		require.NoError(t, err)
+		require.Equal(t, "2026-10-25T02:59+02:00", v.String())
+	}
+}
+
 func TestTIDs(t *testing.T) {
 	for tid, texts := range map[filestorage.TID][]string{
 		0x040f2a5c27202422: {"040f2a5c27202422", "0x040F2A5C27202422", "0x40f2a5c27202422", "0x40f2a5c27202422L",
