@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -43,7 +42,6 @@ func CopyNames(ctx context.Context, from backend.Source, to backend.Place) (adde
 		switch {
 		case c.err == nil:
 			added = append(added, c.NamedMoment)
-			crashpoint.At(ctx, "name copied")
 		case errors.Is(c.err, fault.Corrupt):
 			damage = cmp.Or(damage, c.err)
 		default:

@@ -33,21 +33,19 @@ func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMome
 	if err != nil || len(past.Increments) == 0 {
 		return NamePlace{Absence: NotStored}, err
 	}
-	if m.Lineage != "" && m.Lineage != past.Increments[0].Entry.Lineage {
-		return NamePlace{Absence: OtherLineage}, nil
-	}
-	givenUp, err := r.isGivenUp(ctx, past, m)
+	doubt, err := r.doubtAbout(ctx, past, m)
 	if err != nil {
 		return NamePlace{}, err
 	}
 	for i, c := range chains {
-		// A pack may have removed the last transaction before the promotion: then an older chain ends with it.
-		if n := c.reaching(m.TID); n > 0 && (!givenUp || c.Increments[n-1].Entry.Data.LastTID == m.TID) {
+		// An increment that ends with the transaction removes the doubt: a new log has adopted the chain, or a pack
+		// has removed the transaction before the promotion.
+		if n := c.reaching(m.TID); n > 0 && (doubt == "" || c.Increments[n-1].Entry.Data.LastTID == m.TID) {
 			return NamePlace{Chain: i, Increments: n}, nil
 		}
 	}
-	if givenUp {
-		return NamePlace{Absence: GivenUp}, nil
+	if doubt != "" {
+		return NamePlace{Absence: doubt}, nil
 	}
 	last := past.Increments[len(past.Increments)-1]
 	i := slices.IndexFunc(chains, func(c Chain) bool { return c.Last().Entry == last.Entry })
@@ -60,21 +58,24 @@ func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMome
 	return NamePlace{Absence: NotStored}, ctx.Err()
 }
 
-// isGivenUp reports whether a host was promoted without the transaction of a name, after the name was given.
-func (r *Repository) isGivenUp(ctx context.Context, past *Past, m NamedMoment) (bool, error) {
+// doubtAbout returns why the transaction of a name may be no part of the history, although later ones are; else "".
+func (r *Repository) doubtAbout(ctx context.Context, past *Past, m NamedMoment) (Absence, error) {
+	if m.Lineage != "" && m.Lineage != past.Increments[0].Entry.Lineage {
+		return OtherLineage, nil
+	}
 	for _, end := range past.Timeline {
 		if m.Epoch == 0 || end.Epoch <= m.Epoch {
 			continue
 		}
 		zero, err := r.log.Read(ctx, end.Zero())
 		if err != nil {
-			return false, err
+			return "", err
 		}
 		if zero.Kind == history.Promoted && zero.Promotion.Boundary.LastTID < m.TID {
-			return true, nil
+			return GivenUp, nil
 		}
 	}
-	return false, nil
+	return "", nil
 }
 
 // reaching returns how many increments it takes to reach the state after a transaction, or 0 if the entries of the

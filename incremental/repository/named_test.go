@@ -3,9 +3,8 @@ package repository_test
 import (
 	"os"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -94,21 +93,21 @@ func TestSpellingsOfNames(t *testing.T) {
 	assert.Equal(t, names[:1], repository.FindNames(names, "vor u\u0308BERGABE "))
 }
 
-func TestOneOfSeveralRunsGivesAName(t *testing.T) {
+func TestNoOtherRunGivesANameBetweenTheCheckAndTheWrite(t *testing.T) {
 	dir := backend.Dir(t.TempDir())
-	var runs sync.WaitGroup
-	var refused atomic.Int64
-	for tid := range filestorage.TID(8) {
-		runs.Go(func() {
-			_, err := repository.GiveName(t.Context(), dir, repository.NamedMoment{Name: "a", TID: tid + 1})
-			if err != nil && assert.ErrorIs(t, err, fault.Usage) {
-				refused.Add(1)
-			}
-		})
-	}
-	runs.Wait()
-	names, err := repository.ReadNames(t.Context(), dir)
+	other, err := dir.Lock("zodbrepl.names.lock")
 	require.NoError(t, err)
-	assert.Len(t, names, 1)
-	assert.EqualValues(t, 7, refused.Load())
+	result := make(chan error, 1)
+	go func() {
+		_, err := repository.GiveName(t.Context(), dir, repository.NamedMoment{Name: "a", TID: 2})
+		result <- err
+	}()
+	select {
+	case err := <-result:
+		require.Fail(t, "it did not wait for the lock", "%v", err)
+	case <-time.After(100 * time.Millisecond):
+	}
+	writeName(t, dir, "A", 1)
+	require.NoError(t, other.Close())
+	assert.ErrorIs(t, <-result, fault.Usage)
 }

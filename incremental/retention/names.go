@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 )
 
@@ -49,6 +48,9 @@ func findPins(ctx context.Context, repo *repository.Repository, chains []reposit
 	names []repository.NamedMoment) (pins []pin, err error) {
 	for _, m := range names {
 		at, err := repo.LocateName(ctx, chains, m)
+		if at.Absence == repository.OtherLineage { // after the loss of a log, the new one adopts its increments
+			at, err = repo.LocateName(ctx, chains, repository.NamedMoment{TID: m.TID})
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -142,7 +144,6 @@ func (p *prune) dropNames(ctx context.Context, place backend.Place) error {
 				return err
 			}
 			p.Log.Info("dropped a name", "repository", place, "moment_name", m.Name)
-			crashpoint.At(ctx, "name dropped")
 		}
 		p.dropped, p.res.Dropped = append(p.dropped, m.ID), append(p.res.Dropped, m.Name)
 	}
