@@ -1,4 +1,4 @@
-"""Makes docs/status.png: the status page of a master with a standby and a month of backups.
+"""Makes docs/status.png: the status page of a master with a standby, a month of backups, a pack and a name.
 
     make build && scripts/venv.sh && .venv/bin/python scripts/status_picture.py
 
@@ -70,7 +70,10 @@ def make_site() -> ZODB.DB:
         db = ZODB.DB("/srv/zeo/Data.fs", blob_dir="/srv/zeo/blobs")
     for age in [*range(31 * DAY, DAY, -12 * HOUR), *range(DAY, 0, -10 * MINUTE)]:
         edit(db, now - age, rng)
-        zodbrepl(now - age + rng.randrange(20, 2 * MINUTE), "backup")
+        if age == 8 * DAY:
+            db.pack(now - age - DAY)
+        name = ["--name", "before-upgrade"] if age == 6 * HOUR else []
+        zodbrepl(now - age + rng.randrange(20, 2 * MINUTE), "backup", *name)
     zodbrepl(time.time(), "verify")
     zodbrepl(time.time(), "drill")
 
@@ -104,7 +107,7 @@ def main() -> None:
     wait_for_page()
     # The namespace's root cannot use Chromium's sandbox; the browser reaches nothing but this page.
     subprocess.run(["chromium-headless-shell", "--no-sandbox", "--disable-gpu", "--hide-scrollbars",
-                    "--disable-lcd-text", "--user-data-dir=/srv/chromium", "--window-size=1000,912",
+                    "--disable-lcd-text", "--user-data-dir=/srv/chromium", "--window-size=1000,1010",
                     "--force-device-scale-factor=0.88", f"--screenshot={PICTURE}", URL], check=True)
     db.close()
 

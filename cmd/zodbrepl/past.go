@@ -4,12 +4,17 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"path/filepath"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
+	"zodbrepl/transport"
 )
 
 // pastReader reads what only the page shows of a database. It has a connection of its own.
@@ -23,15 +28,44 @@ func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slo
 	}}
 }
 
-// readPast reads the repository that a master backs up into, or that a standby follows.
-func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) (monitor.Past, error) {
+// shownRepository returns the repository that a master backs up into, or that a standby follows; "" if there is none.
+func (c *common) shownRepository() (string, error) {
 	st, _, err := node.ReadState(c.data)
+	if c.repository == "" || st.Role == node.Standby {
+		return cmp.Or(c.from, st.Source), err
+	}
+	return c.repository, err
+}
+
+// searchedRepository opens the repository for a search on the page. The commands of its rows name the repository, not
+// the database: with --storage, a recovery would run the configured hooks and use the live blob directory.
+func searchedRepository(c *common, probes *timeout.Probes, log *slog.Logger) monitor.OpenRepository {
+	return func(ctx context.Context) (backend.Place, []string, error) {
+		where, err := c.shownRepository()
+		if err != nil {
+			return nil, nil, err
+		}
+		if where == "" {
+			return nil, nil, fault.New(fault.Usage, "no repository is known for this database").
+				Remedy("give the repository with --repository, or in the configuration")
+		}
+		options := []string{"-r", plain.WithoutPassword(where)}
+		if dir := transport.LocalDir(where); dir != "" { // the command is pasted in another directory
+			if options[1], err = filepath.Abs(dir); err != nil {
+				return nil, nil, err
+			}
+		} else if c.sshCommand.given {
+			options = append(options, "--ssh-command", c.sshCommand.text)
+		}
+		place, err := c.openBriefly(ctx, where, probes, log)
+		return place, options, err
+	}
+}
+
+func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) (monitor.Past, error) {
+	where, err := c.shownRepository()
 	if err != nil {
 		return monitor.Past{}, err
-	}
-	where := c.repository
-	if where == "" || st.Role == node.Standby {
-		where = cmp.Or(c.from, st.Source)
 	}
 	var next retention.Options // of what another host has shipped here, that one decides
 	if where == "" {

@@ -19,11 +19,12 @@ func serveCommand() *command {
 		usage: "serve the status of all databases over HTTP (daemon)",
 		text: `Answers GET requests: / is the status page, /status is JSON, /metrics is for
 Prometheus, /role is the role of a database. /healthz returns 200 if zodbrepl
-check would be OK or WARNING for all databases, else 503.
+check would be OK or WARNING for all databases, else 503. /transactions
+searches the repository by user, path and time.
 
 It reads the same files as status and check, takes no lock and changes
-nothing. The responses come from memory. While a disk or a mount hangs, they
-show the last known status with its age, and the result is UNKNOWN.
+nothing. The status comes from memory. While a disk or a mount hangs, the
+last known status is shown with its age, and the result is UNKNOWN.
 
 If other hosts can reach the address, use --tls-cert, --tls-key and
 --http-users.

@@ -18,10 +18,11 @@ type board struct {
 }
 
 func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) board {
-	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*monitor.PastReader{}},
-		nodes, refresh}
+	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*monitor.PastReader{},
+		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh}
 	for _, n := range nodes {
 		b.Pasts[n.label()] = pastReader(ctx, &n.common, n.probes, n.log)
+		b.Searches[n.label()] = searchedRepository(&n.common, n.probes, n.log)
 		b.Set(strictjson.WithLists(monitor.Site{Storage: n.label()}).(monitor.Site))
 	}
 	return b

@@ -99,6 +99,9 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 		_, body = httpGet(t, url+"/")
 		return strings.Contains(body, "1 increment since") && strings.Contains(body, "; the next prune removes none<")
 	})
+	code, body = httpGet(t, url+"/transactions?storage=seen")
+	require.Equal(t, 200, code)
+	require.Contains(t, body, "<code>zodbrepl recover -r "+repo+" --at before:")
 	pings, _ := pinged.take()
 	require.Empty(t, pings, "nothing was pruned")
 

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
+	"zodbrepl/restore/internal/search"
 	"zodbrepl/restore/node"
 )
 
@@ -23,6 +24,10 @@ type Site struct {
 	// Only the page shows these. Past is nil until it was read.
 	Past *Past   `json:"-"`
 	Late []Delay `json:"-"` // times in which a standby lacked something
+
+	isOld        bool // the Status could not be refreshed
+	isUnpolled   bool // the watch has not read its source to the end lately
+	isSearchable bool
 }
 
 // Sites is the answer to GET /status.
@@ -38,11 +43,14 @@ type Board struct {
 	MaxAge time.Duration
 	// Pasts read what only the page shows, by the name of the database.
 	Pasts map[string]*PastReader
+	// Searches open the repositories that the page searches, by the name of the database.
+	Searches map[string]OpenRepository
 	// Live is the live backup of the only database; nil: none runs in this process.
 	Live *Live
 
-	mu    sync.Mutex
-	sites []Site
+	mu       sync.Mutex
+	sites    []Site
+	searcher search.Searcher
 }
 
 // Set replaces what is known of a database. The databases keep the order in which they were set first.
@@ -71,7 +79,7 @@ func (b *Board) Sites(now time.Time) Sites {
 		if old := b.old(*s, now); old != "" {
 			f := Finding{Level: Unknown, Text: old,
 				Next: "if this continues, check whether a disk or mount of this host is unresponsive"}
-			s.Findings = append([]Finding{f}, s.Findings...)
+			s.Findings, s.isOld = append([]Finding{f}, s.Findings...), true
 			if s.Level = Worst(s.Level, Unknown); s.Level == Unknown {
 				s.Summary = old
 			}
@@ -120,6 +128,7 @@ func (a Sites) Metrics() Metrics {
 // Handler answers for all databases.
 //
 //	GET /          200, the page for people
+//	GET /transactions   the page that searches the repository of a database; only it reads more than memory
 //	GET /status    200, Sites in JSON
 //	GET /healthz   200 when each database is OK or WARNING, 503 otherwise
 //	GET /role      200, the role of a database: ?storage=NAME is needed when there are several
@@ -133,11 +142,13 @@ func (b *Board) Handler() http.Handler {
 		var reading sync.WaitGroup // at the same time, as each may take a moment
 		for i := range all.Databases {
 			s := &all.Databases[i]
+			s.isSearchable = b.Searches[s.Storage] != nil
 			reading.Go(func() { s.Past = b.Pasts[s.Storage].Last() })
 		}
 		reading.Wait()
 		sendPage(w, all)
 	})
+	mux.Handle("GET /transactions", searchPage{&b.searcher, b.Searches})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		sendJSON(w, http.StatusOK, b.Sites(time.Now()))
 	})

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/restore/internal/search"
 	"zodbrepl/restore/node"
 )
 
@@ -29,6 +30,8 @@ type Health struct {
 
 	// Past is what only the page shows; nil: nothing.
 	Past *PastReader
+	// Search opens the repository that the page searches; nil: none.
+	Search OpenRepository
 
 	// Clients returns the ZEO clients that read the standby; nil: none can.
 	Clients func() node.Clients
@@ -39,6 +42,8 @@ type Health struct {
 	moves      atomic.Uint64 // steps of progress
 	increments atomic.Int64  // that were applied
 	written    atomic.Int64  // their bytes in Data.fs
+
+	searcher search.Searcher
 
 	mu         sync.Mutex
 	phase      phase

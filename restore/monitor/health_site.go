@@ -23,7 +23,8 @@ func (h *Health) lately() []Delay {
 	return late
 }
 
-// site returns what the watch knows of its database, for the page. The verdict is that of /healthz.
+// site returns what the watch knows of its database, for the page. The verdict is that of /healthz, but a
+// problem is a warning from its beginning.
 func (h *Health) site() Site {
 	r := h.Report()
 	h.mu.Lock()
@@ -54,6 +55,10 @@ func (h *Health) site() Site {
 			s.Level = Warning
 		}
 		s.find(s.Level, cmp.Or(r.Next, "check the log messages of watch"), "%s", s.Summary)
+		s.isUnpolled = r.Reason != ReasonQuiet
+	} else if c := r.Condition; !st.Follows() { // /healthz waits for MaxLag
+		s.Level, s.Summary = Warning, c.Name+": "+c.Message
+		s.find(s.Level, cmp.Or(c.Next, "check the log messages of watch"), "%s", s.Summary)
 	}
 	return s
 }

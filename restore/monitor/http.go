@@ -18,6 +18,7 @@ import (
 // hangs.
 //
 //	GET /                 200, the page for people
+//	GET /transactions     the page that searches the source; only it reads more than memory
 //	GET /healthz          200 when the report is healthy, 503 otherwise
 //	GET /role             200, the role
 //	GET /role?is=ROLE     200 when that is the role, 503 when not, 400 for an unknown role: for clients that read
@@ -28,10 +29,12 @@ import (
 func (h *Health) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		past := h.Past.Last()
 		s := h.site()
-		s.Past = h.Past.Last()
+		s.Past, s.isSearchable = past, h.Search != nil
 		sendPage(w, Sites{Level: s.Level, Databases: []Site{s}})
 	})
+	mux.Handle("GET /transactions", searchPage{&h.searcher, map[string]OpenRepository{h.Storage: h.Search}})
 	mux.HandleFunc("GET /healthz", h.serveHealth)
 	mux.HandleFunc("GET /role", func(w http.ResponseWriter, q *http.Request) { respondRole(w, q, h.Report().Role) })
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { sendMetrics(w, h.Metrics()) })
@@ -102,17 +105,21 @@ func sendMetrics(w http.ResponseWriter, m Metrics) {
 }
 
 func sendPage(w http.ResponseWriter, all Sites) {
+	sendHTML(w, http.StatusOK, func(host string) ([]byte, error) { return Page(host, all, time.Now()) })
+}
+
+func sendHTML(w http.ResponseWriter, code int, render func(host string) ([]byte, error)) {
 	host, err := os.Hostname()
 	var b []byte
 	if err == nil {
-		b, err = Page(host, all, time.Now())
+		b, err = render(host)
 	}
 	if err != nil {
 		http.Error(w, plain.Line(err.Error()), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Security-Policy", PagePolicy())
-	send(w, http.StatusOK, "text/html; charset=utf-8", b)
+	send(w, code, "text/html; charset=utf-8", b)
 }
 
 func send(w http.ResponseWriter, code int, kind string, body []byte) {

@@ -171,7 +171,9 @@ func (l *Live) Findings() []Finding {
 		switch p := l.places[name]; {
 		case p.trouble.err != nil:
 			next := cmp.Or(fault.NextStep(p.trouble.err), fault.Text("check the log messages of the live backup"))
-			find(p.trouble.since, next, "commits are not copied to %s immediately: %s", name, p.trouble.err)
+			v.about(name, func() {
+				find(p.trouble.since, next, "commits are not copied to %s immediately: %s", name, p.trouble.err)
+			})
 		case !p.lacks.IsZero() && now.Sub(p.lacks) > limit:
 			v.about(name, func() {
 				v.find(Critical, "check whether the disk or connection is slow, or a large increment is being copied",

@@ -16,6 +16,8 @@ import (
 var (
 	//go:embed page.html
 	pageHTML string
+	//go:embed page_search.html
+	searchHTML string
 	//go:embed page.css
 	pageStyle string
 	//go:embed page.js
@@ -24,7 +26,9 @@ var (
 
 // pageTemplate is parsed for the first page: most commands show none.
 var pageTemplate = sync.OnceValue(func() *template.Template {
-	return template.Must(template.New("page").Funcs(template.FuncMap{"sign": sign}).Parse(pageHTML))
+	t := template.Must(template.New("page").Funcs(template.FuncMap{"sign": sign}).Parse(pageHTML))
+	template.Must(t.New("search").Parse(searchHTML))
+	return t
 })
 
 // PagePolicy returns the Content-Security-Policy of the page. Only its own script runs, whatever others have written
@@ -34,7 +38,7 @@ func PagePolicy() string {
 		sum := sha256.Sum256([]byte(s))
 		return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 	}
-	return "default-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; img-src data:; " +
+	return "default-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; img-src data:; " +
 		"connect-src 'self'; style-src " + hash(pageStyle) + "; script-src " + hash(pageScript)
 }
 
@@ -48,6 +52,7 @@ type page struct {
 	Level    Level
 	Headline string
 	Icon     template.URL
+	LostIcon template.URL // replaces Icon while the page is out of date
 	Style    template.CSS
 	Script   template.JS
 	Problems []problem // the gravest first
@@ -66,8 +71,9 @@ type found struct{ Storage, Text string } // Storage is "" if there is only one
 
 // Page returns the page that shows the databases of a host at a time.
 func Page(host string, all Sites, now time.Time) ([]byte, error) {
+	all = withPastProblems(all, now)
 	p := page{Host: clip(host), Now: moment{now, now}, Level: all.Level, Style: template.CSS(pageStyle),
-		Script: template.JS(pageScript), Icon: icon(all.Level), Problems: problemsOf(all)}
+		Script: template.JS(pageScript), Icon: icon(all.Level), LostIcon: icon(Unknown), Problems: problemsOf(all)}
 	for _, s := range all.Databases {
 		p.Sites = append(p.Sites, viewOf(s, now))
 	}
@@ -78,6 +84,28 @@ func Page(host string, all Sites, now time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	err := pageTemplate().Execute(&b, p)
 	return b.Bytes(), err
+}
+
+// withPastProblems adds what only the page has found. Where the check has a finding about that repository already, it
+// is probably the same fault, and the database's section shows it.
+func withPastProblems(all Sites, now time.Time) Sites {
+	all.Databases = slices.Clone(all.Databases)
+	for i := range all.Databases {
+		s := &all.Databases[i]
+		if s.Past == nil || s.Past.Problem == "" {
+			continue
+		}
+		f := s.Past.finding()
+		if slices.ContainsFunc(s.Findings, func(o Finding) bool { return o.about == "" || o.about == f.about }) {
+			continue
+		}
+		if read := s.Past.readAt(now); read.IsOld() {
+			f.Text += " (as of " + read.Seconds() + ")"
+		}
+		s.Findings, s.Level = append(slices.Clip(s.Findings), f), Worst(s.Level, f.Level)
+		all.Level = Worst(all.Level, s.Level)
+	}
+	return all
 }
 
 func problemsOf(all Sites) (problems []problem) {

@@ -9,7 +9,7 @@ import (
 	"zodbrepl/internal/units"
 )
 
-// chainsView is the picture of what can be recovered: a row for each chain, on a common axis of time with more room
+// chainsView is the picture of the backups: a row for each chain, on a common axis of time with more room
 // for what is younger.
 type chainsView struct {
 	Text  string
@@ -28,7 +28,8 @@ const maxChains = 6
 // lastTick is the part of the axis that may have labels. The rest keeps them apart from "now" in a narrow window.
 const lastTick = 0.8
 
-func chainsOf(p Past, now time.Time) *chainsView {
+func chainsOf(p Past, read moment) *chainsView {
+	now := read.Time
 	if len(p.Chains) == 0 {
 		return nil
 	}
@@ -42,7 +43,7 @@ func chainsOf(p Past, now time.Time) *chainsView {
 		}
 		greatest = max(greatest, stored)
 	}
-	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "increment"), moment{oldest, now})}
+	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "increment"), moment{oldest, read.now})}
 	total := max(now.Sub(oldest), time.Minute)
 	at := func(t time.Time) float64 { // 0 for the oldest, 1 for now, and for what a wrong clock has put behind it
 		return 1 - math.Log1p(min(max(now.Sub(t), 0), total).Hours())/math.Log1p(total.Hours())
@@ -55,13 +56,13 @@ func chainsOf(p Past, now time.Time) *chainsView {
 			v.Ticks = append(v.Ticks, tick{fmt.Sprintf("%.0f%%", 100*x), "middle", t.name})
 		}
 	}
-	v.Ticks = append(v.Ticks, tick{"100%", "end", "now"})
+	v.Ticks = append(v.Ticks, read.lastTick())
 	for rest := p.Chains; len(rest) > 0; {
 		n := 1
 		if len(v.Rows) == maxChains-1 {
 			n = len(rest)
 		}
-		v.Rows = append(v.Rows, rowOf(rest[len(rest)-n:], at, greatest, now))
+		v.Rows = append(v.Rows, rowOf(rest[len(rest)-n:], at, greatest, read.now))
 		rest = rest[:len(rest)-n]
 	}
 	return v

@@ -55,15 +55,26 @@ type area struct {
 // tick is a name on the axis of time.
 type tick struct{ At, Anchor, Name string }
 
+// lastTick returns the end of an axis whose picture was read at that moment.
+func (m moment) lastTick() tick {
+	if m.IsOld() {
+		return tick{"100%", "end", m.String()}
+	}
+	return tick{"100%", "end", "now"}
+}
+
 // usualLimit is the height of the picture at least, so that a usual lag looks as calm as it is.
 const usualLimit = 15 * time.Minute
 
 // backupLag shows how long transactions have waited for a backup.
 func backupLag(p Past, s Site, now time.Time) lagView {
-	delays, limit := p.Delays, time.Duration(0)
+	delays, limit, read := p.Delays, time.Duration(0), p.readAt(now)
+	if s.isOld {
+		read.Time = earlier(read.Time, s.Read)
+	}
 	if own := s.Status.Copies; len(own) > 0 {
 		if own[0].Missing > 0 {
-			delays = append(slices.Clip(delays), Delay{Since: own[0].Since, Until: now})
+			delays = append(slices.Clip(delays), Delay{Since: own[0].Since, Until: read.Time})
 		}
 		for _, m := range s.Measures {
 			if m.Label == own[0].Where {
@@ -71,16 +82,16 @@ func backupLag(p Past, s Site, now time.Time) lagView {
 			}
 		}
 	}
-	v := lagOf("Waiting for a backup", delays, limit, now)
-	if newest := p.newest(); s.Status.Role == string(node.Standby) && now.Sub(newest) > day/columns {
+	v := lagOf("Waiting for a backup", delays, limit, read)
+	if newest := p.newest(); s.Status.Role == string(node.Standby) && read.Sub(newest) > day/columns {
 		v.Notes = append(v.Notes, "No increment has arrived since "+moment{newest, now}.String()+".")
 	}
 	return v
 }
 
-// lagOf shows delays. limit is 0 if there is none.
-func lagOf(title string, delays []Delay, limit time.Duration, now time.Time) lagView {
-	sure, perhaps := lagsOf(delays, now)
+// lagOf shows the delays of the day before they were read. limit is 0 if there is none.
+func lagOf(title string, delays []Delay, limit time.Duration, read moment) lagView {
+	sure, perhaps := lagsOf(delays, read.Time)
 	longest := slices.Max(sure)
 	top := float64(max(longest, limit, usualLimit)) * 1.1
 	heights := map[Level][]float64{}
@@ -98,9 +109,13 @@ func lagOf(title string, delays []Delay, limit time.Duration, now time.Time) lag
 		heights[level][i] = float64(lag) / top
 		heights[Unknown][i] = float64(perhaps[i]) / top
 	}
-	v := lagView{Title: title, Text: "At most " + span(max(longest, time.Second)),
-		Ticks: []tick{{"0%", "start", moment{now.Add(-day), now}.String()},
-			{"50%", "middle", moment{now.Add(-day / 2), now}.String()}, {"100%", "end", "now"}}}
+	period := ", last 24 hours"
+	if read.IsOld() {
+		period = ", 24 hours up to " + read.Seconds()
+	}
+	v := lagView{Title: title + period, Text: "At most " + span(max(longest, time.Second)),
+		Ticks: []tick{{"0%", "start", moment{read.Add(-day), read.now}.String()},
+			{"50%", "middle", moment{read.Add(-day / 2), read.now}.String()}, read.lastTick()}}
 	for _, level := range levels {
 		v.Areas = append(v.Areas, area{level, steps(heights[level])})
 	}

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
+	"zodbrepl/restore/internal/search"
 	"zodbrepl/restore/node"
 )
 
@@ -16,15 +18,26 @@ type siteView struct {
 	Storage     string
 	Level       Level
 	Role, Epoch string
+	Read        moment // of the status
+	IsOld       bool
+	Past        *pastView
+	Form        *formView
 	Facts       []fact
 	Lags        []lagView
-	Chains      *chainsView
 	Copies      []copyView
 	More        int           // copies that are not shown
 	Clients     []node.Client // of ZEO
 	MoreClients int
-	Commits     []commitView
 	Notes       []string
+}
+
+// pastView is what the page shows of a Past, as it was when that was read.
+type pastView struct {
+	Read     moment
+	Problem  *Finding
+	Timeline *timelineView
+	Chains   *chainsView
+	Commits  []commitView
 }
 
 // fact is the short answer to a question.
@@ -37,21 +50,22 @@ type fact struct {
 type copyView struct {
 	Kind, Where, Has, Detail string
 	Level                    Level
-}
-
-type commitView struct {
-	At                moment
-	User, Description string
+	// IsPlain: it has no problem of its own, but is not known to have everything. It gets no green mark.
+	IsPlain bool
 }
 
 func viewOf(s Site, now time.Time) siteView {
-	v := siteView{Storage: clip(s.Storage), Level: s.Level, Role: "Role not known"}
+	v := siteView{Storage: clip(s.Storage), Level: s.Level, Role: "Role not known", Read: moment{s.Read, now},
+		IsOld: s.isOld && s.Status != nil}
 	at := func(t time.Time) moment { return moment{t, now} }
+	if s.isSearchable {
+		v.Form = &formView{Storage: s.Storage}
+	}
+	if s.Past != nil {
+		v.Past = pastOf(*s.Past, s, now)
+	}
 	if s.Level == OK {
 		v.Notes = append(v.Notes, clip(s.Summary))
-	}
-	if !s.Read.IsZero() {
-		v.Notes = append(v.Notes, "read at "+s.Read.Local().Format("15:04:05"))
 	}
 	if s.Status == nil {
 		return v
@@ -75,7 +89,7 @@ func viewOf(s Site, now time.Time) siteView {
 		v.Notes = append(v.Notes, "no live backup is running")
 	}
 	if st.Role == string(node.Standby) {
-		v.Facts = standbyFacts(st, at)
+		v.Facts = standbyFacts(st, s.isUnpolled, at)
 	} else {
 		v.Facts = masterFacts(st, at)
 	}
@@ -85,13 +99,7 @@ func viewOf(s Site, now time.Time) siteView {
 			v.More = len(st.Copies) - i
 			break
 		}
-		shown := copyOf(c, s.Verdict, at)
-		if st.Role == string(node.Standby) && c.Problem == "" {
-			if shown.Has = "this standby follows it"; !st.Follows() {
-				shown.Has, shown.Level = "this standby cannot follow it: "+clip(st.Condition.Name), s.Level
-			}
-		}
-		v.Copies = append(v.Copies, shown)
+		v.Copies = append(v.Copies, copyOf(c, s, at))
 	}
 	if c := st.Clients; c != nil {
 		v.Facts = append(v.Facts, fact{Name: "ZEO clients", Value: fmt.Sprint(len(c.Connected)), Detail: fault.Count(
@@ -103,30 +111,50 @@ func viewOf(s Site, now time.Time) siteView {
 		}
 	}
 	if len(s.Late) > 0 {
-		v.Lags = append(v.Lags, lagOf("Behind the repository", s.Late, 0, now))
+		v.Lags = append(v.Lags, lagOf("Behind the repository", s.Late, 0, at(now)))
 	}
-	if s.Past != nil {
-		v.showPast(*s.Past, s, now)
+	if v.Past != nil && v.Past.Chains != nil {
+		v.Lags = append(v.Lags, backupLag(*s.Past, s, now))
 	}
 	return v
 }
 
-func (v *siteView) showPast(p Past, s Site, now time.Time) {
-	if v.Chains = chainsOf(p, now); v.Chains != nil {
-		v.Lags = append(v.Lags, backupLag(p, s, now))
-		if pruned := s.Status.Run(hints.Retentions).Began; !pruned.IsZero() {
-			v.Chains.Text += ", pruned " + moment{pruned, now}.Ago()
+// readAt returns when the Past was read.
+func (p Past) readAt(now time.Time) moment { return moment{cmp.Or(p.read, now), now} }
+
+func pastOf(p Past, s Site, now time.Time) *pastView {
+	v := &pastView{Read: p.readAt(now)}
+	if p.Problem != "" {
+		v.Problem = new(p.finding())
+		v.Problem.Text = clip(v.Problem.Text)
+	}
+	isMaster := s.Status != nil && s.Status.Role != string(node.Standby) && s.Status.isInOrder()
+	v.Timeline = timelineOf(p, isMaster, v.Read)
+	if v.Chains = chainsOf(p, v.Read); v.Chains != nil {
+		if s.Status != nil {
+			if pruned := s.Status.Run(hints.Retentions).Began; !pruned.IsZero() {
+				v.Chains.Text += ", pruned " + moment{pruned, now}.Ago()
+			}
 		}
 		if p.Prunes {
 			v.Chains.Text += "; " + p.nextPrune()
 		}
 	}
 	for _, c := range p.Recent {
-		v.Commits = append(v.Commits, commitView{moment{c.Time, now}, line(c.User), line(c.Description)})
+		shown := commitOf(c)
+		if s.isSearchable {
+			shown.Link = searchLink(s.Storage, search.Form{From: shown.TID, To: shown.TID})
+		}
+		v.Commits = append(v.Commits, shown)
 	}
-	if p.Problem != "" {
-		v.Notes = append(v.Notes, clip(p.Problem))
-	}
+	return v
+}
+
+// isInOrder reports whether nothing keeps a node from being the master.
+func (s Status) isInOrder() bool {
+	var v Verdict
+	s.checkRole(&v)
+	return len(v.Findings) == 0
 }
 
 // roleText returns the role that a host has, as its repository shows it.
@@ -150,7 +178,7 @@ func roleText(s Status) string {
 	return "Role not known"
 }
 
-func standbyFacts(s Status, at func(time.Time) moment) []fact {
+func standbyFacts(s Status, isUnpolled bool, at func(time.Time) moment) []fact {
 	has := fact{Name: "Has everything up to", Value: "nothing yet"}
 	if !s.LastTime.IsZero() {
 		has.Value, has.Detail = at(s.LastTime).String(), "the last transaction, "+at(s.LastTime).Ago()
@@ -164,7 +192,7 @@ func standbyFacts(s Status, at func(time.Time) moment) []fact {
 		}
 	} else if !s.BehindSince.IsZero() {
 		waiting.Value, waiting.Detail = units.Bytes(s.PendingBytes), "since "+at(s.BehindSince).String()
-	} else if !s.Follows() {
+	} else if isUnpolled || !s.Follows() {
 		waiting.Value = "not known"
 	}
 	return []fact{has, waiting}
@@ -225,16 +253,23 @@ func drillFact(s Status, at func(time.Time) moment) fact {
 	return f
 }
 
-// copyOf returns a copy with the gravest level that the verdict has for it.
-func copyOf(c Copy, v Verdict, at func(time.Time) moment) copyView {
+// copyOf returns a copy with the gravest level that the site has for it.
+func copyOf(c Copy, s Site, at func(time.Time) moment) copyView {
 	shown := copyView{Kind: "repository", Where: clip(c.Where), Has: "has everything"}
 	if c.Standby {
 		shown.Kind = "standby"
 	}
-	switch {
+	switch isStandby := s.Status.Role == string(node.Standby); {
 	case c.Problem != "":
 		shown.Has = clip(c.Problem)
+	case isStandby && !s.Status.Follows():
+		shown.Has = "this standby cannot follow it: " + clip(s.Status.Condition.Name)
+	case isStandby && s.Status.LockedBy == 0:
+		shown.Has = "this standby does not follow it: watch is not running"
+	case isStandby:
+		shown.Has = "this standby follows it"
 	case c.Missing > 0:
+		shown.IsPlain = true
 		shown.Has = fmt.Sprintf("is missing %s, %s, since %s", fault.Count(c.Missing, "transaction"),
 			units.Bytes(c.Bytes), at(c.Since))
 	}
@@ -249,10 +284,20 @@ func copyOf(c Copy, v Verdict, at func(time.Time) moment) copyView {
 		room = append(room, units.Bytes(*c.Free)+" free")
 	}
 	shown.Detail = strings.Join(room, ", ")
-	for _, f := range v.Findings {
-		if f.about == c.Where {
+	if p := s.Past; p != nil && p.Problem != "" && p.where == c.Where {
+		shown.Level = p.finding().Level
+	}
+	isAffected := c.Problem != "" || s.Status.Role == string(node.Standby) && !s.Status.Follows()
+	for _, f := range s.Findings {
+		// A finding about no copy, as a split brain or a status that is old, may concern each of them.
+		if f.about == c.Where || f.about == "" && isAffected {
 			shown.Level = Worst(shown.Level, f.Level)
 		}
+		shown.IsPlain = shown.IsPlain || f.about == ""
 	}
+	if isAffected && shown.Level == OK {
+		shown.Level = Warning
+	}
+	shown.IsPlain = shown.IsPlain && shown.Level == OK
 	return shown
 }

@@ -197,7 +197,7 @@ func TestThePageShowsWhatTheNextPruneRemoves(t *testing.T) {
 		next.DryRun, next.Now = true, p.Now
 		past := monitor.ReadPast(t.Context(), p.G.Path(), p.Repo, next, p.Now())
 		require.Empty(t, past.Problem)
-		want := "Recovery points"
+		want := "<h3>Backups</h3>"
 		if past.Prunes {
 			planned, err := retention.Prune(t.Context(), p.Repo, next)
 			require.NoError(t, err)

@@ -35,8 +35,8 @@ func alternatives(next string) []string {
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
-// line is clip for a text of several lines.
-func line(s string) string { return clip(strings.Join(strings.Fields(s), " ")) }
+// line is clip for a text of several lines, which may have the URL of a request.
+func line(s string) string { return clip(plain.WithoutPassword(strings.Join(strings.Fields(s), " "))) }
 
 // moment is a time that is shown at another one.
 type moment struct {
@@ -47,7 +47,7 @@ type moment struct {
 // Exact returns the time as messages have it.
 func (m moment) Exact() string { return fault.Time(m.Truncate(time.Second)) }
 
-// Zone returns the zone of this host, in which the page has all times.
+// Zone returns the zone of this host, in which the page has all times that do not name another.
 func (m moment) Zone() string { return m.Local().Format("MST") }
 
 // String returns as much of the local time as is needed to understand it.
@@ -63,6 +63,20 @@ func (m moment) String() string {
 	}
 	return t.Format("2 Jan 2006")
 }
+
+// Seconds returns the local time with its seconds and its zone, and with its date unless that is today's.
+func (m moment) Seconds() string {
+	if t := m.Local(); t.Format(time.DateOnly) != m.now.Local().Format(time.DateOnly) {
+		return t.Format(time.DateTime + " MST")
+	}
+	return m.Local().Format(time.TimeOnly + " MST")
+}
+
+// IsOld reports whether what was read then must not pass for the present.
+func (m moment) IsOld() bool { return m.now.Sub(m.Time) > 3*pastPause }
+
+// utc returns a time as the timeline and the search show it, which --at and the form accept.
+func utc(t time.Time) string { return t.UTC().Format(time.DateTime) }
 
 // Ago returns how long ago it was, or how soon it will be.
 func (m moment) Ago() string {

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/internal/timeline"
 )
 
 // Past is what a repository and the end of a Data.fs tell of the time before now, for the page.
@@ -21,6 +22,25 @@ type Past struct {
 	// Prunes: it is known what is to be kept, and so what the next prune removes of each chain.
 	Prunes  bool
 	Problem string // why some of this is missing
+
+	read     time.Time // when the reading began; zero: it is not known
+	where    string    // the repository
+	damaged  bool      // the Problem is a fault of its files, and all else was read
+	recovery *recoveryPoints
+}
+
+// recoveryPoints are the moments that a repository has, and the events between them.
+type recoveryPoints struct {
+	ranges     []timeline.Range // the oldest first
+	hidden     bool             // it may have later transactions that cannot be read
+	packs      []timeline.Pack
+	promotions []timeline.Promotion
+	names      []namedPoint
+}
+
+type namedPoint struct {
+	repository.NamedMoment
+	isRecoverable bool
 }
 
 // ChainSpan is what a repository has of a chain.
@@ -46,6 +66,7 @@ type Delay struct {
 type Commit struct {
 	Time              time.Time
 	User, Description string
+	TID               filestorage.TID
 }
 
 const (
@@ -58,16 +79,25 @@ const (
 // is missing, and Problem says why.
 func ReadPast(ctx context.Context, data string, src backend.Source, next retention.Options,
 	now time.Time) Past {
-	var p Past
+	p := readPast(ctx, data, src, next, now)
+	if p.damaged { // or a backup or a prune has changed the repository between two listings
+		p = readPast(ctx, data, src, next, now)
+	}
+	return p
+}
+
+func readPast(ctx context.Context, data string, src backend.Source, next retention.Options, now time.Time) Past {
+	p := Past{read: now}
 	var errs [2]error
 	if data != "" {
 		p.Recent, errs[0] = readRecent(ctx, data)
 	}
 	if src != nil {
+		p.where = src.String()
 		errs[1] = p.readChains(ctx, src, next, now)
 	}
 	if err := errors.Join(errs[:]...); err != nil {
-		p.Problem = err.Error()
+		p.Problem, p.damaged = err.Error(), p.damaged && errs[0] == nil
 	}
 	return p
 }
@@ -90,7 +120,7 @@ func readRecent(ctx context.Context, data string) (recent []Commit, err error) {
 		if err != nil {
 			return recent, err
 		}
-		recent = append(recent, Commit{t.TID.Time(), string(user), string(description)})
+		recent = append(recent, Commit{t.TID.Time(), string(user), string(description), t.TID})
 	}
 	return recent, nil
 }
@@ -136,10 +166,35 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		p.Chains = append(p.Chains, span)
 		problems = append(problems, c.Problems...)
 	}
-	if len(problems) > 0 {
-		return fault.New(nil, "%s", fault.Count(len(problems), "problem")).Because(problems[0])
+	t, err := timeline.Read(ctx, repo, src)
+	if err != nil {
+		return err
+	}
+	if len(problems) == 0 && t.Hidden != nil {
+		problems = append(problems, repository.Problem{File: "the newest transactions", Err: t.Hidden})
+	}
+	r := &recoveryPoints{ranges: t.Ranges(), hidden: t.Hidden != nil, packs: t.Packs(), promotions: t.Promotions(ctx)}
+	names, err := repository.ReadNames(ctx, src)
+	if err != nil {
+		problems = append(problems, repository.Problem{File: "the names of moments", Err: err})
+	}
+	for _, m := range names {
+		r.names = append(r.names, namedPoint{m, t.Has(m, r.promotions)})
+	}
+	if p.recovery, p.damaged = r, len(problems) > 0; p.damaged {
+		return fault.New(nil, "%s has %s", src, fault.Count(len(problems), "problem")).Because(problems[0])
 	}
 	return nil
+}
+
+// finding returns the Problem as a finding.
+func (p Past) finding() Finding {
+	f := Finding{Level: Unknown, Text: "cannot read the history: " + p.Problem, about: p.where}
+	if p.damaged {
+		f.Level, f.Text = Warning, p.Problem
+		f.Next = fault.Stepf("for details: %s", fault.Run("verify", "-r", p.where)).String()
+	}
+	return f
 }
 
 // delay returns how long the first transaction waited that an increment has brought; its Since is zero if there is

@@ -16,23 +16,23 @@ type PastReader struct {
 }
 
 const (
-	pastPause  = 10 * time.Second
-	pastShare  = 50 // a reading may take this part of the time
-	firstPause = 500 * time.Millisecond
+	pastPause = 10 * time.Second
+	pastShare = 50 // a reading may take this part of the time
+	pastWait  = 2 * time.Second
 )
 
-// Last returns what was read last, and has it read again if it is old. Only for the first reading it waits a moment.
-// It returns nil if that takes longer.
+// Last returns the Past. It has it read again if it is old, and waits a moment for that. If the reading takes longer,
+// it returns what was read before, which the page shows with its own time, or nil.
 func (r *PastReader) Last() *Past {
 	if r == nil {
 		return nil
 	}
 	last, reading := r.look()
-	if last == nil && reading != nil {
+	if reading != nil {
 		select {
 		case <-reading:
 			last, _ = r.look()
-		case <-time.After(firstPause):
+		case <-time.After(pastWait):
 		}
 	}
 	return last
@@ -52,6 +52,7 @@ func (r *PastReader) read(done chan struct{}) {
 	defer close(done)
 	begun := time.Now()
 	p := r.Read()
+	p.read = begun
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last, r.reading = &p, nil

@@ -91,7 +91,11 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
-		"restore/standby incremental/blob"},
+		"restore/standby incremental/blob restore/internal/search restore/internal/timeline"},
+	{"restore/internal/timeline", "internal/... filestorage incremental/backend incremental/history " +
+		"incremental/repository"},
+	{"restore/internal/search", "internal/... filestorage incremental/backend incremental/repository " +
+		"restore/internal/timeline"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +

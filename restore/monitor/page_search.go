@@ -1,0 +1,284 @@
+package monitor
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"html/template"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+	"unicode"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/internal/search"
+	"zodbrepl/restore/internal/timeline"
+)
+
+// OpenRepository opens the repository of a database for a search, which closes it. options select that repository in
+// the commands that the page suggests. It may take long, or hang.
+type OpenRepository func(context.Context) (place backend.Place, options []string, err error)
+
+// searchPage answers GET /transactions.
+type searchPage struct {
+	searcher     *search.Searcher
+	repositories map[string]OpenRepository // by the name of the database
+}
+
+// searchView is what page_search.html shows.
+type searchView struct {
+	Host    string
+	Style   template.CSS
+	Script  template.JS
+	Form    *formView // nil: no database is chosen
+	Error   *problem
+	Begun   string // "": nothing was searched
+	Scope   string
+	Caveats []string
+	Rows    []commitView
+	Verdict string // in place of rows
+	Links   []link
+}
+
+type formView struct {
+	search.Form
+	Storage string
+}
+
+// Name returns the name of the database for people.
+func (f formView) Name() string { return line(f.Storage) }
+
+// Link returns the address of the form on a page of its own.
+func (f formView) Link() string { return searchLink(f.Storage, f.Form) }
+
+type link struct{ Text, URL string }
+
+// commitView is a transaction.
+type commitView struct {
+	UTC, Local             string // Local is "" on a host in UTC
+	TID, User, Description string
+	Link                   string // to its row in a search
+	Note                   string
+	Commands               []commandView
+}
+
+type commandView struct{ Purpose, Line string }
+
+func commitOf(c Commit) commitView {
+	v := commitView{UTC: utc(c.Time), TID: c.TID.String(), User: line(c.User), Description: line(c.Description)}
+	if _, offset := c.Time.Local().Zone(); offset != 0 {
+		v.Local = c.Time.Local().Format("15:04:05 MST")
+	}
+	return v
+}
+
+// searchLink returns a relative URL, which also works below the path of a proxy.
+func searchLink(storage string, f search.Form) string {
+	v := url.Values{}
+	for key, value := range map[string]string{"storage": storage, "user": f.User, "path": f.Path, "from": f.From,
+		"to": f.To, "older": f.Older} {
+		if value != "" {
+			v.Set(key, value)
+		}
+	}
+	return "transactions?" + v.Encode()
+}
+
+// ServeHTTP implements http.Handler.
+func (p searchPage) ServeHTTP(w http.ResponseWriter, q *http.Request) {
+	v := searchView{Style: template.CSS(pageStyle), Script: template.JS(pageScript)}
+	code := p.search(q, &v)
+	sendHTML(w, code, func(host string) ([]byte, error) {
+		var b bytes.Buffer
+		v.Host = clip(host)
+		err := pageTemplate().ExecuteTemplate(&b, "search", v)
+		return b.Bytes(), err
+	})
+}
+
+// search fills in the view, and returns the status code.
+func (p searchPage) search(q *http.Request, v *searchView) int {
+	values, err := url.ParseQuery(q.URL.RawQuery)
+	if err != nil { // a condition that is left out would find too much
+		v.fail(fault.New(fault.Usage, "cannot read the address").Because(err).
+			Remedy("use the form of the status page"))
+		return http.StatusBadRequest
+	}
+	name := values.Get("storage")
+	for only := range p.repositories {
+		if name == "" && len(p.repositories) == 1 {
+			name = only
+		}
+	}
+	open := p.repositories[name]
+	if open == nil {
+		v.fail(fault.New(fault.Usage, "this server cannot search a database %q", name).
+			Remedy("use the form of a database on the status page"))
+		return http.StatusBadRequest
+	}
+	f := search.Form{User: values.Get("user"), Path: values.Get("path"), From: values.Get("from"),
+		To: values.Get("to"), Older: values.Get("older")}.Clean()
+	v.Form = &formView{f, name}
+	r, err := p.searcher.Search(q.Context(), name, func(ctx context.Context) (r search.Repository, err error) {
+		r.Place, r.Options, err = open(ctx)
+		return r, err
+	}, f)
+	switch {
+	case errors.As(err, new(*search.FieldError)):
+		v.fail(err)
+		return http.StatusBadRequest
+	case err != nil:
+		v.fail(fault.New(nil, "nothing was searched").Because(err).
+			Remedy("try again\nif this continues, check whether a disk or mount of this host is unresponsive"))
+		v.Links = []link{{"Try again", searchLink(name, f)}}
+		return http.StatusServiceUnavailable
+	}
+	if v.show(r); v.Error != nil {
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusOK
+}
+
+func (v *searchView) fail(err error) {
+	v.Error = &problem{Level: Unknown, Findings: []found{{Text: line(err.Error())}}}
+	for _, step := range alternatives(fault.Next(err)) {
+		v.Error.Next = append(v.Error.Next, clip(step))
+	}
+}
+
+func (v *searchView) show(r search.Result) {
+	v.Begun = utc(r.Begun)
+	for _, row := range r.Rows {
+		v.Rows = append(v.Rows, rowOfSearch(row, r.Options))
+	}
+	v.showScope(r)
+	switch {
+	case len(r.Rows) > 0:
+	case !hasSearched(r):
+	case r.Next != nil || len(v.Caveats) > 0 || v.Form.Older != "":
+		v.Verdict = "No match in the part that was searched."
+	default:
+		v.Verdict = "No transaction in the repository matches."
+	}
+	if r.Next == nil {
+		return
+	}
+	next := link{"Search older transactions", searchLink(v.Form.Storage, *r.Next)}
+	switch {
+	case r.Err != nil:
+		v.fail(fault.New(nil, "the search has stopped").Because(r.Err))
+		next.Text = "Try again"
+	case r.Unresponsive:
+		v.fail(fault.New(nil, "the repository is slow or unresponsive; the search is waiting for it").
+			Remedy("if this continues, check its mount or connection"))
+		next.Text = "Continue"
+	case r.Reading != nil:
+		v.Scope += fmt.Sprintf(" The search has paused in %s, after %s of %s.", clip(r.Reading.File),
+			units.Bytes(r.Reading.Done), units.Bytes(r.Reading.Size))
+		next.Text = "Continue"
+	}
+	v.Links = []link{next}
+	if r.Reading != nil && r.Reading.Skip != nil {
+		v.Links = append(v.Links, link{"Skip this backup", searchLink(v.Form.Storage, *r.Reading.Skip)})
+	}
+}
+
+// hasSearched reports whether a result covers more than the time after the newest transaction, or is complete.
+func hasSearched(r search.Result) bool {
+	return r.Searched.From != 0 && (r.Searched.From <= r.Last || r.Next == nil)
+}
+
+// showScope says what was searched, and what was not.
+func (v *searchView) showScope(r search.Result) {
+	from, newest := r.Searched.From, min(r.Searched.To, r.Last)
+	switch {
+	case !hasSearched(r):
+		v.Scope = "Nothing is searched yet."
+	case r.Last == 0:
+		v.Scope = "The repository has no transaction that can be read."
+	case from > newest:
+		v.Scope = fmt.Sprintf("The repository ends earlier, at %s UTC.", utc(r.Last.Time()))
+	case from == 1:
+		v.Scope = fmt.Sprintf("Searched from %s UTC back to the beginning of the repository.", utc(newest.Time()))
+	default:
+		v.Scope = fmt.Sprintf("Searched from %s back to %s UTC.", utc(newest.Time()), utc(ceil(from.Time())))
+	}
+	if r.Next != nil && hasSearched(r) {
+		v.Scope += " Older transactions are not searched yet."
+	}
+	if r.Asked.To > r.Last && hasSearched(r) {
+		v.Scope += " Transactions that have no backup yet were not searched."
+	}
+	if r.Asked.To > r.Last && r.Hidden != nil {
+		v.Caveats = append(v.Caveats, "The newest transactions may be missing: "+line(r.Hidden.Error()))
+	}
+	for _, h := range r.Holes {
+		when := fmt.Sprintf("%s to %s UTC", utc(h.From.Time()), utc(h.To.Time()))
+		switch {
+		case h.To == 0:
+			v.Caveats = append(v.Caveats, "Not searched, with the rest of its chain: "+line(h.Err.Error()))
+		case h.Err != nil:
+			v.Caveats = append(v.Caveats, when+" was not searched: "+line(h.Err.Error()))
+		case h.Kind == timeline.Packed:
+			v.Caveats = append(v.Caveats, when+": the repository has only the transactions that a pack has left.")
+		default:
+			v.Caveats = append(v.Caveats, when+": the repository has no usable backup of this time.")
+		}
+	}
+}
+
+// ceil returns a time whose second is right for the first tid of a second, which may be a little earlier.
+func ceil(t time.Time) time.Time { return t.Add(time.Microsecond) }
+
+// rowOfSearch returns a transaction with the commands that get the state before it. Their outputs are new names in the
+// current directory, so that no pasted command replaces a Data.fs that is in use.
+func rowOfSearch(row search.Row, options []string) commitView {
+	v := commitOf(Commit{row.TID.Time(), row.User, row.Description, row.TID})
+	switch {
+	case row.Before == timeline.Damaged:
+		v.Note = "The state before it is in a backup of a damaged Data.fs."
+	case row.Before == timeline.Unexamined:
+		v.Note = "The state before it may be in a backup of repozo."
+	case !row.Before.Recoverable():
+		v.Note = "The repository does not have the state before it."
+		return v
+	}
+	add := func(purpose, name string, args ...any) {
+		c := fault.Run(name)
+		for _, option := range options {
+			c = c.With(option)
+		}
+		v.Commands = append(v.Commands, commandView{purpose, c.With(args...).String()})
+	}
+	before, r := "before:"+v.TID, search.RequestOf(row.Description)
+	isShown := r.Path != "" && line(r.Path) == r.Path // else the page would show another path
+	switch {
+	case isShown && r.Action == search.Deletes:
+		add("Export the deleted object", "export", "--path", r.Path, "--at", before, "-o", exportName(r.Path))
+	case r.Action != search.Changes:
+		add("Export what it has deleted", "export", "--removed-in", v.TID, "-o", "deleted.zexp")
+	case isShown && strings.Count(r.Path, "/") > 1: // not a whole site
+		add("Export the object as it was before", "export", "--path", r.Path, "--at", before, "-o", exportName(r.Path))
+	}
+	add("Recover the database as it was before", "recover", "--at", before, "-o", "before-"+v.TID+".fs")
+	return v
+}
+
+// exportName returns the name of the file for the object at a path.
+func exportName(object string) string {
+	name := []rune(strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) || r == '-' || r == '.' {
+			return r
+		}
+		return '_'
+	}, strings.TrimLeft(path.Base(object), "-.")))
+	if len(name) == 0 {
+		return "object.zexp"
+	}
+	return string(name[:min(len(name), 50)]) + ".zexp"
+}
