@@ -97,6 +97,10 @@ func (p *Parser) Parse(data []byte, each func(Reference)) (class Class, err erro
 	return class, err
 }
 
+// Pickles returns the data of the last successful Parse as ZODB loads it: decompressed. It is valid until the next
+// Parse.
+func (p *Parser) Pickles() []byte { return p.data }
+
 // plain returns the pickles of a record.
 func (p *Parser) plain(data []byte) (_ []byte, err error) {
 	switch {
