@@ -19,7 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/space"
 	"zodbrepl/restore/node"
 )
 
@@ -209,17 +209,11 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 		return err
 	}
 	d.all, d.first = r.all, cmp.Or(d.first, r.repo)
-	var disk unix.Statfs_t
-	if err := unix.Statfs(d.Scratch, &disk); err != nil {
-		return fmt.Errorf("%s: %w", d.Scratch, err)
+	err := space.Require(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11, "the drill")
+	if errors.Is(err, unix.ENOSPC) {
+		return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")
 	}
-	need, free := (r.res.Size+r.res.BlobBytes)/10*11, int64(disk.Bavail)*int64(disk.Bsize)
-	if free >= need {
-		return nil
-	}
-	has, needs := units.CompareBytes(free, need)
-	return fault.New(nil, "%s has %s free, but the drill needs %s", d.Scratch, has, needs).
-		Because(unix.ENOSPC).Remedy("give a directory with more free space: --scratch DIR")
+	return err
 }
 
 // checkIndex checks that the recovered index is that of the Data.fs. FileStorage trusts it.

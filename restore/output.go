@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -79,6 +80,13 @@ type replacedError struct{ had, has filestorage.TID }
 
 func (e *replacedError) Error() string {
 	return fmt.Sprintf("Data.fs was replaced: it had transaction %s, and now ends with transaction %s", e.had, e.has)
+}
+
+// warn logs that the moment is recovered from the earlier chain.
+func (e *replacedError) warn(log *slog.Logger) {
+	log.Warn("Data.fs was replaced or packed after that recovery point: it is recovered as it was before",
+		"tid", e.had,
+		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s", e.has))
 }
 
 // warnOfLeftOut logs the transactions that the moment has by their tids, and not by their places in Data.fs. Those

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"log/slog"
@@ -84,10 +83,7 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	if !errors.As(err, &before) {
 		return r.res, err
 	}
-	r.Log.Warn("Data.fs was replaced or packed after that recovery point: it is recovered as it was before",
-		"tid", before.had,
-		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s",
-			before.has))
+	before.warn(r.Log)
 	o.At = MomentAt(before.had)
 	res, err := Recover(ctx, o)
 	res.At = r.At

@@ -1,0 +1,186 @@
+package restore
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/space"
+	"zodbrepl/internal/streams"
+)
+
+// SnapshotOptions say what Snapshots recovers, and where.
+type SnapshotOptions struct {
+	Source backend.Source
+	At     Moment
+	// Scratch is the directory of the files. They have no name there, so nothing is left if the process dies.
+	Scratch string
+	Jobs    int // at most this many pieces are decoded at once; 0: one per core
+
+	Log      *slog.Logger
+	Progress backend.Progress
+	// Announce is called before a chain is read, with the space that it takes in Scratch, in bytes. May be nil.
+	Announce func(chain repository.Stamp, size int64)
+}
+
+// Snapshot is a verified Data.fs of a repository, without blobs, in a temporary file.
+type Snapshot struct {
+	Chain repository.Stamp
+	File  *filestorage.File
+	Index *filestorage.Index
+	End   int64 // the last commit boundary
+	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
+	Damage error
+
+	r *recovery
+}
+
+// Snapshots calls use with the Data.fs of a moment. For the newest moment it continues with the end of each earlier
+// chain, the newest first, while use returns true. It skips a chain that is the beginning of a later one. A snapshot
+// is valid, and prune keeps its chain, until use returns.
+//
+// The errors are those of use and of Recover, and one that matches unix.ENOSPC if Scratch has too little space.
+func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more bool, err error)) (err error) {
+	r := &recovery{RecoverOptions: RecoverOptions{Source: o.Source, At: o.At, Jobs: o.Jobs, Log: o.Log,
+		Progress: o.Progress}, scratch: o.Scratch}
+	if r.Log == nil {
+		r.Log = slog.New(slog.DiscardHandler)
+	}
+	if r.Progress == nil {
+		r.Progress = func(int64, int64) {}
+	}
+	if r.inRepository(o.Scratch) {
+		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", o.Scratch)
+	}
+	if r.repo, err = repository.Open(ctx, o.Source); err != nil {
+		return err
+	}
+	r.repo.Jobs = o.Jobs
+	if err := r.choose(ctx); err != nil {
+		return err
+	}
+	earlier, more := r.earlierChains(), false
+	for {
+		err := r.snapshot(ctx, o, func(s *Snapshot) (err error) {
+			more, err = use(s)
+			earlier = slices.DeleteFunc(earlier, s.continues)
+			return err
+		})
+		if before := (*replacedError)(nil); errors.As(err, &before) {
+			before.warn(r.Log)
+			o.At = MomentAt(before.had)
+			return Snapshots(ctx, o, use)
+		}
+		if err != nil || !more || len(earlier) == 0 {
+			return err
+		}
+		r.chain, earlier = earlier[len(earlier)-1], earlier[:len(earlier)-1]
+		r.increments = r.chain
+	}
+}
+
+// earlierChains returns the increments of each chain before the newest one; none if a moment is given.
+func (r *recovery) earlierChains() (chains [][]repository.Increment) {
+	for rest := r.all; r.At.TID == 0 && len(rest) > 0 && rest[0].File != r.chain[0].File; {
+		n := 1
+		for n < len(rest) && rest[n].Start > 0 {
+			n++
+		}
+		chains, rest = append(chains, rest[:n]), rest[n:]
+	}
+	return chains
+}
+
+// continues reports whether the snapshot is known to begin with the Data.fs of a chain.
+func (s *Snapshot) continues(chain []repository.Increment) bool {
+	last := chain[len(chain)-1]
+	if last.Entry == nil {
+		return false
+	}
+	holds, _ := repository.Boundary{Boundary: last.Entry.Data.Boundary}.Holds(s.File)
+	return holds
+}
+
+// snapshot recovers the chosen increments, and calls use.
+func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Snapshot) error) (err error) {
+	lease := repository.NewLease(r.Source, r.increments...)
+	defer lease.Release()
+	if r.chain[len(r.chain)-1].File != r.all[len(r.all)-1].File {
+		lease.Renew(ctx) // the next prune may remove it
+	}
+	unusable := func(err error) error {
+		return fault.New(nil, "the scratch directory %s", o.Scratch).Because(err).Keeping("nothing was written").
+			Remedy("give a directory that has free space and that this user may write to: --scratch DIR")
+	}
+	s := &Snapshot{Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, Damage: r.inherited(), r: r}
+	size := r.increments[len(r.increments)-1].End
+	if err := space.Require(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
+		return unusable(err)
+	}
+	if o.Announce != nil {
+		o.Announce(s.Chain, size)
+	}
+	f, err := os.CreateTemp(o.Scratch, "zodbrepl-snapshot-")
+	if err != nil {
+		return unusable(err)
+	}
+	defer f.Close()
+	if err := durable.Remove(f.Name()); err != nil {
+		return unusable(err)
+	}
+	out := gentle.Open(f).KeepingWriter()
+	defer out.Close()
+	buffered := bufio.NewWriterSize(out, 256<<10)
+	into := &streams.Sink{W: buffered}
+	ext, err := r.copyTo(ctx, into, s.Index)
+	if failed := cmp.Or(into.Err, buffered.Flush()); failed != nil {
+		return unusable(failed)
+	}
+	if s.End = ext.End; err == nil {
+		s.File, err = filestorage.NewFile(filestorage.OSFile{File: f}, fmt.Sprintf("the chain %s of %s", s.Chain,
+			r.Source))
+	}
+	if err == nil {
+		err = use(s)
+	}
+	return lease.Explain(ctx, err)
+}
+
+// Describe adds to sorted blobs what the repository records of their content. It reads lists, and no blob. The state
+// of a blob that no list has is blob.Elsewhere.
+func (s *Snapshot) Describe(ctx context.Context, blobs []blob.Blob) error {
+	isUnknown := func(b blob.Blob) bool { return b.State != blob.Stored }
+	for i := range blobs {
+		blobs[i].State = blob.Elsewhere
+	}
+	// The lists of a later chain may have the content of a blob that those of this one do not.
+	for _, incs := range [][]repository.Increment{s.r.chain, s.r.all} {
+		if !slices.ContainsFunc(blobs, isUnknown) {
+			break
+		}
+		for b, err := range repository.AllBlobs(ctx, s.r.Source, incs) {
+			if err != nil {
+				return err
+			}
+			i, found := slices.BinarySearchFunc(blobs, b.ID, func(one blob.Blob, id blob.ID) int {
+				return one.Compare(id)
+			})
+			if found && isUnknown(blobs[i]) {
+				blobs[i] = b
+			}
+		}
+	}
+	return nil
+}
