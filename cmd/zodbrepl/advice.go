@@ -43,7 +43,7 @@ func switchesOn(switches map[string]bool) []string {
 }
 
 // readers are the commands that only read the repository that they are given.
-const readers = "recover drill verify list log"
+const readers = "recover export drill verify list log"
 
 // advisor returns that of a run. Only an option that is a setting of the command selects its database.
 func (c *common) advisor() advisor {

@@ -29,8 +29,8 @@ type command struct {
 func allCommands() []*command {
 	return []*command{
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
-		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), drillCommand(), verifyCommand(),
-		repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
+		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), drillCommand(),
+		verifyCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
 		configCommand(), versionCommand(),
 	}

@@ -158,7 +158,7 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 func (v *values) withFollowed(s config.Storage) (config.Storage, error) {
 	from, follows := s.Settings["from"]
 	data := first(s, "data")
-	if !hasWord("verify drill repair check-fs", v.command.name) || data == "" || !follows {
+	if !hasWord("verify drill repair check-fs export", v.command.name) || data == "" || !follows {
 		return s, nil
 	}
 	st, _, err := node.ReadState(data)

@@ -33,7 +33,12 @@ const (
 var unusedOptions = map[string][]unused{
 	"backup":   {{forHTTP, "requires --http", without("http")}},
 	"check-fs": {{"blobs", "requires --objects", func(v *values) bool { return !v.isOn("objects") }}},
-	"repair":   {{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
+	"export": {
+		{"repository scratch jobs", "cannot be used with --data, which is read as it is", with("data")},
+		{"path removed-in", "cannot be used with --oid, which names the object", with("oid")},
+		{"at", "cannot be used with --removed-in, which takes the state before that transaction", with("removed-in")},
+	},
+	"repair": {{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
 	"watch": {
 		{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},
 		{forHTTP, "requires --http", without("http")},

@@ -12,7 +12,7 @@ type group struct{ title, names string }
 // commandGroups are the commands by task.
 var commandGroups = []group{
 	{"Back up", "backup ship prune"},
-	{"Recover and verify", "recover list log verify drill repair"},
+	{"Recover and verify", "recover export list log verify drill repair"},
 	{"Standby and failover", "watch wait promote handover rejoin"},
 	{"Monitor", "status check serve"},
 	{"Work with a Data.fs", "inspect diff check-fs index"},

@@ -22,6 +22,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/restore"
+	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/rejoin"
@@ -50,6 +51,7 @@ var documents = map[string][]any{
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
 	"drill":    {repository.Drill{}},
+	"export":   {export.Result{}},
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},

@@ -27,7 +27,7 @@ type setting struct {
 
 const (
 	onPlaces = "backup ship watch promote handover rejoin status check serve recover drill verify list log prune " +
-		"repair check-fs"
+		"repair check-fs export"
 	onBackup = "backup handover"
 	onHTTP   = "watch serve backup"
 	onZEO    = "watch serve"
@@ -37,16 +37,17 @@ const (
 // settings.
 var settings = append([]setting{
 	{"data", "backup watch promote handover rejoin status check serve check-fs index repair", nil},
-	{"repository", "backup ship handover status check serve recover drill verify list log prune repair check-fs", nil},
+	{"repository", "backup ship handover status check serve recover drill verify list log prune repair check-fs " +
+		"export", nil},
 	{"from", "watch promote rejoin check", transport.CheckTarget},
 	{"targets", "backup:ship ship:to status:target check:target serve:target handover:target", transport.CheckTarget},
-	{"blobs", "backup handover watch promote rejoin status check serve repair check-fs", nil},
+	{"blobs", "backup handover watch promote rejoin status check serve repair check-fs export", nil},
 	{"no-blobs", "backup handover watch recover drill", nil},
 	{"blob-link", onBackup, nil},
 	{"blob-grace", "watch", nil},
 	{"codec", "backup", func(name string) error { _, err := codec.ByName(name); return err }},
 	{"level", "backup", nil},
-	{"jobs", "backup recover drill verify prune repair", nil},
+	{"jobs", "backup recover drill verify prune repair export", nil},
 	{"parallel", forSeveral, nil},
 	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(level); return err }},
 	{"full-every", "backup", isAge},
@@ -90,7 +91,7 @@ var settings = append([]setting{
 	{"keep-within", "prune", isAge},
 	{"cut-chains", "prune", nil},
 	{"quarantine-age", "prune", isAge},
-	{"scratch", "drill serve", nil},
+	{"scratch", "drill serve export", nil},
 	{"python", "drill", nil},
 	{"limit-rate", onPlaces, isSize},
 	{"ssh-command", onPlaces, nil},

@@ -8,7 +8,7 @@ import (
 )
 
 // anywhere are the commands that need no Linux: they read, or make a file that no server uses.
-const anywhere = "recover verify list log inspect diff check-fs index config version"
+const anywhere = "recover export verify list log inspect diff check-fs index config version"
 
 // worksOn returns an error if a command does not work for a user on a system, which has the name that Go gives it.
 func worksOn(system, command string, uid int) error {

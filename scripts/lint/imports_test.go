@@ -22,6 +22,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/gentle", "internal/kernel"},
 	{"internal/nice", "internal/kernel"},
 	{"internal/fault", "internal/plain"},
+	{"internal/space", "internal/fault internal/units"},
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
@@ -75,6 +76,9 @@ var allowed = []struct{ from, to string }{
 		"filestorage/objects " + onlyForCompat},
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
 		"incremental/repository incremental/scrub"},
+	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
+		"restore restore/internal/graph"},
+	{"restore/internal/graph", "internal/... filestorage filestorage/objects"},
 	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
 		"incremental/blob incremental/codec incremental/finding incremental/hints incremental/history " +
 		"incremental/repository incremental/scrub incremental/verify restore/node"},
@@ -105,7 +109,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
 		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
 		"restore/rejoin restore/standby restore/zeo incremental/finding incremental/blob incremental/scrub " +
-		"filestorage/objects restore/integrity restore/repair incremental/journal"},
+		"filestorage/objects restore/integrity restore/repair incremental/journal restore/export"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},

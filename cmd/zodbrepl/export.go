@@ -1,0 +1,202 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/moment"
+	"zodbrepl/restore"
+	"zodbrepl/restore/export"
+	"zodbrepl/transport"
+)
+
+func exportCommand() *command {
+	return &command{
+		name:  "export",
+		usage: "write one deleted folder or object as a .zexp file for Zope",
+		text: `Writes an object and all that it refers to, with its blobs, exactly as ZODB's
+exportFile does. Zope imports the file into the running site, so nobody loses
+later work. export stops and locks nothing, and needs no Python.
+
+Without --at it takes the newest recovery point that has the object, and
+shows the transaction that removed it. It searches the chains from the newest
+to the oldest, and then the configured targets. Each chain is recovered
+without blobs to a temporary file in --scratch, if that has the free space.
+
+PATH begins at the root's Application, or at the root if there is none. It
+leads through attributes, persistent mappings, BTrees and Plone's folders. If
+it is wrong, the error lists the nearest names.
+
+If references lead from the object to one of its containers, the export would
+have the whole container. Then export shows the references, and writes
+nothing without --with-parents.`,
+		example: "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
+		codes:   []int{4, 5, 6, 75},
+		usual:   "repository path output at",
+		options: func() options { return &exportOptions{} },
+		run:     each(runExport),
+	}
+}
+
+type exportOptions struct {
+	common
+	path, oid, removedIn          string
+	output, at, scratch           string
+	withParents, skipMissingBlobs bool
+}
+
+func (o *exportOptions) flags() []cli.Flag {
+	return o.withPlace(
+		textFlag(&o.repository, "repository r", "", "the `REPOSITORY`: a directory, or "+transport.RemoteForms()),
+		textFlag(&o.data, "data f", "", "read `DATA.FS` instead of a repository; a server may be using it"),
+		textFlag(&o.path, "path", "", "the `PATH` of the object, such as /Plone/news"),
+		textFlag(&o.oid, "oid", "", "the `OID` of the object, in hexadecimal, instead of a path"),
+		textFlag(&o.removedIn, "removed-in", "", "the object that the transaction `TID` removed, as it was before; "+
+			"if there are several, --path selects one"),
+		textFlag(&o.output, "output o", "", "write `FILE`. It replaces only another .zexp file"),
+		atFlag(&o.at, "export takes the newest that has the object"),
+		boolFlag(&o.withParents, "with-parents", "export an object even if it refers to one of its containers"),
+		textFlag(&o.scratch, "scratch", "/var/tmp",
+			"keep the temporary Data.fs in `DIR`, which needs free space for the database without its blobs"),
+		textFlag(&o.blobs, "blobs", "",
+			"the blob directory `DIR` of DATA.FS; for a repository, of the blobs that are missing there"),
+		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs", "export missing and damaged blobs as empty files"),
+		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+	)
+}
+
+// request returns what the options say about the object and the output.
+func (o *exportOptions) request() (e export.Options, err error) {
+	e = export.Options{Scratch: o.scratch, Blobs: o.blobs, Path: strings.TrimSpace(o.path), Output: o.output,
+		WithParents: o.withParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.dryRun, Jobs: o.jobs}
+	switch {
+	case o.repository == "" && o.data == "":
+		return e, fault.New(fault.Usage, "export: --repository or --data is required")
+	case e.Path == "" && o.oid == "" && o.removedIn == "":
+		return e, fault.New(fault.Usage, "export: --path, --oid or --removed-in is required").
+			Remedy("name the object, for example with --path /Plone/news")
+	case strings.Contains(e.Path, "://"):
+		return e, fault.New(fault.Usage, "export: --path %q is a URL", e.Path).
+			Remedy("give the path in the database, which begins with the id of the site: --path /Plone/news")
+	case o.output == "" && !o.dryRun:
+		return e, fault.New(fault.Usage, "export: --output is required").Remedy("name the file: -o FILE.zexp")
+	case o.oid != "":
+		oid, err := filestorage.ParseOID(strings.ToLower(strings.TrimSpace(o.oid)))
+		if err != nil {
+			return e, fault.New(fault.Usage, "export: --oid").Because(err)
+		}
+		e.OID = &oid
+	case o.removedIn != "":
+		if e.RemovedIn, err = moment.ParseTID(o.removedIn); err != nil {
+			return e, fault.New(fault.Usage, "export: --removed-in").Because(err).
+				Remedy("give the tid of the transaction, as the status page and zodbrepl inspect show it")
+		}
+	}
+	return e, nil
+}
+
+func runExport(ctx context.Context, o *exportOptions, out *console) error {
+	e, err := o.request()
+	if err != nil {
+		return err
+	}
+	progress := &exportProgress{out: out}
+	e.Log, e.Progress, e.Tell = out.logger(), progress.set, progress.tell
+	var res export.Result
+	run := func(source backend.Place, at restore.Moment) (err error) {
+		defer progress.end()
+		if e.Source = source; o.at != "" {
+			e.At = &at
+		}
+		res, err = export.Run(ctx, e)
+		return err
+	}
+	switch {
+	case o.data != "":
+		var at restore.Moment
+		if at, err = o.momentInFile(ctx, out); err == nil {
+			e.Data, e.Blobs = o.data, cmp.Or(o.blobs, o.blobsOfData())
+			err = run(nil, at)
+		}
+	case e.RemovedIn != 0:
+		err = o.withValue(ctx, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
+	case o.at != "":
+		err = o.withMoment(ctx, o.at, out, run)
+	default:
+		err = o.inEachCopy(run, progress)
+	}
+	if res.Objects == 0 {
+		return err
+	}
+	return cmp.Or(out.report(res, func(w io.Writer) { printExport(w, res, o.at == "") }), err)
+}
+
+// momentInFile returns the moment of --at for a Data.fs.
+func (o *exportOptions) momentInFile(ctx context.Context, out *console) (at restore.Moment, err error) {
+	v, err := o.readMoment(ctx, o.at, out)
+	switch {
+	case err != nil || v.Latest && !v.Before:
+		return at, err
+	case !v.HasTIDs():
+		return at, fault.New(fault.Usage, "export: --at %q needs a repository", o.at).
+			Remedy("with --data, give a tid or a time")
+	}
+	_, last := v.Span()
+	return restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}, nil
+}
+
+// inEachCopy looks for the newest moment that has the object: in the repository, and then in the other copies, which
+// may keep older chains. A copy that cannot be read is named in the error.
+func (o *exportOptions) inEachCopy(run func(backend.Place, restore.Moment) error, progress *exportProgress) error {
+	try := func(where string) error {
+		source, err := o.open(where, progress.out.logger())
+		if err != nil {
+			return err
+		}
+		defer source.Close()
+		return run(source, restore.Moment{})
+	}
+	isAbsent := func(err error) bool { return errors.Is(err, export.ErrNotFound) || isMissing(err) }
+	own := try(o.repository)
+	if !isAbsent(own) {
+		return own
+	}
+	last := own
+	for _, where := range o.otherCopies() {
+		name := transport.TargetName(where)
+		progress.tell(fmt.Sprintf("%s; trying %s", last, name))
+		if last = try(where); errors.Is(last, fault.Unreachable) {
+			own = fault.New(nil, "%s may have the object, but cannot be read (%v)", name, last).Because(own)
+		} else if !isAbsent(last) {
+			return last
+		}
+	}
+	return own
+}
+
+// blobsOfData returns the blob directory of --data by the configuration, or else by the usual layouts; "" if there is
+// none. A wrong one does no harm: a blob's name has its oid and its tid.
+func (o *exportOptions) blobsOfData() string {
+	file, _ := cmp.Or(o.file, &configFile{path: cmp.Or(o.config, defaultConfig)}).read()
+	for _, s := range file.Storages {
+		if isSamePath(first(s, "data"), strings.TrimSuffix(o.data, ".old")) {
+			return first(s, "blobs")
+		}
+	}
+	for _, usual := range []string{"../blobstorage", "blobstorage", "blobs"} {
+		if dir := filepath.Join(filepath.Dir(o.data), usual); isDirectory(dir) {
+			return dir
+		}
+	}
+	return ""
+}

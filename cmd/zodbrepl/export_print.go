@@ -1,0 +1,106 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/url"
+	"path"
+	"path/filepath"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/export"
+)
+
+// exportProgress shows a bar for each chain that is read, and lines between the bars.
+type exportProgress struct {
+	out  *console
+	bar  backend.Progress
+	done func() // nil: there is no bar
+}
+
+func (p *exportProgress) set(n, total int64) {
+	if p.done == nil {
+		p.bar, _, p.done = p.out.siteProgress("export")
+	}
+	if p.bar != nil {
+		p.bar(n, total)
+	}
+	if n >= total {
+		p.end()
+	}
+}
+
+func (p *exportProgress) end() {
+	if p.done != nil {
+		p.done()
+		p.done = nil
+	}
+}
+
+func (p *exportProgress) tell(line string) {
+	if p.end(); p.out.logFormat == "json" {
+		p.out.serviceLogger().Info("exporting", "reason", line)
+		return
+	}
+	fmt.Fprintln(p.out.stderr, plain.Line(line))
+}
+
+// printExport prints a result. isNewest says that no moment was given.
+func printExport(w io.Writer, r export.Result, isNewest bool) {
+	name, verb := cmp.Or(r.Path, "the object"), "exported"
+	if r.DryRun {
+		verb = "would export"
+	}
+	switch removed := r.Removal; {
+	case removed == nil && isNewest:
+		plain.Fprintf(w, "%s still exists after the last transaction in %s\n", name, r.Repository+r.Data)
+		if r.Repository != "" {
+			fmt.Fprintln(w, "  if it was removed later, make a backup and export again, to get its last changes")
+		}
+	case removed == nil:
+	case removed.TID == 0:
+		plain.Fprintf(w, "%s was removed by a pack, a recovery, or a transaction that is not backed up\n", name)
+		fmt.Fprintln(w, "  changes between the recovery point below and the removal are missing")
+	default:
+		plain.Fprintf(w, "%s was removed by transaction %s (%s)\n", name, removed.TID, timeText(removed.Time))
+		plain.Fprintf(w, "  user %q, description %.300q\n", removed.User, removed.Description)
+	}
+	plain.Fprintf(w, "%s %s (oid %#x, %s) as of transaction %s (%s)\n", verb, name, uint64(r.OID), r.Class, r.LastTID,
+		timeText(r.LastTime))
+	plain.Fprintf(w, "%s: %s, %s, %s, from %s\n", cmp.Or(r.Output, "the export"), units.Bytes(r.Size),
+		fault.Count(r.Objects, "object"), fault.Count(r.Blobs, "blob"), r.Repository+r.Data)
+	if r.LackingBlobs > 0 {
+		plain.Fprintf(w, "exported as empty files: %s\n", fault.Count(r.LackingBlobs, "blob"))
+	}
+	if r.Removal != nil && r.Removal.Container != "" {
+		plain.Fprintf(w, "note: %s is gone too; to bring back all of it, export that path\n", r.Removal.Container)
+	}
+	if r.IsPython2 {
+		fmt.Fprintln(w, "note: this is a database of Python 2, and only Python 2 is sure to import the export")
+	}
+	if !r.DryRun && r.Unimportable == 0 {
+		printImport(w, r)
+	}
+}
+
+func printImport(w io.Writer, r export.Result) {
+	if !r.IsZope {
+		fmt.Fprintln(w, "\nTo import it, run this with a connection to the database, store the result, and commit:")
+		plain.Fprintf(w, "  connection.importFile(%q)\n", r.Output)
+		return
+	}
+	container := "/CONTAINER"
+	if r.Path != "" {
+		container = (&url.URL{Path: path.Dir(r.Path)}).EscapedPath()
+	}
+	fmt.Fprintln(w, "\nTo import it into the running site:")
+	plain.Fprintf(w, "  1. Copy %s into the directory \"import\" of the Zope instance, readable for its user.\n",
+		fault.Quote(r.Output))
+	plain.Fprintf(w, "  2. As a Manager, open %s of that instance.\n", path.Join(container, "manage_importExportForm"))
+	plain.Fprintf(w, "  3. Choose %s and \"Retain existing ownership information\", and click Import.\n",
+		fault.Quote(filepath.Base(r.Output)))
+}

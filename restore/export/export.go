@@ -1,0 +1,230 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
+	"zodbrepl/restore/internal/graph"
+)
+
+// Options say what to export, from where and to where. They need Source or Data; Path, OID or RemovedIn; and Output
+// unless DryRun is set.
+type Options struct {
+	Source  backend.Source // a repository
+	Scratch string         // the directory that gets a temporary Data.fs of Source
+	Data    string         // the path of a Data.fs, which a server may be using
+	// Blobs is the blob directory of Data. With Source it has the blobs that are missing there. May be empty.
+	Blobs string
+
+	// Path has names between slashes. It begins at the root's Application, or at the root if there is none.
+	Path string
+	OID  *filestorage.OID
+	// RemovedIn selects the object that this transaction removed, anywhere within Path, as it was just before.
+	RemovedIn filestorage.TID
+	// At is the moment; nil: the newest one that has the object.
+	At *restore.Moment
+
+	Output string
+	// WithParents exports an object that refers to one of its containers, and so to all that they contain.
+	WithParents bool
+	// SkipMissingBlobs exports a blob that is missing or damaged as an empty one.
+	SkipMissingBlobs bool
+	DryRun           bool
+	Jobs             int // at most this many pieces are decoded at once; 0: one per core
+
+	Log      *slog.Logger
+	Progress backend.Progress
+	// Tell receives what a waiting person should know: the scratch space, and how far the search is. May be nil.
+	Tell func(line string)
+}
+
+// Result describes the export that was written, or with DryRun would be written.
+type Result struct {
+	Output     string           `json:"output,omitempty"`
+	Repository string           `json:"repository,omitempty"`
+	Chain      repository.Stamp `json:"chain,omitempty"`
+	Data       string           `json:"data,omitempty"`
+	Path       string           `json:"path,omitempty"`
+	OID        filestorage.OID  `json:"oid"`
+	Class      string           `json:"class,omitempty"`
+	// LastTID is the last transaction of the moment that was exported.
+	LastTID  filestorage.TID `json:"last_tid"`
+	LastTime time.Time       `json:"last_time"`
+	// Removal is nil if a moment was given, or if the newest moment has the object.
+	Removal *Removal `json:"removal,omitempty"`
+
+	Size      int64 `json:"size_bytes"` // with DryRun without the blobs whose size no list has
+	Objects   int64 `json:"object_count"`
+	Blobs     int64 `json:"blob_count"`
+	BlobBytes int64 `json:"blob_bytes"`
+	// LackingBlobs counts those of the blobs that were exported empty.
+	LackingBlobs int64 `json:"lacking_blob_count,omitempty"`
+	// MissingObjects counts the objects that are referred to and that the database did not have.
+	MissingObjects int64 `json:"missing_object_count,omitempty"`
+	// Unimportable counts the weak references and those to other databases, at which ZODB's import fails.
+	Unimportable int64 `json:"unimportable_reference_count,omitempty"`
+	IsZope       bool  `json:"is_zope"`
+	IsPython2    bool  `json:"is_python2"`
+	DryRun       bool  `json:"dry_run,omitempty"`
+}
+
+// Removal is how an object has disappeared. The transaction is unknown, and its fields are zero, if no backup has it.
+type Removal struct {
+	TID         filestorage.TID `json:"tid,omitzero"`
+	Time        time.Time       `json:"time,omitzero"`
+	User        string          `json:"user,omitempty"`
+	Description string          `json:"description,omitempty"`
+	// Container is the outermost container of the object that the newest moment does not have either.
+	Container string `json:"missing_container,omitempty"`
+}
+
+// Run finds an object and exports it. The output is unchanged after an error, with one exception: the error is of
+// kind Corrupt, and the result is complete, if the chain is known to have been made of a damaged Data.fs.
+//
+// Other errors match ErrNotFound, or are those of restore.Recover.
+func Run(ctx context.Context, o Options) (Result, error) {
+	e := &exporter{Options: o, res: Result{Output: o.Output, Data: o.Data, DryRun: o.DryRun}}
+	if e.Log == nil {
+		e.Log = slog.New(slog.DiscardHandler)
+	}
+	if e.Tell == nil {
+		e.Tell = func(string) {}
+	}
+	if e.path = graph.NewPath(o.Path); o.OID != nil {
+		e.path = nil
+	}
+	err := e.checkOutput()
+	if err == nil && o.Source != nil {
+		e.res.Repository = o.Source.String()
+		err = e.fromRepository(ctx)
+	} else if err == nil {
+		err = e.fromFile(ctx)
+	}
+	switch {
+	case err != nil:
+		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was written")
+	case e.damage != nil:
+		return e.res, fault.New(fault.Corrupt, "the export may have damaged records: the chain %s was made of a "+
+			"damaged Data.fs", e.res.Chain).Keeping("the export is complete, perhaps with that damage").
+			Remedy("to be sure, export from an earlier chain with --at: %s", fault.Run("list", "-r", o.Source))
+	}
+	return e.res, nil
+}
+
+// exporter is one run.
+type exporter struct {
+	Options
+	path     *graph.Path // nil with an oid
+	searched int         // files that did not have the object
+	damage   error       // of the chain that had it
+	res      Result
+}
+
+// history is a Data.fs in which to look for the object.
+type history struct {
+	file     *filestorage.File
+	view     graph.View
+	snapshot *restore.Snapshot // nil: the file is Options.Data
+}
+
+// moment returns how far a history is read.
+func (e *exporter) moment() restore.Moment {
+	if e.RemovedIn != 0 {
+		return restore.MomentAt(e.RemovedIn)
+	}
+	return *cmp.Or(e.At, &restore.Moment{})
+}
+
+func (e *exporter) fromRepository(ctx context.Context) error {
+	done := false
+	o := restore.SnapshotOptions{Source: e.Source, At: e.moment(), Scratch: e.Scratch, Jobs: e.Jobs, Log: e.Log,
+		Progress: e.Progress, Announce: e.announce}
+	err := restore.Snapshots(ctx, o, func(s *restore.Snapshot) (more bool, err error) {
+		e.res.Chain, e.damage = s.Chain, s.Damage
+		done, err = e.exportFrom(ctx, history{s.File, graph.NewView(s.File, s.Index, s.End), s})
+		return !done && e.At == nil, err
+	})
+	if err == nil && !done {
+		return e.notFound(e.Source.String())
+	}
+	return err
+}
+
+func (e *exporter) fromFile(ctx context.Context) error {
+	h, closer, err := openData(ctx, e.Data, e.moment().TID)
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	done, err := e.exportFrom(ctx, h)
+	if err == nil && !done {
+		return e.notFound(e.Data)
+	}
+	return err
+}
+
+// exportFrom exports the object if the history has it.
+func (e *exporter) exportFrom(ctx context.Context, h history) (done bool, err error) {
+	found, err := e.find(ctx, h.view)
+	if found == nil || err != nil {
+		e.searched++
+		return false, err
+	}
+	if err := e.describe(h, found); err != nil {
+		return false, err
+	}
+	p, err := e.makePlan(ctx, found)
+	if err != nil {
+		return false, err
+	}
+	blobs, err := e.findBlobs(ctx, h.snapshot, p.blobs)
+	if err != nil {
+		return false, err
+	}
+	defer blobs.close()
+	if e.res.Size = p.size + e.res.BlobBytes; e.DryRun {
+		return true, nil
+	}
+	return true, e.write(ctx, p, blobs)
+}
+
+// describe fills in what the result says about the object and its moment.
+func (e *exporter) describe(h history, found *graph.Found) error {
+	last, _, err := found.View.Last()
+	if err != nil {
+		return err
+	}
+	magic, err := h.file.Magic()
+	if err != nil {
+		return err
+	}
+	if e.At != nil && e.At.Named && last.TID != e.At.TID {
+		e.Log.Warn("no transaction has this tid: exporting as of the last earlier transaction", "tid", e.At.TID)
+	}
+	r := &e.res
+	r.Path, r.OID, r.IsZope, r.IsPython2 = found.Path, found.OID, found.IsZope, magic == "FS21"
+	r.LastTID, r.LastTime = last.TID, last.TID.Time()
+	if found.Removal == nil && e.searched == 0 {
+		return nil
+	}
+	r.Removal = &Removal{}
+	if e.path != nil {
+		r.Removal.Container = e.path.Gone
+	}
+	if t := found.Removal; t != nil {
+		user, description, _, err := t.Meta()
+		if err != nil {
+			return err
+		}
+		r.Removal.TID, r.Removal.Time = t.TID, t.TID.Time()
+		r.Removal.User, r.Removal.Description = string(user), string(description)
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/internal/graph"
+)
+
+// ErrNotFound is matched by the error about an object that no moment of the search has.
+var ErrNotFound = errors.New("not found")
+
+// listed is how many removed objects an error names.
+const listed = 20
+
+func (e *exporter) target() graph.Target {
+	if e.path == nil {
+		return graph.OID(*e.OID)
+	}
+	return e.path
+}
+
+// subject returns the object as it was asked for.
+func (e *exporter) subject() string {
+	if e.path == nil {
+		return "an object with oid " + e.OID.String()
+	}
+	return e.path.String()
+}
+
+// find returns the object, nil if the history does not have it.
+func (e *exporter) find(ctx context.Context, v graph.View) (*graph.Found, error) {
+	switch {
+	case e.RemovedIn != 0:
+		return e.findRemoved(ctx, v)
+	case e.At != nil:
+		return v.Locate(ctx, e.target())
+	}
+	return v.Newest(ctx, e.target())
+}
+
+// findRemoved returns the only object that the last transaction of a view has removed.
+func (e *exporter) findRemoved(ctx context.Context, v graph.View) (*graph.Found, error) {
+	t, _, err := v.Last()
+	if err != nil {
+		return nil, err
+	}
+	where := e.res.Repository + e.Data
+	if t.TID != e.RemovedIn {
+		return nil, fault.New(errors.Join(fault.Gap, ErrNotFound), "%s has no transaction %s", where, e.RemovedIn).
+			Remedy("check the tid; if the transaction is recent, make a backup first")
+	}
+	before, ok := v.Before(t)
+	if !ok {
+		return nil, fault.New(errors.Join(fault.Gap, ErrNotFound), "a pack has removed the state before the "+
+			"transaction %s from %s", t.TID, where).Remedy("give the object with --path instead of --removed-in")
+	}
+	within, err := before.Locate(ctx, e.path)
+	if within == nil || err != nil {
+		return nil, err
+	}
+	within.Removal = &t
+	if after, err := v.Locate(ctx, graph.NewPath(e.Path)); after == nil || err != nil {
+		return within, err
+	}
+	removed, err := v.Removed(ctx, within)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(removed) == 0:
+		return nil, fault.New(nil, "the transaction %s removed no object from %s; moved objects do not count", t.TID,
+			within.Path).Remedy("to export an object as it was before, give its path with --path, and --at before:%s",
+			t.TID)
+	case len(removed) > 1:
+		next := fault.Text("export them one by one, with one of these options added:")
+		for _, r := range removed[:min(len(removed), listed)] {
+			next = fault.Stepf("%s\n--path %s", next, fault.Text(fault.Quote(r.Path)))
+		}
+		if len(removed) > listed {
+			next = fault.Stepf("%s\nfor all, export their container with --path and --at before:%s", next, t.TID)
+		}
+		return nil, fault.New(nil, "the transaction %s removed %d objects", t.TID, len(removed)).Remedy("%s", next)
+	}
+	within.Location = removed[0]
+	return within, nil
+}
+
+// announce tells of a chain before it is read. After a mistyped name each one is read in vain, so it also tells what
+// the search has found so far.
+func (e *exporter) announce(chain repository.Stamp, size int64) {
+	if e.searched > 0 {
+		e.Tell(fmt.Sprintf("the chain %s does not have %s%s", e.res.Chain, e.subject(), e.nearest()))
+	}
+	e.Tell(fmt.Sprintf("reading the chain %s into %s of scratch space in %s", chain, units.Bytes(size), e.Scratch))
+}
+
+// nearest returns the end of a sentence about how far the path leads.
+func (e *exporter) nearest() string {
+	p := e.path
+	if p == nil || p.Reached == "" {
+		return ""
+	}
+	names := p.Nearest()
+	for i, name := range names {
+		names[i] = strconv.Quote(name)
+	}
+	switch {
+	case p.Class == "Products.ZODBMountPoint.MountedObject.MountedObject":
+		return fmt.Sprintf("; %s is a mount point, whose objects are in another database", p.Reached)
+	case len(names) == 0:
+		return fmt.Sprintf("; %s has no children", p.Reached)
+	}
+	return fmt.Sprintf("; the nearest names in %s are %s", p.Reached, strings.Join(names, ", "))
+}
+
+func (e *exporter) notFound(where string) error {
+	const check = "check the path: it begins above the site, as in /Plone/news"
+	next := fault.Text(check)
+	if e.path == nil {
+		next = fault.Text("check the oid: it is hexadecimal")
+	}
+	switch {
+	case e.RemovedIn != 0:
+		return fault.New(ErrNotFound, "%s did not have %s before the transaction %s%s", where, e.subject(),
+			e.RemovedIn, e.nearest()).Remedy("%s", next)
+	case e.At != nil:
+		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(), e.nearest()).
+			Remedy("%s\nto use the newest recovery point that has it, omit --at", next)
+	case e.Source == nil:
+		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.nearest()).
+			Remedy("%s\nif it was removed earlier, export from a repository with -r", next)
+	}
+	return fault.New(ErrNotFound, "no recovery point in %s has %s%s", where, e.subject(), e.nearest()).
+		Remedy("%s\nif it was created after the last backup, make a backup first", next)
+}

@@ -1,0 +1,176 @@
+package graph
+
+import (
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/unicode/norm"
+
+	"zodbrepl/internal/pickle"
+)
+
+// holders are the attributes in which a container keeps its children: that of Plone's folders and BTreeFolder2, those
+// of PersistentMapping today and in old releases, and that of zope.container.
+var holders = []string{"_tree", "data", "_container", "_SampleContainer__data"}
+
+// collections returns the BTrees and dicts that have the children of a container, with its own attributes last.
+func (w *walk) collections(container value) (all []value, err error) {
+	x, err := w.follow(container)
+	if err == nil {
+		all, err = w.held(x, true)
+	}
+	return append(all, x), err
+}
+
+// held returns the BTrees and dicts in the holders of an object. With nested, a holder may be a PersistentMapping.
+func (w *walk) held(x value, nested bool) (all []value, err error) {
+	names := holders
+	if _, isFolder := x.item("_objects"); isFolder { // its attribute "data" is a child of that name
+		names = holders[:1]
+	}
+	for _, name := range names {
+		holder, ok := x.item(name)
+		if !ok {
+			continue
+		}
+		if holder, err = w.follow(holder); err != nil {
+			return nil, err
+		}
+		if items, children := holder.branch(); items != nil || children != nil || holder.in == x.in {
+			all = append(all, holder)
+		} else if nested {
+			inner, err := w.held(holder, false)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, inner...)
+		}
+	}
+	return all, nil
+}
+
+// child returns the child with one of the spellings of a name, and that spelling.
+func (w *walk) child(container value, spellings []any) (child value, key any, err error) {
+	collections, err := w.collections(container)
+	if err != nil {
+		return child, nil, err
+	}
+	for _, key := range spellings {
+		for _, c := range collections {
+			err := w.entries(c, key, func(k any, v value) bool {
+				if k == key {
+					child = v
+				}
+				return child.in == nil
+			})
+			if child.in != nil || err != nil {
+				return child, key, err
+			}
+		}
+	}
+	return child, nil, nil
+}
+
+// spellings returns the keys that a person may mean by a name, the name itself first: as a URL has it, in the other
+// normal form of Unicode, as a Latin-1 str of Python 2, and as a number.
+func spellings(name string) (keys []any) {
+	add := func(key any) {
+		if !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	texts := []string{name}
+	if unescaped, err := url.PathUnescape(name); err == nil {
+		texts = append(texts, unescaped)
+	}
+	for _, text := range texts {
+		add(text)
+		add(norm.NFC.String(text))
+		add(norm.NFD.String(text))
+		if latin1, err := charmap.ISO8859_1.NewEncoder().String(norm.NFC.String(text)); err == nil {
+			add(latin1)
+		}
+	}
+	if n, err := strconv.ParseInt(name, 10, 64); err == nil {
+		add(n)
+	}
+	return keys
+}
+
+// nameOf returns a key as a part of a path. ok is false if it cannot be one.
+func nameOf(key any) (name string, ok bool) {
+	switch k := key.(type) {
+	case int64:
+		return strconv.FormatInt(k, 10), true
+	case string:
+		if !utf8.ValidString(k) {
+			k, _ = charmap.ISO8859_1.NewDecoder().String(k) // every byte has a character
+		}
+		return strings.ReplaceAll(k, "/", "%2F"), k != ""
+	}
+	return "", false
+}
+
+// children calls each with the persistent children of a container, and with their names.
+func (w *walk) children(container value, each func(name string, child value)) error {
+	collections, err := w.collections(container)
+	if err != nil {
+		return err
+	}
+	held, attributes := collections[:len(collections)-1], collections[len(collections)-1]
+	for _, c := range held {
+		if err := w.named(c, each); err != nil {
+			return err
+		}
+	}
+	return w.named(attributes, func(name string, child value) {
+		if len(held) == 0 || !slices.Contains(holders, name) {
+			each(name, child)
+		}
+	})
+}
+
+// named calls each with the entries of a collection that have a name and refer to an object.
+func (w *walk) named(collection value, each func(string, value)) error {
+	return w.entries(collection, nil, func(key any, v value) bool {
+		name, ok := nameOf(key)
+		if r, refers := v.reference(); ok && refers && r.IsStrong() {
+			each(name, v)
+		}
+		return true
+	})
+}
+
+// contents is children for an object of Zope: only those that it lists as a folder, not its other attributes.
+func (w *walk) contents(container value, each func(name string, child value)) error {
+	x, err := w.follow(container)
+	if err != nil {
+		return err
+	}
+	listed := map[string]bool{}
+	objects, _ := x.item("_objects")
+	descriptions, _ := objects.v.(pickle.Tuple)
+	for _, d := range descriptions {
+		if id, _ := (value{x.in, d}).item("id"); id.v != nil {
+			name, _ := nameOf(id.v)
+			listed[name] = true
+		}
+	}
+	err = w.named(x, func(name string, child value) {
+		if listed[name] {
+			each(name, child)
+		}
+	})
+	tree, ok := x.item("_tree")
+	if err != nil || !ok {
+		return err
+	}
+	if tree, err = w.follow(tree); err != nil {
+		return err
+	}
+	return w.named(tree, each)
+}

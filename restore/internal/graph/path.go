@@ -1,0 +1,203 @@
+package graph
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/xrash/smetrics"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
+)
+
+// Step is an object on the way from the root to another.
+type Step struct {
+	OID  filestorage.OID
+	Path string // "" for the root of a database that has an Application
+}
+
+// Location is where an object is.
+type Location struct {
+	Step
+	// Parents are the objects that contain it, the root first.
+	Parents []Step
+	// IsZope reports that the root has an Application.
+	IsZope bool
+}
+
+// A Target is what a search looks for.
+type Target interface {
+	// locate returns nil if the view of the walk does not have the object.
+	locate(*walk) (*Location, error)
+}
+
+// top returns the object at which paths begin, and its location. The location is nil if the database has no root.
+func (w *walk) top() (value, *Location, error) {
+	root, err := w.node(0)
+	if err != nil || !root.exists {
+		return value{}, nil, err
+	}
+	application, _, err := w.child(root.whole(), []any{"Application"})
+	if r, ok := application.reference(); ok && r.IsStrong() {
+		return application, &Location{Step{r.OID, "/"}, []Step{{}}, true}, err
+	}
+	return referenceTo(0), &Location{Step: Step{Path: "/"}}, err
+}
+
+// Path is a Target. It remembers how near its searches came.
+type Path struct {
+	names     []string
+	spellings [][]any
+
+	// Reached is the longest beginning of the path that any view had, and Class its class, "" if it is not persistent.
+	Reached, Class string
+	// Gone is the outermost container on the path that the first view did not have; "": it had all of them.
+	Gone string
+
+	depth   int // of Reached
+	nearest []nearName
+	listed  int // names that were compared
+}
+
+type nearName struct {
+	name       string
+	similarity float64
+}
+
+const (
+	nearestNames = 8
+	// comparedNames ends the comparison of a missing name with the children in ever earlier views.
+	comparedNames = 200_000
+)
+
+// NewPath returns the target of names between slashes.
+func NewPath(path string) *Path {
+	p := &Path{names: strings.FieldsFunc(path, func(r rune) bool { return r == '/' }), depth: -1}
+	for _, name := range p.names {
+		p.spellings = append(p.spellings, spellings(name))
+	}
+	return p
+}
+
+func (p *Path) String() string { return "/" + strings.Join(p.names, "/") }
+
+// Nearest returns the children of Reached whose names are most like the missing one, the best first.
+func (p *Path) Nearest() (names []string) {
+	for _, n := range p.nearest {
+		names = append(names, n.name)
+	}
+	return names
+}
+
+func join(path, name string) string { return strings.TrimSuffix(path, "/") + "/" + name }
+
+func (p *Path) locate(w *walk) (*Location, error) {
+	x, at, err := w.top()
+	if at == nil || err != nil {
+		return nil, err
+	}
+	for i, keys := range p.spellings {
+		child, key, err := w.child(x, keys)
+		if err != nil {
+			return nil, err
+		}
+		exists, err := w.exists(child, join(at.Path, p.names[i]))
+		if err != nil {
+			return nil, err
+		}
+		if !exists {
+			return nil, p.missed(w.ctx, w.View, x, at.Path, i)
+		}
+		if _, ok := x.reference(); ok {
+			at.Parents = append(at.Parents, at.Step)
+		}
+		name, _ := nameOf(key)
+		r, _ := child.reference()
+		x, at.Step = child, Step{r.OID, join(at.Path, name)}
+	}
+	if _, ok := x.reference(); !ok {
+		holder := at.Parents[len(at.Parents)-1].Path
+		return nil, fault.New(nil, "%s is not a persistent object: it is stored in the record of %s", at.Path, holder).
+			Remedy("export that object: --path %s", fault.Text(fault.Quote(holder)))
+	}
+	return at, nil
+}
+
+// exists reports whether there is a child, and the object to which it refers.
+func (w *walk) exists(child value, path string) (bool, error) {
+	r, ok := child.reference()
+	if !ok {
+		return child.in != nil, nil
+	}
+	if r.Foreign {
+		return false, fault.New(nil, "%s is in another database, with oid %s", path, r.OID).
+			Remedy("export it from that database, with --oid %s", r.OID)
+	}
+	n, err := w.node(r.OID)
+	return err == nil && n.exists, err
+}
+
+// missed records that a container does not have the name at a depth. It reads by a walk of its own, because a change
+// of the other children does not change the result.
+func (p *Path) missed(ctx context.Context, v View, container value, path string, depth int) error {
+	if p.depth < 0 && depth < len(p.names)-1 {
+		p.Gone = join(path, p.names[depth])
+	}
+	if depth > p.depth {
+		p.depth, p.Reached, p.Class, p.nearest, p.listed = depth, path, "", nil, 0
+	}
+	if depth < p.depth || p.listed >= comparedNames {
+		return nil
+	}
+	w := &walk{View: v, ctx: ctx}
+	if r, ok := container.reference(); ok {
+		n, err := w.node(r.OID)
+		if err != nil {
+			return err
+		}
+		p.Class = n.class
+	}
+	want := strings.ToLower(p.names[depth])
+	p.listed += 100                                        // for the records that are read
+	_ = w.children(container, func(name string, _ value) { // a damaged sibling only shortens the list
+		p.listed++
+		if name[0] == '_' && want[0] != '_' || slices.Contains(p.Nearest(), name) {
+			return
+		}
+		p.nearest = append(p.nearest, nearName{name, smetrics.JaroWinkler(want, strings.ToLower(name), 0.7, 4)})
+		slices.SortStableFunc(p.nearest, func(a, b nearName) int { return cmp.Compare(b.similarity, a.similarity) })
+		p.nearest = p.nearest[:min(len(p.nearest), nearestNames)]
+	})
+	return ctx.Err()
+}
+
+// OID is a Target. Its path is not known, so its parents are the objects that usually are: the root, the Application,
+// the folders in it, and its own __parent__.
+type OID filestorage.OID
+
+func (o OID) locate(w *walk) (*Location, error) {
+	n, err := w.node(filestorage.OID(o))
+	if err != nil || !n.exists {
+		return nil, err
+	}
+	at := &Location{Step: Step{OID: n.OID}}
+	x, top, err := w.top()
+	if top == nil || err != nil || n.OID == 0 {
+		return at, w.ctx.Err() // an oid is the way to an object where the root is damaged
+	}
+	at.IsZope, at.Parents = top.IsZope, append(top.Parents, top.Step)
+	if top.IsZope && n.OID != top.OID {
+		_ = w.contents(x, func(name string, child value) {
+			r, _ := child.reference()
+			at.Parents = append(at.Parents, Step{r.OID, join("/", name)})
+		})
+	}
+	parent, _ := n.whole().item("__parent__")
+	if r, ok := parent.reference(); ok && r.IsStrong() {
+		at.Parents = append(at.Parents, Step{OID: r.OID})
+	}
+	at.Parents = slices.DeleteFunc(at.Parents, func(s Step) bool { return s.OID == n.OID })
+	return at, w.ctx.Err()
+}
