@@ -1,0 +1,135 @@
+"""Makes a Plone instance in DIRECTORY, or prints as JSON what its site has.
+
+Usage: plone_site.py make|facts DIRECTORY
+"""
+
+import io
+import json
+import random
+import sys
+from pathlib import Path
+
+import transaction
+import Zope2
+from AccessControl.SecurityManagement import newSecurityManager
+from PIL import Image
+from Testing.makerequest import makerequest
+from zope.component import createObject, getUtility
+from zope.component.hooks import setSite
+from zope.event import notify
+from zope.globalrequest import setRequest
+from zope.intid.interfaces import IIntIds
+from zope.lifecycleevent import ObjectModifiedEvent
+from Zope2.Startup.run import make_wsgi_app
+
+CONFIGURATION = """
+instancehome {home}
+clienthome {home}
+<zodb_db main>
+  mount-point /
+  <filestorage>
+    path {home}/Data.fs
+    blob-dir {home}/blobs
+    pack-keep-old false
+  </filestorage>
+</zodb_db>
+"""
+
+
+def relate(source, target):
+    from z3c.relationfield import RelationValue
+
+    source.relatedItems = [RelationValue(getUtility(IIntIds).getId(target))]
+    notify(ObjectModifiedEvent(source))
+
+
+def make(app):
+    # Plone's modules can be imported only after Zope has its configuration.
+    from plone.app.discussion.interfaces import IConversation
+    from plone.app.textfield.value import RichTextValue
+    from plone.dexterity.utils import createContentInContainer as create
+    from plone.namedfile.file import NamedBlobFile, NamedBlobImage
+    from Products.CMFPlone.factory import addPloneSite
+
+    site = addPloneSite(app, "Plone", extension_ids=["plone.app.contenttypes:default", "plone.app.discussion:default"])
+    setSite(site)
+    transaction.commit()
+    noise = random.Random(1)
+    outside = create(site, "Document", title="Outside")
+    create(site, "Document", title="Later")
+    news = create(site, "Folder", title="News")
+    for n in range(4):
+        folder = create(news, "Folder", title=f"Year {n}")
+        for k in range(9):
+            text = RichTextValue(f"<p>Grüße, 世界 {n} {k}</p>", "text/html", "text/x-html-safe")
+            create(folder, "Document", title=f"Page {k}", text=text)
+        picture = io.BytesIO()
+        Image.new("RGB", (640, 480), (50 * n, 0, 0)).save(picture, "PNG")
+        create(folder, "Image", title="Picture", image=NamedBlobImage(picture.getvalue(), filename="picture.png"))
+        create(folder, "File", title="Notes", file=NamedBlobFile(noise.randbytes(300_000 * n + 1), filename="n.bin"))
+        transaction.commit()
+    year = news["year-0"]
+    relate(outside, year["page-0"])
+    relate(year["page-1"], outside)
+    relate(year["page-2"], year["page-3"])
+    for title in ("Second", "Third"):
+        year["page-4"].title = title
+        notify(ObjectModifiedEvent(year["page-4"]))
+        transaction.commit()
+    comment = createObject("plone.Comment")
+    comment.text = "A comment"
+    IConversation(year["page-5"]).addComment(comment)
+    site.portal_workflow.doActionFor(year["page-6"], "publish")
+    year["page-7"].manage_setLocalRoles("editor", ["Editor"])
+    transaction.commit()
+
+
+def facts(site):
+    from plone.app.discussion.interfaces import IConversation
+    from zc.relation.interfaces import ICatalog
+
+    setSite(site)
+    year = site["news"]["year-0"]
+
+    def related(source):
+        return [None if r.isBroken() or r.to_object is None else r.to_path for r in source.relatedItems]
+
+    def incoming(target):
+        return len(list(getUtility(ICatalog).findRelations({"to_id": getUtility(IIntIds).getId(target)})))
+
+    found = site.portal_catalog.unrestrictedSearchResults(path="/Plone/news")
+    content = [b for b in found if b.portal_type != "Discussion Item"]
+    return {
+        "catalog": sorted(f"{b.getPath()} {b.UID} {b.review_state}" for b in content),
+        "relation from outside": related(site["outside"]),
+        "relation to outside": related(year["page-1"]),
+        "relation to outside, in the catalog": incoming(site["outside"]),
+        "relation within": related(year["page-2"]),
+        "versions": len(site.portal_repository.getHistoryMetadata(year["page-4"]) or ()),
+        "comments": [c.text for c in IConversation(year["page-5"]).values()],
+        "comments in the catalog": len(found) - len(content),
+        "local roles": dict(year["page-7"].get_local_roles()).get("editor"),
+        "created": str(year["page-8"].created()),
+        "modified": str(year["page-8"].modified()),
+    }
+
+
+def main(action, home):
+    configuration = Path(home, "zope.conf")
+    configuration.write_text(CONFIGURATION.format(home=home))
+    make_wsgi_app({}, str(configuration))
+    app = makerequest(Zope2.app())
+    app.REQUEST["PARENTS"] = [app]
+    setRequest(app.REQUEST)
+    if action == "make":
+        app.acl_users.userFolderAddUser("admin", "secret", ["Manager"], [])
+    newSecurityManager(None, app.acl_users.getUser("admin").__of__(app.acl_users))
+    if action == "make":
+        make(app)
+    print(json.dumps(facts(app["Plone"])))
+    transaction.abort()
+    Zope2.DB.close()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
