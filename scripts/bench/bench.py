@@ -1,7 +1,7 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,latency,cache,blobs,soundness,live,zeo,start]
+             [--tables commands,growth,history,latency,cache,blobs,soundness,export,live,zeo,start]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes
@@ -10,6 +10,7 @@ latency    commits on a ZEO server, alone and beside a backup
 cache      how many pages of a server a backup leaves in the page cache
 blobs      the first backup and the recovery of 20,000 blobs, and a backup of 100 new ones
 soundness  finding and repairing damage in Data.fs, against fsrefs, SHA-256 and fsrecover
+export     exporting a deleted folder, against a recovery
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
 start      runs with nothing to do: against an earlier release, and with many databases
@@ -34,6 +35,7 @@ import time
 import blobs
 import cache
 import commands
+import export
 import history
 import latency
 import live
@@ -45,7 +47,7 @@ from measure import Failed, Table, end_children, show
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "soundness", "live", "zeo", "start")
+TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "soundness", "export", "live", "zeo", "start")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -172,6 +174,8 @@ def estimate(options, sizes):
         minutes += blobs.estimate(options.runs) / 60
     if "soundness" in options.tables:
         minutes += options.size * (GENERATING + 50 + 80 * options.runs) / 1024 / 60
+    if "export" in options.tables:
+        minutes += options.size * (GENERATING + 60 + 20 * options.runs) / 1024 / 60
     if "live" in options.tables:
         minutes += live.estimate(options.runs) / 60
     if "zeo" in options.tables:
@@ -206,13 +210,14 @@ def measure(tools, options):
         print()
         table.head()
         blobs.table(tools, table, options.runs)
-    if "soundness" in options.tables:
-        check_room(tools, options.size)
-        source = generate(tools, options.size)
-        os.makedirs(tools.work, exist_ok=True)
-        print()
-        table.head()
-        soundness.table(tools, table, source, options.runs)
+    for name, module in (("soundness", soundness), ("export", export)):
+        if name in options.tables:
+            check_room(tools, options.size)
+            source = generate(tools, options.size)
+            os.makedirs(tools.work, exist_ok=True)
+            print()
+            table.head()
+            module.table(tools, table, source, options.runs)
     for name, module in (("latency", latency), ("cache", cache), ("zeo", zeo)):
         if name in options.tables:
             source = generate(tools, min(options.size, module.SIZE))

@@ -38,7 +38,7 @@ func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
 	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
 	cmd, dir, out := bench(t, "--size", "4", "--sizes", "5", "--long", "10,20",
-		"--tables", "commands,growth,history,latency,cache,blobs,zeo,start") // live takes minutes at any size
+		"--tables", "commands,growth,history,latency,cache,blobs,export,zeo,start") // live takes minutes at any size
 	require.NoError(t, cmd.Run(), out)
 	for _, row := range []string{
 		"full backup, gzip", "full backup, zstd", "full backup, none", "stored, gzip", "stored, zstd", "verify, gzip",
@@ -47,7 +47,7 @@ func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
 		"nothing changed; -Q",
 		"nothing changed; default", "1 MiB changed, gzip; -Q", "1 MiB changed, gzip; default", "replay of",
 		"how it grows", "long histories", "watch --once from nothing", "status, ",
-		"no backup", "repozo -BFz", "after ", "clients  ", "databases  ",
+		"no backup", "repozo -BFz", "after ", "clients  ", "databases  ", "export; recover",
 	} {
 		require.Contains(t, out.String(), "\n"+row, "a row or a table is missing")
 	}
