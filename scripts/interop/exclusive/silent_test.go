@@ -3,6 +3,7 @@
 package exclusive
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -51,7 +52,11 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 		"--interval", "50ms")
 	require.NoError(t, follows.Start())
 	t.Cleanup(func() { _ = follows.Process.Kill() })
-	ready := func() bool { _, err := os.Stat(marked); return err == nil }
+	ready := func() bool { // until the state has the id, watch may be in an fsync there, which has a longer timeout
+		id, _ := os.ReadFile(marked)
+		state, _ := os.ReadFile(hot + ".zodbrepl")
+		return len(id) > 0 && bytes.Contains(state, bytes.TrimSpace(id))
+	}
 	require.Eventually(t, ready, time.Minute, 20*time.Millisecond)
 	replayed := func() bool {
 		fi, err := os.Stat(hot)
