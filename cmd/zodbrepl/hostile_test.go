@@ -41,6 +41,7 @@ func (s hostileSite) commands() [][]string {
 		{"verify", "-r", s.repo},
 		{"verify", "--quick", "-r", s.repo},
 		{"recover", "-r", s.repo, "-o", filepath.Join(s.dir, "recovered.fs")},
+		{"export", "-r", s.repo, "--path", "/", "--scratch", s.dir, "-o", filepath.Join(s.dir, "root.zexp")},
 		{"repozo", "-V", "-r", s.repo},
 		{"status", "--data", s.standby, "--from", s.repo},
 		{"diff", s.standby, s.repo},

@@ -70,6 +70,8 @@ func TestForeignTextBeginsNoLine(t *testing.T) {
 		{"status", "--data", standby}, {"check", "--data", standby}, {"check-fs", master}, {"index", copied},
 		{"inspect", master}, {"diff", master, standby}, {"list", "-r", repo}, {"log", "-r", target},
 		{"verify", "-v", "-r", repo}, {"inspect", dir + "/missing.fs"}, {"ship", "-v", "-r", repo, "--to", target},
+		{"export", "-r", repo, "--path", "/", "--scratch", dir, "-o", dir + "/root.zexp"},
+		{"export", "-f", master, "--path", "/" + forged, "--dry-run"},
 		{"repozo", "-V", "-v", "-r", repo}, {"backup", "-v", "-f", standby, "-r", target},
 	} {
 		run(args...)

@@ -36,6 +36,9 @@ func TestEveryCommandTakesLittleMemory(t *testing.T) {
 	}
 	run(t, "check-fs", "-f", data, "--objects")
 	run(t, "index", "-f", data)
+	repository := t.TempDir()
+	run(t, "backup", "--codec", "zstd", "-f", data, "-r", repository)
+	run(t, "export", "-r", repository, "--path", "/", "--scratch", filepath.Dir(data), "-o", data+".zexp")
 }
 
 // An increment names a million blobs.
