@@ -61,7 +61,7 @@ func (o *exportOptions) flags() []cli.Flag {
 		textFlag(&o.data, "data f", "", "read `DATA.FS` instead of a repository; a server may be using it"),
 		textFlag(&o.path, "path", "", "the `PATH` of the object, such as /Plone/news"),
 		textFlag(&o.oid, "oid", "", "the `OID` of the object, in hexadecimal, instead of a path"),
-		textFlag(&o.removedIn, "removed-in", "", "the object that the transaction `TID` removed, as it was before; "+
+		textFlag(&o.removedIn, "removed-in", "", "the object that the transaction `TID` removed; "+
 			"if there are several, --path selects one"),
 		textFlag(&o.output, "output o", "", "write `FILE`. It replaces only another .zexp file"),
 		atFlag(&o.at, "export takes the newest that has the object"),
