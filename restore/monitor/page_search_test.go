@@ -116,3 +116,11 @@ func TestASearchSaysNoneOnlyOfWhatItHasRead(t *testing.T) {
 		require.NotRegexp(t, "No transaction|No match|secret", page)
 	}
 }
+
+func TestAWatchSearchesItsSource(t *testing.T) {
+	b, _ := searched(t, "editor", "/Plone/news/delete_confirmation")
+	h := &monitor.Health{Storage: "/srv/Data.fs", Search: b.Searches["main"]}
+	_, page := visit(h.Handler(), "/")
+	_, page = visit(h.Handler(), "/"+html.UnescapeString(between(page, `<p class="scriptless"><a href="`, `"`)))
+	require.Len(t, commands(page), 2)
+}

@@ -29,11 +29,16 @@ func read(t *testing.T, src backend.Source) *timeline.Timeline {
 	return line
 }
 
-// change commits n revisions of one object, so that each pack frees something.
+// change commits n revisions of one object, so that each pack frees something. The first transaction of the
+// database writes another object, so that a packed file begins before its pack.
 func change(v *restoretest.Vault, n int) {
 	for range n {
 		v.Tick()
-		_, err := v.G.Commit("", "", fixtures.Record{Data: []byte("revision")})
+		r := fixtures.Record{Data: []byte("revision")}
+		if v.G.LastTID() != 0 {
+			r.OID = 1
+		}
+		_, err := v.G.Commit("", "", r)
 		require.NoError(v.T, err)
 	}
 }
@@ -42,7 +47,7 @@ func change(v *restoretest.Vault, n int) {
 func pack(v *restoretest.Vault, to filestorage.TID) {
 	require.NoError(v.T, v.G.Pack(to))
 	require.NoError(v.T, os.RemoveAll(v.G.Path()+".old"))
-	v.Backup(restoretest.Replaced) // it may have no transaction in common with the last backup
+	v.Backup()
 }
 
 func kinds(line *timeline.Timeline) (all []timeline.Kind) {
