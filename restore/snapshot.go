@@ -16,7 +16,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/gentle"
 	"zodbrepl/internal/space"
 	"zodbrepl/internal/streams"
 )
@@ -140,9 +139,7 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 	if err := durable.Remove(f.Name()); err != nil {
 		return unusable(err)
 	}
-	out := gentle.Open(f).KeepingWriter()
-	defer out.Close()
-	buffered := bufio.NewWriterSize(out, 256<<10)
+	buffered := bufio.NewWriterSize(f, 256<<10) // no fsync: where memory suffices, the file never reaches the disk
 	into := &streams.Sink{W: buffered}
 	ext, err := r.copyTo(ctx, into, s.Index)
 	if failed := cmp.Or(into.Err, buffered.Flush()); failed != nil {
