@@ -3,8 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -88,8 +86,8 @@ func (o *exportOptions) request() (e export.Options, err error) {
 	case strings.Contains(e.Path, "://"):
 		return e, fault.New(fault.Usage, "export: --path %q is a URL", e.Path).
 			Remedy("give the path in the database, which begins with the id of the site: --path /Plone/news")
-	case o.output == "" && !o.dryRun:
-		return e, fault.New(fault.Usage, "export: --output is required").Remedy("name the file: -o FILE.zexp")
+	case o.output == "-" || o.output == "" && !o.dryRun:
+		return e, fault.New(fault.Usage, "export: --output must name a file").Remedy("name the file: -o FILE.zexp")
 	case o.oid != "":
 		oid, err := filestorage.ParseOID(strings.ToLower(strings.TrimSpace(o.oid)))
 		if err != nil {
@@ -133,7 +131,7 @@ func runExport(ctx context.Context, o *exportOptions, out *console) error {
 	case o.at != "":
 		err = o.withMoment(ctx, o.at, out, run)
 	default:
-		err = o.inEachCopy(run, progress)
+		err = (&copySearch{common: &o.common, run: run, progress: progress}).inEachCopy(ctx)
 	}
 	if res.Objects == 0 {
 		return err
@@ -153,35 +151,6 @@ func (o *exportOptions) momentInFile(ctx context.Context, out *console) (at rest
 	}
 	_, last := v.Span()
 	return restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}, nil
-}
-
-// inEachCopy looks for the newest moment that has the object: in the repository, and then in the other copies, which
-// may keep older chains. A copy that cannot be read is named in the error.
-func (o *exportOptions) inEachCopy(run func(backend.Place, restore.Moment) error, progress *exportProgress) error {
-	try := func(where string) error {
-		source, err := o.open(where, progress.out.logger())
-		if err != nil {
-			return err
-		}
-		defer source.Close()
-		return run(source, restore.Moment{})
-	}
-	isAbsent := func(err error) bool { return errors.Is(err, export.ErrNotFound) || isMissing(err) }
-	own := try(o.repository)
-	if !isAbsent(own) {
-		return own
-	}
-	last := own
-	for _, where := range o.otherCopies() {
-		name := transport.TargetName(where)
-		progress.tell(fmt.Sprintf("%s; trying %s", last, name))
-		if last = try(where); errors.Is(last, fault.Unreachable) {
-			own = fault.New(nil, "%s may have the object, but cannot be read (%v)", name, last).Because(own)
-		} else if !isAbsent(last) {
-			return last
-		}
-	}
-	return own
 }
 
 // blobsOfData returns the blob directory of --data by the configuration, or else by the usual layouts; "" if there is

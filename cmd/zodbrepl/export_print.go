@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"path"
 	"path/filepath"
+	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
@@ -55,19 +56,8 @@ func printExport(w io.Writer, r export.Result, isNewest bool) {
 	if r.DryRun {
 		verb = "would export"
 	}
-	switch removed := r.Removal; {
-	case removed == nil && isNewest:
-		plain.Fprintf(w, "%s still exists after the last transaction in %s\n", name, r.Repository+r.Data)
-		if r.Repository != "" {
-			fmt.Fprintln(w, "  if it was removed later, make a backup and export again, to get its last changes")
-		}
-	case removed == nil:
-	case removed.TID == 0:
-		plain.Fprintf(w, "%s was removed by a pack, a recovery, or a transaction that is not backed up\n", name)
-		fmt.Fprintln(w, "  changes between the recovery point below and the removal are missing")
-	default:
-		plain.Fprintf(w, "%s was removed by transaction %s (%s)\n", name, removed.TID, timeText(removed.Time))
-		plain.Fprintf(w, "  user %q, description %.300q\n", removed.User, removed.Description)
+	if isNewest {
+		printFate(w, r)
 	}
 	plain.Fprintf(w, "%s %s (oid %#x, %s) as of transaction %s (%s)\n", verb, name, uint64(r.OID), r.Class, r.LastTID,
 		timeText(r.LastTime))
@@ -75,6 +65,13 @@ func printExport(w io.Writer, r export.Result, isNewest bool) {
 		fault.Count(r.Objects, "object"), fault.Count(r.Blobs, "blob"), r.Repository+r.Data)
 	if r.LackingBlobs > 0 {
 		plain.Fprintf(w, "exported as empty files: %s\n", fault.Count(r.LackingBlobs, "blob"))
+	}
+	if r.Removal != nil && r.Removal.MovedTo != "" {
+		plain.Fprintf(w, "note: if it is still at %s, move it back instead: an import would duplicate its UIDs\n",
+			r.Removal.MovedTo)
+		plain.Fprintf(w, "note: if it was deleted there, export it with its later changes: --path %s\n",
+			fault.Quote(r.Removal.MovedTo))
+		return
 	}
 	if r.Removal != nil && r.Removal.Container != "" {
 		plain.Fprintf(w, "note: %s is gone too; to bring back all of it, export that path\n", r.Removal.Container)
@@ -84,6 +81,35 @@ func printExport(w io.Writer, r export.Result, isNewest bool) {
 	}
 	if !r.DryRun && r.Unimportable == 0 {
 		printImport(w, r)
+	}
+}
+
+// printFate prints what has happened to an object for which no moment was given.
+func printFate(w io.Writer, r export.Result) {
+	change := func(what string, c export.Change) {
+		plain.Fprintf(w, "%s by transaction %s (%s)\n", what, c.TID, timeText(c.Time))
+		plain.Fprintf(w, "  user %q, description %.300q\n", c.User, c.Description)
+	}
+	switch removal := r.Removal; {
+	case removal != nil && removal.MovedTo != "":
+		change(r.Path+" was moved to "+removal.MovedTo, removal.Change)
+	case removal != nil && removal.TID != 0:
+		change(cmp.Or(r.Path, "the object")+" was removed", removal.Change)
+	case r.LastChange != nil:
+		change("a deleted object keeps its oid; the exported objects were last changed", *r.LastChange)
+		plain.Fprintf(w, "  if that is the deletion, give --at before:%s\n", r.LastChange.TID)
+	case removal != nil:
+		plain.Fprintf(w, "%s was removed by a pack, a recovery, or a transaction that is not backed up\n", r.Path)
+		fmt.Fprintln(w, "  changes between the recovery point below and the removal are missing")
+	case r.EarlierRemoval != nil:
+		change(r.Path+" exists, but an earlier object with that path was removed", *r.EarlierRemoval)
+		plain.Fprintf(w, "  to export the earlier one, give --at before:%s\n", r.EarlierRemoval.TID)
+	default:
+		plain.Fprintf(w, "%s still exists after the last transaction in %s\n", r.Path, r.Repository+r.Data)
+		if r.Repository != "" {
+			fmt.Fprintln(w, "  if it was removed later, make a backup and export again, to get its last changes")
+			fmt.Fprintln(w, "  if it has replaced an object before the last pack, give a time before that with --at")
+		}
 	}
 }
 
@@ -97,10 +123,11 @@ func printImport(w io.Writer, r export.Result) {
 	if r.Path != "" {
 		container = (&url.URL{Path: path.Dir(r.Path)}).EscapedPath()
 	}
+	name := strings.TrimSuffix(filepath.Base(r.Output), ".zexp") + ".zexp" // the form lists no other files
 	fmt.Fprintln(w, "\nTo import it into the running site:")
-	plain.Fprintf(w, "  1. Copy %s into the directory \"import\" of the Zope instance, readable for its user.\n",
-		fault.Quote(r.Output))
+	plain.Fprintf(w, "  1. Copy %s to %s in the home of the Zope instance, readable for its user.\n",
+		fault.Quote(r.Output), fault.Quote("import/"+name))
 	plain.Fprintf(w, "  2. As a Manager, open %s of that instance.\n", path.Join(container, "manage_importExportForm"))
 	plain.Fprintf(w, "  3. Choose %s and \"Retain existing ownership information\", and click Import.\n",
-		fault.Quote(filepath.Base(r.Output)))
+		fault.Quote(name))
 }

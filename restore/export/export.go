@@ -59,6 +59,11 @@ type Result struct {
 	LastTime time.Time       `json:"last_time"`
 	// Removal is nil if a moment was given, or if the newest moment has the object.
 	Removal *Removal `json:"removal,omitempty"`
+	// EarlierRemoval has removed another object from a path that the newest moment has, after the last pack.
+	EarlierRemoval *Change `json:"earlier_removal,omitempty"`
+	// LastChange wrote the newest record of an export by oid without a moment. An object keeps its oid after it was
+	// deleted, and Plone changes it then: that transaction may be its deletion.
+	LastChange *Change `json:"last_change,omitempty"`
 
 	Size      int64 `json:"size_bytes"` // with DryRun without the blobs whose size no list has
 	Objects   int64 `json:"object_count"`
@@ -75,12 +80,19 @@ type Result struct {
 	DryRun       bool  `json:"dry_run,omitempty"`
 }
 
-// Removal is how an object has disappeared. The transaction is unknown, and its fields are zero, if no backup has it.
-type Removal struct {
+// Change is a transaction.
+type Change struct {
 	TID         filestorage.TID `json:"tid,omitzero"`
 	Time        time.Time       `json:"time,omitzero"`
 	User        string          `json:"user,omitempty"`
 	Description string          `json:"description,omitempty"`
+}
+
+// Removal is how an object has left its path. The Change is zero if no backup has that transaction.
+type Removal struct {
+	Change
+	// MovedTo is the path that the object had after it.
+	MovedTo string `json:"moved_to,omitempty"`
 	// Container is the outermost container of the object that the newest moment does not have either.
 	Container string `json:"missing_container,omitempty"`
 }
@@ -121,9 +133,10 @@ func Run(ctx context.Context, o Options) (Result, error) {
 // exporter is one run.
 type exporter struct {
 	Options
-	path     *graph.Path // nil with an oid
-	searched int         // files that did not have the object
-	damage   error       // of the chain that had it
+	path     *graph.Path  // nil with an oid
+	searched int          // files that did not have the object
+	missed   *graph.Found // the object before it was removed, if the given moment does not have it
+	damage   error        // of the chain that had it
 	res      Result
 }
 
@@ -177,10 +190,10 @@ func (e *exporter) exportFrom(ctx context.Context, h history) (done bool, err er
 		e.searched++
 		return false, err
 	}
-	if err := e.describe(h, found); err != nil {
-		return false, err
-	}
 	p, err := e.makePlan(ctx, found)
+	if err == nil {
+		err = e.describe(ctx, h, found, p)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -193,38 +206,4 @@ func (e *exporter) exportFrom(ctx context.Context, h history) (done bool, err er
 		return true, nil
 	}
 	return true, e.write(ctx, p, blobs)
-}
-
-// describe fills in what the result says about the object and its moment.
-func (e *exporter) describe(h history, found *graph.Found) error {
-	last, _, err := found.View.Last()
-	if err != nil {
-		return err
-	}
-	magic, err := h.file.Magic()
-	if err != nil {
-		return err
-	}
-	if e.At != nil && e.At.Named && last.TID != e.At.TID {
-		e.Log.Warn("no transaction has this tid: exporting as of the last earlier transaction", "tid", e.At.TID)
-	}
-	r := &e.res
-	r.Path, r.OID, r.IsZope, r.IsPython2 = found.Path, found.OID, found.IsZope, magic == "FS21"
-	r.LastTID, r.LastTime = last.TID, last.TID.Time()
-	if found.Removal == nil && e.searched == 0 {
-		return nil
-	}
-	r.Removal = &Removal{}
-	if e.path != nil {
-		r.Removal.Container = e.path.Gone
-	}
-	if t := found.Removal; t != nil {
-		user, description, _, err := t.Meta()
-		if err != nil {
-			return err
-		}
-		r.Removal.TID, r.Removal.Time = t.TID, t.TID.Time()
-		r.Removal.User, r.Removal.Description = string(user), string(description)
-	}
-	return nil
 }

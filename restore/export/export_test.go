@@ -47,7 +47,7 @@ func TestAWeakReferenceIsNotFollowedAndIsReported(t *testing.T) {
 func TestAReferenceToAContainerIsReportedBeforeAnythingIsWritten(t *testing.T) {
 	s := newSite(t)
 	s.commit("link", item(page, "site", plone), smallTree(ploneTree, "news", news))
-	for _, object := range []func(*Options){path("/Plone/news"), func(o *Options) { o.OID = new(news) }} {
+	for _, object := range []func(*Options){withPath("/Plone/news"), func(o *Options) { o.OID = new(news) }} {
 		err := s.requireRefusal(s.fromFile, object)
 		assert.Contains(t, err.Error(), "to /Plone, so the export has all that is in there: 5 objects")
 		assert.Contains(t, err.Error(), "site.Item (0x4) -> BTrees.OOBTree.OOBTree (0x5) -> site.Item (0x6) -> "+
@@ -73,7 +73,7 @@ func TestARecordOfAnySizeIsExportedAsZODBLoadsIt(t *testing.T) {
 			s.commit("edit", stored)
 			s.records[news] = plain.Data
 			s.requireExport(s.newsExport(), s.fromFile)
-			s.requireExport(s.zexp(page, picture), s.fromFile, path("/Plone/news/page"))
+			s.requireExport(s.zexp(page, picture), s.fromFile, withPath("/Plone/news/page"))
 		}
 	}
 }

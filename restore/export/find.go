@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"strconv"
 	"strings"
 
@@ -36,13 +37,15 @@ func (e *exporter) subject() string {
 
 // find returns the object, nil if the history does not have it.
 func (e *exporter) find(ctx context.Context, v graph.View) (*graph.Found, error) {
-	switch {
-	case e.RemovedIn != 0:
+	if e.RemovedIn != 0 {
 		return e.findRemoved(ctx, v)
-	case e.At != nil:
-		return v.Locate(ctx, e.target())
 	}
-	return v.Newest(ctx, e.target())
+	found, err := v.Newest(ctx, e.target())
+	if e.At != nil && found != nil && found.Removal != nil {
+		e.missed = found
+		return nil, nil
+	}
+	return found, err
 }
 
 // findRemoved returns the only object that the last transaction of a view has removed.
@@ -78,9 +81,10 @@ func (e *exporter) findRemoved(ctx context.Context, v graph.View) (*graph.Found,
 			within.Path).Remedy("to export an object as it was before, give its path with --path, and --at before:%s",
 			t.TID)
 	case len(removed) > 1:
-		next := fault.Text("export them one by one, with one of these options added:")
+		next := fault.Text("export them one by one, each to a file of its own; add to the command:")
 		for _, r := range removed[:min(len(removed), listed)] {
-			next = fault.Stepf("%s\n--path %s", next, fault.Text(fault.Quote(r.Path)))
+			next = fault.Stepf("%s\n--path %s -o %s", next, fault.Text(fault.Quote(r.Path)),
+				fault.Text(fault.Quote(fmt.Sprintf("%.40s-%x.zexp", path.Base(r.Path), uint64(r.OID)))))
 		}
 		if len(removed) > listed {
 			next = fault.Stepf("%s\nfor all, export their container with --path and --at before:%s", next, t.TID)
@@ -126,12 +130,19 @@ func (e *exporter) notFound(where string) error {
 		next = fault.Text("check the oid: it is hexadecimal")
 	}
 	switch {
+	case e.missed != nil:
+		tid := e.missed.Removal.TID
+		return fault.New(ErrNotFound, "%s does not have %s at that recovery point: transaction %s (%s) had removed it",
+			where, e.subject(), tid, fault.Time(tid.Time())).Remedy("give --at before:%s", tid)
+	case e.path != nil && e.path.Holder != "":
+		return fault.New(ErrNotFound, "%s is not a persistent object: it is stored in the record of %s", e.path,
+			e.path.Holder).Remedy("export that object: --path %s", fault.Text(fault.Quote(e.path.Holder)))
 	case e.RemovedIn != 0:
 		return fault.New(ErrNotFound, "%s did not have %s before the transaction %s%s", where, e.subject(),
 			e.RemovedIn, e.nearest()).Remedy("%s", next)
 	case e.At != nil:
 		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(), e.nearest()).
-			Remedy("%s\nto use the newest recovery point that has it, omit --at", next)
+			Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
 	case e.Source == nil:
 		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.nearest()).
 			Remedy("%s\nif it was removed earlier, export from a repository with -r", next)

@@ -43,13 +43,14 @@ func TestTheNewestMomentWithThePathIsExported(t *testing.T) {
 
 	for _, source := range []func(*Options){func(*Options) {}, s.fromFile} {
 		res := s.requireExport(want, source)
-		assert.Equal(t, &Removal{TID: removal, Time: removal.Time(), User: "editor",
-			Description: "/Plone/news/delete"}, res.Removal)
+		assert.Equal(t, &Removal{Change: Change{removal, removal.Time(), "editor", "/Plone/news/delete"}}, res.Removal)
 		assert.Equal(t, []any{last, news, "site.Item", int64(4), int64(1), true},
 			[]any{res.LastTID, res.OID, res.Class, res.Objects, res.Blobs, res.IsZope})
 
 		assert.Nil(t, s.requireExport(want, source, at(last)).Removal)
-		require.ErrorIs(t, s.requireRefusal(source, at(removal)), ErrNotFound)
+		err := s.requireRefusal(source, at(s.G.LastTID()))
+		require.ErrorIs(t, err, ErrNotFound)
+		assert.Equal(t, "give --at before:"+removal.String(), fault.Next(err))
 		s.requireExport(want, source, at(last), func(o *Options) { o.OID = new(news) })
 	}
 }
@@ -63,7 +64,7 @@ func TestAnObjectThatStillExistsIsExportedAsItIs(t *testing.T) {
 func TestAMissingContainerIsNamed(t *testing.T) {
 	s := newSite(t)
 	s.deleteNews()
-	res := s.requireExport(s.zexp(page, picture), s.fromFile, path("/Plone/news/page"))
+	res := s.requireExport(s.zexp(page, picture), s.fromFile, withPath("/Plone/news/page"))
 	assert.Equal(t, "/Plone/news", res.Removal.Container)
 }
 
@@ -130,11 +131,11 @@ func TestAWrongPathNamesTheNearestChildren(t *testing.T) {
 		"/plone/news":      `the nearest names in / are "Plone"`,
 		"/Plone/news/Page": `the nearest names in /Plone/news are "page"`,
 	} {
-		err := s.requireRefusal(path(wrong))
+		err := s.requireRefusal(withPath(wrong))
 		require.ErrorIs(t, err, ErrNotFound)
 		assert.Contains(t, err.Error(), want)
 	}
-	assert.Contains(t, s.requireRefusal(path("/Plone/news/title")).Error(), "stored in the record of /Plone/news")
+	assert.Contains(t, s.requireRefusal(withPath("/Plone/news/title")).Error(), "stored in the record of /Plone/news")
 }
 
 func TestANameIsFoundAsPeopleTypeIt(t *testing.T) {
@@ -154,7 +155,7 @@ func TestANameIsFoundAsPeopleTypeIt(t *testing.T) {
 		s := newSite(t)
 		s.commit("rename", smallTree(ploneTree, c.key, news))
 		for _, typed := range c.typed {
-			s.requireExport(s.newsExport(), s.fromFile, path("Plone/"+typed))
+			s.requireExport(s.newsExport(), s.fromFile, withPath("Plone/"+typed))
 		}
 	}
 }
@@ -162,14 +163,14 @@ func TestANameIsFoundAsPeopleTypeIt(t *testing.T) {
 func TestAChildNamedDataHoldsNoChildrenOfItsFolder(t *testing.T) {
 	s := newSite(t)
 	s.commit("add", item(application, "_objects", tuple{dict{"id", "data"}}, "data", free), mapping(free, "x", page))
-	require.ErrorIs(t, s.requireRefusal(s.fromFile, path("/x")), ErrNotFound)
-	s.requireExport(s.zexp(page, picture), s.fromFile, path("/data/x"))
+	require.ErrorIs(t, s.requireRefusal(s.fromFile, withPath("/x")), ErrNotFound)
+	s.requireExport(s.zexp(page, picture), s.fromFile, withPath("/data/x"))
 }
 
 func TestWithoutAnApplicationAPathBeginsAtTheRoot(t *testing.T) {
 	s := newSite(t)
 	s.commit("another root", mapping(0, "sites", dict{"one", plone}))
-	assert.False(t, s.requireExport(s.newsExport(), s.fromFile, path("/sites/one/news")).IsZope)
+	assert.False(t, s.requireExport(s.newsExport(), s.fromFile, withPath("/sites/one/news")).IsZope)
 }
 
 func TestABTreeThatIsDamagedIsNotEmpty(t *testing.T) {
@@ -198,7 +199,8 @@ func TestTheObjectThatATransactionRemovedIsFound(t *testing.T) {
 	res := s.requireExport(wantPage, removedIn(one, ""))
 	assert.Equal(t, []any{"/Plone/news/page", one}, []any{res.Path, res.Removal.TID})
 	assert.Contains(t, s.requireRefusal(removedIn(moved, "")).Error(), "removed no object")
-	assert.Contains(t, fault.Next(s.requireRefusal(removedIn(two, ""))), "--path /Plone/news\n--path /Plone/other")
+	assert.Contains(t, fault.Next(s.requireRefusal(removedIn(two, ""))),
+		"--path /Plone/news -o news-4.zexp\n--path /Plone/other -o other-8.zexp")
 	s.requireExport(want, removedIn(two, "/Plone/news"))
 	require.ErrorIs(t, s.requireRefusal(removedIn(one+1, "")), fault.Gap)
 }
@@ -218,4 +220,40 @@ func TestAnUndoneRemovalIsFollowed(t *testing.T) {
 
 	removal := s.commit("collect", fixtures.Record{OID: news})
 	assert.Equal(t, removal, s.requireExport(want, s.fromFile, func(o *Options) { o.OID = new(news) }).Removal.TID)
+}
+
+func TestAnObjectThatAPlainValueHasReplacedIsFound(t *testing.T) {
+	s := newSite(t)
+	s.commit("add", mapping(0, "data", news, "k", news, "page", other))
+	s.commit("remove", mapping(0, "k", nil, "page", other))
+	s.requireExport(s.newsExport(), s.fromFile, withPath("/k"))
+	s.requireExport(s.newsExport(), s.fromFile, withPath("/data"))
+	s.requireExport(s.zexp(page, picture), s.fromFile, withPath("/data/page"))
+}
+
+func TestAMoveIsNotCalledARemoval(t *testing.T) {
+	s := newSite(t)
+	s.commit("move", smallTree(ploneTree, "other", other), item(other, "_tree", free), smallTree(free, "old", news))
+	assert.Equal(t, "/Plone/other/old", s.requireExport(s.newsExport(), s.fromFile).Removal.MovedTo)
+	assert.Equal(t, "/Plone/other/old/page",
+		s.requireExport(s.zexp(page, picture), s.fromFile, withPath("/Plone/news/page")).Removal.MovedTo)
+
+	s.commit("delete", smallTree(free), item(other, "_tree", free, "stale", news))
+	assert.Empty(t, s.requireExport(s.newsExport(), s.fromFile, withPath("/Plone/other/old")).Removal.MovedTo)
+}
+
+func TestAnEarlierObjectWithTheSamePathIsReported(t *testing.T) {
+	s := newSite(t)
+	assert.Nil(t, s.requireExport(s.newsExport(), s.fromFile).EarlierRemoval)
+	removal := s.deleteNews()
+	s.commit("another", smallTree(ploneTree, "news", free), item(free))
+	assert.Equal(t, removal, s.requireExport(s.zexp(free), s.fromFile).EarlierRemoval.TID)
+}
+
+func TestAnExportByOIDNamesTheChangeThatMayBeTheDeletion(t *testing.T) {
+	s := newSite(t)
+	removal := s.commit("delete", smallTree(ploneTree), item(page, "image", picture, "comments", nil))
+	s.commit("edit", item(other))
+	res := s.requireExport(s.newsExport(), s.fromFile, func(o *Options) { o.OID = new(news) })
+	assert.Equal(t, removal, res.LastChange.TID)
 }

@@ -101,6 +101,9 @@ func (e *exporter) write(ctx context.Context, p *plan, b *blobs) (err error) {
 	if !isAt(f, temp) {
 		return fault.New(fault.Busy, "another export is writing %s", e.Output).Remedy("give another name with -o")
 	}
+	if _, err := os.Lstat(e.Output); err == nil {
+		e.Tell("replacing the earlier export " + e.Output)
+	}
 	if err := durable.Rename(temp, e.Output); err != nil {
 		return unwritable(err)
 	}

@@ -18,10 +18,11 @@ import (
 type plan struct {
 	view graph.View
 	// order has the objects breadth first, in the order of their references, with those that are missing.
-	order    []filestorage.OID
-	referrer filestorage.Index // of each object, the oid of the first that refers to it
-	blobs    []blob.ID         // in their order
-	size     int64             // of the file, without the content of blobs
+	order      []filestorage.OID
+	referrer   filestorage.Index // of each object, the oid of the first that refers to it
+	blobs      []blob.ID         // in their order
+	size       int64             // of the file, without the content of blobs
+	lastChange int64             // the position of the transaction of the newest record
 }
 
 // makePlan follows the references from an object. It refuses one that leads to a container, unless WithParents is
@@ -46,7 +47,7 @@ func (e *exporter) makePlan(ctx context.Context, found *graph.Found) (*plan, err
 		if i == 0 {
 			e.res.Class = r.Class.String()
 		}
-		e.res.Objects++
+		e.res.Objects, p.lastChange = e.res.Objects+1, max(p.lastChange, int64(r.TxnPos))
 		if p.size += headerSize + r.Size; r.Class.IsBlob() {
 			p.blobs, p.size = append(p.blobs, blob.ID{OID: oid, TID: r.TID}), p.size+blobHeaderSize
 		}

@@ -157,7 +157,7 @@ func (s *site) options(change ...func(*Options)) Options {
 
 func (s *site) fromFile(o *Options) { o.Source, o.Data, o.Blobs = nil, s.G.Path(), s.blobs }
 
-func path(p string) func(*Options) { return func(o *Options) { o.Path = p } }
+func withPath(p string) func(*Options) { return func(o *Options) { o.Path = p } }
 
 func (s *site) requireExport(want []byte, change ...func(*Options)) Result {
 	s.T.Helper()

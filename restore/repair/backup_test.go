@@ -13,6 +13,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
+	"zodbrepl/restore/export"
 	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"
 )
@@ -151,6 +152,9 @@ func TestAChainWithDamageKeepsTheGoodOneAndIsNotRecoveredInSilence(t *testing.T)
 	require.ErrorIs(t, err, fault.Corrupt)
 	_, err = restore.Drill(t.Context(), restore.DrillOptions{Place: s.Shipped, Scratch: t.TempDir()})
 	require.ErrorContains(t, err, "was made of a damaged Data.fs")
+
+	_, err = export.Run(t.Context(), export.Options{Source: s.Shipped, Scratch: t.TempDir(), DryRun: true})
+	require.ErrorContains(t, err, "the export may have damaged records")
 
 	output := t.TempDir() + "/Data.fs"
 	_, err = restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Shipped, Output: output})

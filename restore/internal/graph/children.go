@@ -60,7 +60,10 @@ func (w *walk) child(container value, spellings []any) (child value, key any, er
 		return child, nil, err
 	}
 	for _, key := range spellings {
-		for _, c := range collections {
+		for i, c := range collections {
+			if i > 0 && i == len(collections)-1 && key == "data" {
+				break // the holder of a mapping would be taken for a child of that name that was removed
+			}
 			err := w.entries(c, key, func(k any, v value) bool {
 				if k == key {
 					child = v

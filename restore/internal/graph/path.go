@@ -55,6 +55,8 @@ type Path struct {
 	Reached, Class string
 	// Gone is the outermost container on the path that the first view did not have; "": it had all of them.
 	Gone string
+	// Holder is the object in whose record the path has led to a value that is not persistent; "": it never has.
+	Holder string
 
 	depth   int // of Reached
 	nearest []nearName
@@ -78,6 +80,13 @@ func NewPath(path string) *Path {
 	for _, name := range p.names {
 		p.spellings = append(p.spellings, spellings(name))
 	}
+	return p
+}
+
+// quietPath is NewPath for a search whose failure needs no explanation.
+func quietPath(path string) *Path {
+	p := NewPath(path)
+	p.depth = len(p.names)
 	return p
 }
 
@@ -118,9 +127,8 @@ func (p *Path) locate(w *walk) (*Location, error) {
 		x, at.Step = child, Step{r.OID, join(at.Path, name)}
 	}
 	if _, ok := x.reference(); !ok {
-		holder := at.Parents[len(at.Parents)-1].Path
-		return nil, fault.New(nil, "%s is not a persistent object: it is stored in the record of %s", at.Path, holder).
-			Remedy("export that object: --path %s", fault.Text(fault.Quote(holder)))
+		p.Holder = cmp.Or(p.Holder, at.Parents[len(at.Parents)-1].Path)
+		return nil, nil // an earlier view may have an object there
 	}
 	return at, nil
 }

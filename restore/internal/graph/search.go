@@ -2,8 +2,6 @@ package graph
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"zodbrepl/filestorage"
 )
@@ -54,72 +52,20 @@ func (v View) Newest(ctx context.Context, t Target) (*Found, error) {
 	}
 }
 
-// Removed returns the objects that are children of a container in an earlier view, and no longer in this one. It
-// looks at the location and everything in it, but not into the objects that it returns. One that has only moved to
-// another of these containers is not removed.
-func (v View) Removed(ctx context.Context, since *Found) (removed []Location, err error) {
-	type container struct {
-		Step
-		parent *container
-	}
-	var seen filestorage.Index
-	var left []*container
-	arrived := map[filestorage.OID]bool{}
-	for todo := []*container{{Step: since.Step}}; len(todo) > 0; todo = todo[1:] {
-		c := todo[0]
-		todo[0] = nil
-		after, err := v.list(ctx, c.OID, since.IsZope)
-		if err != nil {
-			return nil, err
-		}
-		before, err := since.View.list(ctx, c.OID, since.IsZope)
-		if err != nil {
-			return nil, err
-		}
-		stays := map[filestorage.OID]bool{}
-		for _, child := range after {
-			stays[child.OID] = true
-		}
-		for _, child := range before {
-			next := &container{Step{child.OID, join(c.Path, child.Path)}, c}
-			if _, again := seen.Get(child.OID); !stays[child.OID] {
-				left = append(left, next)
-			} else if !again {
-				seen.Set(child.OID, 1)
-				todo = append(todo, next)
-			}
-		}
-		for _, child := range before {
-			delete(stays, child.OID)
-		}
-		maps.Copy(arrived, stays)
-	}
-	for _, c := range left {
-		if _, elsewhere := seen.Get(c.OID); arrived[c.OID] || elsewhere {
-			continue
-		}
-		at := Location{Step: c.Step, IsZope: since.IsZope}
-		for p := c.parent; p != nil; p = p.parent {
-			at.Parents = append(at.Parents, p.Step)
-		}
-		slices.Reverse(at.Parents)
-		at.Parents = slices.Concat(since.Parents, at.Parents)
-		removed = append(removed, at)
-	}
-	return removed, nil
+// Predecessor returns the last other object that had the same path since the last pack, nil if there is none.
+func (f *Found) Predecessor(ctx context.Context) (*Found, error) {
+	return f.View.Newest(ctx, otherThan{quietPath(f.Path), f.OID})
 }
 
-// list returns the children of an object, each with its name in the place of a path.
-func (v View) list(ctx context.Context, oid filestorage.OID, isZope bool) (children []Step, err error) {
-	w := &walk{View: v, ctx: ctx}
-	each := func(name string, child value) {
-		r, _ := child.reference()
-		children = append(children, Step{r.OID, name})
+type otherThan struct {
+	Target
+	oid filestorage.OID
+}
+
+func (t otherThan) locate(w *walk) (*Location, error) {
+	at, err := t.Target.locate(w)
+	if at != nil && at.OID == t.oid {
+		return nil, nil
 	}
-	if isZope {
-		err = w.contents(referenceTo(oid), each)
-	} else {
-		err = w.children(referenceTo(oid), each)
-	}
-	return children, err
+	return at, err
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -103,6 +105,26 @@ func (p *plone) news() map[string]string {
 	return all
 }
 
+// exportAsThePageSays searches the status page for the deletion, and runs the command that it shows.
+func exportAsThePageSays(t *testing.T, repo, tid string) []byte {
+	address, dir := testkit.FreeAddress(t), t.TempDir()
+	serve := command(t, binary, "serve", "-r", repo, "--http", address)
+	require.NoError(t, serve.Start())
+	defer func() { _, _ = serve.Process.Kill(), serve.Wait() }()
+	page := &plone{t: t, url: "http://" + address}
+	require.Eventually(t, func() bool {
+		c, err := net.Dial("tcp", address)
+		return err == nil && c.Close() == nil
+	}, time.Minute, 20*time.Millisecond)
+	shown := regexp.MustCompile(`<code>zodbrepl (export [^<]*` + tid + `[^<]*)</code>`).
+		FindStringSubmatch(page.get("/transactions?path=/Plone/news"))
+	require.NotNil(t, shown)
+	run(t, "sh", "-c", `cd "$1" && "$0" `+html.UnescapeString(shown[1])+" && mv *.zexp exported", binary, dir)
+	content, err := os.ReadFile(filepath.Join(dir, "exported"))
+	require.NoError(t, err)
+	return content
+}
+
 // docs/export.md states what this test finds.
 func TestADeletedFolderComesBackIntoPlone(t *testing.T) {
 	testkit.Long(t, "it needs Plone")
@@ -138,6 +160,8 @@ func TestADeletedFolderComesBackIntoPlone(t *testing.T) {
 	assert.Contains(t, got.Removal.User, "admin")
 	assert.Contains(t, got.Removal.Description, "/Plone/news")
 	testkit.RequireSame(t, got.content, export(t, "-r", in("repo"), "--removed-in", got.Removal.TID).content)
+
+	testkit.RequireSame(t, got.content, exportAsThePageSays(t, in("repo"), got.Removal.TID))
 
 	steps := string(run(t, binary, "export", "-r", in("repo"), "--path", "/Plone/news", "--scratch", home, "-o",
 		in("import/news.zexp")))

@@ -67,11 +67,8 @@ class Folder(Persistent):
 
 
 def walk(path, container):
-    yield path, container
-    if not isinstance(container, Leaf):
-        for name, child in sorted(container.items()):
-            for found in walk(path + (name,), child):
-                yield found
+    children = [] if isinstance(container, Leaf) else sorted(container.items())
+    return [(path, container)] + [found for name, child in children for found in walk(path + (name,), child)]
 
 
 class Site:
@@ -141,10 +138,11 @@ class Site:
             name = self.name(container)
             if name not in dict(children):
                 container[name] = self.container() if choice < 0.8 else self.leaf()
-        transaction.get().note(b"step %d".decode() % n)
+        description = b"step ".decode() + str(n)
+        transaction.get().note(description)
         transaction.commit()
         for entry in removed:
-            entry.update(tid=self.tid(), description="step %d" % n)
+            entry.update(tid=self.tid(), description=description)
         if removed and self.random.random() < 0.2:  # the records of an undo have back pointers
             self.db.undo(self.db.undoLog(0, 1)[0]["id"])
             transaction.commit()

@@ -1,0 +1,87 @@
+package export
+
+import (
+	"context"
+	"errors"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/restore/internal/graph"
+)
+
+// describe fills in what the result says about the object and its moment.
+func (e *exporter) describe(ctx context.Context, h history, found *graph.Found, p *plan) error {
+	last, _, err := found.View.Last()
+	if err != nil {
+		return err
+	}
+	magic, err := h.file.Magic()
+	if err != nil {
+		return err
+	}
+	r := &e.res
+	r.Path, r.OID, r.IsZope, r.IsPython2 = found.Path, found.OID, found.IsZope, magic == "FS21"
+	r.LastTID, r.LastTime = last.TID, last.TID.Time()
+	if e.At != nil {
+		if e.At.Named && last.TID != e.At.TID {
+			e.Log.Warn("no transaction has this tid: exporting as of the last earlier transaction", "tid", e.At.TID)
+		}
+		return nil
+	}
+	if e.path == nil {
+		t, err := h.file.TransactionAt(p.lastChange)
+		if err == nil {
+			r.LastChange, err = changeOf(t)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	switch {
+	case found.Removal != nil:
+		return e.describeRemoval(ctx, found)
+	case e.searched > 0:
+		r.Removal = &Removal{Container: e.gone()}
+	case e.path != nil:
+		earlier, err := found.Predecessor(ctx)
+		if earlier != nil {
+			r.EarlierRemoval, err = changeOf(*earlier.Removal)
+		}
+		e.warnOfUnknown("cannot determine whether another object had this path before", err)
+	}
+	return ctx.Err()
+}
+
+func (e *exporter) describeRemoval(ctx context.Context, found *graph.Found) error {
+	change, err := changeOf(*found.Removal)
+	if err != nil {
+		return err
+	}
+	e.res.Removal = &Removal{Change: *change, Container: e.gone()}
+	if e.path != nil && e.RemovedIn == 0 {
+		e.res.Removal.MovedTo, err = found.MovedTo(ctx)
+		e.warnOfUnknown("cannot determine whether the object was only moved", err)
+	}
+	return ctx.Err()
+}
+
+// warnOfUnknown logs the failure to read objects that are not exported. It must not prevent the export.
+func (e *exporter) warnOfUnknown(what string, err error) {
+	if err != nil && !errors.Is(err, context.Canceled) {
+		e.Log.Warn("another object cannot be read", "reason", what, "err", err)
+	}
+}
+
+func (e *exporter) gone() string {
+	if e.path == nil {
+		return ""
+	}
+	return e.path.Gone
+}
+
+func changeOf(t filestorage.Transaction) (*Change, error) {
+	user, description, _, err := t.Meta()
+	if err != nil {
+		return nil, err
+	}
+	return &Change{t.TID, t.TID.Time(), string(user), string(description)}, nil
+}
