@@ -74,7 +74,7 @@ func (r *recovery) choose(ctx context.Context) error {
 	if r.Until != "" {
 		chain, err = r.chooseStamp(chains)
 	} else {
-		chain, err = r.chooseMoment(ctx, chains)
+		chain, err = r.chooseTransaction(ctx, chains)
 	}
 	if err != nil {
 		return err

@@ -33,8 +33,8 @@ func (r *recovery) notThere(ctx context.Context, spans []chainSpan) error {
 		}
 	}
 	had := fmt.Sprintf("%s (%s)", after.from(), node.TimeText(after.from()))
-	packed := slices.ContainsFunc(spans, func(s chainSpan) bool { return s.packed != 0 })
-	if before.last == 0 && !packed {
+	begun := slices.ContainsFunc(spans, func(s chainSpan) bool { return s.first != 0 && s.first <= r.At.TID })
+	if !begun && after.packed == 0 {
 		return fault.New(ErrMomentMissing, "%s is before the first transaction that is backed up, %s", r.At.asGiven(),
 			had).
 			Keeping("nothing was written").

@@ -68,7 +68,8 @@ func (r *recovery) copyTo(
 	if ctx.Err() == nil && r.At.Exact && ext.Last != r.At.TID {
 		return ext, r.noSuchTransaction()
 	}
-	if ctx.Err() == nil && ext.Last < r.ended {
+	// The state before a transaction is that of its own chain, whatever another chain had at that time.
+	if tid := r.At.transaction(); ctx.Err() == nil && ext.Last < r.ended && (tid == 0 || !r.has(ctx, r.chain, tid)) {
 		return ext, &replacedError{had: r.ended, has: ext.Last}
 	}
 	return ext, ctx.Err() // what was read ahead needs none

@@ -58,9 +58,11 @@ func checkNames(ctx context.Context, jobs []job) error {
 	return nil
 }
 
-// giveName gives --name to the moment at the end of a backup, unless that was done.
+// giveName gives --name to the moment at the end of a backup, unless that was done. A full backup that was made
+// because the chain before it may be bad takes the name over.
 func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error {
-	if !b.name.given || b.named.Name != "" {
+	moves := r.Action == "full" && (b.full || b.replaced || r.Unasked) && r.Damage == nil && r.LastTID == b.named.TID
+	if !b.name.given || b.named.Name != "" && !moves {
 		return nil
 	}
 	now, err := clock.Now()

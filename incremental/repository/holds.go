@@ -32,7 +32,7 @@ func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TI
 	if inc, err := past.Journal(ctx, src); err != nil {
 		return held, false, err
 	} else if held.Epoch = past.Head.Epoch; !inc.Empty() {
-		if has, err := inc.has(ctx, src, tid); has || err != nil {
+		if has, err := inc.Has(ctx, src, tid); has || err != nil {
 			return held, has, err
 		}
 	}
@@ -45,15 +45,15 @@ func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TI
 		if inc.Empty() || tid < d.FirstTID || tid > d.LastTID {
 			continue
 		}
-		if has, err := inc.has(ctx, src, tid); has || err != nil {
+		if has, err := inc.Has(ctx, src, tid); has || err != nil {
 			return held, has, err
 		}
 	}
 	return held, false, nil
 }
 
-// has reads the increment to see whether it has a transaction.
-func (i Increment) has(ctx context.Context, src backend.Source, tid filestorage.TID) (bool, error) {
+// Has reads the increment to see whether it has a transaction.
+func (i Increment) Has(ctx context.Context, src backend.Source, tid filestorage.TID) (bool, error) {
 	found := errors.New("found")
 	check := filestorage.NewChecker(i.File, i.Start)
 	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {

@@ -45,8 +45,10 @@ type NamedMoment struct {
 	TID  filestorage.TID `json:"tid"` // the last transaction of the moment
 	// Lineage and Epoch are those of the log when the name was given. After a failover, they tell whether the
 	// transaction is part of the history.
-	Lineage string    `json:"lineage"`
-	Epoch   int       `json:"epoch"`
+	Lineage string `json:"lineage"`
+	Epoch   int    `json:"epoch"`
+	// Chain was the newest when the name was given, and has the transaction. GiveName sets it.
+	Chain   Stamp     `json:"chain,omitempty"`
 	Host    string    `json:"host"`
 	Created time.Time `json:"created_at"`
 	// ID identifies this use of the name in every copy of the repository. WriteName and ReadNames set it.

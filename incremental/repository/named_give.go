@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
@@ -41,6 +43,9 @@ func CheckFreeName(ctx context.Context, src backend.Source, name string, tid fun
 
 // GiveName is WriteName unless the name is in force: see CheckFreeName. Of several runs that give one name at once,
 // one writes it. It does not need the lock of the repository. A crash leaves the whole name or none.
+//
+// The name gets the newest chain. If the transaction has that name with another chain, the new name replaces it; a
+// crash may leave both.
 func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMoment, err error) {
 	var lock *backend.Lock
 	stopped := clock.Poll(ctx, nameLockLimit, 20*time.Millisecond, func() bool {
@@ -52,11 +57,35 @@ func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMomen
 	}
 	defer lock.Close()
 	same, err := CheckFreeName(ctx, dir, m.Name, func() (filestorage.TID, error) { return m.TID, nil })
-	if err != nil || same.ID != "" {
+	if err == nil {
+		m.Chain, err = newestChain(ctx, dir)
+	}
+	if err != nil || same.ID != "" && same.Chain == m.Chain {
 		return same, err
 	}
 	if m, err = WriteName(ctx, dir, m); err != nil {
 		return NamedMoment{}, err
 	}
-	return m, nil
+	if same.ID != "" {
+		err = DropName(ctx, dir, same.ID)
+	}
+	return m, err
+}
+
+// newestChain returns the stamp of the last full backup of the log, or "".
+func newestChain(ctx context.Context, src backend.Source) (Stamp, error) {
+	repo, err := Open(ctx, src)
+	if err != nil {
+		return "", err
+	}
+	past, err := repo.Past(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, inc := range slices.Backward(past.Increments) {
+		if inc.Kind == history.Full {
+			return inc.Stamp, nil
+		}
+	}
+	return "", nil
 }

@@ -25,9 +25,9 @@ type NamePlace struct {
 	Increments int     // how many of the chain a recovery reads; all of them if the moment is in the journal
 }
 
-// LocateName finds the chain from which a recovery takes a named moment: the first that reaches it and was not packed
-// beyond it. chains are those of r.Chains, or the last ones of them. Only entries and the journal are read, so a
-// moment in an increment of repozo is NotStored.
+// LocateName finds the chain from which a recovery takes a named moment: the one in which the name was given, or
+// else another that reaches it and was not packed beyond it. chains are those of r.Chains, or the last ones of them.
+// It goes by entries and the journal, so a moment in an increment of repozo is NotStored.
 func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMoment) (NamePlace, error) {
 	past, err := r.Past(ctx)
 	if err != nil || len(past.Increments) == 0 {
@@ -37,11 +37,20 @@ func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMome
 	if err != nil {
 		return NamePlace{}, err
 	}
-	for i, c := range chains {
+	for _, p := range m.places(chains) {
+		c := chains[p.Chain]
 		// An increment that ends with the transaction removes the doubt: a new log has adopted the chain, or a pack
 		// has removed the transaction before the promotion.
-		if n := c.reaching(m.TID); n > 0 && (doubt == "" || c.Increments[n-1].Entry.Data.LastTID == m.TID) {
-			return NamePlace{Chain: i, Increments: n}, nil
+		inc := c.Increments[p.Increments-1]
+		if inc.Entry.Data.LastTID == m.TID || doubt == "" && c.Stamp >= m.Chain {
+			return p, nil
+		}
+		if doubt != "" {
+			continue
+		}
+		// An earlier chain went on beyond the tid, so Data.fs was replaced. What cannot be read may have it.
+		if has, err := inc.Has(ctx, r.src, m.TID); has || err != nil {
+			return p, ctx.Err()
 		}
 	}
 	if doubt != "" {
@@ -56,6 +65,26 @@ func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMome
 		}
 	}
 	return NamePlace{Absence: NotStored}, ctx.Err()
+}
+
+// places returns where the chains reach the tid of a name, the most certain first: the chain of the name, those with
+// an increment that ends with the tid, the later chains, and the earlier ones.
+func (m NamedMoment) places(chains []Chain) []NamePlace {
+	var own, ending, later, earlier []NamePlace
+	for i, c := range chains {
+		switch p := (NamePlace{Chain: i, Increments: c.reaching(m.TID)}); {
+		case p.Increments == 0:
+		case c.Stamp == m.Chain:
+			own = append(own, p)
+		case c.Increments[p.Increments-1].Entry.Data.LastTID == m.TID:
+			ending = append(ending, p)
+		case c.Stamp > m.Chain:
+			later = append(later, p)
+		default:
+			earlier = append(earlier, p)
+		}
+	}
+	return slices.Concat(own, ending, later, earlier)
 }
 
 // doubtAbout returns why the transaction of a name may be no part of the history, although later ones are; else "".

@@ -49,7 +49,7 @@ func findPins(ctx context.Context, repo *repository.Repository, chains []reposit
 	for _, m := range names {
 		at, err := repo.LocateName(ctx, chains, m)
 		if at.Absence == repository.OtherLineage { // after the loss of a log, the new one adopts its increments
-			at, err = repo.LocateName(ctx, chains, repository.NamedMoment{TID: m.TID})
+			at, err = repo.LocateName(ctx, chains, repository.NamedMoment{TID: m.TID, Chain: m.Chain})
 		}
 		if err != nil {
 			return nil, err
@@ -122,6 +122,9 @@ func (p *prune) dropNames(ctx context.Context, place backend.Place) error {
 	}
 	var going []repository.NamedMoment
 	for _, given := range p.DropNames {
+		if prefix, rest, ok := strings.Cut(given, ":"); ok && strings.EqualFold(prefix, "name") {
+			given = rest // as --at takes it; no name begins so
+		}
 		found := repository.FindNames(names, given)
 		if i := slices.IndexFunc(names, func(m repository.NamedMoment) bool { return m.ID == given }); i >= 0 {
 			found = names[i : i+1]

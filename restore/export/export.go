@@ -150,7 +150,7 @@ type history struct {
 // moment returns how far a history is read.
 func (e *exporter) moment() restore.Moment {
 	if e.RemovedIn != 0 {
-		return restore.MomentAt(e.RemovedIn)
+		return restore.Moment{TID: e.RemovedIn, Time: e.RemovedIn.Time(), Named: true}
 	}
 	return *cmp.Or(e.At, &restore.Moment{})
 }
