@@ -31,6 +31,9 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 		}
 		return nil, nil, nil, e.Remedy("check the path given with --repository")
 	}
+	for _, c := range chains {
+		r.fulls = append(r.fulls, c.Increments[0])
+	}
 	twoDatabases := func(p repository.Problem) bool { return errors.Is(p, fault.Diverged) }
 	if i := slices.IndexFunc(others, twoDatabases); i >= 0 {
 		return nil, nil, nil, fault.New(nil, "%s", r.Source).Because(others[i]).Keeping("nothing was written")

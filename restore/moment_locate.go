@@ -25,6 +25,7 @@ type Location struct {
 
 	at         Moment
 	promotions []*history.Entry
+	fulls      []repository.Increment
 }
 
 // Locate finds a moment as Recover does, and returns the error that Recover has if it is not there. Lineage and Epoch
@@ -35,7 +36,7 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 		return l, err
 	}
 	missing := r.choose(ctx)
-	l.at, l.Epoch, l.Lineage = at, r.head.Epoch, r.lineage
+	l.at, l.Epoch, l.Lineage, l.fulls = at, r.head.Epoch, r.lineage, r.fulls
 	if l.promotions, err = r.promotions(ctx); missing != nil {
 		return l, missing
 	} else if err != nil {
@@ -58,6 +59,19 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 		break
 	}
 	return l, nil
+}
+
+// Admits reports whether a copy may be used in place of the repository of l. If that has backups, the copy must have
+// its lineage. Where a lineage is unknown, as it is without a log, they must have a full backup in common.
+func (l Location) Admits(other Location) bool {
+	if l.Lineage != "" && other.Lineage != "" {
+		return l.Lineage == other.Lineage
+	}
+	return len(l.fulls) == 0 || slices.ContainsFunc(l.fulls, func(a repository.Increment) bool {
+		return a.MD5 != "" && slices.ContainsFunc(other.fulls, func(b repository.Increment) bool {
+			return a.Stamp == b.Stamp && a.MD5 == b.MD5
+		})
+	})
 }
 
 // successor returns the promotion in the log of l that has ended an epoch, or nil.

@@ -182,8 +182,9 @@ type recovery struct {
 	repo       *repository.Repository
 	lease      *repository.Lease // on the increments; nil until they are chosen
 	now        time.Time
-	head       history.Ref // of the log; zero without one
-	lineage    string      // of its newest increment
+	head       history.Ref            // of the log; zero without one
+	lineage    string                 // of its newest increment
+	fulls      []repository.Increment // of all chains, also if none can be chosen
 	increments []repository.Increment
 	chain      []repository.Increment    // that the increments are the beginning of
 	all        []repository.Increment    // of all chains

@@ -193,6 +193,8 @@ func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, a
 		case err != nil, at.Exact && own.Entry == c.Entry && c.Entry != history.Name{}: // that increment was read
 			s.notes = append(s.notes, fmt.Sprintf("%s does not have it either", c))
 		case ownEnds && (c.Epoch < own.Epoch || c.Upto <= own.Upto):
+		case !own.Admits(c.Location):
+			s.doubt(c, ownEnds)
 		case !ownEnds && c.Ends && !own.Completes(c.Location):
 			s.notes = append(s.notes, fmt.Sprintf("the backups in %s end before it, with transaction %s (%s)", c,
 				c.Upto, tidTimeText(c.Upto)))
@@ -205,6 +207,17 @@ func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, a
 		}
 	}
 	return best
+}
+
+// doubt reports a copy that is not used because it may be of another database. ownEnds: the command succeeds.
+func (s *search) doubt(c *otherCopy, ownEnds bool) {
+	next := fault.Stepf("if that copy is of the same database, give -r %s", fault.Quote(c.String()))
+	s.notes = append(s.notes, fmt.Sprintf("it is not known whether %s has the history of the same database", c))
+	s.steps = append(s.steps, next)
+	if ownEnds {
+		s.log.Warn("a copy with later transactions is not used: it may be of another database", "repository", s.own,
+			"target", c, "next", next)
+	}
 }
 
 // ask reads a copy, with a short timeout. Any error but a missing moment makes the copy unknown.
