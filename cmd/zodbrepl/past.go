@@ -49,17 +49,29 @@ func searchedRepository(c *common, probes *timeout.Probes, log *slog.Logger) mon
 			return nil, nil, fault.New(fault.Usage, "no repository is known for this database").
 				Remedy("give the repository with --repository, or in the configuration")
 		}
-		options := []string{"-r", plain.WithoutPassword(where)}
-		if dir := transport.LocalDir(where); dir != "" { // the command is pasted in another directory
-			if options[1], err = filepath.Abs(dir); err != nil {
-				return nil, nil, err
-			}
-		} else if c.sshCommand.given {
-			options = append(options, "--ssh-command", c.sshCommand.text)
+		options, err := c.shownOptions(where)
+		if err != nil {
+			return nil, nil, err
 		}
 		place, err := c.openBriefly(ctx, where, probes, log)
 		return place, options, err
 	}
+}
+
+// shownOptions returns the options that select a repository in a command on the page.
+func (c *common) shownOptions(where string) ([]string, error) {
+	if dir := transport.LocalDir(where); dir != "" { // the command is pasted in another directory
+		dir, err := filepath.Abs(dir)
+		return []string{"-r", dir}, err
+	}
+	options := []string{"-r", plain.WithoutPassword(where)}
+	switch {
+	case !c.sshCommand.given:
+		return options, nil
+	case c.sshCommand.text == "ssh":
+		return append(options, "--ssh-command", "ssh"), nil
+	}
+	return append(options, "--ssh-command", "SSH-COMMAND"), nil // any of its arguments may be a password
 }
 
 func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) (monitor.Past, error) {
