@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unicode"
 
 	"github.com/urfave/cli/v2"
 
@@ -161,8 +160,8 @@ func (l commandLine) checkArguments(v *values) error {
 		}
 		want := cmp.Or(strings.Join(l.command.arguments, " "), "no argument")
 		e := fault.New(fault.Usage, "%s takes %s, got %q", name, want, got)
-		if line := l.reordered(v); line != "" {
-			return e.Remedy("options come before arguments: %s", line)
+		if advice := l.corrected(v); advice != "" {
+			return e.Remedy("%s", advice)
 		}
 		if len(l.arguments) > n {
 			return e.Remedy("options come before arguments; zodbrepl %s --help shows them", name)
@@ -175,33 +174,4 @@ func (l commandLine) checkArguments(v *values) error {
 		}
 	}
 	return nil
-}
-
-// reordered returns the command line with the options before its arguments, and the only argument of a command that
-// takes none as its --data or --repository; "" when that would not be right either.
-func (l commandLine) reordered(v *values) string {
-	rest, n := l.arguments, len(l.command.arguments)
-	i := slices.IndexFunc(rest, func(arg string) bool { return strings.HasPrefix(arg, "-") })
-	if i < 0 {
-		i = len(rest)
-	}
-	arguments, options := rest[:i], rest[i:]
-	for _, name := range []string{"data", "repository"} {
-		if n == 0 && len(arguments) == 1 && findFlag(v.flags, name) != nil && !v.isSet(name) {
-			arguments, options = nil, append([]string{"--" + name, arguments[0]}, options...)
-		}
-	}
-	if len(arguments) != n {
-		return ""
-	}
-	words := slices.Concat([]string{"zodbrepl"}, l.words[1:len(l.words)-len(rest)], options, arguments)
-	for i, word := range words {
-		w := plain.WithoutPassword(word)
-		if words[i] = w; w == "" || strings.ContainsFunc(w, func(r rune) bool {
-			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_./:=@,+%", r)
-		}) {
-			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
 }
