@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -113,7 +112,7 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 	now, err := hostNow()
 	if to = ^to; err == nil && o.since != "" {
 		var v moment.Value
-		v, err = parseBound("--from", o.since, now, log)
+		v, err = parseBound("--from", o.since, 0, now, log)
 		from, _ = v.Span()
 		if err == nil && v.Before {
 			err = fault.New(fault.Usage, "inspect: --from does not take before:").
@@ -123,12 +122,7 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 	if err != nil || o.until == "" {
 		return from, to, err
 	}
-	if v, err := moment.ParseBound(o.until, now); err == nil && v.Yesterday {
-		if _, last := v.Span(); last < from { // at noon, from 8:00 to 18:00 is today
-			now = now.Add(24 * time.Hour)
-		}
-	}
-	v, err := parseBound("--to", o.until, now, log)
+	v, err := parseBound("--to", o.until, from, now, log)
 	_, to = v.Span()
 	return from, to, err
 }

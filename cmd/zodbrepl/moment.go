@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
@@ -139,9 +140,10 @@ func withStep(ctx context.Context, err error, format string, args ...any) error 
 	return fault.New(nil, "").Because(err).Remedy(format, args...)
 }
 
-// parseBound parses the value of an option that takes a tid or a time, and has no repository.
-func parseBound(option, text string, now time.Time, log *slog.Logger) (moment.Value, error) {
-	v, err := moment.ParseBound(text, now)
+// parseBound parses the value of an option that takes a tid or a time, and has no repository. Unless from is 0, the
+// value ends a range that begins there.
+func parseBound(option, text string, from filestorage.TID, now time.Time, log *slog.Logger) (moment.Value, error) {
+	v, err := moment.ParseEnd(text, from, now)
 	if err == nil {
 		warnOfReadings(log, option, v)
 	}

@@ -34,6 +34,7 @@ type Value struct {
 	// Relative reports that the meaning of the text depends on the day or on the host.
 	Relative bool
 
+	undated bool // a time of day alone
 	rounded bool // to microseconds, as ZODB prints the time of a tid
 }
 

@@ -173,7 +173,7 @@ const (
 // in returns the readings of w in a zone: one, or two and the reason.
 func (w written) in(zone *time.Location, now time.Time) (readings []Value, why string) {
 	wall, yesterday := w.wall(now.In(zone))
-	v := Value{Yesterday: yesterday, Relative: w.year == 0, rounded: w.rounded}
+	v := Value{Yesterday: yesterday, Relative: w.year == 0, undated: w.none, rounded: w.rounded}
 	if w.length == day { // it is whole, whatever the clocks did
 		v.Start, v.End = firstInstant(wall, zone), firstInstant(wall.Add(day), zone)
 		return []Value{v}, ""

@@ -43,7 +43,7 @@ type query struct {
 }
 
 func (f Form) parse(now time.Time) (q query, err error) {
-	q = query{user: fold(f.User), paths: []string{fold(strings.TrimRight(f.Path, "/"))}, from: 1, to: timeline.End}
+	q = query{user: fold(f.User), paths: []string{fold(strings.TrimRight(f.Path, "/"))}, to: timeline.End}
 	if unescaped, err := url.PathUnescape(q.paths[0]); err == nil && unescaped != q.paths[0] {
 		q.paths = append(q.paths, fold(unescaped))
 	}
@@ -53,9 +53,11 @@ func (f Form) parse(now time.Time) (q query, err error) {
 		}
 	}
 	if f.To != "" {
-		if _, q.to, err = moment.ParseSpan(f.To, now); err != nil {
+		to, err := moment.ParseEnd(f.To, q.from, now)
+		if err != nil {
 			return q, &FieldError{"To", err}
 		}
+		_, q.to = to.Span()
 	}
 	if q.from = max(q.from, 1); q.from > q.to {
 		return q, &FieldError{"From", fault.New(fault.Usage, "%s is later than To, %s",

@@ -171,6 +171,7 @@ func TestTheFieldsOfTheForm(t *testing.T) {
 		{search.Form{Path: "/Plone/news", User: "admin"}, tids{parent, below}},
 		{search.Form{Path: "100%"}, nil},
 		{search.Form{From: "2024-03-01 10:02", To: "2024-03-01 10:03"}, tids{parent, below}},
+		{search.Form{From: "2024-03-01 10:02", To: "10:02"}, tids{below}},
 		{search.Form{To: "2024-03-01T11:01+01:00"}, tids{edit}},
 		{search.Form{From: parent.String(), To: parent.String()}, tids{parent}},
 		{search.Form{From: "2025-01-01"}, nil},
