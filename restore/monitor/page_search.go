@@ -235,19 +235,10 @@ func (v *searchView) showScope(r search.Result) {
 // ceil returns a time whose second is right for the first tid of a second, which may be a little earlier.
 func ceil(t time.Time) time.Time { return t.Add(time.Microsecond) }
 
-// rowOfSearch returns a transaction with the commands that get the state before it. Their outputs are new names in the
-// current directory, so that no pasted command replaces a Data.fs that is in use.
+// rowOfSearch returns a transaction with the commands that get the state before it. Their outputs are in the current
+// directory and have its tid, so that no pasted command replaces a Data.fs that is in use, or the file of another row.
 func rowOfSearch(row search.Row, options []string) commitView {
 	v := commitOf(Commit{row.TID.Time(), row.User, row.Description, row.TID})
-	switch {
-	case row.Before == timeline.Damaged:
-		v.Note = "The state before it is in a backup of a damaged Data.fs."
-	case row.Before == timeline.Unexamined:
-		v.Note = "The state before it may be in a backup of repozo."
-	case !row.Before.Recoverable():
-		v.Note = "The repository does not have the state before it."
-		return v
-	}
 	add := func(purpose, name string, args ...any) {
 		c := fault.Run(name)
 		for _, option := range options {
@@ -256,20 +247,45 @@ func rowOfSearch(row search.Row, options []string) commitView {
 		v.Commands = append(v.Commands, commandView{purpose, c.With(args...).String()})
 	}
 	before, r := "before:"+v.TID, search.RequestOf(row.Description)
-	isShown := r.Path != "" && line(r.Path) == r.Path // else the page would show another path
+	object, file := objectOf(r), exportName(r.Path)+"-"+v.TID+".zexp"
 	switch {
-	case isShown && r.Action == search.Deletes:
-		add("Export the deleted object", "export", "--path", r.Path, "--at", before, "-o", exportName(r.Path))
+	case row.Before == timeline.Damaged:
+		v.Note = "The state before it is in a backup of a damaged Data.fs."
+	case row.Before == timeline.Unexamined:
+		v.Note = "The state before it may be in a backup of repozo."
+	case !row.Before.Recoverable():
+		v.Note = "The repository does not have the state before it. A target may have it."
+		if object != "" {
+			add("Export the object from the newest backup that has it", "export", "--path", object, "-o", file)
+		}
+		return v
+	}
+	switch {
+	case object != "" && r.Action == search.Deletes:
+		add("Export the deleted object", "export", "--path", object, "--at", before, "-o", file)
+	case object != "":
+		add("Export the object as it was before", "export", "--path", object, "--at", before, "-o", file)
 	case r.Action != search.Changes:
-		add("Export what it has deleted", "export", "--removed-in", v.TID, "-o", "deleted.zexp")
-	case isShown && strings.Count(r.Path, "/") > 1: // not a whole site
-		add("Export the object as it was before", "export", "--path", r.Path, "--at", before, "-o", exportName(r.Path))
+		add("Export what it has deleted", "export", "--removed-in", v.TID, "-o", "deleted-"+v.TID+".zexp")
 	}
 	add("Recover the database as it was before", "recover", "--at", before, "-o", "before-"+v.TID+".fs")
 	return v
 }
 
-// exportName returns the name of the file for the object at a path.
+// objectOf returns the path of the object to export for a request, or "".
+func objectOf(r search.Request) string {
+	switch {
+	case r.Action == search.DeletesBelow:
+	case r.Action == search.Changes && strings.Count(r.Path, "/") < 2: // a whole site
+	case line(r.Path) != r.Path: // the page would show another path
+	case strings.HasPrefix(r.Path, "/Control_Panel/"): // as of a pack: it is not in the database
+	default:
+		return r.Path
+	}
+	return ""
+}
+
+// exportName returns the beginning of the name of the file for the object at a path.
 func exportName(object string) string {
 	name := []rune(strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) || r == '-' || r == '.' {
@@ -278,7 +294,7 @@ func exportName(object string) string {
 		return '_'
 	}, strings.TrimLeft(path.Base(object), "-.")))
 	if len(name) == 0 {
-		return "object.zexp"
+		return "object"
 	}
-	return string(name[:min(len(name), 50)]) + ".zexp"
+	return string(name[:min(len(name), 50)])
 }

@@ -28,9 +28,13 @@ func searched(t *testing.T, user string, descriptions ...string) (*monitor.Board
 		require.NoError(t, err)
 	}
 	v.Backup(restoretest.Uncompressed)
+	return boardOf(v), v
+}
+
+func boardOf(v *restoretest.Vault) *monitor.Board {
 	return &monitor.Board{Searches: map[string]monitor.OpenRepository{
 		"main": func(context.Context) (backend.Place, []string, error) { return v.Repo, []string{"-r", "/b"}, nil },
-	}}, v
+	}}
 }
 
 func commands(page string) (all []string) {
@@ -42,13 +46,14 @@ func commands(page string) (all []string) {
 
 func TestARowHasTheCommandsForTheStateBeforeIt(t *testing.T) {
 	for description, export := range map[string]string{
-		"/Plone/news/delete_confirmation":   "--path /Plone/news --at before:TID -o news.zexp",
-		"/Plone/fc-delete/__call__":         "--removed-in TID -o deleted.zexp",
-		"/Plone/-grüße 1/edit/__call__":     "--path '/Plone/-grüße 1' --at before:TID -o grüße_1.zexp",
-		"/Plone/a\x1bb/delete_confirmation": "--removed-in TID -o deleted.zexp",
-		"/Plone/a\xffb/edit":                "",
-		"/Plone/login":                      "",
-		"a script":                          "",
+		"/Plone/news/delete_confirmation":          "--path /Plone/news --at before:TID -o news-TID.zexp",
+		"/Plone/fc-delete/__call__":                "--removed-in TID -o deleted-TID.zexp",
+		"/Plone/-grüße 1/edit/__call__":            "--path '/Plone/-grüße 1' --at before:TID -o grüße_1-TID.zexp",
+		"/Plone/a\x1bb/delete_confirmation":        "--removed-in TID -o deleted-TID.zexp",
+		"/Plone/a\xffb/edit":                       "",
+		"/Plone/login":                             "",
+		"/Control_Panel/Database/main/manage_pack": "",
+		"a script": "",
 	} {
 		b, v := searched(t, "editor", description)
 		code, page := visit(b.Handler(), "/transactions")
@@ -61,6 +66,24 @@ func TestARowHasTheCommandsForTheStateBeforeIt(t *testing.T) {
 		require.Equal(t, strings.ReplaceAll(want, "TID", tid), strings.Join(commands(page), "\n"), description)
 		require.Contains(t, page, "2024-03-01 10:02:00 UTC")
 		require.Contains(t, page, "The repository does not have the state before it.", "the first transaction")
+	}
+}
+
+func TestARowWithoutTheStateBeforeItPointsToOtherBackups(t *testing.T) {
+	for description, want := range map[string]string{
+		"/Plone/news/delete_confirmation":          "zodbrepl export -r /b --path /Plone/news -o news-TID.zexp",
+		"/Plone/news/edit":                         "zodbrepl export -r /b --path /Plone/news -o news-TID.zexp",
+		"/Plone/fc-delete/__call__":                "",
+		"/Control_Panel/Database/main/manage_pack": "",
+	} {
+		v := restoretest.NewVault(t)
+		v.Tick()
+		_, err := v.G.Commit("editor", description, fixtures.Record{Data: []byte("x")})
+		require.NoError(t, err)
+		v.Backup(restoretest.Uncompressed)
+		_, page := visit(boardOf(v).Handler(), "/transactions")
+		require.Equal(t, strings.ReplaceAll(want, "TID", v.G.LastTID().String()), strings.Join(commands(page), "\n"))
+		require.Contains(t, page, "The repository does not have the state before it. A target may have it.")
 	}
 }
 
