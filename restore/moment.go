@@ -20,6 +20,8 @@ type Moment struct {
 	Exact bool `json:"-"`
 	// Before reports that the moment was given as the last state before a tid or a time.
 	Before bool `json:"-"`
+	// BeforeTID reports that this was a tid, which is the one after TID.
+	BeforeTID bool `json:"-"`
 }
 
 // ParseMoment parses a value of --at, other than a name: the end of what ParseSpan returns. "" and "latest" are the
@@ -33,7 +35,8 @@ func ParseMoment(s string) (Moment, error) {
 		return Moment{}, err
 	}
 	_, last := v.Span()
-	return Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}, nil
+	return Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before,
+		BeforeTID: v.TID != 0 && v.Before}, nil
 }
 
 // ParseSpan returns the first and the last tid of a tid or a time. An error is of kind Usage.

@@ -3,21 +3,20 @@ package restore
 import (
 	"context"
 	"slices"
-	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 )
 
 // transaction returns the tid by which the moment was given: its own, or the one that it is before. It is 0 for a
-// time. After before:, a time with a fraction looks like a tid; that matters only if a transaction has this very tid.
+// time.
 func (m Moment) transaction() filestorage.TID {
 	switch {
 	case m.TID == 0:
 		return 0
 	case m.Named || m.Exact:
 		return m.TID
-	case m.Before && m.TID != filestorage.LastTIDBefore(m.TID.Time().Round(time.Second)):
+	case m.BeforeTID:
 		return m.TID + 1
 	}
 	return 0

@@ -149,8 +149,7 @@ func (o *exportOptions) momentInFile(ctx context.Context, out *console) (at rest
 		return at, fault.New(fault.Usage, "export: --at %q needs a repository", o.at).
 			Remedy("with --data, give a tid or a time")
 	}
-	_, last := v.Span()
-	return restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}, nil
+	return momentOf(v), nil
 }
 
 // blobsOfData returns the blob directory of --data by the configuration, or else by the usual layouts; "" if there is

@@ -18,7 +18,7 @@ type copySearch struct {
 	*common
 	run      func(backend.Place, restore.Moment) error
 	progress *exportProgress
-	lineage  *string // of the first copy that has backups
+	first    *restore.Location // of the first copy that has backups
 }
 
 // inEachCopy returns the error of the repository if no copy has the object, with the copies that cannot be read.
@@ -52,11 +52,11 @@ func (s *copySearch) try(ctx context.Context, where string, check bool) (isOpen 
 	defer source.Close()
 	if check {
 		l, err := restore.Locate(ctx, source, restore.Moment{})
-		if s.lineage != nil && err == nil && (l.Lineage != *s.lineage || l.Lineage == "") {
+		if s.first != nil && err == nil && !s.first.Admits(l) {
 			return true, errors.New("it is not known to have the same database")
 		}
-		if s.lineage == nil && (err == nil || l.Lineage != "") {
-			s.lineage = &l.Lineage
+		if s.first == nil && (err == nil || l.Lineage != "") {
+			s.first = &l
 		}
 		if err != nil {
 			return true, err

@@ -20,12 +20,20 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
+	"zodbrepl/restore"
 )
 
 // atFlag returns the option --at. withoutIt completes the sentence "Without it, ...".
 func atFlag(p *string, withoutIt string) cli.Flag {
 	return textFlag(p, "at", "", "the `MOMENT`: a tid; a time such as \"2024-03-01 10:30 CET\", \"yesterday 14:00\" "+
 		"or \"2 hours ago\", in UTC unless it has a zone; name:NAME; latest; or before:MOMENT. Without it, "+withoutIt)
+}
+
+// momentOf returns the moment of a tid or a time.
+func momentOf(v moment.Value) restore.Moment {
+	_, last := v.Span()
+	return restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before,
+		BeforeTID: v.TID != 0 && v.Before}
 }
 
 // hostNow returns the current time in the zone of this host.

@@ -58,8 +58,7 @@ func (c *common) withValue(ctx context.Context, v moment.Value, out *console,
 		c.exactAt = ""
 		return err
 	}
-	_, last := v.Span()
-	at := restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before}
+	at := momentOf(v)
 	// A recovery to a tid that the repository does not have succeeds, with an earlier state. So a copy that has the
 	// transaction comes first, and for a name nothing else will do.
 	if v.Name != "" || v.TID != 0 && !v.Latest && s.copies != nil {
