@@ -214,7 +214,8 @@ def measure(tools, options):
         if name in options.tables:
             check_room(tools, options.size)
             source = generate(tools, options.size)
-            os.makedirs(tools.work, exist_ok=True)
+            shutil.rmtree(tools.work, ignore_errors=True)  # the table of blobs leaves its repository
+            os.makedirs(tools.work)
             print()
             table.head()
             module.table(tools, table, source, options.runs)
