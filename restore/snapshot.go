@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -24,7 +23,7 @@ import (
 type SnapshotOptions struct {
 	Source backend.Source
 	At     Moment
-	// Scratch is the directory of the files. They have no name there, so nothing is left if the process dies.
+	// Scratch is the directory of the files. They have no name there, so their space is free when the process ends.
 	Scratch string
 	Jobs    int // at most this many pieces are decoded at once; 0: one per core
 
@@ -131,14 +130,11 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 	if o.Announce != nil {
 		o.Announce(s.Chain, size)
 	}
-	f, err := os.CreateTemp(o.Scratch, "zodbrepl-snapshot-")
+	f, err := durable.CreateUnnamed(o.Scratch)
 	if err != nil {
 		return unusable(err)
 	}
 	defer f.Close()
-	if err := durable.Remove(f.Name()); err != nil {
-		return unusable(err)
-	}
 	buffered := bufio.NewWriterSize(f, 256<<10) // no fsync: where memory suffices, the file never reaches the disk
 	into := &streams.Sink{W: buffered}
 	ext, err := r.copyTo(ctx, into, s.Index)

@@ -2,11 +2,9 @@ package scrub
 
 import (
 	"bytes"
-	"crypto/rand"
 	"errors"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 
@@ -129,10 +127,7 @@ func (s *spool) keep(good []byte, pos int64) (err error) {
 		return nil
 	}
 	if s.file == nil {
-		path := filepath.Join(s.dir, "zodbrepl.good-"+rand.Text()+durable.TempSuffix)
-		if s.file, err = durable.Create(path); err == nil {
-			err = durable.Remove(path)
-		}
+		s.file, err = durable.CreateUnnamed(s.dir)
 	}
 	if err == nil {
 		_, err = s.file.WriteAt(good, pos)

@@ -7,6 +7,7 @@ package durable
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -125,6 +126,33 @@ func Create(path string) (f *os.File, err error) {
 		return err
 	})
 	return f, err
+}
+
+// CreateUnnamed makes a file without a name in a directory, so that it ends with the process. Where the file system
+// cannot do that, as on NFS, the file has a name for an instant: a crash may leave an empty zodbrepl.scratch-*.tmp.
+func CreateUnnamed(path string) (*os.File, error) {
+	dir, err := OpenDir(path)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	if f, err := OpenAt(dir, ".", os.O_RDWR|os.O_EXCL|kernel.Unnamed, 0o600); err == nil {
+		return f, nil
+	}
+	return createAndUnlink(dir)
+}
+
+func createAndUnlink(dir *os.File) (*os.File, error) {
+	name := "zodbrepl.scratch-" + rand.Text() + TempSuffix
+	f, err := OpenAt(dir, name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := Remove(f.Name()); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }
 
 func removeOld(dir *os.File, name string) error {

@@ -141,3 +141,26 @@ func TestOnlyARegularFileIsOpened(t *testing.T) {
 	_, err = Open(filepath.Join(dir, "nothing"), os.O_RDONLY, 0)
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
+
+func TestAnUnnamedFileIsInNoListing(t *testing.T) {
+	withoutTheFlag := func(path string) (*os.File, error) {
+		dir, err := OpenDir(path)
+		require.NoError(t, err)
+		defer dir.Close()
+		return createAndUnlink(dir)
+	}
+	for _, create := range []func(string) (*os.File, error){CreateUnnamed, withoutTheFlag} {
+		dir := t.TempDir()
+		f, err := create(dir)
+		require.NoError(t, err)
+		_, err = f.WriteAt([]byte("kept"), 0)
+		require.NoError(t, err)
+		got, err := io.ReadAll(f)
+		require.NoError(t, err)
+		require.Equal(t, "kept", string(got))
+		require.Empty(t, names(t, dir))
+		require.NoError(t, f.Close())
+	}
+	_, err := CreateUnnamed(filepath.Join(t.TempDir(), "missing"))
+	require.ErrorIs(t, err, os.ErrNotExist)
+}

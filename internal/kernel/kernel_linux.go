@@ -16,6 +16,9 @@ import (
 // PathOnly is the flag of open for a file that is only named by its descriptor: O_PATH.
 const PathOnly = unix.O_PATH
 
+// Unnamed is the flag of open for a new file without a name, in the directory that is opened: O_TMPFILE.
+const Unnamed = unix.O_TMPFILE
+
 // OpenUnlinked opens a name without following any symbolic link, and with beneath only below dir.
 func OpenUnlinked(dir int, name string, flags int, beneath bool) (fd int, err error) {
 	how := &unix.OpenHow{Flags: uint64(flags), Resolve: unix.RESOLVE_NO_SYMLINKS}

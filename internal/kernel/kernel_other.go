@@ -14,6 +14,8 @@ import (
 
 const PathOnly = unix.O_RDONLY
 
+const Unnamed = unix.O_DIRECTORY // fails with EISDIR, as on a Linux without O_TMPFILE
+
 func OpenUnlinked(int, string, int, bool) (int, error) { return -1, unix.ENOSYS }
 
 // NewFile clears O_NONBLOCK. Otherwise package os would wait for a regular file with kqueue, which cannot do that.

@@ -3,7 +3,6 @@ package repair
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
@@ -283,15 +282,11 @@ func (r *repositoryRepair) open(ctx context.Context, name string) (*os.File, err
 		return nil, err
 	}
 	defer in.Close()
-	path := filepath.Join(cmp.Or(string(r.Local), os.TempDir()), "zodbrepl.copy-"+rand.Text()+durable.TempSuffix)
-	f, err := durable.Create(path)
+	f, err := durable.CreateUnnamed(cmp.Or(string(r.Local), os.TempDir()))
 	if err != nil {
 		return nil, err
 	}
-	if err = durable.Remove(path); err == nil {
-		_, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: in})
-	}
-	if err != nil {
+	if _, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: in}); err != nil {
 		f.Close()
 		return nil, err
 	}
