@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
@@ -248,4 +249,30 @@ func TestAMomentInTheFutureRemovesNoOther(t *testing.T) {
 	_, err = w.keepLast(0, func(o *retention.Options) { o.Keep = retention.Keep{Daily: 7} })
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(moments(t, w.repo)), 7)
+}
+
+func TestPruneRemovesWhatAKilledCreationLeaves(t *testing.T) {
+	w, _ := threeChains(t)
+	var dead []string
+	for _, dir := range []string{layout.NamesDir, layout.DrillsDir, layout.FindingsDir, layout.PrunedDir,
+		layout.StandbyDir} {
+		dead = append(dead, w.repo.Path(backend.Creation{Name: dir + "/a"}.TempName()))
+		require.NoError(t, os.MkdirAll(w.repo.Path(dir), 0o755))
+	}
+	// A standby is replacing its status.
+	running := w.repo.Path(layout.StandbyDir + "/" + uuid.NewString() + durable.TempSuffix)
+	for _, path := range append(dead, running) {
+		require.NoError(t, os.WriteFile(path, []byte("{"), 0o644))
+	}
+	_, err := w.keepLast(100, func(o *retention.Options) { o.DryRun = true })
+	require.NoError(t, err)
+	for _, path := range dead {
+		require.FileExists(t, path)
+	}
+	_, err = w.keepLast(100)
+	require.NoError(t, err)
+	for _, path := range dead {
+		require.NoFileExists(t, path)
+	}
+	require.FileExists(t, running)
 }

@@ -109,6 +109,9 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, nil
 	}
 	p.readers.forgetDead(ctx, place)
+	if p.repo != nil { // a brief run that finds nothing old reads no more
+		sweep(ctx, place)
+	}
 	isNews := !p.removal.empty()
 	if isNews {
 		if p.held != nil {
