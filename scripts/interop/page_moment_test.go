@@ -128,7 +128,7 @@ func TestThePageHelpsToFindTheMoment(t *testing.T) {
 		`[...new Set([".band rect:not(.sheet)", ".lane path"].flatMap(s => [...document.querySelectorAll(s)]).
 		map(e => e.className.baseVal))]`))
 
-	// A refresh brings a new transaction, and keeps what is typed, focused, opened and selected.
+	// A refresh shows a new transaction, and keeps what is typed, focused, opened and selected.
 	b.enter("user", "editor")
 	b.enter("path", "/Plone/news")
 	b.eval("window.field = document.activeElement")
