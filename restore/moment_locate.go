@@ -22,7 +22,11 @@ type Location struct {
 	Upto filestorage.TID
 	// Ends reports that the backups end before the moment. A recovery succeeds, but another copy may have more.
 	Ends bool
+	// Inferred reports that the moment is a time before its chain began, and that the end of the chain before was
+	// pruned. The recovery is right unless Data.fs was replaced in between: see Lost.
+	Inferred bool
 
+	chosen     *recovery // of an inferred moment
 	at         Moment
 	promotions []*history.Entry
 	fulls      []repository.Increment
@@ -31,8 +35,8 @@ type Location struct {
 // Locate finds a moment as Recover does, and returns the error that Recover has if it is not there. Lineage and Epoch
 // are set even then, as far as they are known.
 func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err error) {
-	r := &recovery{RecoverOptions: RecoverOptions{Source: src, At: at, Log: slog.New(slog.DiscardHandler)}}
-	if r.repo, err = repository.Open(ctx, src); err != nil {
+	r, err := locator(ctx, src, at)
+	if err != nil {
 		return l, err
 	}
 	missing := r.choose(ctx)
@@ -58,7 +62,17 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 		}
 		break
 	}
-	return l, nil
+	if l.Inferred, err = r.isInferred(ctx); l.Inferred {
+		l.chosen = r
+	}
+	return l, err
+}
+
+// locator returns a recovery that only chooses.
+func locator(ctx context.Context, src backend.Source, at Moment) (r *recovery, err error) {
+	r = &recovery{RecoverOptions: RecoverOptions{Source: src, At: at, Log: slog.New(slog.DiscardHandler)}}
+	r.repo, err = repository.Open(ctx, src)
+	return r, err
 }
 
 // Admits reports whether a copy may be used in place of the repository of l. If that has backups, the copy must have

@@ -140,6 +140,12 @@ func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID
 		return s.do(s.own, at)
 	}
 	own, failure := locate(ctx, s.own, at, tid)
+	if failure == nil && own.Inferred {
+		if c, reason := s.beforeRollback(ctx, own); c != nil {
+			return s.use(c, own, reason, at)
+		}
+		s.warnOfUnknown()
+	}
 	tried := false
 	switch {
 	case isMissing(failure) || fault.ExitCode(failure) == 1: // or the repository cannot be read
@@ -206,6 +212,23 @@ func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, a
 		}
 	}
 	return best
+}
+
+// beforeRollback returns a copy which shows that Data.fs was replaced after an inferred moment, and the reason to use
+// it; or nil.
+func (s *search) beforeRollback(ctx context.Context, own restore.Location) (*otherCopy, error) {
+	for _, c := range s.copies {
+		var lost filestorage.TID
+		_ = s.ask(ctx, c, func(p backend.Place) (err error) { // c.unknown has the error
+			lost, err = own.Lost(ctx, p)
+			return err
+		})
+		if lost != 0 {
+			return c, fault.New(restore.ErrMomentMissing, "Data.fs was replaced since, and the chain with "+
+				"transaction %s was pruned", lost)
+		}
+	}
+	return nil, nil
 }
 
 // doubt reports a copy that is not used because it may be of another database. ownEnds: the command succeeds.
