@@ -58,6 +58,11 @@ func TestARunningWatchAnswersOverHTTP(t *testing.T) {
 	})
 	require.Contains(t, body, "<h1>All is well</h1>")
 	require.Contains(t, body, "Last transactions")
+	last, err := lastOf(t.Context(), master)
+	require.NoError(t, err)
+	code, body = get("/transactions")
+	require.Equal(t, 200, code)
+	require.Contains(t, body, "--at before:"+last.String())
 	code, _ = get("/other")
 	require.Equal(t, 404, code)
 
