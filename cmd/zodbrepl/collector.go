@@ -22,13 +22,26 @@ const roomyPercent = roomyHeap / (4 << 20) * 100
 // increment is made without any collection; otherwise its growing buffers would be scanned half a dozen times.
 const startPercent = 800
 
+// roomyLimit is the soft limit of the runtime's memory without stacks, in bytes, while GOGC is above gcPercent. On a
+// busy host GOGC may be set a whole collection late, and the percentage for a small heap then applies to a larger one.
+const roomyLimit = 80 << 20
+
 // collectLater sets startPercent, and after each collection the GOGC that follows from what is in use.
 func collectLater() {
-	debug.SetGCPercent(startPercent)
+	given := debug.SetMemoryLimit(-1) // GOMEMLIMIT
+	set := func(percent int, stacks int64) {
+		limit := given
+		if percent > gcPercent {
+			limit = min(given, roomyLimit+stacks)
+		}
+		debug.SetMemoryLimit(limit)
+		debug.SetGCPercent(percent)
+	}
+	set(startPercent, 0)
 	afterCollection(func() {
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		metrics.Read(live)
-		debug.SetGCPercent(percentFor(int(live[0].Value.Uint64())))
+		now := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+		metrics.Read(now)
+		set(percentFor(int(now[0].Value.Uint64())), int64(now[1].Value.Uint64()))
 	})
 }
 

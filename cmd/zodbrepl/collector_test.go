@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -27,9 +28,12 @@ func TestLittleMemoryInUseGivesNoRoomForMuchGarbage(t *testing.T) {
 func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
 	was := percent()
 	defer debug.SetGCPercent(was)
-	runtime.GC() // so that no collection is under way
+	debug.FreeOSMemory() // so that no collection is under way, and the limit starts none
+	debug.SetMemoryLimit(math.MaxInt64)
 	collectLater()
 	require.Equal(t, startPercent, percent())
+	limit := func() int64 { return debug.SetMemoryLimit(-1) }
+	require.EqualValues(t, roomyLimit, limit(), "it holds if the percentage is set late")
 	collected := func(ok func(percent int) bool) func() bool {
 		return func() bool {
 			runtime.GC()
@@ -37,7 +41,9 @@ func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
 		}
 	}
 	until(t, "little is in use", collected(func(p int) bool { return p != startPercent && p > gcPercent }))
+	require.Less(t, limit(), int64(2*roomyLimit))
 	much := make([]byte, roomyHeap)
 	until(t, "much is in use", collected(func(p int) bool { return p == gcPercent }))
+	require.Greater(t, limit(), int64(2*roomyLimit), "a large index is not collected over and over")
 	runtime.KeepAlive(much)
 }
