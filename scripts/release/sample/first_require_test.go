@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -13,20 +12,31 @@ import (
 
 func (s *site) dataHash(host string) string { return hash(s.read(host + "/Data.fs")) }
 
+// loggedEntry is an entry as log shows it.
+type loggedEntry struct {
+	Kind  string
+	Entry struct {
+		Epoch, Number int
+		SHA256        string
+	}
+}
+
+// entriesOf returns the entries that log shows, by the names of their files.
+func (s *site) entriesOf(repository string) map[string]loggedEntry {
+	var log struct{ Entries []loggedEntry }
+	s.decode("bms1", "log -r "+repository, &log)
+	entries := map[string]loggedEntry{}
+	for _, e := range log.Entries {
+		entries[fmt.Sprintf("%05d-%010d", e.Entry.Epoch, e.Entry.Number)] = e
+	}
+	return entries
+}
+
 // logOf returns the SHA-256 of each entry that log shows, by the name of its file.
 func (s *site) logOf(repository string) map[string]string {
-	var log struct {
-		Entries []struct {
-			Entry struct {
-				Epoch, Number int
-				SHA256        string
-			}
-		}
-	}
-	s.decode("bms1", "log -r "+repository, &log)
 	sums := map[string]string{}
-	for _, e := range log.Entries {
-		sums[fmt.Sprintf("%05d-%010d", e.Entry.Epoch, e.Entry.Number)] = e.Entry.SHA256
+	for name, e := range s.entriesOf(repository) {
+		sums[name] = e.Entry.SHA256
 	}
 	return sums
 }
@@ -38,12 +48,22 @@ func (s *site) storedLog(repository string) map[string]string {
 	return sums
 }
 
-// requireOneHistory requires that two repositories have entries in common, and that these are equal.
+// requireOneHistory requires that two repositories have entries in common, and that these are equal. Each repository
+// gets a closed entry of its own, with its own time, so only the kind of those is compared.
 func (s *site) requireOneHistory(a, b string) {
-	first, second := s.logOf(a), s.logOf(b)
-	maps.DeleteFunc(first, func(name, _ string) bool { return second[name] == "" })
-	require.Greater(s.t, len(first), 1, "entries that both %s and %s have", a, b)
-	require.Subset(s.t, second, first, "the logs of %s and %s", a, b)
+	second, common := s.entriesOf(b), 0
+	for name, e := range s.entriesOf(a) {
+		other, ok := second[name]
+		if !ok {
+			continue
+		}
+		common++
+		require.Equal(s.t, e.Kind, other.Kind, "entry %s of %s and %s", name, a, b)
+		if e.Kind != "closed" {
+			require.Equal(s.t, e, other, "entry %s of %s and %s", name, a, b)
+		}
+	}
+	require.Greater(s.t, common, 1, "entries that both %s and %s have", a, b)
 }
 
 // requireData requires that each moment with these labels is recovered with the master's bytes.
