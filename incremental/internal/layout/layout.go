@@ -22,7 +22,7 @@ package layout
 //	zodbrepl.lock              flock'ed by the run that changes the repository
 //	zodbrepl.running.lock      flock'ed while a live backup runs
 //	zodbrepl.names.lock        flock'ed by the run that gives a name
-//	*.tmp                      left by a run that died; the next run removes it
+//	*.tmp                      left by a run that died; a later run or prune removes it
 //	*.quarantine               data that is no part of the history; prune removes it when it is told to
 //	quarantine-<stamp>/        a repository: that of a target that was begun anew, without its blobs
 const (
