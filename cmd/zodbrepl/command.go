@@ -60,7 +60,7 @@ type common struct {
 	data, repository, from, blobs string
 	dryRun                        bool
 	jobs, parallel                int
-	storage, config               string
+	storage, config, nodeName     string
 
 	outputOptions
 	placeOptions
@@ -98,7 +98,8 @@ func (c *command) flagsOf(o options) []cli.Flag {
 	if !isConfigurable(c.name) {
 		return flags
 	}
-	flags = slices.Concat(flags, shared.hookFlags(c.name), []cli.Flag{shared.storageFlag(), shared.configFlag()})
+	flags = slices.Concat(flags, shared.hookFlags(c.name),
+		[]cli.Flag{shared.storageFlag(), shared.configFlag(), shared.nodeNameFlag()})
 	if hasWord(forSeveral, c.name) {
 		flags = append(flags, intFlag(&shared.parallel, "parallel", 1,
 			"work on `N` databases of the configuration at the same time"))

@@ -32,6 +32,11 @@ func (c *common) storageFlag() cli.Flag {
 	return f
 }
 
+func (c *common) nodeNameFlag() cli.Flag {
+	return textFlag(&c.nodeName, "node-name", "",
+		"this node's `NAME` in the history, in place of the host name: for containers, whose host names change")
+}
+
 // configFile is the configuration of a process. It is parsed once for all databases, and again only after a change.
 type configFile struct {
 	path string
@@ -106,7 +111,7 @@ func (v *values) configure() (several []config.Storage, err error) {
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
 	case hasWord(forAll, v.command.name), v.command.name == "recover" && isDirectory(v.text("output")):
-		return selected, v.setFrom(file, selected[0], "parallel")
+		return selected, v.setFrom(file, selected[0], "parallel", "node-name")
 	}
 	var names []string
 	for _, s := range selected {
@@ -207,5 +212,6 @@ func resolve[O options](other *command, c *common) (o O, err error) {
 	}
 	shared := v.options.shared()
 	shared.placeOptions, shared.outputOptions = c.placeOptions, c.outputOptions
+	shared.nodeName = cmp.Or(c.nodeName, shared.nodeName)
 	return v.options.(O), cmp.Or(err, shared.checkShared())
 }

@@ -169,6 +169,11 @@ func (c *common) checkShared() error {
 			return fault.New(fault.Usage, "%s: --%s", c.command, url[0]).Because(err)
 		}
 	}
+	if c.given["node-name"] {
+		if err := isNodeName(c.nodeName); err != nil {
+			return fault.New(fault.Usage, "%s: --node-name", c.command).Because(err)
+		}
+	}
 	if c.given["parallel"] && c.parallel < 1 {
 		return fault.New(fault.Usage, "--parallel %d: give 1 or more", c.parallel)
 	}

@@ -49,6 +49,7 @@ var settings = append([]setting{
 	{"level", "backup", nil},
 	{"jobs", "backup recover drill verify prune repair export", nil},
 	{"parallel", forSeveral, nil},
+	{"node-name", onPlaces + " index", isNodeName},
 	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(level); return err }},
 	{"full-every", "backup", isAge},
 	{"full-above", "backup", nil},
@@ -101,6 +102,14 @@ var settings = append([]setting{
 }, slices.Concat(hookSettings(), notificationSettings())...)
 
 func isAge(text string) error { _, err := retention.ParseAge(text); return err }
+
+func isNodeName(name string) error {
+	if len(name) > 64 || !config.IsName(name) {
+		return fmt.Errorf("%q is not valid: give 1 to 64 letters, digits, '.', '-' and '_', beginning with a letter "+
+			"or digit", name)
+	}
+	return nil
+}
 
 func isSize(text string) error {
 	if _, err := transport.ParseRate(text); err != nil {
@@ -183,6 +192,10 @@ func checkValues(file config.File) error {
 			value, ok := storage.Settings[s.name]
 			if !ok {
 				continue
+			}
+			if s.name == "node-name" && value.Own {
+				return misplaced(file.Path, s, value, fault.New(fault.Usage, "a node has one name for all databases").
+					Remedy("move node-name to the top level of the file"))
 			}
 			if err := s.validate(trials, value.Values); err != nil {
 				return misplaced(file.Path, s, value, err)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -167,4 +168,29 @@ func TestAServicePrunesByTheConfigurationAsItIsNow(t *testing.T) {
 	keep("none")
 	_, err = nextPrune(r.options.shared())
 	require.ErrorIs(t, err, fault.Usage, "a file that cannot be read is no permission to prune as before")
+}
+
+func TestAProcessHasOneNodeName(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "z.yaml")
+	request := func(content string, args ...string) (*request, error) {
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
+		return newRequest(t.Context(), append([]string{"zodbrepl", "verify", "--config", path}, args...), io.Discard,
+			io.Discard)
+	}
+	const two = "storages: {a: {repository: /a}, b: {repository: /b}}\n"
+	r, err := request(two + "node-name: zeo-0")
+	require.NoError(t, err)
+	for _, o := range []options{r.options, r.jobs[0].options, r.jobs[1].options} {
+		require.Equal(t, "zeo-0", o.shared().nodeName)
+	}
+	_, err = request("storages: {a: {repository: /a, node-name: zeo-0}}")
+	require.ErrorContains(t, err, "one name for all databases")
+	for _, name := range []string{"", "-a", "a/b", "a b", strings.Repeat("a", 65)} {
+		_, err = request(two, "--node-name", name)
+		require.ErrorContains(t, err, "give 1 to 64 letters", name)
+	}
+	for _, c := range allCommands() {
+		has := slices.ContainsFunc(settingsOf(c.name), func(s setting) bool { return s.name == "node-name" })
+		require.Equal(t, isConfigurable(c.name), has, c.name)
+	}
 }

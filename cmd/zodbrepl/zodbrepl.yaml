@@ -4,6 +4,10 @@
 # A setting is the option of the same name, for every command that has it. The command line and the environment
 # (ZODBREPL_CODEC and so on) take precedence. zodbrepl config check reports errors in this file.
 
+# This node's name in the history, in place of the host name: for containers, whose host names change. It must differ
+# between hosts, so it does not belong in a file that hosts share. A database cannot override this setting.
+# node-name: zeo-0
+
 # Settings for all databases; each database may override them.
 
 # How increments are compressed: gzip, zstd (smaller and faster, but repozo cannot read it) or none.

@@ -42,7 +42,8 @@ type Storage struct {
 // Setting is the value of a setting. Only a list has more than one text.
 type Setting struct {
 	Values       []string
-	Line, Column int // where the value is in the file, from 1
+	Line, Column int  // where the value is in the file, from 1
+	Own          bool // it is written inside the database, not at the top level
 }
 
 // maxFile is the greatest size of a file, in bytes.
@@ -138,7 +139,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 			return r.setting(all, "", key, value)
 		}
 		return r.each(value, func(key, value *yaml.Node) error {
-			if len(key.Value) > maxName || !plainName().MatchString(key.Value) {
+			if len(key.Value) > maxName || !IsName(key.Value) {
 				return r.wrong(key, "invalid name %q: use only letters, digits, '-', '_' and '.'", key.Value)
 			}
 			if len(file.Storages) == maxStorages {
@@ -155,6 +156,10 @@ func (r reader) file(root *yaml.Node) (File, error) {
 	}
 	names := slices.Sorted(maps.Keys(all))
 	for _, s := range file.Storages {
+		for name, value := range s.Settings {
+			value.Own = true
+			s.Settings[name] = value
+		}
 		for _, name := range names {
 			if _, own := s.Settings[name]; own {
 				continue
@@ -172,6 +177,9 @@ func (r reader) file(root *yaml.Node) (File, error) {
 
 // maxName is the greatest length of the name of a database. In the expression it would slow the start of the program.
 const maxName = 61
+
+// IsName reports whether a text has only letters, digits, '.', '-' and '_', and begins with a letter or digit.
+func IsName(text string) bool { return plainName().MatchString(text) }
 
 var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`) })
 
