@@ -193,14 +193,14 @@ func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 		t.Run(c.name+" with arguments left over", func(t *testing.T) {
 			refused(t, `"left-over"`, append(good, "left-over")...)
 		})
-		t.Run(c.name+" with an option behind an argument", func(t *testing.T) {
-			refused(t, "options come before arguments", append(good, "left-over", "--json")...)
-		})
 		t.Run(c.name+" with an unknown option", func(t *testing.T) {
 			refused(t, "zodbrepl "+c.name+" --help", append([]string{c.name, "--no-such-option"}, good[1:]...)...)
 		})
 		for i := 1; i < len(good); i++ {
 			name, _, _ := strings.Cut(good[i], "=")
+			if !isOption(name) && c.takes(arguments-1) {
+				continue
+			}
 			t.Run(fmt.Sprintf("%s without %s", c.name, name), func(t *testing.T) {
 				says := name
 				if arguments > 0 {
@@ -215,18 +215,16 @@ func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 }
 
 // The hint is a command line that works when it is copied.
-func TestOptionsBehindArgumentsAreExplained(t *testing.T) {
+func TestAnArgumentInPlaceOfAnOptionIsExplained(t *testing.T) {
 	t.Chdir(t.TempDir())
 	require.NoError(t, grow("it's Data.fs", true, 2, 300, "", false))
 	for _, args := range [][]string{
-		{"inspect", "it's Data.fs", "--from", "2024-01-01", "--json"},
-		{"inspect", "--json", "it's Data.fs", "--records"},
-		{"check-fs", "it's Data.fs", "--json"},
+		{"status", "it's Data.fs", "--json"},
 		{"status", "it's Data.fs"},
 	} {
 		var out, err bytes.Buffer
 		require.Equal(t, 2, run(append([]string{"zodbrepl"}, args...), &out, &err))
-		_, line, ok := strings.Cut(err.String(), "options come before arguments: ")
+		_, line, ok := strings.Cut(err.String(), "give it with --data: ")
 		require.True(t, ok, err.String())
 		copied, failed := exec.Command("sh", "-c", line).CombinedOutput()
 		require.NoError(t, failed, "%s%s", line, copied)

@@ -45,7 +45,9 @@ func TestNoPasswordIsShown(t *testing.T) {
 				args := append([]string{c.name, "--log-level=debug", "--log-format=json"}, required[c.name]...)
 				hides(append(args, "--"+name+"="+place)...)
 				hides(append(args, place)...)
-				hides(c.name, place, "--json")
+				code, stdout, stderr := runHere(t, c.name, place, "--json") // some take it for a missing file
+				require.NotZero(t, code, c.name)
+				require.NotContains(t, stdout+stderr, "secret", c.name)
 			}
 		}
 	}

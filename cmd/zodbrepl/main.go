@@ -12,7 +12,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"runtime"
 
 	"zodbrepl/internal/fault"
@@ -41,16 +40,9 @@ func main() {
 
 // runUntil returns the exit code. Only here an error becomes one. A signal ends ctx.
 func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	// Through a link named repozo, the program is repozo.
-	if filepath.Base(args[0]) == "repozo" {
-		return runRepozo(ctx, args[1:], stdout, stderr)
-	}
-	args = withoutDashes(args)
+	args = commandFirst(args)
 	if len(args) > 1 && args[1] == "repozo" {
 		return runRepozo(ctx, args[2:], stdout, stderr)
-	}
-	if len(args) > 1 && args[1] == "--version" {
-		args = append([]string{args[0], "version", "--short"}, args[2:]...)
 	}
 	if len(args) > 1 && args[1] == "check" {
 		return checkMain(ctx, args, stdout)

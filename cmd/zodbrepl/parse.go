@@ -18,7 +18,7 @@ import (
 // commandLine is a command line after parsing.
 type commandLine struct {
 	command   *command // nil: there is nothing to run, as help was asked for
-	words     []string // as they were typed
+	words     []string // as they were typed, but with the command first
 	given     []givenOption
 	arguments []string
 }
@@ -60,9 +60,20 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 	for _, c := range commands {
 		app.Commands = append(app.Commands, c.forParser(&line, help))
 	}
+	var err error
+	head, rest := args[:1], args[1:]
+	if len(commands) == 1 {
+		head = args[:2]
+		rest, err = commands[0].optionsFirst(args[2:], app.Commands[0].Flags)
+	} else {
+		rest, err = withoutCommand(rest)
+	}
+	if err != nil {
+		return line, err
+	}
 	parsing.Lock()
 	defer parsing.Unlock()
-	if err := app.Run(args); !errors.Is(err, errParsed) {
+	if err := app.Run(slices.Concat(head, rest)); !errors.Is(err, errParsed) {
 		return line, err
 	}
 	return line, nil
@@ -150,10 +161,21 @@ func givenOptions(c *cli.Context, flags []cli.Flag) (given []givenOption) {
 	return given
 }
 
-// checkArguments returns an error unless the command has exactly its arguments, and its needed options.
+// takes reports whether a command accepts n arguments. One in brackets is optional.
+func (c *command) takes(n int) bool {
+	required := 0
+	for _, argument := range c.arguments {
+		if !strings.HasPrefix(argument, "[") {
+			required++
+		}
+	}
+	return required <= n && n <= len(c.arguments)
+}
+
+// checkArguments returns an error unless the command has its arguments and its needed options.
 func (l commandLine) checkArguments(v *values) error {
-	name, n := l.command.name, len(l.command.arguments)
-	if len(l.arguments) != n {
+	name := l.command.name
+	if !l.command.takes(len(l.arguments)) {
 		got := make([]string, len(l.arguments))
 		for i, argument := range l.arguments {
 			got[i] = plain.WithoutPassword(argument)
@@ -162,9 +184,6 @@ func (l commandLine) checkArguments(v *values) error {
 		e := fault.New(fault.Usage, "%s takes %s, got %q", name, want, got)
 		if advice := l.corrected(v); advice != "" {
 			return e.Remedy("%s", advice)
-		}
-		if len(l.arguments) > n {
-			return e.Remedy("options come before arguments; zodbrepl %s --help shows them", name)
 		}
 		return e
 	}

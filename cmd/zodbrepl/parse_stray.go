@@ -1,28 +1,26 @@
 package main
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strings"
 	"unicode"
-
-	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/plain"
 )
 
 // typedOption is an option of a command line with too many arguments.
 type typedOption struct {
-	name  string   // the long one; "": the command has no such option
-	words []string // the option and its value
+	phrase
 	stray []string // the words after it that may be the rest of its value
 }
 
 // corrected returns the advice for a command line with the wrong number of arguments, as a line that has the right
-// number; "" if there is none. It quotes values with spaces, puts the options before the arguments, and gives the only
-// argument of a command that takes none to an option.
+// number; "" if there is none. It quotes values with spaces, and gives the only argument of a command that takes none
+// to an option.
 func (l commandLine) corrected(v *values) string {
-	options, arguments := l.split(v.flags)
+	options, arguments := l.split()
 	n := len(l.command.arguments)
 	for i := len(options) - 1; i >= 0 && len(arguments) < n; i-- {
 		if o := &options[i]; len(o.stray) > 0 {
@@ -30,7 +28,7 @@ func (l commandLine) corrected(v *values) string {
 			arguments, o.stray = append(arguments, o.stray[last]), o.stray[:last]
 		}
 	}
-	advice, words := "options come before arguments", []string{"zodbrepl", l.words[1]}
+	advice, words := "", []string{"zodbrepl", l.command.name}
 	for _, o := range options {
 		if words = append(words, o.words...); len(o.stray) > 0 {
 			words[len(words)-1] += " " + strings.Join(o.stray, " ")
@@ -42,9 +40,10 @@ func (l commandLine) corrected(v *values) string {
 		if n == 0 && len(arguments) == 1 && findFlag(v.flags, name) != nil && !v.isSet(name) && !isTyped &&
 			(name != "path" || !isRegularFile(arguments[0])) {
 			words, arguments = append(words, "--"+name, arguments[0]), nil
+			advice = cmp.Or(advice, "give it with --"+name)
 		}
 	}
-	if len(arguments) != n {
+	if advice == "" || !l.command.takes(len(arguments)) {
 		return ""
 	}
 	if slices.ContainsFunc(arguments, func(word string) bool { return strings.HasPrefix(word, "-") }) {
@@ -53,23 +52,13 @@ func (l commandLine) corrected(v *values) string {
 	return advice + ": " + shellLine(append(words, arguments...))
 }
 
-// split returns the options and the arguments in any order. The parser stops at the first argument.
-func (l commandLine) split(flags []cli.Flag) (options []typedOption, arguments []string) {
+// split returns the options, each with the words that may continue its value, and the other arguments.
+func (l commandLine) split() (options []typedOption, arguments []string) {
 	continues := false // the value of the last option
-	for rest := l.words[2:]; len(rest) > 0; rest = rest[1:] {
-		switch word := rest[0]; {
-		case word == "--":
-			return options, append(arguments, rest[1:]...)
-		case len(word) > 1 && word[0] == '-':
-			o := typedOption{words: []string{word}}
-			name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
-			if f := findFlag(slices.Concat(flags, l.command.aliasFlags(flags)), name); f != nil {
-				o.name, _ = namesOf(f)
-				if f.(cli.DocGenerationFlag).TakesValue() && !hasValue && len(rest) > 1 {
-					rest, o.words = rest[1:], append(o.words, rest[1])
-				}
-			}
-			options, continues = append(options, o), l.command.takesSpaces(o.name)
+	for _, p := range phrasesOf(l.words[2:], l.command.acceptedFlags()) {
+		switch word := p.words[0]; {
+		case p.kind != argumentPhrase:
+			options, continues = append(options, typedOption{phrase: p}), l.command.takesSpaces(p.name)
 		case continues && !strings.HasPrefix(word, "/") && !isRegularFile(word):
 			o := &options[len(options)-1]
 			o.stray = append(o.stray, word)

@@ -67,7 +67,7 @@ func (r *request) resolve(v *values) error {
 		r.jobs = []job{{options: v.options, invalid: r.validate(v)}}
 		return nil
 	}
-	if len(r.arguments) != len(r.command.arguments) {
+	if !r.command.takes(len(r.arguments)) {
 		return r.checkArguments(v)
 	}
 	at := &sharedMoment{}

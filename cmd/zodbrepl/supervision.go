@@ -20,7 +20,7 @@ var signalGrace = 15 * time.Second
 // supervision returns how the process of a command line is supervised.
 func supervision(args []string) supervise.Options {
 	o := supervise.Options{Grace: signalGrace, Failure: 1}
-	if args = withoutDashes(args); len(args) < 2 {
+	if args = commandFirst(args); len(args) < 2 {
 		return o
 	}
 	switch args[1] {
@@ -51,14 +51,6 @@ func isLive(args []string) bool {
 		on, _ := strconv.ParseBool(strings.Join(o.values, ""))
 		return o.name == "live" && on
 	})
-}
-
-// withoutDashes removes a "--" before the name of the command.
-func withoutDashes(args []string) []string {
-	if len(args) > 2 && args[1] == "--" {
-		return slices.Delete(slices.Clone(args), 1, 2)
-	}
-	return args
 }
 
 // interruptible returns the result of do, or the error of ctx if a signal arrives while do waits, as it does for a
