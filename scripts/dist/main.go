@@ -1,5 +1,6 @@
-// Command dist completes dist/, in which make dist has built the static binaries, with a .deb, an .rpm, a wheel and a
-// list of components (SBOM) for each of them, and SHA256SUMS. The same source gives the same bytes, in any directory.
+// Command dist completes dist/, in which make dist has built the static binaries, with a .deb, an .rpm, a wheel, a
+// container image and a list of components (SBOM) for each of them, and SHA256SUMS. The same source gives the same
+// bytes, in any directory.
 //
 //	dist VERSION        VERSION is what git describe prints
 //
@@ -58,6 +59,9 @@ func run(describe string) error {
 			return err
 		}
 		if err := writeWheel(binary, arch, version, made, pages); err != nil {
+			return err
+		}
+		if err := writeImage(binary, arch, version, made); err != nil {
 			return err
 		}
 		for _, kind := range []string{"deb", "rpm"} {

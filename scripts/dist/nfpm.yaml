@@ -47,3 +47,4 @@ contents:
   - {src: scripts/systemd/strict.conf, dst: /usr/share/doc/zodbrepl/examples/systemd/strict.conf, file_info: *file}
   - {src: scripts/keepalived/*.conf, dst: /usr/share/doc/zodbrepl/examples/keepalived/, file_info: *file}
   - {src: scripts/keepalived/*.sh, dst: /usr/share/doc/zodbrepl/examples/keepalived/, file_info: {mode: 0755}}
+  - {src: scripts/container/*.yaml, dst: /usr/share/doc/zodbrepl/examples/container/, file_info: *file}

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
+	"zodbrepl/scripts/interop/built"
 	"zodbrepl/scripts/interop/machine"
 	"zodbrepl/scripts/interop/runbook"
 )
@@ -33,21 +34,15 @@ func output(t *testing.T, cmd *exec.Cmd) string {
 // dist runs make dist in a copy of the checkout, and returns the SHA-256 of each file by its path.
 func dist(t *testing.T, umask string) (dir string, sums map[string]string) {
 	t.Helper()
-	dir, sums = t.TempDir(), map[string]string{}
-	cmd := exec.Command("bash", "-euc", `umask "$1"
-		git -C ../../.. ls-files -z --cached --others --exclude-standard |
-			tar -C ../../.. --null --ignore-failed-read -T - -c | tar -C "$2" -x --no-same-permissions -m
-		make -C "$2" dist VERSION=v1.0.0 COMMIT=none SOURCE_DATE_EPOCH=1700000000`, "dist", umask, dir)
-	cmd.Env = append(os.Environ(), "MAKEFLAGS=")
-	output(t, cmd)
-	files, err := filepath.Glob(filepath.Join(dir, "dist", "*"))
+	dir, sums = built.Dist(t, "../../..", umask), map[string]string{}
+	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	require.NoError(t, err)
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		require.NoError(t, err)
 		sums[filepath.Base(f)] = fmt.Sprintf("%x", sha256.Sum256(b))
 	}
-	return filepath.Join(dir, "dist"), sums
+	return dir, sums
 }
 
 // commit writes transactions to a Data.fs.
@@ -74,7 +69,7 @@ const mainJob = `set -e; cd "$0"; rm -rf repo out.fs; mkdir repo
 
 func TestThePackages(t *testing.T) {
 	made, sums := dist(t, "022")
-	require.Len(t, sums, 11, "2 binaries with their components, 2 .deb, .rpm and wheels, and the sums")
+	require.Len(t, sums, 13, "2 binaries with their components, 2 .deb, .rpm, wheels and images, and the sums")
 	output(t, exec.Command("sh", "-c", `cd "$0" && sha256sum --strict -c SHA256SUMS`, made))
 
 	t.Run("the same source gives the same bytes, in another directory and with another umask", func(t *testing.T) {
