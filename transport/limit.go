@@ -1,20 +1,14 @@
 package transport
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"io"
 	"iter"
-	"math"
-	"regexp"
-	"strconv"
-	"strings"
-	"sync"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/units"
 )
 
 // limited limits the bytes per second from and to a place that is no connection, such as a mount. 0: no limit.
@@ -98,28 +92,6 @@ func (r *limitedReaderAt) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-var sizeForm = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^([0-9.]+)([kKmMgG]?)(|B|iB)(|/s)$`)
-})
-
 // ParseRate parses a number of bytes, or of bytes a second: 500K, 16MiB and 1G are in powers of 1024, 2MB and 2MB/s in
 // powers of 1000.
-func ParseRate(s string) (int64, error) {
-	m := sizeForm().FindStringSubmatch(s)
-	if m == nil {
-		return 0, errors.New("not a number of bytes, such as 500K, 16MiB or 2MB/s")
-	}
-	v, err := strconv.ParseFloat(m[1], 64)
-	if err != nil {
-		return 0, errors.New("not a number of bytes, such as 500K, 16MiB or 2MB/s")
-	}
-	thousand := 1024.0
-	if m[3] == "B" {
-		thousand = 1000
-	}
-	v *= math.Pow(thousand, float64(strings.Index(" KMG", strings.ToUpper(cmp.Or(m[2], " ")))))
-	if !(v >= 1) || v > 1<<50 {
-		return 0, errors.New("not between 1 and 2^50")
-	}
-	return int64(v), nil
-}
+func ParseRate(s string) (int64, error) { return units.ParseBytes(s) }

@@ -47,7 +47,7 @@ func TestRatesAreBytesASecond(t *testing.T) {
 		require.NoError(t, err, s)
 		require.Equal(t, want, got, s)
 	}
-	for _, s := range []string{"", "0", "-1", "-1K", "K", "1Ki", "1 M", "1M/h", "x", "NaN", "Inf", "1e300", "0.1"} {
+	for _, s := range []string{"", "0", "-1", "-1K", "K", "1M/h", "x", "NaN", "Inf", "1e300", "0.1"} {
 		_, err := ParseRate(s)
 		require.Error(t, err, s)
 	}

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
 )
 
 // LocalDir returns the absolute path of a local directory, "" for a directory of another host and for a bad name.
@@ -123,19 +124,22 @@ func parseQuery(where string) (q query, err error) {
 
 // set parses one name=value.
 func (q *query) set(kind scheme, option string) (err error) {
-	switch name, value, _ := strings.Cut(option, "="); {
+	name, value, _ := strings.Cut(option, "=")
+	if value, err = url.PathUnescape(value); err != nil {
+		return err
+	}
+	switch {
 	case name == "limit-rate":
 		q.limitRate, err = ParseRate(value)
 	case name == "patience":
 		var timeout time.Duration
-		if timeout, err = time.ParseDuration(value); err == nil && timeout <= 0 {
+		if timeout, err = units.ParseDuration(value); err == nil && timeout <= 0 {
 			err = errors.New("must be greater than 0")
 		}
 		q.timeout = cmp.Or(q.timeout, timeout)
 	case strings.HasPrefix(name, "keep-"):
 		err = q.keep.Set(name, value)
 	case slices.Contains(kind.options, name):
-		value, err = url.PathUnescape(value)
 		q.own.Add(name, value)
 	default:
 		names := slices.Concat(kind.options, []string{"limit-rate", "patience"})

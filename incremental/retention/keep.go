@@ -3,17 +3,16 @@ package retention
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
 )
 
 // Keep says which moments of a repository stay, in the words and the meaning of restic. Each increment is a moment.
@@ -49,24 +48,13 @@ func (k *Keep) Set(option, value string) (err error) {
 // Age is a time in calendar units.
 type Age struct{ Years, Months, Days, Hours int }
 
-var agePart = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(\d{1,6})([ymdh])`)
-})
-
-// ParseAge parses the form in which restic writes an age: 1y5m7d2h.
+// ParseAge parses an age as restic writes it, 1y5m7d2h, or with other names of the units: "2 weeks", 6mo.
 func ParseAge(text string) (a Age, err error) {
-	units := map[string]*int{"y": &a.Years, "m": &a.Months, "d": &a.Days, "h": &a.Hours}
-	for rest := text; rest != "" || text == ""; {
-		part := agePart().FindStringSubmatch(rest)
-		if part == nil {
-			return Age{}, fault.New(fault.Usage, "%q is not a valid age", text).
-				Remedy("give years, months, days and hours: 1y5m7d2h, or some of them: 14d")
-		}
-		n, _ := strconv.Atoi(part[1])
-		*units[part[2]] += n
-		rest = rest[len(part[0]):]
+	age, err := units.ParseAge(text)
+	if err != nil {
+		return Age{}, fault.New(fault.Usage, "%q is not a valid age", text).Remedy("%s", err.Error())
 	}
-	return a, nil
+	return Age(age), nil
 }
 
 // String returns the form that ParseAge parses.

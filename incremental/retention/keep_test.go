@@ -57,7 +57,7 @@ func TestAnAgeIsWrittenAsForRestic(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
-	for _, text := range []string{"", "d", "14", "5 d", "3w", "-1d", "1d ", "9999999999d"} {
+	for _, text := range []string{"", "d", "14", "5 x", "-1d", "15min", "9999999999d"} {
 		_, err := ParseAge(text)
 		require.ErrorIs(t, err, fault.Usage, "%q", text)
 	}

@@ -1,4 +1,5 @@
-// Package units formats sizes and durations for people, in the same way for the command line and the status page.
+// Package units parses and formats sizes and durations for people, in the same way for options, settings, URLs and the
+// status page.
 package units
 
 import (
@@ -21,7 +22,6 @@ func Bytes(n int64) string {
 
 // Duration returns a length of time in one unit, rounded down: "90s", "3 days".
 func Duration(d time.Duration) string {
-	const day = 24 * time.Hour
 	for _, u := range []struct {
 		unit  time.Duration
 		name  string
