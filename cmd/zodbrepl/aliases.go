@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,11 +16,11 @@ import (
 // neither the help nor anything that is made from it shows them.
 func (c *command) aliasFlags(flags []cli.Flag) (aliases []cli.Flag) {
 	for _, o := range legacy.RenamedOptions(c.name) {
-		switch findFlag(flags, o.Today).(type) {
-		case *cli.BoolFlag:
-			aliases = append(aliases, &cli.BoolFlag{Name: o.Old, Hidden: true})
-		case *cli.DurationFlag:
-			aliases = append(aliases, &cli.DurationFlag{Name: o.Old, Hidden: true})
+		switch today := findFlag(flags, o.Today); {
+		case isTimeFlag(today):
+			aliases = append(aliases, timeFlag(new(time.Duration), o.Old, 0, ""))
+		case !today.(cli.DocGenerationFlag).TakesValue():
+			aliases = append(aliases, boolFlag(new(bool), o.Old, ""))
 		default:
 			aliases = append(aliases, &cli.StringFlag{Name: o.Old, Hidden: true})
 		}

@@ -23,8 +23,8 @@ func (o *fullOptions) fullFlags() []cli.Flag {
 	return []cli.Flag{
 		boolFlag(&o.full, "full F", "write a full backup, which starts a new chain"),
 		textFlag(&o.fullEvery, "full-every", "",
-			"write a full backup when the newest chain reaches this `AGE`: 30d, 1m, 1y5m7d2h"),
-		intFlag(&o.fullAbove, "full-above", 0,
+			"write a full backup when the newest chain reaches this `AGE`: 30d, 2w, 1y6mo"+inMonths),
+		percentFlag(&o.fullAbove, "full-above",
 			"write a full backup when the deltas of the newest chain exceed `PERCENT` of the size of its full backup"),
 		textFlag(&o.fullAt, "full-at", "", "write a full backup that is due only at these `TIMES` of the day: "+
 			"02:00-05:00, in local time. One that is two days overdue is written at any time"),

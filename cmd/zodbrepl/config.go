@@ -12,7 +12,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 )
@@ -33,7 +32,8 @@ with --data, --repository or --from, a command uses only its own options.
 check reads the file as every command does, and also warns of settings that
 are valid but probably unintended. show prints each effective value with its
 line number, or with the environment variable that sets it. example prints a
-file with every setting.`,
+file with every setting. Without a file, check and show use the database of
+ZODBREPL_DATA, ZODBREPL_REPOSITORY and the other environment variables.`,
 		example: "zodbrepl config check",
 		usual:   "config json",
 		options: func() options { return &configOptions{} },
@@ -63,41 +63,6 @@ type storageSetting struct {
 	Variable string `json:"variable,omitempty"`
 }
 
-// effectiveSettings returns the settings of each database, where the environment overrides the file.
-func effectiveSettings(file config.File) (all []storageSetting) {
-	for _, storage := range file.Storages {
-		for _, s := range settings {
-			shown := storageSetting{Storage: storage.Name, Setting: s.name, Line: storage.Settings[s.name].Line}
-			name, values := s.inEnvironment()
-			if values != nil {
-				shown.Variable = name
-			} else {
-				values = storage.Settings[s.name].Values
-			}
-			for _, v := range values {
-				shown.Values = append(shown.Values, plain.WithoutPassword(v))
-			}
-			if values != nil {
-				all = append(all, shown)
-			}
-		}
-	}
-	return all
-}
-
-// checkEnvironment returns an error when a command would not accept the value of a variable.
-func checkEnvironment() error {
-	trials := map[string]*values{}
-	for _, s := range settings {
-		if name, values := s.inEnvironment(); values != nil {
-			if err := s.validate(trials, values); err != nil {
-				return fault.New(fault.Usage, "environment variable %s", name).Because(err)
-			}
-		}
-	}
-	return nil
-}
-
 func runConfig(ctx context.Context, o *configOptions, out *console) error {
 	what := o.arguments[0]
 	if what == "example" {
@@ -107,24 +72,25 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 	if what != "check" && what != "show" {
 		return fault.New(fault.Usage, "config %s: expected check, show or example", what)
 	}
-	file, err := interruptible(ctx, func() (config.File, error) { return readConfig(o.config) })
+	file, err := interruptible(ctx, o.readEffective)
 	if err != nil {
 		return err
 	}
 	doc := configDocument{Config: file.Path}
 	var wrong error
 	if what == "check" { // cluster managers ask for the settings also while a mount hangs
-		if err := checkEnvironment(); err != nil {
+		if err := file.checkUsable(); err != nil {
 			return err
 		}
-		for _, odd := range oddities(ctx, file) {
+		doc.Warnings = misspeltVariables()
+		for _, odd := range file.oddities(ctx) {
 			if doc.Warnings = append(doc.Warnings, odd.text); odd.wrong {
 				wrong = fault.New(fault.Usage, "%s: two databases share a repository or target", file.Path).
 					Remedy("give every database a repository and targets of its own")
 			}
 		}
 	}
-	doc.Settings = effectiveSettings(file)
+	doc.Settings = file.shown()
 	return cmp.Or(wrong, out.report(doc, func(w io.Writer) {
 		if what == "show" {
 			t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
@@ -134,6 +100,11 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 					strings.Join(s.Values, ", "))
 			}
 			t.Flush()
+		}
+		for _, text := range spelledOut(doc.Settings) {
+			plain.Fprintf(w, "note: %s\n", text)
+		}
+		if what == "show" {
 			return
 		}
 		for _, text := range doc.Warnings {
@@ -143,7 +114,8 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 		if n := len(doc.Warnings); n > 0 {
 			found = fault.Count(n, "warning")
 		}
-		plain.Fprintf(w, "%s: %s, %s\n", file.Path, fault.Count(len(file.Storages), "database"), found)
+		plain.Fprintf(w, "%s: %s, %s\n", cmp.Or(file.Path, "environment"),
+			fault.Count(len(file.Storages), "database"), found)
 		if len(file.Storages) > 0 {
 			fmt.Fprintln(w, "  next: before going live, run zodbrepl check --preflight on each host")
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"zodbrepl/internal/config"
@@ -16,8 +15,9 @@ import (
 // oddity is something in a configuration that is possible but hardly meant.
 type oddity struct {
 	storage, text string
-	missing       bool // a directory is not there, or cannot be read
-	wrong         bool // it cannot work
+	setting       string // "": it is about none
+	missing       bool   // a directory is not there, or cannot be read
+	wrong         bool   // it cannot work
 }
 
 // oddities returns those of a configuration.
@@ -47,15 +47,31 @@ func suspicious(file config.File) (warnings []oddity) {
 	used := map[string]string{} // directories and files, by who has them
 	for _, s := range file.Storages {
 		warn := func(name, format string, args ...any) {
-			warnings = append(warnings, oddity{storage: s.Name, text: fmt.Sprintf("line %d: %s of %s: %s",
-				s.Settings[name].Line, name, s.Name, fmt.Sprintf(format, args...))})
+			where := fmt.Sprintf("line %d: %s of %s", s.Settings[name].Line, name, s.Name)
+			if s.Settings[name].Line == 0 {
+				where = setting{name: name}.variableName()
+			}
+			warnings = append(warnings, oddity{storage: s.Name, setting: name,
+				text: where + ": " + fmt.Sprintf(format, args...)})
+		}
+		for name := range strings.FieldsSeq(durationSettings) {
+			if strings.HasPrefix(first(s, name), "-") {
+				warn(name, "the time is negative")
+			}
+		}
+		for name := range strings.FieldsSeq("http-users tls-cert tls-key zeo-cert zeo-key zeo-clients") {
+			if path := first(s, name); path != "" {
+				if _, err := os.Stat(path); err != nil {
+					warn(name, "%s", err)
+				}
+			}
 		}
 		if first(s, "repository") == "" && first(s, "from") == "" {
 			warnings = append(warnings, oddity{storage: s.Name,
 				text: s.Name + " has neither repository nor from: it is not backed up and follows no repository"})
 		}
 		for _, name := range []string{"prune", "prune-targets"} {
-			if prune, _ := strconv.ParseBool(first(s, name)); prune && !keeps(s) {
+			if isOn(s, name) && !keeps(s) {
 				warn(name, "it needs a retention policy, such as keep: {within: 14d}")
 			}
 		}
@@ -82,6 +98,9 @@ func suspicious(file config.File) (warnings []oddity) {
 				dir := transport.LocalDir(path)
 				if dir != "" && !filepath.IsAbs(path) && !strings.Contains(path, "://") {
 					warn(name, "%s is not an absolute path: cron and systemd run in other directories", path)
+				}
+				if strings.Contains(path, "://") && strings.Contains(path, "${") {
+					warn(name, "variables are not replaced in a URL")
 				}
 				if name == "from" { // it is a target of the master
 					continue

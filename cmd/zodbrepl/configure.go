@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"io/fs"
 	"maps"
 	"os"
@@ -101,13 +100,15 @@ func (v *values) configure() (several []config.Storage, err error) {
 	}
 	o := v.options.shared()
 	if o.storage == "" && slices.ContainsFunc([]string{"data", "repository", "from"}, v.isSet) {
-		return nil, v.setBlobsOfOutput(config.Storage{})
+		return nil, v.setWithoutFile()
 	}
 	file := &configFile{path: cmp.Or(o.config, defaultConfig)}
 	selected, err := v.selectFrom(file)
 	switch {
-	case err != nil || len(selected) == 0:
+	case err != nil:
 		return nil, err
+	case len(selected) == 0:
+		return nil, v.setWithoutFile()
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
 	case hasWord(forAll, v.command.name), v.command.name == "recover" && isDirectory(v.text("output")):
@@ -125,6 +126,20 @@ func (v *values) configure() (several []config.Storage, err error) {
 		Remedy("select one of them: --storage %s%s", names[0], all)
 }
 
+// setWithoutFile sets the options that follow from the database of the environment.
+func (v *values) setWithoutFile() error {
+	if !v.isSet("repository") && slices.Contains(v.missingSettings(), "repository") {
+		s, err := v.withFollowed(v.options.shared().database())
+		if followed := first(s, "repository"); err == nil && followed != "" {
+			err = v.assign("repository", followed)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return v.setBlobsOfOutput(config.Storage{})
+}
+
 func (v *values) setStorage(file *configFile, s config.Storage) error {
 	return cmp.Or(v.assign("storage", s.Name), v.setBlobsOfOutput(s), v.setFrom(file, s))
 }
@@ -134,13 +149,16 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 	o := v.options.shared()
 	if o.storage != "" {
 		s, err := file.storage(o.storage)
+		if only, ok := environmentDatabase(); ok && o.storage == only.Name && o.hasNoFile(err) {
+			return nil, nil
+		}
 		if err == nil {
 			s, err = v.withFollowed(s)
 		}
 		return []config.Storage{s}, err
 	}
 	all, err := file.read()
-	if errors.Is(err, fs.ErrNotExist) && (o.config == "" || !v.isSet("config")) {
+	if o.hasNoFile(err) {
 		return nil, nil
 	}
 	if err != nil {
@@ -175,12 +193,20 @@ func (v *values) withFollowed(s config.Storage) (config.Storage, error) {
 }
 
 // configured returns a setting of the selected database, whatever the command line has; "" if there is none.
-func (c *common) configured(name string) string {
-	if c.file == nil {
-		return ""
+func (c *common) configured(name string) string { return first(c.database(), name) }
+
+// database returns the selected database of the file. Without one it returns that of the environment, unless the
+// command line names another Data.fs or repository.
+func (c *common) database() config.Storage {
+	if c.file != nil {
+		s, _ := c.file.storage(c.storage) // it was read a moment ago
+		return s
 	}
-	s, _ := c.file.storage(c.storage) // it was read a moment ago
-	return first(s, name)
+	s, _ := environmentDatabase()
+	if c.data != "" && !isSamePath(c.data, first(s, "data")) || c.repository != "" && !hasRepository(s, c.repository) {
+		return config.Storage{}
+	}
+	return s
 }
 
 // missingSettings returns the settings for the options that the command needs and does not have yet.

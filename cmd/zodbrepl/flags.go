@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -22,25 +21,16 @@ func textFlag(to *string, names, value, usage string) *cli.StringFlag {
 	return &cli.StringFlag{Destination: to, Name: all[0], Aliases: all[1:], Value: value, Usage: usage}
 }
 
-func boolFlag(to *bool, names, usage string) cli.Flag {
-	all := strings.Fields(names)
-	return &cli.BoolFlag{Destination: to, Name: all[0], Aliases: all[1:], Usage: usage}
-}
-
 func intFlag(to *int, names string, value int, usage string) cli.Flag {
 	all := strings.Fields(names)
 	return &cli.IntFlag{Destination: to, Name: all[0], Aliases: all[1:], Value: value, Usage: usage}
-}
-
-func timeFlag(to *time.Duration, name string, value time.Duration, usage string) cli.Flag {
-	return &cli.DurationFlag{Destination: to, Name: name, Value: value, Usage: usage}
 }
 
 func listFlag(to *[]string, name, usage string) cli.Flag {
 	return &cli.GenericFlag{Value: (*list)(to), Name: name, Usage: usage + "; may be repeated"}
 }
 
-// list is the value of an option that may be repeated. A comma separates nothing: paths may contain one.
+// list is the value of an option that may be repeated. It splits nothing: see setting.split.
 type list []string
 
 func (l *list) String() string { return strings.Join(*l, " ") }
@@ -70,6 +60,9 @@ func (c choice) String() string {
 
 // Set implements cli.Generic.
 func (c choice) Set(word string) error {
+	if word = strings.ToLower(word); word == "warning" { // as Python and syslog call the level
+		word = "warn"
+	}
 	if !slices.Contains(c.of, word) {
 		return fmt.Errorf("expected one of %s", strings.Join(c.of, ", "))
 	}
@@ -107,7 +100,7 @@ func namesOf(f cli.Flag) (long, short string) {
 		long, aliases = f.Name, f.Aliases
 	case *cli.StringFlag:
 		long, aliases = f.Name, f.Aliases
-	case *cli.BoolFlag:
+	case switchFlag:
 		long, aliases = f.Name, f.Aliases
 	case *cli.GenericFlag:
 		long, aliases = f.Name, f.Aliases
@@ -188,10 +181,6 @@ func explained(f cli.Flag, err error) error {
 		return err
 	}
 	switch f.(type) {
-	case *cli.DurationFlag:
-		return errors.New(text + "give a duration, such as 30s, 5m or 24h")
-	case *cli.BoolFlag:
-		return errors.New(text + "give true or false")
 	case *cli.IntFlag, *cli.Uint64Flag:
 		return errors.New(text + "give a whole number, without a unit")
 	}

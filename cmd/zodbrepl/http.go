@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -55,7 +56,7 @@ func (o *httpOptions) serveHTTP(ctx context.Context, command string, h http.Hand
 
 // tcpAddress returns the address that an option names.
 func tcpAddress(command, option, address string) (string, error) {
-	host, port, err := net.SplitHostPort(address)
+	host, port, err := net.SplitHostPort(withColon(address))
 	if err != nil {
 		return "", fault.New(fault.Usage, "%s: --%s %q is not HOST:PORT or :PORT", command, option, address)
 	}
@@ -67,4 +68,12 @@ func tcpAddress(command, option, address string) (string, error) {
 		host = "127.0.0.1" // all interfaces must be asked for: 0.0.0.0 or [::]
 	}
 	return net.JoinHostPort(host, port), nil
+}
+
+// withColon returns :PORT for a port alone, and any other address as it is.
+func withColon(address string) string {
+	if address != "" && strings.Trim(address, "0123456789") == "" {
+		return ":" + address
+	}
+	return address
 }

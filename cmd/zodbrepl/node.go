@@ -36,13 +36,15 @@ func (o *nodeOptions) nodeFlags() []cli.Flag {
 		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
 			"CRITICAL when the lag of a standby exceeds `TIME`"),
 		textFlag(&o.maxDrillAge, "max-drill-age", "",
-			"CRITICAL when no zodbrepl drill has succeeded within `AGE`: 30d. By default there is no limit"),
+			"CRITICAL when no zodbrepl drill has succeeded within `AGE`: 30d"+inMonths+
+				". By default there is no limit"),
 		textFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read the "+
-			"whole repository within `AGE`. By default there is no limit"),
+			"whole repository within `AGE`"+inMonths+". By default there is no limit"),
 		textFlag(&o.minFree, "min-free", "1G",
 			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
 		textFlag(&o.minFreeFor, "min-free-for", "7d",
-			"WARNING when a disk with a repository will be full within `AGE`, at the growth rate of the last days"),
+			"WARNING when a disk with a repository will be full within `AGE`, at the growth rate of the last days"+
+				inMonths),
 		textFlag(&o.repository, "repository r", "", "the `REPOSITORY` that a master backs up into"),
 		listFlag(&o.targets, "target", "a `TARGET` that a master ships to"),
 	}

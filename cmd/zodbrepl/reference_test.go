@@ -24,7 +24,8 @@ const referenceHead = `# Settings of the configuration file
 Each row is a setting of '/etc/zodbrepl/zodbrepl.yaml', and the option of a command. Its environment variable is its
 name in capitals, with 'ZODBREPL_' before it: 'ZODBREPL_KEEP_LAST'. Settings whose names begin with the same word may
 be written together: 'keep: {last: 10, daily: 30}'. [The configuration](setup.md#the-configuration) explains the
-file, and 'zodbrepl config example' prints one with every setting.
+file, [Values](values.md) the syntax of times, sizes, paths and lists, and 'zodbrepl config example' prints a file
+with every setting.
 
 | setting | example | meaning | option |
 |---|---|---|---|
@@ -55,6 +56,9 @@ func reference(t *testing.T) string {
 			order[i] = fmt.Sprintf("`--%s` of %s", option, strings.Join(options[option], ", "))
 		}
 		values := strings.Join(file.Storages[0].Settings[s.name].Values, ", ")
+		if s.isList() {
+			values = `["` + strings.Join(file.Storages[0].Settings[s.name].Values, `", "`) + `"]`
+		}
 		cells := []string{"`" + s.name + "`", "`" + values + "`", meaning, strings.Join(order, "; ")}
 		for i := range cells {
 			cells[i] = strings.ReplaceAll(cells[i], "|", `\|`)

@@ -99,10 +99,10 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 // this host has shipped to. None is connected to before it is needed.
 func (o *repairOptions) openAll(ctx context.Context, out *console) (places []backend.Place, err error) {
 	all := []string{o.repository, o.from}
-	if dir := transport.LocalDir(o.repository); o.data != "" && o.file != nil {
-		s, _ := o.file.storage(o.storage) // it was read a moment ago
-		all = slices.Concat(all, s.Settings["targets"].Values)
-	} else if o.data != "" && dir != "" {
+	if o.data != "" {
+		all = slices.Concat(all, o.database().Settings["targets"].Values)
+	}
+	if dir := transport.LocalDir(o.repository); o.data != "" && o.file == nil && dir != "" {
 		all = slices.Concat(all, hints.Targets(ctx, backend.Dir(dir)))
 	}
 	var opened []string

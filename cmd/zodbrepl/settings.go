@@ -45,12 +45,12 @@ var settings = append([]setting{
 	{"no-blobs", "backup handover watch recover drill", nil},
 	{"blob-link", onBackup, nil},
 	{"blob-grace", "watch", nil},
-	{"codec", "backup", func(name string) error { _, err := codec.ByName(name); return err }},
+	{"codec", "backup", func(name string) error { _, err := codec.ByName(strings.ToLower(name)); return err }},
 	{"level", "backup", nil},
 	{"jobs", "backup recover drill verify prune repair export", nil},
 	{"parallel", forSeveral, nil},
 	{"node-name", onPlaces + " index", isNodeName},
-	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(level); return err }},
+	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(strings.ToLower(level)); return err }},
 	{"full-every", "backup", isAge},
 	{"full-above", "backup", nil},
 	{"full-at", "backup", func(times string) error { _, err := incremental.ParseTimeOfDay(times); return err }},
@@ -101,6 +101,13 @@ var settings = append([]setting{
 	{"log-level", onPlaces, nil},
 }, slices.Concat(hookSettings(), notificationSettings())...)
 
+// The settings in which the unit m is months, and minutes.
+const (
+	ageSettings      = "full-every max-drill-age max-verify-age min-free-for keep-within quarantine-age"
+	durationSettings = "blob-grace interval refresh max-lag max-age drain-limit increment-every durable-every " +
+		"hook-timeout"
+)
+
 func isAge(text string) error { _, err := retention.ParseAge(text); return err }
 
 func isNodeName(name string) error {
@@ -143,6 +150,8 @@ func (s setting) option(command string) string {
 	return ""
 }
 
+func (s setting) firstCommand() string { return s.options[:strings.IndexAny(s.options+" ", ": ")] }
+
 func misplaced(path string, s setting, value config.Setting, err error) error {
 	return fault.New(fault.Usage, "%s:%d:%d: %s", path, value.Line, value.Column, s.name).Because(err)
 }
@@ -170,6 +179,9 @@ func (s setting) isList() bool {
 // readConfig reads a file and checks every value in it.
 func readConfig(path string) (config.File, error) {
 	file, err := config.Read(path, settingNames())
+	if err == nil {
+		err = expandFile(file)
+	}
 	if err == nil {
 		err = checkValues(file)
 	}
@@ -211,8 +223,7 @@ func (s setting) validate(trials map[string]*values, all []string) (err error) {
 	if len(all) > 1 && !s.isList() {
 		return errors.New("only one value is allowed")
 	}
-	use, _, _ := strings.Cut(s.options, " ")
-	command, _, _ := strings.Cut(use, ":")
+	command := s.firstCommand()
 	if trials[command] == nil {
 		if trials[command], err = findCommand(command).newValues(); err != nil {
 			return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -30,7 +31,7 @@ func TestEverySettingIsAnOptionOfOneType(t *testing.T) {
 			if n, ok := f.(needed); ok {
 				f = n.StringFlag
 			}
-			types[fmt.Sprintf("%T", f)] = true
+			types[fmt.Sprintf("%T %t", f, isTimeFlag(f))] = true
 		}
 		require.Len(t, types, 1, s.name)
 	}
@@ -59,12 +60,12 @@ func TestTheExampleHasEverySetting(t *testing.T) {
 func TestAWrongValueSaysWhatIsPossible(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	for line, want := range map[string]string{
-		"max-age: 1d":         `max-age: "1d" is not valid: give a duration, such as 30s, 5m or 24h`,
-		"prune: yes":          `prune: "yes" is not valid: give true or false`,
-		"full: {above: 100%}": `full-above: "100%" is not valid: give a whole number, without a unit`,
-		"min-free: 1 GB":      `min-free: "1 GB" is not valid: not a number of bytes, such as 500K`,
-		"nice: lowest":        "nice: ",
-		"colour: red":         "there is no setting colour",
+		"max-age: 15":       `max-age: "15" is not valid: give a duration, such as 30s`,
+		"prune: daily":      `prune: "daily" is not valid: give true or false`,
+		"keep: {daily: 7d}": `keep-daily: "7d" is not valid: give a whole number, without a unit`,
+		"min-free: 10%":     `min-free: "10%" is not valid: a percentage is not possible`,
+		"nice: lowest":      "nice: ",
+		"colour: red":       "there is no setting colour",
 	} {
 		require.NoError(t, os.WriteFile(path, []byte("storages:\n  main: {"+line+"}\n"), 0o644))
 		_, err := readConfig(path)
@@ -72,8 +73,8 @@ func TestAWrongValueSaysWhatIsPossible(t *testing.T) {
 		require.NotEmpty(t, fault.Next(err), line)
 	}
 	var errs bytes.Buffer
-	require.Equal(t, 2, run([]string{"zodbrepl", "backup", "--hook-timeout", "1d"}, &errs, &errs))
-	require.Contains(t, errs.String(), `"1d" for flag -hook-timeout: give a duration, such as 30s, 5m or 24h`)
+	require.Equal(t, 2, run([]string{"zodbrepl", "backup", "--hook-timeout", "1x"}, &errs, &errs))
+	require.Contains(t, errs.String(), `"1x" for flag -hook-timeout: give a duration, such as 30s`)
 }
 
 func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
@@ -135,7 +136,7 @@ func FuzzConfiguration(f *testing.F) {
 					require.NotEmpty(t, v.Values)
 				}
 			}
-			err = checkValues(file)
+			err = cmp.Or(expandFile(file), checkValues(file))
 		}
 		if err == nil {
 			return

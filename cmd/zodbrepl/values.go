@@ -3,14 +3,12 @@ package main
 import (
 	"cmp"
 	"flag"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/config"
-	"zodbrepl/internal/fault"
 )
 
 // values are the options of one command for one database while they are resolved: the options struct, and access to
@@ -34,7 +32,11 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 		}
 	}
 	for _, option := range given {
-		if err := v.assign(option.name, option.values...); err != nil {
+		values, err := v.expandGiven(option)
+		if err == nil {
+			err = v.assign(option.name, values...)
+		}
+		if err != nil {
 			return v, err
 		}
 	}
@@ -44,6 +46,9 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 // assign sets an option, or adds to a list.
 func (v *values) assign(name string, values ...string) error {
 	for _, value := range values {
+		if name == "codec" || name == "nice" {
+			value = strings.ToLower(value)
+		}
 		if err := v.set.Set(name, value); err != nil {
 			return explained(findFlag(v.flags, name), err)
 		}
@@ -63,32 +68,6 @@ func (v *values) text(name string) string {
 }
 
 func (v *values) isOn(name string) bool { return v.text(name) == "true" }
-
-// setFromEnvironment sets the options that are not set yet and have a variable.
-func (v *values) setFromEnvironment() error {
-	for _, s := range settingsOf(v.command.name) {
-		name, values := s.inEnvironment()
-		if values == nil {
-			continue
-		}
-		if err := v.setDefault(s, values); err != nil {
-			return fault.New(fault.Usage, "environment variable %s", name).Because(err)
-		}
-	}
-	return nil
-}
-
-// inEnvironment returns the variable of a setting, and its values: nil if it is not set.
-func (s setting) inEnvironment() (name string, values []string) {
-	name = "ZODBREPL_" + strings.ToUpper(strings.ReplaceAll(s.name, "-", "_"))
-	if values = []string{os.Getenv(name)}; s.isList() {
-		values = strings.Fields(values[0])
-	}
-	if len(values) == 0 || values[0] == "" {
-		return name, nil
-	}
-	return name, values
-}
 
 // setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.
 func (v *values) setFrom(file *configFile, storage config.Storage, only ...string) error {
@@ -116,7 +95,7 @@ func (v *values) setDefault(s setting, values []string) error {
 			return err
 		}
 	}
-	return nil
+	return v.assign(option) // an empty list overrides the file, too
 }
 
 // isMoot reports whether the options that are set leave nothing to do for another one.

@@ -7,12 +7,11 @@
 //	    targets: [sftp://zodbship@bms2/increments, /mnt/vault/zodb]
 //	    keep: {within: 14d, monthly: 12} # the settings keep-within and keep-monthly
 //
-// What a setting means is not known here.
+// A file without "storages" that has data, and repository or from, is one database. Beyond that, what a setting means
+// is not known here.
 package config
 
 import (
-	"bytes"
-	"errors"
 	"io"
 	"maps"
 	"os"
@@ -44,6 +43,7 @@ type Setting struct {
 	Values       []string
 	Line, Column int  // where the value is in the file, from 1
 	Own          bool // it is written inside the database, not at the top level
+	List         bool // it is written as a list, so a comma in a text separates nothing
 }
 
 // maxFile is the greatest size of a file, in bytes.
@@ -58,6 +58,9 @@ const (
 )
 
 const storages = "storages"
+
+// Only is the name of the database of a configuration that names none.
+const Only = "main"
 
 // Read reads a file in which only the known settings may occur. An error of the kind fault.Usage tells the line and
 // the column of what is wrong. A file that everybody may write to is refused: its commands run as whoever reads it.
@@ -88,23 +91,14 @@ func Parse(path string, content []byte, known []string) (File, error) {
 	if len(content) > maxFile {
 		return File{}, fault.New(fault.Usage, "%s has more than %d bytes", path, maxFile)
 	}
-	var doc, more yaml.Node
-	d := yaml.NewDecoder(bytes.NewReader(content))
-	err := d.Decode(&doc)
-	if errors.Is(err, io.EOF) {
+	root, err := decode(content)
+	if err != nil {
+		return File{}, syntaxError(path, content, err)
+	}
+	if root == nil {
 		return File{Path: path}, nil
 	}
-	if err == nil && !errors.Is(d.Decode(&more), io.EOF) {
-		err = errors.New("there is more than one document")
-	}
-	if err != nil { // YAML's own errors have a line, and no column
-		text := strings.TrimPrefix(err.Error(), "yaml: ")
-		if at, ok := strings.CutPrefix(text, "line "); ok {
-			return File{}, fault.New(fault.Usage, "%s:%s", path, at)
-		}
-		return File{}, fault.New(fault.Usage, "%s: %s", path, text)
-	}
-	return r.file(doc.Content[0])
+	return r.file(root)
 }
 
 type reader struct {
@@ -113,13 +107,16 @@ type reader struct {
 	expanded *size // so far
 }
 
-type size struct{ values, bytes int }
+type size struct{ values, bytes, merged int }
 
 // count adds a setting of one database to the expanded size, and fails when that exceeds a limit.
 func (r reader) count(s Setting) error {
 	r.expanded.values += max(1, len(s.Values))
 	for _, value := range s.Values {
 		r.expanded.bytes += len(value)
+		if !s.List {
+			r.expanded.values += strings.Count(value, ",") // each may separate two
+		}
 	}
 	limit, unit := maxValues, "values"
 	if r.expanded.bytes > maxExpanded {
@@ -133,11 +130,12 @@ func (r reader) count(s Setting) error {
 }
 
 func (r reader) file(root *yaml.Node) (File, error) {
-	file, all := File{Path: r.path}, map[string]Setting{}
+	file, all, hasStorages := File{Path: r.path}, map[string]Setting{}, false
 	err := r.each(root, func(key, value *yaml.Node) error {
 		if key.Value != storages {
 			return r.setting(all, "", key, value)
 		}
+		hasStorages = true
 		return r.each(value, func(key, value *yaml.Node) error {
 			if len(key.Value) > maxName || !IsName(key.Value) {
 				return r.wrong(key, "invalid name %q: use only letters, digits, '-', '_' and '.'", key.Value)
@@ -153,6 +151,9 @@ func (r reader) file(root *yaml.Node) (File, error) {
 	})
 	if err != nil {
 		return File{}, err
+	}
+	if !hasStorages && all["data"].Values != nil && (all["repository"].Values != nil || all["from"].Values != nil) {
+		file.Storages = []Storage{{Only, map[string]Setting{}}}
 	}
 	names := slices.Sorted(maps.Keys(all))
 	for _, s := range file.Storages {
@@ -183,32 +184,6 @@ func IsName(text string) bool { return plainName().MatchString(text) }
 
 var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`) })
 
-// each calls do with the pairs of a map, which has no key twice.
-func (r reader) each(n *yaml.Node, do func(key, value *yaml.Node) error) error {
-	if n.Kind != yaml.MappingNode {
-		return r.wrong(n, "this is not a map of settings (name: value)")
-	}
-	lines := map[string]int{}
-	for pair := range slices.Chunk(n.Content, 2) {
-		key, value := pair[0], pair[1]
-		if key.Kind != yaml.ScalarNode {
-			return r.wrong(key, "the name of a setting must be text")
-		}
-		if line := lines[key.Value]; line > 0 {
-			return r.wrong(key, "%s is given twice, first in line %d", key.Value, line).
-				Remedy("remove one of the two")
-		}
-		lines[key.Value] = key.Line
-		if value.Kind == yaml.AliasNode {
-			value = value.Alias
-		}
-		if err := do(key, value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // setting adds the value of a setting, or the settings of a map, whose names begin with that of the map.
 func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.Node) error {
 	name := prefix + key.Value
@@ -218,7 +193,7 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	}
 	if !slices.Contains(r.known, name) {
 		err := r.wrong(key, "there is no setting %s", name)
-		if like := Closest(name, append(r.known, storages)); like != "" {
+		if like := Closest(strings.ToLower(name), append(r.known, storages)); like != "" {
 			err = err.Remedy("did you mean %s?", like)
 		}
 		return err
@@ -226,13 +201,9 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	if _, ok := to[name]; ok {
 		return r.wrong(key, "%s is given twice", name).Remedy("remove one of the two")
 	}
-	s := Setting{Line: value.Line, Column: value.Column}
-	items := []*yaml.Node{value}
-	if value.Kind == yaml.SequenceNode {
-		items = value.Content
-	}
-	for _, item := range items {
-		if item.Kind != yaml.ScalarNode || item.Value == "" || item.Tag == "!!null" {
+	s := Setting{Line: value.Line, Column: value.Column, List: value.Kind == yaml.SequenceNode}
+	for _, item := range items(value) {
+		if item = unaliased(item); !isText(item) {
 			return r.wrong(item, "%s has no value: expected a string or a list of strings", name)
 		}
 		s.Values = append(s.Values, item.Value)

@@ -167,6 +167,9 @@ func (r *Runner) environment(s Spec, result []byte) (env []string) {
 	for option, value := range map[string]string{"storage": r.Storage, "data": r.Data, "repository": r.Repository} {
 		if value != "" {
 			add(option, value)
+			if os.Getenv("ZODBREPL_"+strings.ToUpper(option)+"_FILE") != "" { // a zodbrepl in the hook refuses both
+				add(option+"_file", "")
+			}
 		}
 	}
 	if s.Name == "before" {

@@ -33,7 +33,7 @@ func startZEO(ctx context.Context, data, command string) error {
 		before = time.Time{}
 	}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
-	cmd.Env = append(os.Environ(), "ZODBREPL_DATA="+data)
+	cmd.Env = append(os.Environ(), "ZODBREPL_DATA="+data, "ZODBREPL_DATA_FILE=") // zodbrepl refuses both
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout has the result
 	err := cmd.Run()
 	if err != nil {

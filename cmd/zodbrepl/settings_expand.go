@@ -1,0 +1,97 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"unicode"
+
+	"zodbrepl/internal/config"
+)
+
+// isPath reports whether the values of the setting may be paths. Shell commands are none: their shell expands them.
+func (s setting) isPath() bool {
+	return hasWord("data repository from targets blobs http-users tls-cert tls-key zeo zeo-cert zeo-key zeo-clients "+
+		"zeo-blobs scratch python", s.name)
+}
+
+// split returns the items of a list that is written with commas. Any other value is one item.
+func (s setting) split(texts []string) (items []string) {
+	if !s.isList() {
+		return texts
+	}
+	for _, text := range texts {
+		switch {
+		case s.isPath():
+			items = append(items, config.SplitPlaces(text)...)
+		case strings.TrimFunc(text, isSeparator) == "": // an empty address is an error, not the absence of a guard
+			items = append(items, text)
+		default:
+			items = append(items, strings.FieldsFunc(text, isSeparator)...)
+		}
+	}
+	return items
+}
+
+func isSeparator(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+
+// expand returns values of the file or the environment as the commands use them, and config show prints them.
+func (s setting) expand(values []string) (expanded []string, err error) {
+	expanded = slices.Clone(values)
+	for i, value := range values {
+		if s.isPath() {
+			if value, err = config.ExpandPath(value); err != nil {
+				return nil, err
+			}
+		}
+		if hasWord("http serve-http zeo", s.name) {
+			value = withColon(value)
+		}
+		expanded[i] = value
+	}
+	return expanded, nil
+}
+
+// expandFile splits and expands the values of a file, in place.
+func expandFile(file config.File) (err error) {
+	for _, s := range settings {
+		done := map[[2]int][]string{} // by line and column: many databases may have one value
+		for _, storage := range file.Storages {
+			value, ok := storage.Settings[s.name]
+			if !ok {
+				continue
+			}
+			at := [2]int{value.Line, value.Column}
+			if done[at] == nil {
+				if !value.List {
+					value.Values = s.split(value.Values)
+				}
+				if done[at], err = s.expand(value.Values); err != nil {
+					return misplaced(file.Path, s, value, err)
+				}
+			}
+			value.Values = done[at]
+			storage.Settings[s.name] = value
+		}
+	}
+	return nil
+}
+
+// expandGiven returns the values of an option of the command line. The shell has replaced its variables, but not the ~
+// of --data=~/Data.fs.
+func (v *values) expandGiven(o givenOption) (values []string, err error) {
+	values = slices.Clone(o.values)
+	_, placeholder := usageOf(findFlag(v.flags, o.name))
+	for _, s := range settingsOf(v.command.name) {
+		if s.isList() && s.option(v.command.name) == o.name {
+			values = s.split(values)
+		}
+	}
+	if hasWord("DIR FILE DATA.FS REPOSITORY TARGET", placeholder) || hasWord("python zeo zeo-clients", o.name) {
+		for i := range values {
+			if values[i], err = config.ExpandHome(values[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return values, nil
+}
