@@ -66,9 +66,16 @@ func (b *backup) lostFile(reason string) string {
 // recordLostFile makes a finding of a file that is still missing after the repairs. The full backup that follows
 // protects Data.fs again, but the recovery points of that chain stay lost.
 func (b *backup) recordLostFile(ctx context.Context) {
-	if b.broken != "" && b.broken == b.missing {
+	if b.broken != "" && b.broken == b.missing && !b.isChainElsewhere(ctx) {
 		b.found(ctx, finding.DamagedRepository, finding.Broad, b.Repository.String(),
 			fault.New(fault.Gap, "%s", b.broken).Remedy("for the damaged files and their repair: %s",
 				fault.Run("verify", "-r", b.Repository, "--quick")))
 	}
+}
+
+// isChainElsewhere reports whether the log shows that the newest chain is not stored here: the repository was lost,
+// and continues the history of a target.
+func (b *backup) isChainElsewhere(ctx context.Context) bool {
+	log, err := b.log.Listing(ctx)
+	return err == nil && b.last != nil && log.Removed(b.last.Entry.Name) && log.Removed(b.last.Entry.Data.Chain)
 }
