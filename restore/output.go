@@ -195,6 +195,9 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	if err := r.refuseBlobDirectory(); err != nil {
 		return err
 	}
+	if err := r.makeDirectories(); err != nil {
+		return err
+	}
 	release, err := filestorage.HoldLock(r.Output)
 	if err != nil {
 		var locked *filestorage.LockedError
@@ -209,6 +212,12 @@ func (r *recovery) file(ctx context.Context) (err error) {
 			Remedy("give the path of a Data.fs in a directory that exists and that this user may write to")
 	}
 	defer func() { err = errors.Join(err, release()) }()
+	if r.IfMissing { // a server or another recovery may have had the lock meanwhile
+		if missing, err := IsMissing(r.Output); !missing {
+			r.res = RecoverResult{Output: r.Output, Skipped: SkippedExists}
+			return err
+		}
+	}
 	if err := r.removeLeftovers(); err != nil {
 		return err
 	}

@@ -29,9 +29,11 @@ type RecoverOptions struct {
 	Until repository.Stamp
 	// Discard replaces an output that has committed transactions which the repository does not have.
 	Discard bool
-	Blobs   BlobOptions
-	DryRun  bool
-	Jobs    int // at most this many pieces are decoded at once; 0: one per core
+	// IfMissing leaves an output that exists as it is, and creates the directories of one that does not.
+	IfMissing bool
+	Blobs     BlobOptions
+	DryRun    bool
+	Jobs      int // at most this many pieces are decoded at once; 0: one per core
 
 	Log      *slog.Logger
 	Progress backend.Progress
@@ -63,6 +65,8 @@ type RecoverResult struct {
 	// ReplacedBlobs counts those that only the old output named, and that were moved to <BlobDirectory>.replaced.
 	ReplacedBlobs int64 `json:"replaced_blob_count,omitempty"`
 	DryRun        bool  `json:"dry_run,omitempty"`
+	// Skipped is why nothing was recovered: SkippedExists or SkippedNew.
+	Skipped string `json:"skipped,omitempty"`
 }
 
 // Recover writes the Data.fs as of a moment, exact to the transaction, and returns its extent. Bytes are verified

@@ -38,6 +38,8 @@ var unusedOptions = map[string][]unused{
 		{"path removed-in", "cannot be used with --oid, which names the object", with("oid")},
 		{"at", "cannot be used with --removed-in, which takes the state before that transaction", with("removed-in")},
 	},
+	"recover": {{"at stdout discard", "cannot be used with --if-missing, which writes the newest state to a new file",
+		func(v *values) bool { return v.isOn("if-missing") }}},
 	"repair": {{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
 	"watch": {
 		{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},

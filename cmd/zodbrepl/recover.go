@@ -55,7 +55,11 @@ directory. The blob directory of another configured database is refused.
 If the configuration has several databases and the output is a directory,
 all are recovered to the same MOMENT, each into NAME/Data.fs and NAME/blobs
 there. If a reference between them leads to a missing object, recover exits
-with code 4. After replacing one configured Data.fs, it warns of those.`,
+with code 4. After replacing one configured Data.fs, it warns of those.
+
+--if-missing is for every start of a server. It recovers a missing DATA.FS
+from the most recent of the repository and its targets. If one of them does
+not exist or cannot be read, it fails: that is no evidence of a new site.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},
@@ -70,6 +74,8 @@ type recoverOptions struct {
 	blobOptions
 	output, at            string
 	discard, deep, stdout bool
+	ifMissing             bool
+	isPresent             bool // with ifMissing: the output existed before any hook
 }
 
 func (o *recoverOptions) flags() []cli.Flag {
@@ -78,6 +84,8 @@ func (o *recoverOptions) flags() []cli.Flag {
 		textFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
 			"verified; an earlier recovery is extended"),
 		atFlag(&o.at, "recover takes the latest, or asks at a terminal"),
+		boolFlag(&o.ifMissing, "if-missing", "do nothing if DATA.FS exists, or if the repository and its targets are "+
+			"new; DATA.FS is by default the configured one"),
 		boolFlag(&o.discard, "discard",
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
 		textFlag(&o.blobs, "blobs", "",
@@ -128,10 +136,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	blobs, err := o.blobsIn(o.blobs, o.watchedBlobs())
-	if err == nil {
-		err = o.refuseForeignBlobs(blobs.Directory)
-	}
+	r, err := o.recovery(out)
 	if err != nil {
 		return nil, err
 	}
@@ -141,33 +146,50 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		}
 		o.exactAt = at.String() // a next step repeats the answer
 	}
-	r := restore.RecoverOptions{Output: o.output, DryRun: dry, Jobs: o.jobs, Discard: o.discard, Log: out.logger(),
-		Blobs: restore.BlobOptions{Directory: blobs.Directory, None: blobs.None, Link: blobs.Link,
-			Deep: o.deep, SkipMissing: blobs.SkipMissing}}
 	if toStdout {
 		r.Stdout = out.stdout
 	}
 	var res restore.RecoverResult
 	err = o.withValue(ctx, at, out, func(source backend.Place, at restore.Moment) (err error) {
-		if r.Source, r.At = source, at; !o.limitRate.given {
-			r.Blobs.Local = transport.LocalDir(source.String())
-		}
-		var done func()
-		r.Progress, r.Blobs.Progress, done = out.siteProgress("recover")
-		defer done()
-		res, err = restore.Recover(ctx, r)
+		r.Source, r.At = source, at
+		res, err = o.recoverWith(ctx, r, out)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	warnOfRoot(r, res)
 	o.warnOfMisfit(ctx, out.logger())
 	if toStdout && !dry {
 		printRecovery(&plain.Writer{W: out.stderr}, res)
 		return nil, nil
 	}
 	return res, out.report(res, func(w io.Writer) { printRecovery(w, res) })
+}
+
+// recovery returns the options of the recovery, without its source and its moment.
+func (o *recoverOptions) recovery(out *console) (restore.RecoverOptions, error) {
+	blobs, err := o.blobsIn(o.blobs, o.watchedBlobs())
+	if err == nil {
+		err = o.refuseForeignBlobs(blobs.Directory)
+	}
+	return restore.RecoverOptions{Output: o.output, DryRun: o.dryRun, Jobs: o.jobs, Discard: o.discard,
+		IfMissing: o.ifMissing, Log: out.logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
+			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing}}, err
+}
+
+// recoverWith recovers, and shows the progress.
+func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptions, out *console) (
+	restore.RecoverResult, error) {
+	if !o.limitRate.given {
+		r.Blobs.Local = transport.LocalDir(r.Source.String())
+	}
+	var done func()
+	r.Progress, r.Blobs.Progress, done = out.siteProgress("recover")
+	res, err := restore.Recover(ctx, r)
+	if done(); err == nil {
+		warnOfRoot(r, res)
+	}
+	return res, err
 }
 
 // isOfPython2 reports whether a Data.fs has that magic. Earlier releases continued such a chain after a conversion.
@@ -207,6 +229,12 @@ func warnOfRoot(o restore.RecoverOptions, r restore.RecoverResult) {
 func printRecovery(w io.Writer, r restore.RecoverResult) {
 	verb := "recovered"
 	switch {
+	case r.Skipped == restore.SkippedExists:
+		plain.Fprintf(w, "nothing to recover: %s exists\n", r.Output)
+		return
+	case r.Skipped == restore.SkippedNew:
+		plain.Fprintf(w, "nothing to recover: the repository %s is new and empty\n", r.Repository)
+		return
 	case r.DryRun:
 		verb = "would recover"
 	case r.Output == "" && r.BlobDirectory != "":

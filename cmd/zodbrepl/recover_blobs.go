@@ -13,9 +13,10 @@ import (
 )
 
 // setBlobsOfOutput gives recover the blob directory of a database if the output is its Data.fs. A recovery to another
-// path must not get it, so "blobs" is no ordinary setting of recover.
+// path must not get it, so "blobs" is no ordinary setting of recover. That Data.fs is the default output only with
+// --if-missing, which replaces nothing.
 func (v *values) setBlobsOfOutput(s config.Storage) error {
-	if v.command.name != "recover" || v.isSet("blobs") || v.isOn("no-blobs") {
+	if v.command.name != "recover" {
 		return nil
 	}
 	value := func(name string) string {
@@ -23,6 +24,14 @@ func (v *values) setBlobsOfOutput(s config.Storage) error {
 			return values[0]
 		}
 		return first(s, name)
+	}
+	if data := value("data"); v.isOn("if-missing") && !v.isSet("output") && data != "" {
+		if err := v.assign("output", data); err != nil {
+			return err
+		}
+	}
+	if v.isSet("blobs") || v.isOn("no-blobs") {
+		return nil
 	}
 	if blobs := value("blobs"); blobs != "" && isSamePath(value("data"), v.text("output")) {
 		return v.assign("blobs", blobs)

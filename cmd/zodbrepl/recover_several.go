@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -17,6 +15,9 @@ import (
 
 // runRecoveries recovers one database, or all of the configuration into a directory.
 func runRecoveries(ctx context.Context, r *request) error {
+	if r.options.(*recoverOptions).ifMissing {
+		return runRecoveriesIfMissing(ctx, r)
+	}
 	if !r.isForSeveral() {
 		return eachWithResult(runRecover)(ctx, r)
 	}
@@ -53,20 +54,7 @@ func (o *recoverOptions) intoDirectory() error {
 	if o.dryRun {
 		return nil
 	}
-	d, err := durable.MakeDir(dir)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	above, err := os.Stat(filepath.Dir(dir))
-	if err != nil {
-		return err
-	}
-	return errors.Join(durable.SetRights(d, above, above.Mode()&(0o770|fs.ModeSetgid)),
-		durable.SyncDir(filepath.Dir(dir)))
+	return durable.MakeDirs(dir)
 }
 
 // warnOfMisfit checks the references between the configured databases, after the Data.fs of one was replaced. It only

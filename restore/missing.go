@@ -1,0 +1,53 @@
+package restore
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// The values of RecoverResult.Skipped.
+const (
+	SkippedExists = "exists"         // the output exists
+	SkippedNew    = "new-repository" // nothing was ever backed up
+)
+
+// IsMissing reports whether nothing is at the path of a Data.fs. It returns an error if something other than a file is
+// there, or if the path cannot be examined.
+func IsMissing(data string) (bool, error) {
+	if err := durable.MustBeMounted(data); err != nil {
+		return false, err
+	}
+	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	fi, err := os.Stat(data)
+	if err == nil && !fi.Mode().IsRegular() {
+		err = errors.New("it is not a regular file")
+	}
+	if err != nil {
+		return false, fault.New(nil, "cannot determine whether the Data.fs %s exists", data).Because(err).
+			Keeping("nothing was written").Remedy("check the path, its symbolic links, its mount and its permissions")
+	}
+	return false, nil
+}
+
+// makeDirectories makes those that a new volume does not have.
+func (r *recovery) makeDirectories() error {
+	for _, path := range []string{filepath.Dir(r.Output), r.Blobs.Directory} {
+		if !r.IfMissing || path == "" {
+			continue
+		}
+		if err := durable.MustBeMounted(path); err != nil {
+			return err
+		}
+		if err := durable.MakeDirs(path); err != nil {
+			return fault.Unwritable(path, err, "recover again").Keeping("nothing was recovered")
+		}
+	}
+	return nil
+}
