@@ -188,7 +188,7 @@ func (b *backup) save(ctx context.Context) (BackupResult, error) {
 		}
 	}
 	// Only an entry makes this host the writer.
-	if b.prev != nil && ext.End == start && b.unstored.Len() == 0 && !b.moved {
+	if b.prev != nil && ext.End == start && b.unstored.Len() == 0 && !b.moved && !b.Claim {
 		res.Boundary = b.prev.Boundary()
 		res.Due = b.findDue(ctx)
 		b.bringEarlier(ctx)

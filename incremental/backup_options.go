@@ -3,7 +3,6 @@ package incremental
 import (
 	"context"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 )
 
 // BackupOptions says what to back up and how. Data and Repository are required.
@@ -39,6 +39,9 @@ type BackupOptions struct {
 	Zeros history.Zeros
 	// Adopt continues the history of another host or path: this one was renamed or moved.
 	Adopt bool
+	// Claim publishes an entry that no other run can write, also if nothing was committed. Of two copies of a master
+	// with one name, only the one whose entry a target takes can write the journal after it.
+	Claim bool
 	// RestoreLog is called, without the lock of the repository, when the backup finds no log there. It may copy the
 	// log from a target. Then the backup starts again, and begins a new history if there is still none. nil: at once.
 	RestoreLog func(context.Context) error
@@ -111,6 +114,9 @@ func (b *backup) prepare() (err error) {
 	if b.Version == "" {
 		b.Version = "unknown"
 	}
+	if b.Claim { // two copies of a disk that start in the same second agree in all other fields
+		b.Version += "+run." + b.id
+	}
 	if b.Now != nil {
 		b.now = b.Now()
 	} else if b.now, err = clock.Now(); err != nil {
@@ -119,7 +125,7 @@ func (b *backup) prepare() (err error) {
 	if b.src.Path, err = ResolveData(b.Data); err != nil {
 		return err
 	}
-	if b.Node.Host, err = os.Hostname(); err != nil {
+	if b.Node.Host, err = nodename.Get(); err != nil {
 		return err
 	}
 	b.Node.Host, b.Node.Path = history.Printable(b.Node.Host), history.Printable(b.src.Path)

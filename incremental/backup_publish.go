@@ -104,7 +104,7 @@ func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.
 // publish creates the entry: from now on the increment exists for others. If another host was faster, the increment
 // stays where it is, as after a crash: the other host may have found it and published it.
 func (b *backup) publish(ctx context.Context, e *history.Entry) (inc repository.Increment, err error) {
-	e.Adopted = b.moved
+	e.Adopted = b.moved || b.Claim && e.Data.Empty()
 	if e.Kind == history.Delta {
 		e.Data.Sum(b.last.Entry.Data)
 	} else {

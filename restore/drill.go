@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/space"
 	"zodbrepl/restore/node"
 )
@@ -55,7 +55,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 		return res, err
 	}
 	res.Started = res.Started.UTC().Truncate(time.Second)
-	if res.Host, err = os.Hostname(); err != nil {
+	if res.Host, err = nodename.Get(); err != nil {
 		return res, err
 	}
 	log, err := repository.ReadLog(o.Place).Listing(ctx)

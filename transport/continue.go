@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -15,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/transport/ssh"
 )
 
@@ -229,7 +229,7 @@ func (p *past) compare(ctx context.Context, f *filestorage.File, newest, full hi
 
 // node returns this node. A stale master has written an earlier epoch, whatever its repository has lost.
 func (o ContinueOptions) node(ctx context.Context, log *history.Log, s history.Sight) (n history.Node, err error) {
-	host, err := os.Hostname()
+	host, err := nodename.Get()
 	if err != nil {
 		return n, err
 	}

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/ssh"
 )
@@ -85,7 +86,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 			return nil, err
 		}
 	}
-	host, err := os.Hostname()
+	host, err := nodename.Get()
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/problem"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
@@ -88,7 +89,9 @@ func (b *backup) runLive(ctx context.Context) error {
 		return err
 	}
 	end := lookOutLive(ctx, b.out.notifier, observer, log)
-	err = live.Run(ctx, o)
+	if err = b.awaitNewSite(ctx, observer.Moved); err == nil {
+		err = live.Run(ctx, o)
+	}
 	end()
 	after, _, failed := node.ReadState(b.data)
 	if errors.Is(err, fault.Refused) && failed == nil && after.Role == node.Standby && before.Role != node.Standby {
@@ -128,6 +131,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 			if begun.Load() {
 				o.Replaced, o.Adopt = false, false
 			}
+			o.Claim = nodename.IsConfigured() && !begun.Load()
 			res, err := node.Backup(ctx, o)
 			if ctx.Err() == nil {
 				hooks.Add(hook.Spec{Name: "after", Operation: "backup", Command: b.after,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -13,6 +12,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/transport/live"
 )
 
@@ -66,7 +66,7 @@ func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error
 		return nil
 	}
 	now, err := clock.Now()
-	host, herr := os.Hostname()
+	host, herr := nodename.Get()
 	switch err = cmp.Or(err, herr); {
 	case r.Damage != nil: // the run fails with it
 		b.base.Log.Warn("no name was given: the backup does not have every commit intact", "moment_name", b.name.text)

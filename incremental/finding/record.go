@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 )
 
 // dataExt makes the name of the directory of findings from that of a Data.fs.
@@ -75,7 +76,7 @@ func namesOf(data string) []string {
 // For makes this the record of one master of the repository: it leaves out the findings about other masters, which
 // are then neither returned nor cleared, and marks those that it adds. A Master without an epoch leaves out none.
 func (r *Record) For(m Master) {
-	host, _ := os.Hostname()
+	host, _ := nodename.Get()
 	r.master = m
 	r.files = slices.DeleteFunc(r.files, func(f file) bool {
 		isThisNode := f.Host == host && f.Data == m.Data && m.Data != ""
@@ -138,7 +139,7 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 	if now, err := clock.Now(); err == nil {
 		found.Found = now.UTC().Truncate(time.Second)
 	}
-	found.Host, _ = os.Hostname()
+	found.Host, _ = nodename.Get()
 	added, err := r.write(ctx, found)
 	if err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"os"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -15,6 +14,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/problem"
 	"zodbrepl/internal/strictjson"
 )
@@ -145,7 +145,7 @@ type SourceFile struct {
 
 // Read returns the hint of that name, the zero Hint when there is none that can be used.
 func Read(ctx context.Context, repo backend.Source, name string) Hint {
-	host, err := os.Hostname()
+	host, err := nodename.Get()
 	var h Hint
 	if err == nil {
 		var b []byte

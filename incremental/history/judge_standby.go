@@ -14,7 +14,22 @@ func (v View) watch() Verdict {
 	if n.Promotion != "" {
 		return v.resume()
 	}
+	if d, ok := v.sameName(); ok {
+		return d
+	}
 	return v.follow()
+}
+
+// sameName refuses a standby that was given the name and the path of its master. After its promotion, that master
+// would take the new epoch for its own.
+func (v View) sameName() (Verdict, bool) {
+	n := v.Node
+	if !n.Named || n.Role != Standby || len(v.Log.Epochs) == 0 {
+		return Verdict{}, false
+	}
+	e := v.Log.newest()
+	isTwin := e.Host == n.Host && e.Path == n.Path && e.Node != n.ID
+	return v.by(SameName, Stop, e.Head, e), isTwin && !e.closed() && e.Head.Epoch >= n.At.Epoch
 }
 
 // follow answers for a standby that only follows.
@@ -110,6 +125,9 @@ func (v View) promote() Verdict {
 		return d
 	}
 	if d, ok := v.strange(); ok {
+		return d
+	}
+	if d, ok := v.sameName(); ok {
 		return d
 	}
 	newest := log.newest()

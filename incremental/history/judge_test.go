@@ -106,6 +106,9 @@ func parseView(t *testing.T, text string) (q Question, v View) {
 			v.Node.Promotion, v.Node.Acceptance = f["promotion"], f["accepts"]
 			v.Node.Epoch, _ = strconv.Atoi(f["epoch"])
 			v.Node.Taking, v.Node.Offering = f.has("taking"), f.has("offering")
+			if v.Node.Named = f.has("named"); v.Node.Named {
+				v.Node.Host = f["named"]
+			}
 		case "turn":
 			v.Node.Turns = append(v.Node.Turns, Turn{ref(t, words[1]), f.ref(t, "fork"), f["promotion"]})
 		case "log":

@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 )
 
 // An entry of MigratedFormat was made from the files of a release that kept no log. Every host makes the same bytes,
@@ -111,7 +111,7 @@ func (e *Entry) writerPath() string {
 	if !e.IsMigrated() || e.Path == Unrecorded {
 		return e.Path
 	}
-	if host, err := os.Hostname(); err != nil || Printable(host) != e.Host {
+	if host, err := nodename.Get(); err != nil || Printable(host) != e.Host {
 		return e.Path
 	}
 	dir, err := filepath.EvalSymlinks(filepath.Dir(e.Path))

@@ -62,6 +62,7 @@ const (
 	Foreign        Rule = "foreign lineage"
 	TwoHistories   Rule = "two histories"
 	OtherWriter    Rule = "other writer"
+	SameName       Rule = "same name"
 	WentBack       Rule = "went back"
 	Outdated       Rule = "outdated"
 	StaleOrigin    Rule = "stale origin"
@@ -207,7 +208,12 @@ var sentences = map[Rule]sentence{
 		what: "{host} writes epoch {epoch} in {place}, and this node has another host name or Data.fs path",
 		kept: "nothing was written",
 		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
+			"if this is the master in a new container, or its node-name is not set: set node-name to {host}\n"+
 			"if this host was renamed or Data.fs was moved, run once: %s", fault.Run("backup", "--adopt"))},
+	SameName: {kind: fault.Refused,
+		what: "this standby has the node name, {host}, and the Data.fs path of the master that writes to {place}",
+		kept: "nothing was written there, and nothing was applied",
+		next: advise("give this standby a node-name of its own")},
 	Superseded: {kind: fault.Refused,
 		what: "{host} was promoted: epoch {epoch} has begun in {place}, and this host is no longer the master",
 		kept: "nothing was written for the old epoch there",

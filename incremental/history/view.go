@@ -184,6 +184,8 @@ type Node struct {
 	Offering       bool   // an offer is out; with Promote: the place that decides it may be lost
 	// Acceptance is what the node's standby status in the repository says, "" when it accepts no handover.
 	Acceptance string
+	// Named: Host is a configured name, which a copy of the configuration gives to another node too.
+	Named bool
 }
 
 // Successor is a standby status that accepts a handover.

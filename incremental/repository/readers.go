@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 )
 
 // A lease is a file and no lock, because the reader and the prune may be on different hosts.
@@ -70,7 +70,7 @@ func (l *Lease) Renew(ctx context.Context) {
 	}
 	ctx, cancel := clock.Within(ctx, leaseWriteLimit)
 	defer cancel()
-	host, _ := os.Hostname() // it is for people
+	host, _ := nodename.Get() // it is for people
 	content, err := json.Marshal(Reader{Host: host, Renewed: time.Now().UTC().Truncate(time.Second)})
 	if err == nil {
 		err = backend.WriteFile(ctx, p, l.name, append(content, '\n'))

@@ -3,19 +3,19 @@ package repository
 import (
 	"context"
 	"errors"
-	"os"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/streams"
 )
 
 // SourceOf returns the file from which an increment was read, if that was the Data.fs at a resolved path on this host.
 // Otherwise it returns the zero value.
 func SourceOf(r history.Record, path string) filestorage.KnownFile {
-	host, _ := os.Hostname()
+	host, _ := nodename.Get()
 	if r.Data == nil || r.Data.Source == nil || r.Host != history.Printable(host) ||
 		r.Entry.Path != history.Printable(path) {
 		return filestorage.KnownFile{}

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/nodename"
 )
 
 // Chains returns the chains of a repository as its log has them, the oldest first, whether their files are there or
@@ -176,7 +177,7 @@ func (o FileOptions) behind(r *Report, newest []repository.Increment) error {
 	if last.Entry == nil && len(newest) > 1 {
 		last = newest[len(newest)-2]
 	}
-	host, _ := os.Hostname()
+	host, _ := nodename.Get()
 	if last.Entry == nil || o.Applied.Position > 0 || last.Entry.Host != history.Printable(host) ||
 		r.Chain == newest[0].Stamp && r.End >= last.End {
 		return nil

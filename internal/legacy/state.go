@@ -3,11 +3,11 @@ package legacy
 import (
 	"encoding/json"
 	"errors"
-	"os"
 	"path/filepath"
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/nodename"
 )
 
 // state is the file Data.fs.zodbrepl. It has the format number of today's, and other members.
@@ -79,7 +79,7 @@ func State(doc []byte, data string) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	host, herr := os.Hostname()
+	host, herr := nodename.Get()
 	data, err := filepath.Abs(data)
 	if err := errors.Join(herr, err, s.Promotions.validate(max(*s.Epoch, 1))); err != nil {
 		return nil, err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/problem"
 )
@@ -160,7 +160,7 @@ func (d *delivery) enter(r record, what news, now time.Time) {
 
 // send sends a notification, and logs the error that it returns.
 func (n *Notifier) send(ctx context.Context, way string, what news, event string, warnings []string) error {
-	host, _ := os.Hostname()
+	host, _ := nodename.Get()
 	verb := map[string]string{"failure": "has failed", "role": what.role, "recovery": "works again",
 		"warning": "warns", "test": "sends this test"}[event]
 	if event == "failure" && what.err == nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/restore/node"
 )
 
@@ -126,7 +126,7 @@ func (c Copy) isCounted() bool { return c.newest.Position != 0 && !c.apart }
 // readCopies asks each place, and the standbys that follow it, how much it has of the Data.fs of this master. The
 // first place is the master's own repository.
 func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) error {
-	host, err := os.Hostname()
+	host, err := nodename.Get()
 	if err != nil {
 		return err
 	}

@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
 	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
@@ -109,7 +109,7 @@ func sendPage(w http.ResponseWriter, all Sites) {
 }
 
 func sendHTML(w http.ResponseWriter, code int, render func(host string) ([]byte, error)) {
-	host, err := os.Hostname()
+	host, err := nodename.Get()
 	var b []byte
 	if err == nil {
 		b, err = render(host)

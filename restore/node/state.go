@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/strictjson"
 )
 
@@ -231,7 +231,7 @@ func (s State) Vouches(data string, adopt bool) (bool, error) {
 // identity returns the host and the path of the Data.fs at the path data, as a state and a log have them.
 func identity(data string) (host, path string, err error) {
 	if path, err = incremental.ResolveData(data); err == nil {
-		host, err = os.Hostname()
+		host, err = nodename.Get()
 	}
 	return host, path, err
 }
@@ -257,7 +257,7 @@ func (s State) Line() history.Line {
 // question, "" for none.
 func (s State) View(acceptance string) history.Node {
 	n := history.Node{ID: s.Node, Host: history.Printable(s.Host), Path: history.Printable(s.Data), Lineage: s.Lineage,
-		Role: history.Standby, Line: s.Line(), Acceptance: acceptance}
+		Role: history.Standby, Line: s.Line(), Acceptance: acceptance, Named: nodename.IsConfigured()}
 	if s.Role == Promoted {
 		n.Role = history.Master
 	}

@@ -28,10 +28,11 @@ var allowed = []struct{ from, to string }{
 	{"internal/timeout", "internal/fault"},
 	{"internal/problem", "internal/fault"},
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
-	{"internal/notify", "internal/clock internal/fault internal/hook internal/plain internal/problem"},
+	{"internal/notify", "internal/clock internal/fault internal/hook internal/nodename internal/plain " +
+		"internal/problem"},
 	{"internal/web", "internal/fault internal/timeout"},
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
-		"incremental/blob incremental/history"},
+		"incremental/blob incremental/history internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},

@@ -7,6 +7,7 @@ import (
 	"go/types"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -100,6 +101,16 @@ func TestCommandsEscapeWhatTheyPrint(t *testing.T) {
 		ownText := file == "cmd/zodbrepl/help.go" || file == "cmd/zodbrepl/screen.go" // which escapes its rows
 		if name == "fmt.Fprintf" && strings.HasPrefix(file, "cmd/") && !ownText {
 			t.Errorf("%s: use plain.Fprintf, so that no argument can begin a line", file)
+		}
+	})
+}
+
+// A container has another host name at each start. Only the network cares about it.
+func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
+	allowed := []string{"internal/nodename/nodename.go", "internal/web/web.go", "transport/ssh/config.go"}
+	qualifiedNames(t, func(file, name string) {
+		if name == "os.Hostname" && !strings.HasPrefix(file, "scripts/") && !slices.Contains(allowed, file) {
+			t.Errorf("%s: use nodename.Get", file)
 		}
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 )
 
 // Options are the options of Run. Data, Repository and Backup are required.
@@ -353,7 +353,7 @@ func (m *master) mustHaveWritten(ctx context.Context, log *history.Log, head his
 	if err != nil {
 		return err
 	}
-	host, err := os.Hostname()
+	host, err := nodename.Get()
 	if err != nil {
 		return err
 	}
