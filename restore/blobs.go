@@ -248,7 +248,7 @@ func openBlobs(dir string) (*blob.Tree, error) {
 // A blob that the old output does not name is not listed: it may be that of another Data.fs, whose server uses the
 // directory, too.
 func (r *recovery) listReplaced(ctx context.Context) error {
-	if r.Blobs.Directory == "" {
+	if r.Blobs.Directory == "" || r.IfMissing {
 		return nil
 	}
 	names, err := r.namedByOutput(ctx)

@@ -187,6 +187,33 @@ func TestARecoveryOfBlobsThatCrashesLeavesAWholePair(t *testing.T) {
 	}
 }
 
+func TestTheNextStartFinishesARecoveryToANewVolume(t *testing.T) {
+	s := newBlobSite(t)
+	s.history()
+	ifMissing := func(o *restore.RecoverOptions) { o.IfMissing = true }
+	run := func(stop int) (died bool) {
+		volume := t.TempDir()
+		s.out, s.dir = filepath.Join(volume, "filestorage", "Data.fs"), filepath.Join(volume, "var", "blobs")
+		ctx := crashpoint.With(t.Context(), func(string) {
+			if stop--; stop == 0 {
+				panic("crash")
+			}
+		})
+		defer func() { died = recover() != nil }()
+		_, err := s.recoverIn(ctx, ifMissing)
+		require.NoError(t, err)
+		return false
+	}
+	skipped := map[string]bool{}
+	for stop := 1; run(stop); stop++ {
+		res, err := s.recover(ifMissing)
+		require.NoError(t, err)
+		skipped[res.Skipped] = true
+		s.exact()
+	}
+	require.Equal(t, map[string]bool{"": true, restore.SkippedExists: true}, skipped)
+}
+
 func TestABlobThatTheRepositoryLacksIsNamed(t *testing.T) {
 	for _, c := range []struct {
 		name   string
