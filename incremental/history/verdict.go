@@ -208,8 +208,9 @@ var sentences = map[Rule]sentence{
 		what: "{host} writes epoch {epoch} in {place}, and this node has another host name or Data.fs path",
 		kept: "nothing was written",
 		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
-			"if this is the master in a new container, or its node-name is not set: set node-name to {host}\n"+
-			"if this host was renamed or Data.fs was moved, run once: %s", fault.Run("backup", "--adopt"))},
+			"if this host was renamed or Data.fs was moved, run once: %s\n"+
+			"if only the host name differs because this is the master in a new container, set node-name to {host}",
+			fault.Run("backup", "--adopt"))},
 	SameName: {kind: fault.Refused,
 		what: "this standby has the node name, {host}, and the Data.fs path of the master that writes to {place}",
 		kept: "nothing was written there, and nothing was applied",
