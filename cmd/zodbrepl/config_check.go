@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"zodbrepl/internal/config"
@@ -69,6 +70,15 @@ func suspicious(file config.File) (warnings []oddity) {
 		if first(s, "repository") == "" && first(s, "from") == "" {
 			warnings = append(warnings, oddity{storage: s.Name,
 				text: s.Name + " has neither repository nor from: it is not backed up and follows no repository"})
+		}
+		if _, err := localRepository(first(s, "repository")); err != nil && first(s, "data") != "" {
+			warn("repository", "backup needs a directory of this host: give the URL in targets")
+		}
+		for name := range strings.FieldsSeq("serve-http refresh http-names http-users tls-cert tls-key") {
+			if one := file.Storages[0]; !slices.Equal(s.Settings[name].Values, one.Settings[name].Values) {
+				warnings = append(warnings, oddity{text: fmt.Sprintf(
+					"%s and %s differ in %s: serve needs one value for all, or --storage", one.Name, s.Name, name)})
+			}
 		}
 		for _, name := range []string{"prune", "prune-targets"} {
 			if isOn(s, name) && !keeps(s) {

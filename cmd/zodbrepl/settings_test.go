@@ -90,7 +90,10 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 		"a: {repository: DIR/repo, prune: true, keep: {last: 3}}": "",
 		"a: {repository: DIR/repo, prune-targets: true}": "prune-targets of a: it needs a " +
 			"retention policy",
-		"a: {from: repo}": "from of a: repo is not an absolute",
+		"a: {data: DIR/a.fs, repository: sftp://bms1/r}":                         "backup needs a directory of this host",
+		"a: {from: /r, serve-http: 1}; b: {from: /q}":                            "a and b differ in serve-http",
+		"a: {from: /r, max-age: -1s}":                                            "the time is negative",
+		"a: {from: repo}":                                                        "from of a: repo is not an absolute",
 		"a: {data: sftp://bms1/a.fs, from: sftp://bms1/repo}":                    "",
 		"a: {from: /r, zeo: ':1'}; b: {from: /q, zeo: ':1'}":                     "zeo of b: zeo of a has the same",
 		"a: {repository: DIR/repo, targets: [DIR/none]}":                         "targets of a: stat DIR/none",

@@ -17,6 +17,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -192,7 +193,7 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 		return r.each(value, func(key, value *yaml.Node) error { return r.setting(to, name+"-", key, value) })
 	}
 	if !slices.Contains(r.known, name) {
-		err := r.wrong(key, "there is no setting %s", name)
+		err := r.wrong(key, "there is no setting %s", strings.Trim(strconv.QuoteToASCII(name), `"`))
 		if like := Closest(strings.ToLower(name), append(r.known, storages)); like != "" {
 			err = err.Remedy("did you mean %s?", like)
 		}

@@ -18,10 +18,14 @@ const maxPath = 4096
 // mayExist reports whether a path exists as it is written, or that cannot be determined.
 func mayExist(path string) bool {
 	_, err := os.Lstat(path)
-	return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ENAMETOOLONG) &&
-		// su and sudo keep a working directory that the user cannot enter, where no relative path works
-		(strings.HasPrefix(path, "/") || !errors.Is(err, fs.ErrPermission))
+	if errors.Is(err, fs.ErrPermission) { // su and sudo keep a working directory in which no relative path works
+		return strings.HasPrefix(path, "/")
+	}
+	return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ENAMETOOLONG)
 }
+
+// throughName returns a path up to the end of the name that has the byte at an index.
+func throughName(path string, at int) string { return path[:at+strings.IndexByte(path[at:]+"/", '/')] }
 
 // ExpandHome replaces ~ or ~USER at the beginning of a path, unless a file has that very name.
 func ExpandHome(path string) (string, error) {
@@ -57,7 +61,7 @@ func ExpandPath(path string) (string, error) {
 	}
 	done, rest, err := cutHome(path)
 	at := strings.Index(rest, "${")
-	if err != nil || at < 0 || mayExist(done+rest[:at+strings.IndexByte(rest[at:]+"/", '/')]) {
+	if err != nil || at < 0 || mayExist(done+throughName(rest, at)) {
 		return done + rest, err
 	}
 	for len(done) <= maxPath {
@@ -82,7 +86,8 @@ func ExpandPath(path string) (string, error) {
 // SplitPlaces splits paths and URLs at commas. A path that exists is not split. Neither are /mnt/a,b and
 // "sftp://host/a, b", where no full path or URL follows the comma: the mount or the host may have that directory.
 func SplitPlaces(text string) (places []string) {
-	if !strings.Contains(text, ",") || strings.Trim(text, ", \t") == "" || mayExist(text) {
+	last := strings.LastIndexByte(text, ',')
+	if last < 0 || strings.Trim(text, ", \t") == "" || mayExist(throughName(text, last)) {
 		return []string{text}
 	}
 	isFull := func(s string) bool { return strings.IndexAny(s, "/~$") == 0 || strings.Contains(s, "://") }
