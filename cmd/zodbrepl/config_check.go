@@ -74,7 +74,8 @@ func suspicious(file config.File) (warnings []oddity) {
 		if _, err := localRepository(first(s, "repository")); err != nil && first(s, "data") != "" {
 			warn("repository", "backup needs a directory of this host: give the URL in targets")
 		}
-		for name := range strings.FieldsSeq("serve-http refresh http-names http-users tls-cert tls-key") {
+		for name := range strings.FieldsSeq("serve-http refresh http-names http-users tls-cert tls-key " +
+			"log-format log-level") {
 			if one := file.Storages[0]; !slices.Equal(s.Settings[name].Values, one.Settings[name].Values) {
 				warnings = append(warnings, oddity{text: fmt.Sprintf(
 					"%s and %s differ in %s: serve needs one value for all, or --storage", one.Name, s.Name, name)})

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
 )
 
 const (
@@ -50,6 +51,7 @@ func (s setting) variable() (v variable, err error) {
 				Remedy("give a readable file that contains the value, or give the value itself in %s", v.name)
 		}
 		v.name += fileSuffix
+		plain.KeepSecret(v.values[0])
 	case text == "":
 		return v, nil
 	case !s.isList():
@@ -186,7 +188,7 @@ func environmentDatabase() (s config.Storage, ok bool) {
 // setting.
 const otherVariables = "CONFIG STORAGE HOOK NAME NOW PORT RUN TREE"
 
-// misspeltVariables returns a warning for each variable that is nearly that of a setting. Others are not ours to judge.
+// misspeltVariables returns a warning for each variable that is nearly that of a setting.
 func misspeltVariables() (warnings []string) {
 	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
 		name, value, _ := strings.Cut(entry, "=")

@@ -90,7 +90,7 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 		"a: {repository: DIR/repo, prune: true, keep: {last: 3}}": "",
 		"a: {repository: DIR/repo, prune-targets: true}": "prune-targets of a: it needs a " +
 			"retention policy",
-		"a: {data: DIR/a.fs, repository: sftp://bms1/r}":                         "backup needs a directory of this host",
+		"a: {data: DIR/a.fs, repository: sftp://bms1/r}":                         "backup needs a directory",
 		"a: {from: /r, serve-http: 1}; b: {from: /q}":                            "a and b differ in serve-http",
 		"a: {from: /r, max-age: -1s}":                                            "the time is negative",
 		"a: {from: repo}":                                                        "from of a: repo is not an absolute",

@@ -69,7 +69,7 @@ func (r *Runner) Before(ctx context.Context, operation, command string) error {
 	if err == nil {
 		return nil
 	}
-	return fault.New(nil, "the command before %s failed: %s", operation, plain.WithoutPassword(command)).Because(err).
+	return fault.New(nil, "the command before %s failed: %s", operation, plain.Command(command)).Because(err).
 		Keeping("nothing was done").Remedy("make that command succeed, then run zodbrepl %s again", operation)
 }
 
@@ -79,7 +79,7 @@ func (r *Runner) BeforeReplay(ctx context.Context, command string) error {
 	if err == nil {
 		return nil
 	}
-	return fault.New(nil, "the command before a replay failed: %s", plain.WithoutPassword(command)).Because(err).
+	return fault.New(nil, "the command before a replay failed: %s", plain.Command(command)).Because(err).
 		Keeping("nothing was applied").Remedy("make that command succeed; watch retries by itself")
 }
 
@@ -109,7 +109,7 @@ func (r *Runner) Follow(ctx context.Context, s Spec) error {
 	}
 	output, err := r.run(ctx, s)
 	err = fault.Stopped(ctx, err)
-	name, line := s.Name+" "+s.Operation, plain.WithoutPassword(s.Command)
+	name, line := s.Name+" "+s.Operation, plain.Command(s.Command)
 	if err != nil {
 		r.Log.Warn("a hook has failed", "hook", name, "command", line, "output", output, "err", err)
 	} else if output != "" {
