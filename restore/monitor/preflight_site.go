@@ -42,7 +42,8 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 	}
 	s.place = place
 	facts, ahead, err := backend.Probe(ctx, place)
-	if s.where == p.From && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
+	onlyFollowed := s.where == p.From && (p.follows || s.later != "") // a master's from is often its target too
+	if onlyFollowed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true
 			v.find(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)
