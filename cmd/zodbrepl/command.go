@@ -32,7 +32,7 @@ func allCommands() []*command {
 		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), drillCommand(),
 		verifyCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
-		configCommand(), versionCommand(),
+		initCommand(), configCommand(), versionCommand(),
 	}
 }
 

@@ -16,7 +16,7 @@ var commandGroups = []group{
 	{"Standby and failover", "watch wait promote handover rejoin"},
 	{"Monitor", "status check serve"},
 	{"Work with a Data.fs", "inspect diff check-fs index"},
-	{"Other", "config repozo version"},
+	{"Other", "init config repozo version"},
 }
 
 // optionGroups are the groups that follow the own options of a command. command:option is the option of that command

@@ -55,6 +55,7 @@ var documents = map[string][]any{
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},
+	"init":     {initDocument{}},
 	"inspect":  {divergedLine{}, shownTransaction{}, endLine{}},
 	"list":     {repository.Listing{}},
 	"log":      {logDocument{}},

@@ -114,6 +114,8 @@ func system(t *testing.T, made string) {
 		m.Boot()
 		// What the host of the test has by another way does not count.
 		sh(m, "rm -f /usr/local/bin/zodbrepl; ! id zope || userdel zope")
+		sh(m, `mkdir -p /srv/zeo/etc; printf '%s\n' '<filestorage 1>' 'path /srv/zeo/Data.fs' \
+			'blob-dir /srv/zeo/blobs' '</filestorage>' >/srv/zeo/etc/zeo.conf`)
 	}
 	sh(bms1, "useradd --system --user-group --home-dir /srv/zeo zope; chown -R zope /srv/zeo /mnt/zodb")
 	units := func() string { // whether they are enabled, and whether they run

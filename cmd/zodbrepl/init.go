@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+	"zodbrepl/restore/monitor"
+	"zodbrepl/transport"
+)
+
+const defaultRepository = "/var/backups/zodb"
+
+func initCommand() *command {
+	return &command{
+		name:      "init",
+		usage:     "set up this host from the site's zeo.conf or zope.conf",
+		arguments: []string{"[ZEO.CONF|ZOPE.CONF]"},
+		text: `Writes a configuration for each FileStorage of the site, creates the
+repository, runs check --preflight, and prints the next commands for this
+host and for the standby. Without a file, it looks where buildout,
+cookieplone and Plone's images put one. At a terminal it asks for what is
+missing. As root, it prepares and tests the host for the owner of Data.fs.
+
+It overwrites nothing: it appends to a configuration without databases, and
+refuses one with other databases. If the preflight is CRITICAL or UNKNOWN,
+it exits with code 1; correct the problem, and run it again.`,
+		example: "zodbrepl init etc/zeo.conf -r /var/backups/zodb --target /mnt/zodb",
+		usual:   "repository target output",
+		options: func() options { return &initOptions{} },
+		run:     each(runInit),
+	}
+}
+
+type initOptions struct {
+	common
+	targets []string
+	output  string
+}
+
+func (o *initOptions) flags() []cli.Flag {
+	return []cli.Flag{
+		textFlag(&o.repository, "repository r", defaultRepository, "the `DIR` of the repository, which is created"),
+		listFlag(&o.targets, "target", "copy the backups to `TARGET`: an existing directory, or "+
+			transport.RemoteForms()),
+		textFlag(&o.output, "output o", "", "write the configuration to `FILE`; by default $ZODBREPL_CONFIG, or "+
+			defaultConfig),
+		o.jsonFlag(),
+	}
+}
+
+// initDocument is the result of init.
+type initDocument struct {
+	SiteConfig string          `json:"site_config"`
+	Config     string          `json:"config"`
+	Written    []string        `json:"written"`
+	Databases  []*initDatabase `json:"configured"`
+	Warnings   []string        `json:"warnings"`
+	Level      monitor.Level   `json:"level"`
+	Here       []initStep      `json:"steps_here"`
+	OnStandby  []initStep      `json:"steps_on_standby"`
+}
+
+// initDatabase is a FileStorage of the site, with its settings and the result of its preflight.
+type initDatabase struct {
+	Name       string            `json:"storage"`
+	Data       string            `json:"data"`
+	Blobs      string            `json:"blobs_path,omitempty"`
+	Repository string            `json:"repository"`
+	Targets    []string          `json:"targets"`
+	From       string            `json:"from,omitempty"`
+	Account    string            `json:"account"` // for which the preflight ran
+	Level      monitor.Level     `json:"level"`
+	Findings   []monitor.Finding `json:"findings"`
+
+	owner    dataOwner
+	isMaster bool // there is a Data.fs, and it is no standby's
+}
+
+// setup is a run of init.
+type setup struct {
+	*initOptions
+	initDocument
+	dialog    *dialog // nil: nobody can be asked
+	serverDir string  // the working directory of the server; "": no path has needed it
+	retention string  // the policy by which backups prune; "": they do not
+}
+
+func (s *setup) warn(format string, args ...any) {
+	s.Warnings = append(s.Warnings, fmt.Sprintf(format, args...))
+}
+
+// runInit refuses what it can before it writes. Then it creates the directories, and the configuration last. Each
+// appears complete or not at all, and the next run continues after a crash.
+func runInit(ctx context.Context, o *initOptions, out *console) error {
+	s := &setup{initOptions: o, dialog: newDialog(out)}
+	change, err := s.plan(ctx)
+	if err == nil {
+		err = s.makeDirectories(ctx)
+	}
+	if err == nil {
+		err = s.writeConfig(ctx, change)
+	}
+	if err == nil {
+		err = s.preflight(ctx)
+	}
+	if err == nil {
+		s.addSteps(hasUnits())
+		err = out.report(s.initDocument, s.print)
+	}
+	if err == nil && s.Level > monitor.Warning {
+		err = fault.New(nil, "init: the preflight is %s", s.Level).
+			Remedy("correct the problems of the preflight, then run init again\nif a setting is wrong, edit %s",
+				s.Config)
+	}
+	if err == nil {
+		return nil
+	}
+	if len(s.Written) == 0 {
+		return keeping(err, "nothing was written")
+	}
+	return fault.New(nil, "").Because(err).Keeping("Data.fs is unchanged; init wrote %s", strings.Join(s.Written, ", "))
+}
+
+// plan determines the databases and the new configuration, and writes nothing.
+func (s *setup) plan(ctx context.Context) (change configChange, err error) {
+	if s.Config, err = filepath.Abs(cmp.Or(s.output, os.Getenv("ZODBREPL_CONFIG"), defaultConfig)); err != nil {
+		return change, err
+	}
+	site, err := s.findSite(ctx)
+	if err != nil {
+		return change, err
+	}
+	if err := s.addDatabases(ctx, site); err != nil {
+		return change, err
+	}
+	if err := s.choosePlaces(ctx); err != nil {
+		return change, err
+	}
+	return s.planConfig()
+}
+
+func (s *setup) print(w io.Writer) {
+	line := func(label, text string) {
+		if text != "" {
+			plain.Fprintf(w, "%-11s %s\n", label, text)
+		}
+	}
+	line("read", s.SiteConfig)
+	for _, path := range s.Written {
+		line("wrote", path)
+	}
+	if n := len(s.Written); n == 0 || s.Written[n-1] != s.Config {
+		line("unchanged", s.Config)
+	}
+	line("retention", s.retention)
+	for _, warning := range s.Warnings {
+		line("warning", warning)
+	}
+	for _, db := range s.Databases {
+		fmt.Fprintln(w)
+		line("database", db.Name)
+		line("data", db.Data)
+		line("blobs", cmp.Or(db.Blobs, "none: the storage has no blob-dir"))
+		line("repository", db.Repository)
+		for _, target := range db.Targets {
+			line("target", target)
+		}
+		line("preflight", fmt.Sprintf("%s for the user %s", db.Level, db.Account))
+		for _, f := range db.Findings {
+			if f.Level != monitor.OK {
+				plain.Fprintf(w, "  %s - %s\n", f.Level, f.Text)
+				printNext(w, "    ", f.Next)
+			}
+		}
+	}
+	heading := "Next, on this host:"
+	if s.Level > monitor.Warning {
+		heading = "When the problems are corrected, on this host:"
+	}
+	printInitSteps(w, heading, s.Here)
+	printInitSteps(w, "On the standby:", s.OnStandby)
+}

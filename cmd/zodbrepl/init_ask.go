@@ -1,0 +1,50 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+)
+
+// dialog asks the person who runs init.
+type dialog struct {
+	in  *bufio.Reader
+	out io.Writer
+}
+
+// newDialog returns nil if no person is there to answer.
+func newDialog(out *console) *dialog {
+	if out.json || !isTerminal(os.Stdin) || !isTerminal(out.stdout) {
+		return nil
+	}
+	return &dialog{bufio.NewReader(os.Stdin), out.resultWriter()}
+}
+
+// ask repeats a question until accept takes the answer. As in a shell, an answer may begin with ~.
+func (d *dialog) ask(ctx context.Context, question string, accept func(answer string) error) error {
+	for {
+		plain.Fprintf(d.out, "%s ", question)
+		answer, err := readLine(ctx, d.in)
+		if errors.Is(err, errNoAnswer) {
+			err = fault.New(fault.Usage, "init: the question was not answered")
+		}
+		if err != nil {
+			fmt.Fprintln(d.out)
+			return err
+		}
+		if answer, err = belowHome(strings.TrimSpace(answer)); err == nil {
+			err = accept(answer)
+		}
+		if err == nil {
+			return nil
+		}
+		fmt.Fprintln(d.out, fault.Explain(err))
+	}
+}

@@ -1,0 +1,249 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/config"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
+	"zodbrepl/transport"
+)
+
+// maxConfigBytes is at least the size of any file that package config reads.
+const maxConfigBytes = 1 << 20
+
+// configChange is what init does to the configuration.
+type configChange struct {
+	exists     bool
+	old, added []byte // added is nil if the file has the databases already
+}
+
+// pathSetting is a setting that init derives from the site and from its options.
+type pathSetting struct {
+	name    string
+	values  []string
+	comment string
+}
+
+func (db *initDatabase) pathSettings() []pathSetting {
+	one := func(value string) []string { return []string{value}[:min(1, len(value))] }
+	return []pathSetting{
+		{"data", one(db.Data), ""},
+		{"blobs", one(db.Blobs), ""},
+		{"repository", one(db.Repository), " # the master backs up into this directory"},
+		{"targets", db.Targets, " # and copies the backups there"},
+		{"from", one(db.From), " # a standby follows this copy"},
+	}
+}
+
+// planConfig returns the change after which the configuration has exactly the databases of the site.
+func (s *setup) planConfig() (c configChange, err error) {
+	var file config.File
+	if c.old, err = durable.ReadFile(s.Config, maxConfigBytes); !errors.Is(err, fs.ErrNotExist) {
+		if c.exists = true; err == nil {
+			file, err = readConfig(s.Config)
+		}
+		if err != nil {
+			return c, fault.New(nil, "cannot add to %s", s.Config).Because(err).
+				Remedy("correct that file, or give a new one with -o")
+		}
+	}
+	if len(file.Storages) == 0 {
+		if c.added, file, err = s.addition(c.old); err != nil {
+			return c, fault.New(fault.Usage, "cannot add the databases to %s", s.Config).Because(err).
+				Remedy("give a new file with -o, or write the configuration yourself")
+		}
+		if err := mayCreate(filepath.Dir(s.configTarget())); err != nil {
+			return c, fault.New(nil, "cannot write %s", s.Config).Because(err).
+				Remedy("run init as root, or give another file with -o")
+		}
+	} else if err := s.compareWith(file); err != nil {
+		return c, fault.New(fault.Usage, "%s already has databases", s.Config).Because(err).
+			Remedy("edit that file, or give a new one with -o")
+	}
+	s.retention = retentionOf(file.Storages[0])
+	return c, nil
+}
+
+// configTarget returns the file that is written: a symbolic link to it stays.
+func (s *setup) configTarget() string {
+	if fi, err := os.Lstat(s.Config); err == nil && fi.Mode()&fs.ModeSymlink != 0 {
+		target, _ := filepath.EvalSymlinks(s.Config)
+		return target
+	}
+	return s.Config
+}
+
+// addition returns the text to append to a file without databases, and the result as every command will read it.
+func (s *setup) addition(old []byte) (added []byte, file config.File, err error) {
+	if s.configTarget() == "" {
+		return nil, file, errors.New("it is a symbolic link to nothing")
+	}
+	heading := "# Written by zodbrepl init from " + yamlPath(s.SiteConfig) + ".\n" +
+		"# zodbrepl config example shows all settings.\n\n"
+	if len(old) > 0 {
+		heading = "\n" + heading
+	}
+	parse := func(policy string) error {
+		added = []byte(heading + policy + s.storagesText())
+		if file, err = config.Parse(s.Config, slices.Concat(old, added), settingNames()); err != nil {
+			return err
+		}
+		return cmp.Or(expandFile(file), checkValues(file), s.compareWith(file))
+	}
+	if err = parse(""); err == nil {
+		err = parse(s.policyText(file.Storages[0]))
+	}
+	return added, file, err
+}
+
+// policyText returns the settings for full backups and retention that a database does not inherit from the file.
+func (s *setup) policyText(has config.Storage) (text string) {
+	if first(has, "full-every") == "" {
+		text += "# A full backup begins a new chain, so that old chains can be removed.\nfull-every: 30d\n"
+	}
+	if !keeps(has) {
+		text += "# Keep each transaction of two weeks, and a recovery point of each of twelve months.\n" +
+			"keep-within: 14d\nkeep-monthly: 12\n"
+	}
+	if first(has, "prune") != "" || first(has, "prune-targets") != "" {
+		return text + "\n"
+	}
+	used := s.usedPlace()
+	if used != "" {
+		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
+			used, s.Config)
+	}
+	return text + fmt.Sprintf("# Once a day, backup removes what is not to be kept, also from the targets.\n"+
+		"prune: %t\nprune-targets: %[1]t\n\n", used == "")
+}
+
+// usedPlace returns a directory with files that a retention which nobody has chosen must not remove; "" if none.
+func (s *setup) usedPlace() string {
+	for _, db := range s.Databases {
+		places := []string{db.Repository}
+		if db.isMaster { // a standby expects the master's backups there
+			places = append(places, db.Targets...)
+		}
+		for _, place := range places {
+			if dir := transport.LocalDir(place); dir != "" && !isUnused(dir) {
+				return dir
+			}
+		}
+	}
+	return ""
+}
+
+func (s *setup) storagesText() string {
+	var b strings.Builder
+	b.WriteString("storages:\n")
+	for _, db := range s.Databases {
+		fmt.Fprintf(&b, "  %s:\n", db.Name)
+		for _, p := range db.pathSettings() {
+			var quoted []string
+			for _, value := range p.values {
+				quoted = append(quoted, yamlPath(value))
+			}
+			text := strings.Join(quoted, ", ")
+			if p.name == "targets" {
+				text = "[" + text + "]"
+			}
+			if quoted != nil {
+				fmt.Fprintf(&b, "    %s: %s%s\n", p.name, text, p.comment)
+			}
+		}
+	}
+	return b.String()
+}
+
+// yamlPath returns an absolute path or a URL as a scalar, also for a list in brackets. YAML has all of Go's escapes.
+func yamlPath(path string) string {
+	if strings.Trim(strings.ToLower(path), "abcdefghijklmnopqrstuvwxyz0123456789/._-") == "" {
+		return path
+	}
+	return strconv.Quote(path)
+}
+
+// compareWith returns the first difference between the databases of the site and those of a configuration.
+func (s *setup) compareWith(file config.File) error {
+	for _, db := range s.Databases {
+		i := slices.IndexFunc(file.Storages, func(st config.Storage) bool { return st.Name == db.Name })
+		if i < 0 {
+			return fmt.Errorf("%s is not one of them", db.Name)
+		}
+		for _, p := range db.pathSettings() {
+			if has := file.Storages[i].Settings[p.name].Values; !slices.Equal(has, p.values) {
+				return fmt.Errorf("%s of %s is %q instead of %q", p.name, db.Name, has, p.values)
+			}
+		}
+	}
+	if len(file.Storages) != len(s.Databases) {
+		return fmt.Errorf("not all of them are in %s", s.SiteConfig)
+	}
+	return nil
+}
+
+// retentionOf returns the policy by which the backups of a database prune, "" if they do not.
+func retentionOf(st config.Storage) string {
+	prunes, _ := units.ParseSwitch(first(st, "prune")) // not set is off
+	var rules []string
+	for _, name := range slices.Sorted(maps.Keys(st.Settings)) {
+		if strings.HasPrefix(name, "keep-") && prunes {
+			rules = append(rules, name+" "+first(st, name))
+		}
+	}
+	return strings.Join(rules, ", ")
+}
+
+// writeConfig replaces the file by its old bytes and the added ones. A crash leaves the old file or the new one, and
+// perhaps a temporary file, which the next run replaces.
+func (s *setup) writeConfig(ctx context.Context, c configChange) error {
+	if c.added == nil {
+		return nil
+	}
+	path := s.configTarget()
+	if err := s.makeDirAll(ctx, filepath.Dir(path), forEveryone); err != nil {
+		return err
+	}
+	dir, err := durable.OpenDir(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	crashpoint.At(ctx, "init: before the configuration")
+	// Where directories have no locks, the comparison alone must do.
+	busy := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB) == unix.EWOULDBLOCK
+	defer unix.Flock(int(dir.Fd()), unix.LOCK_UN)
+	now, err := durable.ReadFile(s.Config, maxConfigBytes)
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return err
+	case busy || c.exists != (err == nil) || !bytes.Equal(now, c.old):
+		return fault.New(nil, "another program is changing %s", s.Config).Remedy("run init again")
+	case c.exists:
+		err = durable.WriteFile(path, path, slices.Concat(c.old, c.added))
+	default:
+		err = durable.WritePublic(path, c.added)
+	}
+	if err != nil {
+		return fault.Unwritable(s.Config, err, "run init again")
+	}
+	s.Written = append(s.Written, s.Config)
+	crashpoint.At(ctx, "init: configuration written")
+	return nil
+}

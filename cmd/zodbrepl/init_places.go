@@ -1,0 +1,272 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/config"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
+	"zodbrepl/transport"
+)
+
+// choosePlaces gives each database its repository and its targets.
+func (s *setup) choosePlaces(ctx context.Context) (err error) {
+	if s.dialog != nil && !s.given["repository"] {
+		err = s.dialog.ask(ctx, "In which directory are the backups kept? ["+defaultRepository+"]", s.setRepository)
+	} else {
+		err = s.setRepository(s.repository)
+	}
+	given := s.targets
+	s.targets = nil
+	for _, target := range given {
+		err = cmp.Or(err, s.addTargets(ctx, target))
+	}
+	if err == nil && s.dialog != nil && len(given) == 0 {
+		err = s.dialog.ask(ctx, "Where are they copied to, for a standby? A shared directory, or "+
+			transport.RemoteForms()+" [nowhere]", func(answer string) error {
+			if answer == "" {
+				return nil
+			}
+			return s.addTargets(ctx, answer)
+		})
+	}
+	for _, db := range s.Databases {
+		db.Repository = s.partOf(s.repository, db)
+		for _, target := range s.targets {
+			db.Targets = append(db.Targets, s.partOf(target, db))
+			db.From = cmp.Or(db.From, transport.LocalDir(s.partOf(target, db)))
+		}
+	}
+	return err
+}
+
+// partOf returns the repository or target itself for the only database, and a subdirectory for one of several.
+func (s *setup) partOf(where string, db *initDatabase) string {
+	if len(s.Databases) == 1 {
+		return where
+	}
+	end := strings.IndexByte(where, '?')
+	if end < 0 || filepath.IsAbs(where) {
+		end = len(where)
+	}
+	return strings.TrimSuffix(where[:end], "/") + "/" + db.Name + where[end:]
+}
+
+func (s *setup) setRepository(where string) error {
+	where = cmp.Or(where, defaultRepository)
+	if err := transport.CheckTarget(where); err != nil {
+		return err
+	}
+	if s.repository = transport.LocalDir(where); s.repository == "" {
+		return fault.New(fault.Usage, "the repository %s is on another host", where).
+			Remedy("give a directory of this host as the repository, and the URL with --target")
+	}
+	if !isDirectory(s.repository) {
+		if err := mayCreate(s.repository); err != nil {
+			return fault.New(nil, "cannot create the repository %s", s.repository).Because(err).
+				Remedy("run init as root, or give another directory with -r")
+		}
+	}
+	return s.checkPlace(s.repository)
+}
+
+// checkPlace refuses a directory that cannot hold backups.
+func (s *setup) checkPlace(dir string) error {
+	for _, db := range s.Databases {
+		if isInside(resolved(dir), db.Blobs) || resolved(dir) == resolved(filepath.Dir(db.Data)) {
+			return fault.New(fault.Usage, "%s is a directory of the database %s", dir, db.Name).
+				Remedy("give the backups a directory of their own, if possible on another disk")
+		}
+	}
+	return durable.MustBeMounted(dir)
+}
+
+// addTargets adds all targets of a list with commas, or none.
+func (s *setup) addTargets(ctx context.Context, list string) error {
+	before := s.targets
+	for _, target := range config.SplitPlaces(list) {
+		target, err := config.ExpandHome(target)
+		if err == nil {
+			err = s.addTarget(ctx, target)
+		}
+		if err != nil {
+			s.targets = before
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *setup) addTarget(ctx context.Context, target string) error {
+	if err := transport.CheckTarget(target); err != nil {
+		return err
+	}
+	if dir := transport.LocalDir(target); dir != "" {
+		err := timeout.Do(ctx, timeout.Limit{Where: timeout.Path(dir), After: shortPatience}, func() error {
+			_, err := os.Stat(dir + "/")
+			return err
+		})
+		if err != nil && !errors.Is(err, fs.ErrPermission) { // a file server may refuse root alone
+			return fault.New(nil, "the target %s", dir).Because(err).
+				Remedy("mount it, or create it for the user that runs ZEO; init creates no target")
+		}
+		if err := s.checkPlace(dir); err != nil {
+			return err
+		}
+		if isInside(resolved(dir), s.repository) {
+			return fault.New(fault.Usage, "the target %s is the repository, or inside it", dir).
+				Remedy("give a target on another disk or host")
+		}
+		if !strings.Contains(target, "://") {
+			target = dir
+		}
+	}
+	if !slices.Contains(s.targets, target) {
+		s.targets = append(s.targets, target)
+	}
+	return nil
+}
+
+// mayCreate returns an error unless this user may write to a directory, or to the nearest one above it that exists.
+func mayCreate(dir string) error {
+	err := unix.Access(dir+"/", unix.W_OK)
+	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		return mayCreate(parent)
+	}
+	if err != nil {
+		return &fs.PathError{Op: "write to", Path: dir, Err: err}
+	}
+	return nil
+}
+
+// isUnused reports whether a directory is known to be missing or empty.
+func isUnused(dir string) bool {
+	d, err := durable.OpenDir(dir)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	defer d.Close()
+	return hasNoFiles(d)
+}
+
+// hasNoFiles reports whether an open directory is as empty as a new file system.
+func hasNoFiles(d *os.File) bool {
+	names, err := d.Readdirnames(2)
+	return err == io.EOF || err == nil && slices.Equal(names, []string{"lost+found"})
+}
+
+// makeDirectories creates the repositories, and with several databases their directories in each local target.
+func (s *setup) makeDirectories(ctx context.Context) error {
+	if err := s.giveUnused(s.repository, s.Databases[0].owner); err != nil {
+		return err
+	}
+	for _, db := range s.Databases {
+		err := s.makeDirAll(ctx, db.Repository, func(d *os.File) error {
+			return durable.SetRights(d, db.owner.file, 0o750)
+		})
+		if err = cmp.Or(err, s.giveUnused(db.Repository, db.owner)); err != nil {
+			return fault.New(nil, "cannot create the repository %s", db.Repository).Because(err).
+				Remedy("create it for the user %s, and run init again", db.owner.name)
+		}
+		if len(s.Databases) == 1 {
+			break
+		}
+		for _, target := range db.Targets {
+			if err := s.makeInTarget(ctx, transport.LocalDir(target), db.owner); err != nil {
+				s.warn("cannot create %s; create it as the user %s: %s", target, db.owner.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// giveUnused lets root give an empty repository to the owner of Data.fs: root or the package has made it for someone
+// else. A directory with files keeps its owner, and the preflight judges it.
+func (s *setup) giveUnused(dir string, owner dataOwner) error {
+	if !owner.isImpersonated() || !isDirectory(dir) {
+		return nil
+	}
+	d, err := durable.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	fi, err := d.Stat()
+	if err != nil || uidOf(fi) == uidOf(owner.file) || fi.Mode()&0o002 != 0 || !hasNoFiles(d) {
+		return err
+	}
+	s.Written = append(s.Written, dir)
+	s.warn("the empty directory %s belonged to %s, and was given to %s", dir, dataOwnerOf(fi).name, owner.name)
+	return cmp.Or(durable.SetRights(d, owner.file, fi.Mode()|0o700), d.Sync())
+}
+
+// makeInTarget creates a directory for the accounts that may use the target above it. dir is "" on another host.
+func (s *setup) makeInTarget(ctx context.Context, dir string, owner dataOwner) error {
+	if dir == "" || isDirectory(dir) {
+		return nil
+	}
+	top, err := os.Stat(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	like := top
+	if uidOf(top) == 0 && top.Mode()&0o020 == 0 {
+		like = owner.file
+	}
+	return s.makeDir(ctx, dir, func(d *os.File) error { return durable.SetRights(d, like, top.Mode()) })
+}
+
+func forEveryone(d *os.File) error { return d.Chmod(0o755) }
+
+// makeDirAll creates a directory if it is missing, and those above it.
+func (s *setup) makeDirAll(ctx context.Context, dir string, setRights func(*os.File) error) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := s.makeDirAll(ctx, filepath.Dir(dir), forEveryone); err != nil {
+		return err
+	}
+	return s.makeDir(ctx, dir, setRights)
+}
+
+// makeDir creates a directory that has its rights when it appears. A crash leaves at most an empty temporary directory
+// beside it, which the next run removes.
+func (s *setup) makeDir(ctx context.Context, dir string, setRights func(*os.File) error) error {
+	parent, err := durable.OpenDir(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	tmp := filepath.Base(dir) + ".zodbrepl" + durable.TempSuffix
+	_ = unix.Unlinkat(int(parent.Fd()), tmp, unix.AT_REMOVEDIR) // MakeDir reports one that stays
+	d, err := durable.MakeDir(filepath.Join(filepath.Dir(dir), tmp))
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	crashpoint.At(ctx, "init: directory created")
+	if err := setRights(d); err != nil {
+		return err
+	}
+	if err := durable.Rename(filepath.Join(filepath.Dir(dir), tmp), dir); err != nil {
+		return err
+	}
+	s.Written = append(s.Written, dir)
+	crashpoint.At(ctx, "init: directory renamed")
+	return durable.SyncDir(dir)
+}
+
+func uidOf(fi fs.FileInfo) uint32 { return fi.Sys().(*syscall.Stat_t).Uid }

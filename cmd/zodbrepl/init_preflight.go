@@ -1,0 +1,125 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"zodbrepl/restore/monitor"
+)
+
+// dataOwner is the account that owns a Data.fs, or the directory of one that is missing.
+type dataOwner struct {
+	file    fs.FileInfo
+	name    string     // or its number
+	account *user.User // nil: it is not in /etc/passwd
+}
+
+func dataOwnerOf(fi fs.FileInfo) dataOwner {
+	o := dataOwner{file: fi, name: fmt.Sprint(uidOf(fi))}
+	if u, err := user.LookupId(o.name); err == nil {
+		o.name, o.account = u.Username, u
+	}
+	return o
+}
+
+// isImpersonated reports whether root works for this account.
+func (o dataOwner) isImpersonated() bool { return os.Geteuid() == 0 && uidOf(o.file) != 0 }
+
+// credential returns the ids of the account. One that is not known gets only the group of its file, and never root's,
+// which a chown of the user alone leaves behind.
+func (o dataOwner) credential() *syscall.Credential {
+	c := &syscall.Credential{Uid: uidOf(o.file), Gid: o.file.Sys().(*syscall.Stat_t).Gid}
+	if c.Gid == 0 {
+		c.Gid = c.Uid
+	}
+	if o.account == nil {
+		return c
+	}
+	groups, _ := o.account.GroupIds() // with fewer groups, the preflight is only stricter
+	for _, group := range append(groups, o.account.Gid) {
+		if id, err := strconv.ParseUint(group, 10, 32); err == nil {
+			c.Gid, c.Groups = uint32(id), append(c.Groups, uint32(id))
+		}
+	}
+	return c
+}
+
+// environment returns that of a process of the account: without root's secrets, SSH keys and agent.
+func (o dataOwner) environment() []string {
+	env := slices.DeleteFunc(os.Environ(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return name != "PATH" && name != "TZ" && !strings.HasPrefix(name, "ZODBREPL_")
+	})
+	if o.account != nil {
+		env = append(env, "HOME="+o.account.HomeDir, "USER="+o.name)
+	}
+	return env
+}
+
+// preflight runs check --preflight for each database.
+func (s *setup) preflight(ctx context.Context) error {
+	for _, p := range s.Databases[0].pathSettings() {
+		if variable := "ZODBREPL_" + strings.ToUpper(p.name); os.Getenv(variable) != "" {
+			s.warn("%s is set, and overrides the configuration, also in the preflight", variable)
+		}
+	}
+	for _, db := range s.Databases {
+		if err := db.preflight(ctx, s.Config); err != nil {
+			db.Level = monitor.Unknown
+			db.Findings = []monitor.Finding{{Level: db.Level, Text: "the preflight did not run: " + err.Error(),
+				Next: "make sure that the user " + db.Account + " may run zodbrepl and read the configuration"}}
+		}
+		s.Level = monitor.Worst(s.Level, db.Level)
+	}
+	return ctx.Err()
+}
+
+// preflight starts a process, because only a process of the owner shows what the owner may do: with the
+// configuration, the directories and the SSH keys.
+func (db *initDatabase) preflight(ctx context.Context, config string) error {
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "check", "--preflight", "--json", "--config", config,
+		"--storage", db.Name)
+	cmd.Args[0], db.Account = "zodbrepl", strconv.Itoa(os.Geteuid())
+	if db.owner.isImpersonated() {
+		// A session of its own keeps that account away from root's terminal.
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: db.owner.credential(), Setsid: true}
+		cmd.Dir, cmd.Env, db.Account = "/", db.owner.environment(), db.owner.name
+	} else if u, err := user.LookupId(db.Account); err == nil {
+		db.Account = u.Username
+	}
+	out, err := cmd.Output()
+	if len(out) == 0 && err != nil {
+		return err
+	}
+	var result struct {
+		Level    string
+		Findings []struct{ Level, Finding, Remedy string }
+	}
+	if json.Unmarshal(out, &result) != nil {
+		failure, _, _ := strings.Cut(string(out), "\n")
+		return fmt.Errorf("check printed: %s", failure)
+	}
+	db.Level = levelNamed(result.Level)
+	for _, f := range result.Findings {
+		db.Findings = append(db.Findings, monitor.Finding{Level: levelNamed(f.Level), Text: f.Finding, Next: f.Remedy})
+	}
+	return nil
+}
+
+func levelNamed(name string) monitor.Level {
+	for level := range monitor.Unknown {
+		if level.String() == name {
+			return level
+		}
+	}
+	return monitor.Unknown
+}

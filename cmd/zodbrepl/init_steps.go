@@ -1,0 +1,148 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+	"zodbrepl/transport"
+)
+
+// initStep is something that the operator does after init.
+type initStep struct {
+	Instruction string   `json:"instruction"`
+	Commands    []string `json:"commands"`
+}
+
+func printInitSteps(w io.Writer, heading string, steps []initStep) {
+	if len(steps) > 0 {
+		fmt.Fprintf(w, "\n%s\n", heading)
+	}
+	for _, step := range steps {
+		plain.Fprintf(w, "  # %s\n", step.Instruction)
+		for _, command := range step.Commands {
+			plain.Fprintf(w, "  %s\n", command)
+		}
+	}
+}
+
+// hasUnits reports whether systemd runs this host, and has the units of zodbrepl.
+func hasUnits() bool {
+	return isDirectory("/run/systemd/system") &&
+		slices.ContainsFunc([]string{"/etc", "/usr/local/lib", "/usr/lib", "/lib"}, func(dir string) bool {
+			_, err := os.Stat(dir + "/systemd/system/zodbrepl-live@.service")
+			return err == nil
+		})
+}
+
+// unitObstacle returns why the units would not work as they are installed, "" if they would.
+func (s *setup) unitObstacle() string {
+	if s.Config != defaultConfig {
+		return "they read " + defaultConfig + " (set Environment=ZODBREPL_CONFIG=" + s.Config + ")"
+	}
+	for _, db := range s.Databases {
+		if db.owner.name != "zope" {
+			return "they run as zope (set User=" + db.owner.name + ")"
+		}
+		for _, path := range append([]string{db.Data, db.Blobs, db.Repository}, db.Targets...) {
+			for dir := range strings.FieldsSeq("/home /root /run/user /usr /etc /boot /tmp /var/tmp") {
+				if transport.LocalDir(path) != "" && isInside(resolved(path), dir) {
+					return "their sandbox protects " + dir + " (see ProtectHome, ProtectSystem and PrivateTmp)"
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// addSteps adds the next steps for both hosts. units says whether the host has the systemd units.
+func (s *setup) addSteps(units bool) {
+	if obstacle := s.unitObstacle(); units && obstacle != "" {
+		s.warn("the systemd units need systemctl edit before you use them: %s", obstacle)
+		units = false
+	}
+	main := s.Databases[0]
+	follow := s.serviceStep(units, "Follow the master", "watch", "watch")
+	status := initStep{"See the result.", []string{s.commandOf(main, "status")}}
+	if main.From != "" && !slices.ContainsFunc(s.Databases, func(db *initDatabase) bool { return db.isMaster }) {
+		s.Here = []initStep{follow, status}
+		return
+	}
+	s.Here = []initStep{s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status}
+	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
+	switch {
+	case len(s.targets) == 0:
+		s.OnStandby = []initStep{{Instruction: "A standby needs a copy of the backups: add targets and from to " +
+			s.Config + "."}}
+	case main.From != "":
+		s.OnStandby = []initStep{install,
+			{"Mount the target, and write the same configuration.", []string{s.initLine(s.targets...)}}, follow, status}
+	default:
+		s.OnStandby = []initStep{install, {"Replace DIR by the local directory of " + s.targets[0] +
+			", including any ChrootDirectory. It becomes the setting from.", []string{s.initLine("DIR")}},
+			follow, status}
+	}
+}
+
+// serviceStep returns the step that starts a unit, or else its command, for each database.
+func (s *setup) serviceStep(units bool, purpose, unit string, words ...string) initStep {
+	if units {
+		line := "systemctl enable --now"
+		for _, db := range s.Databases {
+			line += " zodbrepl-" + unit + "@" + db.Name
+		}
+		return initStep{purpose + ". As root:", []string{line}}
+	}
+	step := initStep{Instruction: purpose + ". Each command keeps running: add it to your process manager."}
+	for _, db := range s.Databases {
+		step.Commands = append(step.Commands, s.commandOf(db, append(words, "--storage", db.Name)...))
+	}
+	return step
+}
+
+// commandOf returns a command line that reads the written configuration. Typed by root, it runs as the owner of db.
+func (s *setup) commandOf(db *initDatabase, words ...string) string {
+	if s.Config != defaultConfig || cmp.Or(os.Getenv("ZODBREPL_CONFIG"), defaultConfig) != defaultConfig {
+		words = append(slices.Clip(words), "--config", s.Config)
+	}
+	switch o := db.owner; {
+	case !o.isImpersonated():
+		return programLine(words)
+	case o.account != nil:
+		return "runuser -u " + fault.Quote(o.name) + " -- " + programLine(words)
+	default:
+		return fmt.Sprintf("setpriv --reuid %s --regid %d --clear-groups %s", o.name, o.credential().Gid,
+			programLine(words))
+	}
+}
+
+// initLine returns the command line that repeats this run with the given targets.
+func (s *setup) initLine(targets ...string) string {
+	words := []string{"init", s.SiteConfig, "-r", s.repository}
+	for _, target := range targets {
+		words = append(words, "--target", target)
+	}
+	if s.Config != defaultConfig {
+		words = append(words, "-o", s.Config)
+	}
+	return programLine(words)
+}
+
+// programLine returns a command line of this program for a shell: with its path, unless PATH leads to it.
+func programLine(words []string) string {
+	line := "zodbrepl"
+	found, _ := exec.LookPath(line)
+	if self, err := os.Executable(); err == nil && resolved(found) != resolved(self) {
+		line = fault.Quote(self)
+	}
+	for _, word := range words {
+		line += " " + fault.Quote(word)
+	}
+	return line
+}
