@@ -25,10 +25,11 @@ func diffCommand() *command {
 	return &command{
 		name:      "diff",
 		usage:     "compare two copies of a database",
-		arguments: []string{"A", "B"},
+		arguments: []string{"A", "[B]"},
 		text: `A and B are each a Data.fs, a file that rejoin has saved
 (DATA.FS.diverged-TID), or a repository (a directory or
-sftp://user@host/path), of which the newest chain is compared.
+sftp://user@host/path), of which the newest chain is compared. B defaults to
+the Data.fs of the configured database (--storage).
 
 diff prints the last common transaction and its position. It lists every
 transaction that only one side has ("<" for A, ">" for B) with its oids, and
@@ -61,8 +62,11 @@ func (o *diffOptions) flags() []cli.Flag {
 			Usage: "show at most `N` transactions of each side, and N objects; 0 means all"},
 		boolFlag(&o.json, "json",
 			"print a JSON object on each line: the transactions, the objects, then one of type \"summary\""),
+		o.storageFlag(), o.configFlag(),
 	)
 }
+
+func (o *diffOptions) complete(v *values) error { return o.completeArguments(v.command) }
 
 func runDiff(ctx context.Context, o *diffOptions, out *console) error {
 	d := &comparison{options: o, log: out.logger(), out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count),

@@ -48,6 +48,7 @@ USAGE:
 
    zodbrepl COMMAND -h shows an example and the common options of a command.
    zodbrepl COMMAND --help shows all its options and its exit codes.
+   Options may also stand before the command, and after its arguments.
 
 COMMANDS:`)
 	for _, g := range commandGroups {

@@ -22,7 +22,7 @@ func inspectCommand() *command {
 	return &command{
 		name:      "inspect",
 		usage:     "list the transactions of a Data.fs",
-		arguments: []string{"FILE"},
+		arguments: []string{"[FILE]"},
 		text: `Prints a line for each committed transaction: position, tid, time, status,
 length, user, description. Position and length are in bytes; their sum is the
 position of the next transaction. With --records, a line for each data record
@@ -36,7 +36,8 @@ object, or anything under a path. It reads the headers and skips the data.
 It takes no lock and changes nothing: a server may be writing. The list ends
 at damage; --tail lists the transactions after the damage.
 
-FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).`,
+FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).
+Without FILE, it reads the Data.fs of the configured database (--storage).`,
 		example: "zodbrepl inspect --tail -n 20 /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --from 2024-03-01-10 --to 2024-03-01-11 --records \\\n   /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --tail --description /Plone/front-page /srv/zeo/Data.fs",
@@ -70,8 +71,11 @@ func (o *inspectOptions) flags() []cli.Flag {
 		boolFlag(&o.records, "records", "also list the data records of each transaction"),
 		boolFlag(&o.json, "json",
 			"print a JSON object on each line: the transactions, then one of type \"end\" if the end was reached"),
+		o.storageFlag(), o.configFlag(),
 	}
 }
+
+func (o *inspectOptions) complete(v *values) error { return o.completeArguments(v.command) }
 
 func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 	in := inspection{json: o.json, records: o.records, description: o.description,

@@ -60,6 +60,9 @@ func newRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 // resolve adds the environment and the configuration to the options, and makes the jobs.
 func (r *request) resolve(v *values) error {
 	several, err := v.configure()
+	if o, ok := v.options.(completer); ok && err == nil {
+		err = o.complete(v)
+	}
 	if err = cmp.Or(err, v.cleanPaths()); err != nil {
 		return err
 	}

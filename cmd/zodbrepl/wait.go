@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -25,7 +27,10 @@ durably. Each standby writes its status into the repository, at most once a
 second. A script can use this to confirm that a deployment is replicated.
 Without backup --live this takes until the next backup is shipped and
 applied. A standby that has the transactions of another master does not
-count, however new they are.`,
+count, however new they are.
+
+For a configured database (--storage), it waits for the last transaction of
+its Data.fs, and counts the standbys of its repository and its targets.`,
 		example: "zodbrepl wait --from /mnt/zodb --data /srv/zeo/Data.fs --standbys 2",
 		codes:   []int{6},
 		usual:   "from data tid standbys timeout",
@@ -39,6 +44,7 @@ type waitOptions struct {
 	tid      string
 	standbys int
 	timeout  time.Duration
+	targets  []string // their standbys count too
 }
 
 func (o *waitOptions) flags() []cli.Flag {
@@ -48,8 +54,43 @@ func (o *waitOptions) flags() []cli.Flag {
 		textFlag(&o.data, "data f", "", "instead of --tid: wait for the last transaction that `DATA.FS` has now"),
 		intFlag(&o.standbys, "standbys", 1, "the number of standbys to wait for"),
 		timeFlag(&o.timeout, "timeout", time.Minute, "fail after `TIME`"),
-		o.jsonFlag(),
+		o.jsonFlag(), o.storageFlag(), o.configFlag(),
 	)
+}
+
+func (o *waitOptions) complete(*values) error {
+	if o.from != "" && cmp.Or(o.tid, o.data) != "" && !o.given["storage"] {
+		o.ignoreDatabase()
+		return nil
+	}
+	var given []givenOption
+	if o.given["from"] {
+		given = append(given, givenOption{"repository", []string{o.from}})
+	}
+	if o.given["data"] {
+		given = append(given, givenOption{"data", []string{o.data}})
+	}
+	db, err := o.resolveDatabase(given...)
+	if err != nil {
+		return err
+	}
+	if o.connectAs(db); !o.given["tid"] {
+		o.data = db.data
+	}
+	if o.given["from"] {
+		return nil
+	}
+	if o.from, o.targets = db.repository, db.targets; db.data == "" {
+		return nil
+	}
+	st, _, err := node.ReadState(db.data)
+	if err == nil && (st.Role == node.Standby || o.from == "") { // a standby writes nothing into its own repository
+		var watch *watchOptions
+		if watch, err = resolve[*watchOptions](watchCommand(), &db.common); watch.from != "" {
+			o.from, o.targets = watch.from, nil
+		}
+	}
+	return err
 }
 
 // waitDocument is the result of wait in JSON.
@@ -59,11 +100,16 @@ type waitDocument struct {
 }
 
 func runWait(ctx context.Context, o *waitOptions, out *console) error {
-	place, err := o.open(o.from, out.logger())
-	if err != nil {
-		return err
+	var places []backend.Place
+	for _, where := range append([]string{o.from}, o.targets...) {
+		place, err := o.open(where, out.logger())
+		if err != nil {
+			return err
+		}
+		defer place.Close()
+		places = append(places, place)
 	}
-	defer place.Close()
+	var err error
 	doc := waitDocument{}
 	switch tid, data := o.tid, o.data; {
 	case (tid == "") == (data == ""):
@@ -76,7 +122,7 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 	if err != nil {
 		return err
 	}
-	doc.Standbys, err = transport.Wait(ctx, transport.WaitOptions{Places: []backend.Place{place}, TID: doc.TID,
+	doc.Standbys, err = transport.Wait(ctx, transport.WaitOptions{Places: places, TID: doc.TID,
 		Data: o.data, Standbys: o.standbys, Timeout: o.timeout})
 	if err != nil {
 		return err

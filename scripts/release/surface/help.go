@@ -65,7 +65,10 @@ func (e *extractor) arguments(command, help string) {
 			}
 		}
 	}
-	e.add("arguments "+command, fmt.Sprint(required, " required"))
+	// A script that gives an argument keeps working when that becomes optional.
+	for n := required; n <= len(strings.Fields(m[1])); n++ {
+		e.add("arguments "+command, fmt.Sprint(n, " required"))
+	}
 }
 
 func (e *extractor) options(ctx context.Context, command, help string) {

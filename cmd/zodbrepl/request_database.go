@@ -1,0 +1,78 @@
+package main
+
+import (
+	"cmp"
+	"strings"
+
+	"zodbrepl/internal/fault"
+)
+
+// completer is implemented by the options of a command that has no settings: a complete command line means the same
+// on every host. Only the paths that it omits come from the environment and the configuration.
+type completer interface {
+	complete(v *values) error
+}
+
+// resolveDatabase returns the paths and the connection options of the selected database, as status resolves them.
+func (c *common) resolveDatabase(given ...givenOption) (*statusOptions, error) {
+	for name, value := range map[string]string{"storage": c.storage, "config": c.config} {
+		if c.given[name] {
+			given = append(given, givenOption{name, []string{value}})
+		}
+	}
+	v, err := statusCommand().newValues(given...)
+	if err != nil {
+		return nil, err
+	}
+	several, err := v.configure()
+	if len(several) > 0 {
+		var names []string
+		for _, s := range several {
+			names = append(names, s.Name)
+		}
+		return nil, fault.New(fault.Usage, "%s has several databases: %s", cmp.Or(c.config, defaultConfig),
+			strings.Join(names, ", ")).Remedy("select one of them: --storage %s", names[0])
+	}
+	db := v.options.(*statusOptions)
+	c.storage = db.storage
+	return db, cmp.Or(err, v.cleanPaths())
+}
+
+// ignoreDatabase keeps ZODBREPL_STORAGE out of the next steps of a run that may be about another database.
+func (c *common) ignoreDatabase() { c.storage, c.config = "", "" }
+
+// connectAs takes the connection options that the command line omits from a database.
+func (c *common) connectAs(db *statusOptions) {
+	c.sshCommand, c.limitRate = cmp.Or(c.sshCommand, db.sshCommand), cmp.Or(c.limitRate, db.limitRate)
+	if !c.given["accept-new-host-key"] {
+		c.acceptNewHostKey = db.acceptNewHostKey
+	}
+}
+
+// completeArguments gives a command the Data.fs of the selected database as its last argument, if that is omitted.
+func (c *common) completeArguments(of *command) error {
+	n := len(of.arguments)
+	last := strings.Trim(of.arguments[n-1], "[]")
+	if len(c.arguments) == n && c.given["storage"] {
+		return fault.New(fault.Usage, "%s: give either %s or --storage", c.command, last).
+			Remedy("omit one of them; a value with spaces needs quotes")
+	}
+	if len(c.arguments) != n-1 {
+		c.ignoreDatabase()
+		return nil
+	}
+	db, err := c.resolveDatabase()
+	switch {
+	case err != nil:
+		return err
+	case db.data == "":
+		return fault.New(fault.Usage, "%s: %s is required, as no Data.fs is configured", c.command, last).
+			Remedy("give %s, or --storage with a database that has the setting data", last)
+	case n > 1 && isSamePath(c.arguments[0], db.data):
+		return fault.New(fault.Usage, "%s: %s is required, as %s is the configured Data.fs itself", c.command, last,
+			db.data)
+	}
+	c.connectAs(db)
+	c.arguments = append(c.arguments, db.data)
+	return nil
+}
