@@ -9,14 +9,19 @@ SHELL := /bin/bash
 GO := $(shell command -v go || echo /usr/local/go/bin/go)
 export PATH := $(dir $(GO)):$(PATH)
 
-VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-COMMIT  := $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
+# Evaluated on use: git describe --dirty rewrites the index, which sudo make install must not.
+VERSION = $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+COMMIT  = $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 # The time of all files in packages, so that the same commit gives the same bytes.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
-LDFLAGS := -s -w -X main.version=$(VERSION) -X main.commit=$(COMMIT)
+LINKER  = -s -w -X main.version=$(VERSION) -X main.commit=$(COMMIT)
 # Without the part of cli that writes manual pages, and without the tables for a debugger: they slow down the start of
 # the program, and a run that finds no new transaction is hardly more than that start.
-BUILD   := CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -tags urfave_cli_no_docs -ldflags '$(LDFLAGS)'
+BUILD   = CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -tags urfave_cli_no_docs -ldflags '$(LINKER)'
+
+PREFIX ?= /usr/local
+# given is the value of a variable if the command line sets it.
+given = $(if $(filter command,$(origin $1)),$($1))
 
 FUZZTIME   ?= 20s
 ROUNDS     ?= 1000
@@ -70,8 +75,13 @@ help: ## print this list
 build: ## bin/zodbrepl, one static binary
 	$(BUILD) -o bin/zodbrepl ./cmd/zodbrepl
 
+.PHONY: install
+install: export PREFIX := $(PREFIX)
+install: ## build, and install the binary, manual pages, completions and units under DESTDIR and PREFIX (/usr/local)
+	@scripts/install/install.sh '$(call given,VERSION)' '$(call given,COMMIT)'
+
 .PHONY: dist
-dist: ## dist/: static binaries, .deb, .rpm and wheels for Linux on amd64 and arm64, components (SBOM), checksums
+dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd64 and arm64, components (SBOM), checksums
 	rm -rf dist
 	for arch in amd64 arm64; do GOOS=linux GOARCH=$$arch $(BUILD) -o dist/zodbrepl-linux-$$arch ./cmd/zodbrepl; done
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $(GO) run ./scripts/dist $(VERSION)
@@ -95,7 +105,7 @@ interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; in
 	scripts/venv.sh .venv $(if $(FULL),.venv58 .venvplone)
 	$(if $(FULL),scripts/python2.sh)
 	scripts/debian.sh strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
-		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto)
+		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto systemd-analyze:systemd)
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \
 		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill \

@@ -29,6 +29,7 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		collectLater()
 	}
+	version, commit = buildVersion()
 	ended := make(chan int)
 	go func() {
 		ended <- supervise.Run(os.Args, supervision(os.Args), func(ctx context.Context) int {

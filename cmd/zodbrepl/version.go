@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"text/tabwriter"
 
@@ -27,6 +28,24 @@ var (
 	version = "dev"
 	commit  = "unknown"
 )
+
+// buildVersion returns the version and the commit: those of the linker, or else those that go build has recorded.
+func buildVersion() (string, string) {
+	if version != "dev" {
+		return version, commit
+	}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return version, commit
+	}
+	revision := commit
+	for _, s := range info.Settings {
+		if s.Key == "vcs.revision" {
+			revision = s.Value
+		}
+	}
+	return cmp.Or(strings.TrimPrefix(info.Main.Version, "(devel)"), version), revision
+}
 
 func versionCommand() *command {
 	return &command{
