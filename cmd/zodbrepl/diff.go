@@ -66,7 +66,7 @@ func (o *diffOptions) flags() []cli.Flag {
 	)
 }
 
-func (o *diffOptions) complete(v *values) error { return o.completeArguments(v.command) }
+func (o *diffOptions) complete(line commandLine) error { return o.completeArguments(line) }
 
 func runDiff(ctx context.Context, o *diffOptions, out *console) error {
 	d := &comparison{options: o, log: out.logger(), out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count),

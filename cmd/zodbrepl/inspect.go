@@ -75,7 +75,7 @@ func (o *inspectOptions) flags() []cli.Flag {
 	}
 }
 
-func (o *inspectOptions) complete(v *values) error { return o.completeArguments(v.command) }
+func (o *inspectOptions) complete(line commandLine) error { return o.completeArguments(line) }
 
 func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 	in := inspection{json: o.json, records: o.records, description: o.description,

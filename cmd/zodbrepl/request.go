@@ -61,7 +61,7 @@ func newRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 func (r *request) resolve(v *values) error {
 	several, err := v.configure()
 	if o, ok := v.options.(completer); ok && err == nil {
-		err = o.complete(v)
+		err = o.complete(r.commandLine)
 	}
 	if err = cmp.Or(err, v.cleanPaths()); err != nil {
 		return err

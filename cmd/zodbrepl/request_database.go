@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"zodbrepl/internal/fault"
@@ -10,7 +11,13 @@ import (
 // completer is implemented by the options of a command that has no settings: a complete command line means the same
 // on every host. Only the paths that it omits come from the environment and the configuration.
 type completer interface {
-	complete(v *values) error
+	complete(line commandLine) error
+}
+
+// hasStorage reports whether --storage is among the words. The given options also have it from ZODBREPL_STORAGE.
+func (l commandLine) hasStorage() bool {
+	return slices.ContainsFunc(phrasesOf(l.words[2:], l.command.acceptedFlags()),
+		func(p phrase) bool { return p.name == "storage" })
 }
 
 // resolveDatabase returns the paths and the connection options of the selected database, as status resolves them.
@@ -50,10 +57,10 @@ func (c *common) connectAs(db *statusOptions) {
 }
 
 // completeArguments gives a command the Data.fs of the selected database as its last argument, if that is omitted.
-func (c *common) completeArguments(of *command) error {
-	n := len(of.arguments)
-	last := strings.Trim(of.arguments[n-1], "[]")
-	if len(c.arguments) == n && c.given["storage"] {
+func (c *common) completeArguments(line commandLine) error {
+	n := len(line.command.arguments)
+	last := strings.Trim(line.command.arguments[n-1], "[]")
+	if len(c.arguments) == n && line.hasStorage() {
 		return fault.New(fault.Usage, "%s: give either %s or --storage", c.command, last).
 			Remedy("omit one of them; a value with spaces needs quotes")
 	}

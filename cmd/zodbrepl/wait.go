@@ -58,8 +58,8 @@ func (o *waitOptions) flags() []cli.Flag {
 	)
 }
 
-func (o *waitOptions) complete(*values) error {
-	if o.from != "" && cmp.Or(o.tid, o.data) != "" && !o.given["storage"] {
+func (o *waitOptions) complete(line commandLine) error {
+	if o.from != "" && cmp.Or(o.tid, o.data) != "" && !line.hasStorage() {
 		o.ignoreDatabase()
 		return nil
 	}
