@@ -81,7 +81,7 @@ install: ## build, and install the binary, manual pages, completions and units u
 	@scripts/install/install.sh '$(call given,VERSION)' '$(call given,COMMIT)'
 
 .PHONY: dist
-dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd64 and arm64, components (SBOM), checksums
+dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd64 and arm64, SBOMs, checksums
 	rm -rf dist
 	for arch in amd64 arm64; do GOOS=linux GOARCH=$$arch $(BUILD) -o dist/zodbrepl-linux-$$arch ./cmd/zodbrepl; done
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $(GO) run ./scripts/dist $(VERSION)
