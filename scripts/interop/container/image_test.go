@@ -182,10 +182,12 @@ func contents(t *testing.T, s *site) {
 	var pings atomic.Int32
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { pings.Add(1) }))
 	defer server.Close()
-	require.Contains(t, s.once(0, "backup", "--ping", server.URL), "unknown authority")
+	require.NoError(t, os.WriteFile(s.path("tmp/ping"), []byte(server.URL+"\n"), 0o644))
+	s.setenv("ZODBREPL_PING_BACKUP_FILE=/tmp/ping")
+	require.Contains(t, s.once(0, "backup"), "unknown authority")
 	require.Zero(t, pings.Load())
 	ours := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	require.NoError(t, os.WriteFile(bundle, append(read(t, bundle), ours...), 0))
-	s.once(0, "backup", "--ping", server.URL)
+	s.once(0, "backup")
 	require.NotZero(t, pings.Load())
 }
