@@ -175,7 +175,7 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 	}
 	for _, db := range s.Databases {
 		err := s.makeDirAll(ctx, db.Repository, func(d *os.File) error {
-			return durable.SetRights(d, db.owner.file, 0o750)
+			return durable.SetRights(d, db.owner.file, fs.ModeSetgid|0o750) // the owner may not be in that group
 		})
 		if err = cmp.Or(err, s.giveUnused(db.Repository, db.owner)); err != nil {
 			return fault.New(nil, "cannot create the repository %s", db.Repository).Because(err).

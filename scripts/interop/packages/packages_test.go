@@ -117,7 +117,7 @@ func system(t *testing.T, made string) {
 		sh(m, `mkdir -p /srv/zeo/etc; printf '%s\n' '<filestorage 1>' 'path /srv/zeo/Data.fs' \
 			'blob-dir /srv/zeo/blobs' '</filestorage>' >/srv/zeo/etc/zeo.conf`)
 	}
-	sh(bms1, "useradd --system --user-group --home-dir /srv/zeo zope; chown -R zope /srv/zeo /mnt/zodb")
+	sh(bms1, "useradd --system --user-group --home-dir /srv/zeo zope; chown -R zope: /srv/zeo /mnt/zodb")
 	units := func() string { // whether they are enabled, and whether they run
 		out, _ := bms2.Command("sh", "-c", "for is in enabled active; do "+
 			"systemctl is-$is zodbrepl-watch@main zodbrepl-backup.timer; done").Output()
