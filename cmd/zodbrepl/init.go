@@ -127,7 +127,8 @@ func runInit(ctx context.Context, o *initOptions, out *console) error {
 	if len(s.Written) == 0 {
 		return keeping(err, "nothing was written")
 	}
-	return fault.New(nil, "").Because(err).Keeping("Data.fs is unchanged; init wrote %s", strings.Join(s.Written, ", "))
+	return fault.New(nil, "").Because(err).
+		Keeping("Data.fs is unchanged; init wrote %s", strings.Join(s.Written, ", "))
 }
 
 // plan determines the databases and the new configuration, and writes nothing.

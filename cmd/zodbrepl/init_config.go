@@ -153,7 +153,7 @@ func (s *setup) storagesText() string {
 	var b strings.Builder
 	b.WriteString("storages:\n")
 	for _, db := range s.Databases {
-		fmt.Fprintf(&b, "  %s:\n", db.Name)
+		b.WriteString("  " + db.Name + ":\n")
 		for _, p := range db.pathSettings() {
 			var quoted []string
 			for _, value := range p.values {
@@ -164,7 +164,7 @@ func (s *setup) storagesText() string {
 				text = "[" + text + "]"
 			}
 			if quoted != nil {
-				fmt.Fprintf(&b, "    %s: %s%s\n", p.name, text, p.comment)
+				b.WriteString("    " + p.name + ": " + text + p.comment + "\n")
 			}
 		}
 	}

@@ -22,7 +22,7 @@ type initStep struct {
 
 func printInitSteps(w io.Writer, heading string, steps []initStep) {
 	if len(steps) > 0 {
-		fmt.Fprintf(w, "\n%s\n", heading)
+		plain.Fprintf(w, "\n%s\n", heading)
 	}
 	for _, step := range steps {
 		plain.Fprintf(w, "  # %s\n", step.Instruction)
@@ -82,7 +82,8 @@ func (s *setup) addSteps(units bool) {
 			s.Config + "."}}
 	case main.From != "":
 		s.OnStandby = []initStep{install,
-			{"Mount the target, and write the same configuration.", []string{s.initLine(s.targets...)}}, follow, status}
+			{"Mount the target, and write the same configuration.", []string{s.initLine(s.targets...)}},
+			follow, status}
 	default:
 		s.OnStandby = []initStep{install, {"Replace DIR by the local directory of " + s.targets[0] +
 			", including any ChrootDirectory. It becomes the setting from.", []string{s.initLine("DIR")}},

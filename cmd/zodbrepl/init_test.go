@@ -90,7 +90,7 @@ func TestTheCommandsThatInitPrintsMakeAPair(t *testing.T) {
 			require.Equal(t, [2][]string{standby[1:]}, printedCommands(again))
 			typeService(t, standby[1], host+"/Data.fs")
 			require.Regexp(t, `role +standby`, typeCommand(t, standby[2]))
-			isSame := func(name string) bool { return exec.Command("cmp", host+name, host+".master"+name).Run() == nil }
+			isSame := func(f string) bool { return exec.Command("cmp", host+f, host+".master"+f).Run() == nil }
 			require.True(t, isSame("/Data.fs"))
 			require.Equal(t, kind != "sftp", isSame("/z.yaml"))
 		})

@@ -5,7 +5,7 @@
 //	  path $VAR/Data.fs
 //	</filestorage>
 //
-// It has the syntax of Python's ZConfig, without schemas: every section and key is accepted, and %import has no effect.
+// It has the syntax of Python's ZConfig, without schemas: every section and key is accepted, and %import is ignored.
 // Unlike ZConfig, it skips a byte order mark, includes only local files, and accepts an unset $(VARIABLE) in a value
 // that nobody needs, since start scripts set variables for the server alone.
 package zconfig
