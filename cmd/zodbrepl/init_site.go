@@ -119,6 +119,10 @@ func (s *setup) findSite(ctx context.Context) (site siteConfig, err error) {
 
 // siteConfigsAt reads a file, or those of the project in a directory.
 func siteConfigsAt(path string) []siteConfig {
+	if strings.Contains(path, "://") {
+		return []siteConfig{{err: fault.New(fault.Usage, "init: %s is not a path", plain.WithoutPassword(path)).
+			Remedy("give a zeo.conf or zope.conf of this host; a target follows --target")}}
+	}
 	if dir, err := filepath.Abs(path); err == nil && isDirectory(dir) {
 		return distinctSites(zconfig.InProject(dir, os.LookupEnv))
 	}

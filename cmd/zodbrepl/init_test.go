@@ -173,8 +173,10 @@ func TestAnInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 func TestInitKeepsAFileThatAppearsMeanwhile(t *testing.T) {
 	dir := t.TempDir()
 	path := dir + "/z.yaml"
-	ctx := crashpoint.With(context.Background(), func(string) {
-		require.NoError(t, os.WriteFile(path, []byte("# mine"), 0o644))
+	ctx := crashpoint.With(context.Background(), func(point string) {
+		if point == "init: before the configuration" {
+			require.NoError(t, os.WriteFile(path, []byte("# mine"), 0o644))
+		}
 	})
 	args := []string{"zodbrepl", "init", writeZEOConf(t, dir, dir+"/a.fs"), "-r", dir + "/repo", "-o", path}
 	require.Equal(t, 1, runUntil(ctx, args, io.Discard, io.Discard))

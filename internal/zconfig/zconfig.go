@@ -109,7 +109,7 @@ type parser struct {
 func (p *parser) read(path string) (*Section, error) {
 	content, err := p.load(path)
 	if err != nil {
-		return nil, fault.New(fault.Usage, "").Because(err).Remedy("give the zeo.conf or zope.conf of the site")
+		return nil, fault.New(nil, "").Because(err).Remedy("give the zeo.conf or zope.conf of the site")
 	}
 	root := &Section{Values: map[string][]Value{}, At: Position{path, 1}}
 	p.defines, p.open = map[string]Value{}, []*Section{root}
