@@ -24,6 +24,7 @@ type advisor struct {
 	config                        string // its file, unless a command finds that by itself
 	data, repository, from, blobs string
 	copy                          string // a repository that this host reads, and does not back up into
+	nodeName                      string // "": a command finds it by itself
 	// instead is the repository that the run has read in place of the configured one.
 	instead  string
 	recovery *recoveryAdvice // nil: the run is no recovery
@@ -48,7 +49,7 @@ const readers = "recover export drill verify list log"
 // advisor returns that of a run. Only an option that is a setting of the command selects its database.
 func (c *common) advisor() advisor {
 	if c.storage != "" {
-		a := advisor{storage: c.storage, config: c.unusualConfig(), data: c.data}
+		a := advisor{storage: c.storage, config: c.unusualConfig(), data: c.data, nodeName: c.advisedName}
 		if c.file != nil && hasWord(readers, c.command) {
 			s, err := c.file.storage(c.storage)
 			if own := first(s, "repository"); err == nil && own != c.repository && !isSamePath(own, c.repository) {
@@ -57,7 +58,7 @@ func (c *common) advisor() advisor {
 		}
 		return a
 	}
-	a := advisor{blobs: c.blobs}
+	a := advisor{blobs: c.blobs, nodeName: c.advisedName}
 	for _, s := range settingsOf(c.command) {
 		switch s.name {
 		case "data":
@@ -110,6 +111,9 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	flags := c.flagsOf(c.options())
 	given := optionsIn(suggested.Args(), flags)
 	suggested = a.selecting(suggested, c, flags, given)
+	if a.nodeName != "" && findFlag(flags, "node-name") != nil && !given["node-name"] {
+		suggested = suggested.With("--node-name", a.nodeName)
+	}
 	if c.name == "recover" {
 		suggested = suggested.With(a.recovering(given)...)
 	}

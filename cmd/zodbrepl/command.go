@@ -73,6 +73,7 @@ type common struct {
 
 	moment       *sharedMoment // nil: --at is for this database alone
 	exactAt      string        // --at as a suggested command repeats it; "": as it was given
+	advisedName  string        // the node name, if a suggested command would not find it in the environment
 	givenTargets []string      // those of the command line
 }
 

@@ -111,7 +111,8 @@ func (v *values) configure() (several []config.Storage, err error) {
 		return nil, v.setWithoutFile()
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
-	case hasWord(forAll, v.command.name), v.command.name == "recover" && isDirectory(v.text("output")):
+	case hasWord(forAll, v.command.name), v.command.name == "recover" && isDirectory(v.text("output")),
+		v.isOn("if-missing"):
 		return selected, v.setFrom(file, selected[0], "parallel", "node-name")
 	}
 	var names []string

@@ -54,6 +54,9 @@ func newRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 		r.options = nil // they are still being set
 		return r, err
 	}
+	if err == nil {
+		err = resolved.nameNode()
+	}
 	return resolved, err
 }
 

@@ -175,6 +175,7 @@ func TestAServicePrunesByTheConfigurationAsItIsNow(t *testing.T) {
 }
 
 func TestAProcessHasOneNodeName(t *testing.T) {
+	t.Setenv("ZODBREPL_NODE_NAME", "")
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	request := func(content string, args ...string) (*request, error) {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
