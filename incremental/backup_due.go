@@ -112,7 +112,8 @@ func (b *backup) findDue(ctx context.Context) DueFull {
 // reason returns why a full is due after that chain, "" if none is.
 func (p FullPolicy) reason(chain *hints.ChainSize, now time.Time) string {
 	begun := chain.Full.Local()
-	if p.Every.Hours == 0 { // days are counted by the calendar: a nightly run may be some seconds early
+	// Days are counted by the calendar: a nightly run may be some seconds early.
+	if p.Every.Hours == 0 && p.Every.Minutes == 0 {
 		year, month, day := begun.Date()
 		begun = time.Date(year, month, day, 0, 0, 0, 0, time.Local)
 	}

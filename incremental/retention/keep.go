@@ -46,7 +46,7 @@ func (k *Keep) Set(option, value string) (err error) {
 }
 
 // Age is a time in calendar units.
-type Age struct{ Years, Months, Days, Hours int }
+type Age struct{ Years, Months, Days, Hours, Minutes int }
 
 // ParseAge parses an age as restic writes it, 1y5m7d2h, or with other names of the units: "2 weeks", 6mo.
 func ParseAge(text string) (a Age, err error) {
@@ -63,7 +63,7 @@ func (a Age) String() string {
 	for _, part := range []struct {
 		n    int
 		unit string
-	}{{a.Years, "y"}, {a.Months, "m"}, {a.Days, "d"}, {a.Hours, "h"}} {
+	}{{a.Years, "y"}, {a.Months, "m"}, {a.Days, "d"}, {a.Hours, "h"}, {a.Minutes, "min"}} {
 		if part.n > 0 {
 			fmt.Fprintf(&b, "%d%s", part.n, part.unit)
 		}
@@ -73,7 +73,8 @@ func (a Age) String() string {
 
 // Before returns the time of that age at t.
 func (a Age) Before(t time.Time) time.Time {
-	return t.AddDate(-a.Years, -a.Months, -a.Days).Add(-time.Duration(a.Hours) * time.Hour)
+	return t.AddDate(-a.Years, -a.Months, -a.Days).
+		Add(-time.Duration(a.Hours) * time.Hour).Add(-time.Duration(a.Minutes) * time.Minute)
 }
 
 // keeps returns for each of several moments, the newest first, the words that keep it.

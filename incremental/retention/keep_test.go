@@ -52,15 +52,23 @@ func TestWhatAWordKeeps(t *testing.T) {
 }
 
 func TestAnAgeIsWrittenAsForRestic(t *testing.T) {
-	for text, want := range map[string]Age{"14d": {Days: 14}, "1y5m7d2h": {1, 5, 7, 2}, "48h": {Hours: 48}} {
+	for text, want := range map[string]Age{"14d": {Days: 14}, "1y5m7d2h": {1, 5, 7, 2, 0}, "48h": {Hours: 48}} {
 		got, err := ParseAge(text)
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
-	for _, text := range []string{"", "d", "14", "5 x", "-1d", "15min", "9999999999d"} {
+	for _, text := range []string{"", "d", "14", "5 x", "-1d", "15s", "9999999999d"} {
 		_, err := ParseAge(text)
 		require.ErrorIs(t, err, fault.Usage, "%q", text)
 	}
+}
+
+func TestAnAgeMayHaveMinutes(t *testing.T) {
+	age, err := ParseAge("1 hour 15 minutes")
+	require.NoError(t, err)
+	require.Equal(t, "1h15min", age.String())
+	noon := time.Date(2024, 3, 1, 12, 0, 0, 0, time.UTC)
+	require.Equal(t, 75*time.Minute, noon.Sub(age.Before(noon)))
 }
 
 // The first backup with a clock that is a month or ten years ahead makes nothing old.

@@ -35,8 +35,8 @@ func TestValuesAreReadAsPeopleTypeThem(t *testing.T) {
 		map[string]string{"": "give", "15": "give", "1,5h": "give", "1 000s": "give", "1..d": "give", "-1d": "give",
 			"1M": unclear, "1y6m": unclear, "1m15d": unclear, "300y": "too long"})
 	requireParsed(t, ParseAge, map[string]Age{"2w": {Days: 14}, "7 days": {Days: 7}, "1y 6m": {Years: 1, Months: 6},
-		"1mo": {Months: 1}, "120min": {Hours: 2}, "1.5d": {Hours: 36}},
-		map[string]string{"": "give", "15min": "whole hours", "1.5y": "whole", "1h 30m": unclear, "1000000d": "long"})
+		"1mo": {Months: 1}, "120min": {Hours: 2}, "1.5d": {Hours: 36}, "15min": {Minutes: 15}},
+		map[string]string{"": "give", "15s": "whole minutes", "1.5y": "whole", "1h 30m": unclear, "1000000d": "long"})
 	requireParsed(t, ParseBytes, map[string]int64{"10 MiB": 10 << 20, "10 GB": 1e10, "10gb": 1e10, "10Gi": 10 << 30,
 		"1T": 1 << 40, "5 bytes": 5},
 		map[string]string{"10Mb": "bits", "10mb/s": "bits", "1Gbit": "bits", "10%": "percentage", "1,5G": "not a",
@@ -69,7 +69,7 @@ func TestEveryAgeOfResticKeepsItsMeaning(t *testing.T) {
 		}
 		got, err := ParseAge(strings.Join(parts, ""))
 		require.NoError(t, err)
-		require.Equal(t, Age{sum['y'], sum['m'], sum['d'], sum['h']}, got)
+		require.Equal(t, Age{sum['y'], sum['m'], sum['d'], sum['h'], 0}, got)
 	})
 }
 

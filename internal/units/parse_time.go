@@ -115,9 +115,9 @@ func ParseDuration(text string) (time.Duration, error) {
 }
 
 // Age is a length of time in calendar units.
-type Age struct{ Years, Months, Days, Hours int }
+type Age struct{ Years, Months, Days, Hours, Minutes int }
 
-// ParseAge parses the units of ParseDuration, but "m" is months, as in restic's 1y5m7d2h. An age has whole hours.
+// ParseAge parses the units of ParseDuration, but "m" is months, as in restic's 1y5m7d2h. An age has whole minutes.
 func ParseAge(text string) (a Age, err error) {
 	const most = 999_999
 	all, err := terms(text, "month", errAge)
@@ -129,7 +129,8 @@ func ParseAge(text string) (a Age, err error) {
 		if t.bare && !isRestic && i > 0 && all[i-1].unit < month { // 1h 30m
 			return Age{}, errAmbiguous
 		}
-		to, unit := &a.Hours, time.Hour
+		to, unit := &a.Minutes, time.Minute
+		_, wholeHours := t.in(time.Hour)
 		switch _, wholeDays := t.in(day); {
 		case t.unit == year:
 			to, unit = &a.Years, year
@@ -137,10 +138,12 @@ func ParseAge(text string) (a Age, err error) {
 			to, unit = &a.Months, month
 		case t.unit >= day && wholeDays:
 			to, unit = &a.Days, day
+		case wholeHours:
+			to, unit = &a.Hours, time.Hour
 		}
 		n, exact := t.in(unit)
 		if !exact {
-			return Age{}, errors.New("give whole hours, days, months or years")
+			return Age{}, errors.New("give whole minutes, hours, days, months or years")
 		}
 		if n.Cmp(big.NewInt(most)) > 0 {
 			return Age{}, errTooLong
