@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/notify"
 	"zodbrepl/transport"
 )
@@ -163,7 +164,7 @@ func (c *common) checkShared() error {
 		}
 	}
 	if c.given["node-name"] {
-		if err := isNodeName(c.nodeName); err != nil {
+		if err := nodename.Check(c.nodeName); err != nil {
 			return fault.New(fault.Usage, "%s: --node-name", c.command).Because(err)
 		}
 	}

@@ -19,5 +19,5 @@ func (r *request) nameNode() error {
 			j.options.shared().advisedName = name
 		}
 	}
-	return errors.Join(os.Unsetenv(nodename.Variable+"_FILE"), os.Setenv(nodename.Variable, name))
+	return errors.Join(os.Unsetenv(nodename.Variable+fileSuffix), os.Setenv(nodename.Variable, name))
 }

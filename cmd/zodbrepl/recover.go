@@ -59,7 +59,7 @@ with code 4. After replacing one configured Data.fs, it warns of those.
 
 --if-missing is for every start of a server. It recovers a missing DATA.FS
 from the most recent of the repository and its targets. If one of them does
-not exist or cannot be read, it fails: that is no evidence of a new site.`,
+not exist or cannot be read, recover fails, so no server starts empty.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nice"
+	"zodbrepl/internal/nodename"
 	"zodbrepl/transport"
 )
 
@@ -49,7 +50,7 @@ var settings = append([]setting{
 	{"level", "backup", nil},
 	{"jobs", "backup recover drill verify prune repair export", nil},
 	{"parallel", forSeveral, nil},
-	{"node-name", onPlaces + " index", isNodeName},
+	{"node-name", onPlaces + " index", nodename.Check},
 	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(strings.ToLower(level)); return err }},
 	{"full-every", "backup", isAge},
 	{"full-above", "backup", nil},
@@ -109,14 +110,6 @@ const (
 )
 
 func isAge(text string) error { _, err := retention.ParseAge(text); return err }
-
-func isNodeName(name string) error {
-	if len(name) > 64 || !config.IsName(name) {
-		return fmt.Errorf("%q is not valid: give 1 to 64 letters, digits, '.', '-' and '_', beginning with a letter "+
-			"or digit", name)
-	}
-	return nil
-}
 
 func isSize(text string) error {
 	if _, err := transport.ParseRate(text); err != nil {

@@ -138,7 +138,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 		}
 		hasStorages = true
 		return r.each(value, func(key, value *yaml.Node) error {
-			if len(key.Value) > maxName || !IsName(key.Value) {
+			if len(key.Value) > maxName || !isName(key.Value) {
 				return r.wrong(key, "invalid name %q: use only letters, digits, '-', '_' and '.'", key.Value)
 			}
 			if len(file.Storages) == maxStorages {
@@ -180,8 +180,8 @@ func (r reader) file(root *yaml.Node) (File, error) {
 // maxName is the greatest length of the name of a database. In the expression it would slow the start of the program.
 const maxName = 61
 
-// IsName reports whether a text has only letters, digits, '.', '-' and '_', and begins with a letter or digit.
-func IsName(text string) bool { return plainName().MatchString(text) }
+// isName reports whether a text has only letters, digits, '.', '-' and '_', and begins with a letter or digit.
+func isName(text string) bool { return plainName().MatchString(text) }
 
 var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`) })
 

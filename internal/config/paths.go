@@ -70,7 +70,7 @@ func ExpandPath(path string) (string, error) {
 			return done + rest, nil
 		}
 		name, after, closed := strings.Cut(after, "}")
-		if !closed || !IsName("x"+name) || name == "" {
+		if !closed || !isName("x"+name) || name == "" {
 			return "", fmt.Errorf("%q is not valid: write a variable as ${NAME}, without a default", path)
 		}
 		value := os.Getenv(name)

@@ -6,7 +6,6 @@
 package nodename
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -42,8 +41,8 @@ func Check(name string) error {
 	}
 	if name == "" || len(name) > maxLength || strings.ContainsFunc(name, isInvalid) ||
 		strings.Contains(punctuation, name[:1]) {
-		return errors.New("a node name has 1 to 64 letters, digits, '.', '-' and '_', " +
-			"and begins with a letter or digit")
+		return fmt.Errorf("%q is not valid: give 1 to 64 letters, digits, '.', '-' and '_', beginning with a letter "+
+			"or digit", name)
 	}
 	return nil
 }
