@@ -2,7 +2,8 @@
 // container image and a list of components (SBOM) for each of them, and SHA256SUMS. The same source gives the same
 // bytes, in any directory.
 //
-//	dist VERSION        VERSION is what git describe prints
+//	dist VERSION                        VERSION is what git describe prints
+//	dist pages|wheel VERSION SECONDS    for scripts/install: only the files for this host
 //
 // SOURCE_DATE_EPOCH is the time of every file, in seconds since 1970. Manual pages and completions are made from the
 // help texts of the binary itself, so they have every option.
@@ -31,12 +32,38 @@ const (
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("dist: ")
-	if len(os.Args) != 2 {
-		log.Fatal("usage: dist VERSION")
+	var err error
+	switch args := os.Args[1:]; {
+	case len(args) == 1:
+		err = run(args[0])
+	case len(args) == 3 && (args[0] == "pages" || args[0] == "wheel"):
+		err = runForHost(args[0] == "wheel", args[1], args[2])
+	default:
+		log.Fatal("usage: dist VERSION, or dist pages|wheel VERSION SECONDS")
 	}
-	if err := run(os.Args[1]); err != nil {
+	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+// runForHost writes the files for an installation from source: the staged ones, and the wheel for this host.
+func runForHost(wheel bool, describe, epoch string) error {
+	seconds, err := strconv.ParseInt(epoch, 10, 64)
+	if err != nil {
+		return fmt.Errorf("SOURCE_DATE_EPOCH: %w", err)
+	}
+	made := time.Unix(seconds, 0).UTC()
+	version, err := packageVersion(describe, made)
+	if err != nil && wheel {
+		return err
+	} else if err != nil { // a manual page can show any tag
+		version = describe
+	}
+	pages, err := stage(version, made)
+	if err != nil || !wheel {
+		return err
+	}
+	return writeWheel(filepath.Join(into, "zodbrepl-linux-"+runtime.GOARCH), runtime.GOARCH, version, made, pages)
 }
 
 func run(describe string) error {

@@ -6,13 +6,10 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
-	"log"
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -21,36 +18,6 @@ import (
 var platforms = map[string][]string{
 	"amd64": {"manylinux2014_x86_64", "manylinux_2_17_x86_64", "musllinux_1_1_x86_64"},
 	"arm64": {"manylinux2014_aarch64", "manylinux_2_17_aarch64", "musllinux_1_1_aarch64"},
-}
-
-// scripts/install/build.sh runs "dist pages|wheel VERSION SECONDS".
-func init() {
-	if len(os.Args) == 4 && (os.Args[1] == "pages" || os.Args[1] == "wheel") {
-		if err := runForHost(os.Args[1] == "wheel", os.Args[2], os.Args[3]); err != nil {
-			log.New(os.Stderr, "dist: ", 0).Fatal(err)
-		}
-		os.Exit(0)
-	}
-}
-
-// runForHost writes the files for an installation from source: the staged ones, and the wheel for this host.
-func runForHost(wheel bool, describe, epoch string) error {
-	seconds, err := strconv.ParseInt(epoch, 10, 64)
-	if err != nil {
-		return fmt.Errorf("SOURCE_DATE_EPOCH: %w", err)
-	}
-	made := time.Unix(seconds, 0).UTC()
-	version, err := packageVersion(describe, made)
-	if err != nil && wheel {
-		return err
-	} else if err != nil { // a manual page can show any tag
-		version = describe
-	}
-	pages, err := stage(version, made)
-	if err != nil || !wheel {
-		return err
-	}
-	return writeWheel(filepath.Join(into, "zodbrepl-linux-"+runtime.GOARCH), runtime.GOARCH, version, made, pages)
 }
 
 // writeWheel writes the package for pip. It has no Python: pip puts the binary beside the interpreter, as it does with
