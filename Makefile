@@ -43,8 +43,8 @@ BENCH_DIR   ?= bench-data
 BENCHFLAGS ?=
 CLUSTER_NEEDS := sshd:openssh-server ip:iproute2 corosync pacemakerd:pacemaker crm_mon:pacemaker-cli-utils pcs \
 	ocf-tester:resource-agents
-# The tests of hosts with systemd, Pacemaker, keepalived and the packages, which only make test-all runs.
-HOSTS := $(addprefix ./scripts/interop/,cluster hosts machine packages)
+# The tests of hosts with systemd, Pacemaker, keepalived, the packages and the image, which only make test-all runs.
+HOSTS := $(addprefix ./scripts/interop/,cluster container hosts machine packages)
 
 # Tests run in small scopes (-short), and with FULL=1 at full size. See docs/development.md.
 FULL  ?=
@@ -116,10 +116,11 @@ ifneq ($(FULL),)
 endif
 
 .PHONY: hosts
-hosts: ## the runbooks, systemd, Pacemaker, keepalived and the packages, on hosts in namespaces; needs root
+hosts: ## the runbooks, systemd, Pacemaker, keepalived, the packages and the image, on hosts in namespaces; needs root
 	scripts/venv.sh .venv
 	scripts/debian.sh strace systemd-analyze:systemd dbus-daemon:dbus pkcheck:polkitd sftp:openssh-client \
 		xmllint:libxml2-utils keepalived curl rpm $(CLUSTER_NEEDS)
+	scripts/interop/container/tools.sh
 	CGO_ENABLED=0 $(GO) test -tags interop -timeout 30m $(GOTESTFLAGS) $(HOSTS)
 
 .PHONY: lint
