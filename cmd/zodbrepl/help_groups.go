@@ -34,7 +34,7 @@ var optionGroups = []group{
 		"ping hook-timeout"},
 	{"SSH", "accept-new-host-key ssh-command"},
 	{"Output and logging", "json verbose log-format log-level"},
-	{"Configuration", "storage config parallel"},
+	{"Configuration", "storage config parallel node-name"},
 }
 
 // has reports whether the group has that option of a command.

@@ -25,6 +25,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/space", "internal/fault internal/units"},
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
+	{"internal/zconfig", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
 	{"internal/problem", "internal/fault"},
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
