@@ -129,8 +129,13 @@ func (s *setup) policyText(has config.Storage) (text string) {
 		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
 			used, s.Config)
 	}
+	isRemote := slices.ContainsFunc(s.targets, func(target string) bool { return transport.LocalDir(target) == "" })
+	if isRemote && used == "" {
+		s.warn("a target on another host may have earlier backups, so prune-targets is off; review the retention in "+
+			"%s, then turn it on, or prune on that host", s.Config)
+	}
 	return text + fmt.Sprintf("# Once a day, backup removes what is not to be kept, also from the targets.\n"+
-		"prune: %t\nprune-targets: %[1]t\n\n", used == "")
+		"prune: %t\nprune-targets: %t\n\n", used == "", used == "" && !isRemote)
 }
 
 // usedPlace returns a directory with files that a retention which nobody has chosen must not remove; "" if none.
