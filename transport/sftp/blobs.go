@@ -175,10 +175,14 @@ func (t *Target) putSmall(ctx context.Context, name string, content []byte, begu
 		}
 		defer leave()
 		if c != nil {
-			if err := t.createBlob(ctx, s, c, dir, name, content); err == nil || isLineError(err) {
-				return err
-			} // a run that died has left its temporary file, or the other way finds the reason
+			err = t.createBlob(ctx, s, c, dir, name, content)
+		} else {
+			err = t.writeBlob(ctx, s, name, content)
 		}
+		if err == nil || isLineError(err) {
+			return err
+		}
+		// A run that died has left its temporary file, or the second attempt finds the reason.
 		return t.writeBlob(ctx, s, name, content)
 	})
 	return named, err

@@ -160,6 +160,8 @@ func TestASmallBlobHasItsNameOnlyWhenItIsDurable(t *testing.T) {
 		{"to a server that allows three", sshtest.Options{MaxSessions: 3}, sshtest.When(sshtest.Pass), false},
 		{"a write is refused once", sshtest.Options{},
 			sshtest.Once(nth, sshtest.Refuse(sshtest.Failure, "write")), false},
+		{"a write is refused once in the only session", sshtest.Options{MaxSessions: 1},
+			sshtest.Once(nth, sshtest.Refuse(sshtest.Failure, "write")), false},
 		{"an fsync is refused once", sshtest.Options{},
 			sshtest.Once(nth, sshtest.Refuse(sshtest.Failure, "fsync")), false},
 		{"every fsync is refused", sshtest.Options{}, sshtest.Refuse(sshtest.Failure, "fsync"), true},
