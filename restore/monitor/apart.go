@@ -62,10 +62,10 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 	superseded := s.Condition.Name == node.ConditionSuperseded
 	for i := range s.Copies { // a repository comes before the standbys that follow it
 		c := &s.Copies[i]
-		if c.LastTID == 0 {
+		newest := max(c.LastTID, c.journaled)
+		if newest == 0 {
 			continue
 		}
-		newest := max(c.LastTID, c.journaled)
 		has, packed, err := repository.KeepsBefore(ctx, f, end, newest)
 		if err != nil {
 			return err
