@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"path/filepath"
@@ -54,8 +55,10 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 	}
 	if own := used[0]; own.src.String() == all[0].String() &&
 		own.head.Name != best.head.Name && own.head.Epoch == best.head.Epoch {
-		log.Warn("the repository is older than a target, which will refuse its backups", "repository", own.src,
-			"target", best.src, "next", "before the next backup, replace the repository with an empty directory")
+		return nil, fault.New(fault.Diverged, "the repository %s is older than the target %s, which would refuse its "+
+			"backups", own, best).Keeping("nothing was recovered").
+			Remedy("replace the repository with an empty directory, and start again: the history continues from the " +
+				"target")
 	}
 	return best.src, nil
 }
@@ -128,9 +131,15 @@ func (c *candidate) yieldTo(ctx context.Context, best *candidate, log *slog.Logg
 			return err
 		}
 	}
+	if fits {
+		var err error
+		if fits, err = best.hasJournalOf(ctx, c); err != nil {
+			return err
+		}
+	}
 	if !fits {
-		return fault.New(fault.Diverged, "%s and %s hold different histories", c.src, best.src).
-			Keeping("nothing was written").Remedy("to use the first: %s\nto use the second: %s",
+		return fault.New(fault.Diverged, "%s and %s hold different histories", c, best).
+			Keeping("nothing was recovered").Remedy("to use the first: %s\nto use the second: %s",
 			fault.Run("recover", "-r", c.src), fault.Run("recover", "-r", best.src))
 	}
 	if c.unusable != nil {
@@ -138,6 +147,35 @@ func (c *candidate) yieldTo(ctx context.Context, best *candidate, log *slog.Logg
 			c.unusable)
 	}
 	return nil
+}
+
+// hasJournalOf reports whether c has the commits of a live backup after the last entry of other, or whether a pack or
+// a promotion explains their absence. A later entry does not vouch for them: its Data.fs may be from a snapshot.
+func (c *candidate) hasJournalOf(ctx context.Context, other *candidate) (bool, error) {
+	if other.head.Epoch != c.head.Epoch || other.head == (history.Ref{}) {
+		return true, nil
+	}
+	last, err := repository.LastInJournal(ctx, other.src, other.head.Name)
+	if other.Entry == (history.Name{}) { // also the journal before may continue the last entry
+		last = max(last, other.Upto)
+	}
+	full := c.fulls[len(c.fulls)-1].Entry
+	if err != nil || last == 0 || last == c.Upto || full != nil && last < full.Data.PackedTo {
+		return true, err
+	}
+	_, has, err := repository.FindTransaction(ctx, c.src, last)
+	return has, err
+}
+
+// String returns the repository with what a person needs to choose one.
+func (c *candidate) String() string {
+	switch {
+	case c.unusable != nil:
+		return fmt.Sprintf("%s (incomplete)", c.src)
+	case c.Upto == 0:
+		return fmt.Sprintf("%s (no transaction)", c.src)
+	}
+	return fmt.Sprintf("%s (%d bytes, last transaction %s)", c.src, c.size, fault.Time(c.Upto.Time()))
 }
 
 // checkWriter refuses to make a second master of one name while the first is known to run.

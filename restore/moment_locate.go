@@ -27,6 +27,7 @@ type Location struct {
 	Inferred bool
 
 	chosen     *recovery // of an inferred moment
+	size       int64     // of the increments that a recovery needs
 	at         Moment
 	promotions []*history.Entry
 	fulls      []repository.Increment
@@ -41,6 +42,7 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 	}
 	missing := r.choose(ctx)
 	l.at, l.Epoch, l.Lineage, l.fulls = at, r.head.Epoch, r.lineage, r.fulls
+	l.size = r.res.Size
 	if l.promotions, err = r.promotions(ctx); missing != nil {
 		return l, missing
 	} else if err != nil {

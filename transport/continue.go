@@ -22,10 +22,12 @@ import (
 type ContinueOptions struct {
 	Repository backend.Dir
 	Data       string // path of Data.fs
+	Blobs      string // its blob directory, for suggested commands
 	Targets    []string
 	Connect    Options      // for opening the targets
 	Options    ssh.Options  // the older form of Connect; it fills the zero fields of Connect
 	Adopt      bool         // continue the history of another host or path: this one was renamed or moved
+	Replaced   bool         // Data.fs may be missing commits that only the journal of a target has
 	Promoted   int          // the epoch that this node was promoted to, 0 for none
 	Log        *slog.Logger // nil: discarded
 }
@@ -135,6 +137,7 @@ type past struct {
 	sight  history.Sight
 	node   history.Node   // this one, as far as the log and o.Promoted tell
 	needed []history.Name // the entries that the next backup needs
+	lost   error          // Data.fs is missing commits of the journal
 	lacks  bool           // Data.fs lacks the newest transactions
 }
 
@@ -182,6 +185,9 @@ func readPast(ctx context.Context, o ContinueOptions, where string, f *filestora
 	shares, err := p.compare(ctx, f, newest, full, zeros)
 	if err != nil || !shares {
 		return nil, err
+	}
+	if !o.Replaced && head.Epoch >= o.Promoted && where != o.Repository.String() {
+		p.lost = repository.LeftJournals{Data: o.Data, Blobs: o.Blobs}.Before(ctx, target, head.Name)
 	}
 	p.needed = []history.Name{full.Name, newest.Name, head.Name}
 	for _, e := range zeros {
@@ -259,5 +265,5 @@ func (p *past) mayContinue(o ContinueOptions) error {
 				"to give them up, and move the target's history to quarantine: %s, then %s",
 				fault.Run("backup", "-f", o.Data, "-r", o.Repository), fault.Run("ship", "--anew"))
 	}
-	return nil
+	return p.lost
 }

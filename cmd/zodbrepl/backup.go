@@ -188,7 +188,8 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	if len(o.targets) > 0 { // the history of a lost repository goes on, as its targets have it
 		b.base.RestoreLog = func(ctx context.Context) error {
 			_, err := transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: o.data,
-				Targets: o.targets, Connect: b.to, Adopt: o.adopt, Promoted: st.Epoch(), Log: log})
+				Targets: o.targets, Connect: b.to, Adopt: o.adopt, Replaced: o.replaced, Promoted: st.Epoch(),
+				Blobs: b.base.Blobs.Directory, Log: log})
 			return keeping(err, "nothing was backed up")
 		}
 	}

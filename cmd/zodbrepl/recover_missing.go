@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
+	"path/filepath"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 )
@@ -68,6 +71,9 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		all = append(all, place)
 	}
 	if r.Source, err = restore.SourceFor(ctx, o.output, all, r.Log); r.Source == nil {
+		if errors.Is(err, fault.Diverged) && !o.dryRun { // the suggested recovery needs it, and an image has no mkdir
+			_ = durable.MakeDirs(filepath.Dir(o.output))
+		}
 		skipped.Skipped, skipped.Repository = restore.SkippedNew, all[0].String()
 		return skipped, err
 	}
