@@ -37,8 +37,8 @@ type TimeOfDay struct{ from, to time.Duration }
 // ParseTimeOfDay parses a form such as 02:00-05:00.
 func ParseTimeOfDay(text string) (TimeOfDay, error) {
 	begin, end, _ := strings.Cut(text, "-")
-	from, ferr := time.Parse("15:04", begin)
-	to, terr := time.Parse("15:04", end)
+	from, ferr := time.Parse("15:04", strings.TrimSpace(begin))
+	to, terr := time.Parse("15:04", strings.TrimSpace(end))
 	if ferr != nil || terr != nil || from.Equal(to) {
 		return TimeOfDay{}, fault.New(fault.Usage, "%q is not a time range", text).
 			Remedy("give the start and the end in local time: 02:00-05:00")

@@ -69,17 +69,25 @@ func (e effective) shown() (all []storageSetting) {
 
 // oddities returns those of the file, or of the database of the environment.
 func (e effective) oddities(ctx context.Context) []oddity {
-	if e.Path != "" {
-		return oddities(ctx, e.written)
+	file := e.File
+	if e.Path != "" { // data, repository and from in the environment turn the file off
+		file = config.File{Path: e.Path}
+		for _, s := range e.written.Storages {
+			if v, ok := e.variables["targets"]; ok {
+				s.Settings = maps.Clone(s.Settings)
+				s.Settings["targets"] = config.Setting{Values: v.values}
+			}
+			file.Storages = append(file.Storages, s)
+		}
 	}
-	all := oddities(ctx, e.File)
+	all := oddities(ctx, file)
 	for i, odd := range all {
 		if v := e.variables[odd.setting]; v.file != "" {
 			all[i].text = fmt.Sprintf("%s: the value is probably a mistake; to see it and the reason, give it in %s",
 				v.name, strings.TrimSuffix(v.name, fileSuffix))
 		}
 	}
-	if e.written.Path != "" {
+	if e.written.Path != e.Path {
 		all = append(all, oddity{text: e.written.Path + " has no database, so none of its settings is used"})
 	}
 	return all

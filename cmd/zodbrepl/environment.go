@@ -220,6 +220,9 @@ func misspeltVariables() (warnings []string) {
 func isOtherName(word string, s setting) bool {
 	word = strings.ToLower(strings.ReplaceAll(word, "_", "-"))
 	suffix, isLonger := strings.CutPrefix(word, s.name+"-")
+	if word == "blob-dir" { // as in zeo.conf
+		return s.name == "blobs"
+	}
 	return len(word) > 3 && strings.HasPrefix(s.name, word) || strings.Contains(s.options+" ", ":"+word+" ") ||
 		isLonger && hasWord("url dir path fs", suffix)
 }

@@ -146,6 +146,13 @@ func (s *setup) plan(ctx context.Context) (change configChange, err error) {
 	if err := s.choosePlaces(ctx); err != nil {
 		return change, err
 	}
+	for _, db := range s.Databases {
+		if db.From == "" && !isPresent(db.Data) {
+			return change, fault.New(nil, "%s does not exist, and no target is a directory to follow", db.Data).
+				Remedy("if this host is the master, start the server, and run init again\n" +
+					"if it is a standby, give the directory that receives the backups with --target")
+		}
+	}
 	return s.planConfig()
 }
 

@@ -39,7 +39,7 @@ func (d *dialog) ask(ctx context.Context, question string, accept func(answer st
 			fmt.Fprintln(d.out)
 			return err
 		}
-		if answer, err = belowHome(strings.TrimSpace(answer)); err == nil {
+		if answer, err = belowHome(unquoted(strings.TrimSpace(answer))); err == nil {
 			err = accept(answer)
 		}
 		if err == nil {
@@ -47,4 +47,14 @@ func (d *dialog) ask(ctx context.Context, question string, accept func(answer st
 		}
 		fmt.Fprintln(d.out, fault.Explain(err))
 	}
+}
+
+// unquoted removes the quotes around a path, or the escapes of its spaces, which a shell would need.
+func unquoted(answer string) string {
+	for _, quote := range []string{"'", `"`} {
+		if parts := strings.Split(answer, quote); len(parts) == 3 && parts[0] == "" && parts[2] == "" {
+			return parts[1]
+		}
+	}
+	return strings.ReplaceAll(answer, `\ `, " ")
 }

@@ -129,7 +129,7 @@ func (s *setup) policyText(has config.Storage) (text string) {
 		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
 			used, s.Config)
 	}
-	isRemote := slices.ContainsFunc(s.targets, func(target string) bool { return transport.LocalDir(target) == "" })
+	isRemote := slices.ContainsFunc(s.Databases[0].Targets, func(t string) bool { return transport.LocalDir(t) == "" })
 	if isRemote && used == "" {
 		s.warn("a target on another host may have earlier backups, so prune-targets is off; review the retention in "+
 			"%s, then turn it on, or prune on that host", s.Config)

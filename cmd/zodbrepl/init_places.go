@@ -37,7 +37,7 @@ func (s *setup) choosePlaces(ctx context.Context) (err error) {
 	if err == nil && s.dialog != nil && len(given) == 0 {
 		err = s.dialog.ask(ctx, "Where are they copied to, for a standby? A shared directory, or "+
 			transport.RemoteForms()+" [nowhere]", func(answer string) error {
-			if answer == "" {
+			if answer == "" || hasWord("no none nowhere", strings.ToLower(answer)) {
 				return nil
 			}
 			return s.addTargets(ctx, answer)

@@ -79,6 +79,7 @@ func TestTheCommandsThatInitPrintsMakeAPair(t *testing.T) {
 			out, err := exec.Command("zodbrepl", "init", conf, "-r", host+"/repo", "--target", target,
 				"-o", host+"/z.yaml").CombinedOutput()
 			require.NoError(t, err, "%s", out)
+			require.Equal(t, kind == "sftp", strings.Contains(string(out), "prune-targets is off"))
 			commands := printedCommands(string(out))
 			here, standby := commands[0], commands[1]
 			typeService(t, here[0], p.server.Dir+"/log/00001-*1")
@@ -172,6 +173,7 @@ func TestAnInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 
 func TestInitKeepsAFileThatAppearsMeanwhile(t *testing.T) {
 	dir := t.TempDir()
+	require.NoError(t, grow(dir+"/Data.fs", true, 1, 300, "", false))
 	path := dir + "/z.yaml"
 	ctx := crashpoint.With(context.Background(), func(point string) {
 		if point == "init: before the configuration" {

@@ -70,7 +70,7 @@ func terms(text, m string, invalid error) (all []term, err error) {
 			return nil, invalid
 		}
 		end := strings.IndexAny(rest+"0", "0123456789.")
-		name := strings.TrimSpace(rest[:end])
+		name := strings.TrimSpace(strings.TrimSuffix(rest[:end], ", "))
 		if name == "M" {
 			return nil, errAmbiguous
 		}
