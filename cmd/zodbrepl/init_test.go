@@ -173,7 +173,7 @@ func TestAnInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 
 func TestInitKeepsAFileThatAppearsMeanwhile(t *testing.T) {
 	dir := t.TempDir()
-	require.NoError(t, grow(dir+"/Data.fs", true, 1, 300, "", false))
+	require.NoError(t, grow(dir+"/a.fs", true, 1, 300, "", false))
 	path := dir + "/z.yaml"
 	ctx := crashpoint.With(context.Background(), func(point string) {
 		if point == "init: before the configuration" {
