@@ -115,6 +115,7 @@ func TestRootInstallsFromTheCheckoutOfAUser(t *testing.T) {
 }
 
 func TestABinaryOfGoInstallKnowsItsVersion(t *testing.T) {
+	testkit.Long(t, compilesAll)
 	source, version, bin := checkout(t), `^v\d+\.\d+\.\d+`, t.TempDir()
 	// Go records nothing in a linked worktree, whose .git is a file.
 	if git, err := os.Stat(source.dir + "/.git"); !testing.Short() || err != nil || !git.IsDir() {
