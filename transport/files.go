@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
@@ -35,7 +34,7 @@ type file struct {
 // named returns a file. Its temporary name contains its hash and names this repository: so other bytes never mix with
 // these, also when another host ships to the target at the same time.
 func (s *shipment) named(name string, sum history.Hash) *file {
-	return &file{name: name, temp: fmt.Sprintf("%s.%s.%s", name, sum, s.source())}
+	return &file{name: name, temp: backend.TransitName(name, sum, s.source())}
 }
 
 func (s *shipment) entryFile(r history.Record) *file {

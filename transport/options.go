@@ -18,6 +18,8 @@ type Options struct {
 	WriteTimeout time.Duration
 	Log          *slog.Logger // nil: discarded
 	SSH          SSHOptions
+	// MayBegin is for a writer: an unused prefix of a bucket is then an empty repository, and otherwise an error.
+	MayBegin bool
 }
 
 // SSHOptions are the options that apply only to places reached over SSH.

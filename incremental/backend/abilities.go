@@ -20,6 +20,24 @@ const (
 	AllAbilities = CanAppend | CanRename | CanCreateExclusively
 )
 
+// The traits of a place that is no plain directory. They are in the same set, so that every wrapper passes them on.
+const (
+	// StoresObjects: there are no temporary files. Put keeps a small file in memory until Publish or Replace, and sends
+	// a large one as an unfinished upload, which only its [FinalName] can be given. Each request may cost money, and
+	// the account may have no right to remove anything.
+	StoresObjects Abilities = 1 << (iota + 8)
+	// SegmentsJournals: Extend works for journals, although CanAppend is missing. Each call stores a file.
+	SegmentsJournals
+	// IsArchive: Create checks first and writes then, so two hosts may both succeed. No promotion is decided there.
+	IsArchive
+	// IsEncrypted: names and plain sizes are those of any repository. A file can only be published as its [FinalName].
+	IsEncrypted
+	// IsSealed: the key does not decrypt transactions and blobs. See [SealedError].
+	IsSealed
+	// IsPast: the place shows an earlier time, and refuses every change with fs.ErrPermission.
+	IsPast
+)
+
 // Has reports whether the set contains every ability of need.
 func (a Abilities) Has(need Abilities) bool { return a&need == need }
 
@@ -42,7 +60,7 @@ func (a Abilities) String() string {
 // [ProveExclusive] detects.
 //
 // Embedding the interface Place hides the method. So a wrapper must declare it, and return AbilitiesOf its place.
-func AbilitiesOf(p Place) Abilities {
+func AbilitiesOf(p Source) Abilities {
 	if stating, ok := p.(interface{ Abilities() Abilities }); ok {
 		return stating.Abilities()
 	}

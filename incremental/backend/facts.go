@@ -19,6 +19,7 @@ import (
 // Facts are what a place tells about one of its files, its disk and its server.
 type Facts struct {
 	Written time.Time // when the file was last written, by the clock of the place
+	Size    int64     // of the file, in bytes
 	// Apart: the file has another group than the repository. An account that reads the repository as a member of its
 	// group cannot read the file.
 	Apart bool
@@ -53,7 +54,7 @@ func (d Dir) Facts(_ context.Context, name string) (Facts, error) {
 	if err != nil {
 		return Facts{}, err
 	}
-	f.Written, f.Apart = file.ModTime(), ownerOf(file).Gid != ownerOf(root).Gid
+	f.Written, f.Size, f.Apart = file.ModTime(), file.Size(), ownerOf(file).Gid != ownerOf(root).Gid
 	return f, nil
 }
 

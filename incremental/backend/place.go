@@ -33,7 +33,7 @@ type Source interface {
 var ErrShort = errors.New("the file is shorter than expected")
 
 // Place is the one interface to a repository, wherever it is: a local directory, a shared mount, a directory behind
-// an SFTP server, later an object store. Several goroutines may use it at once.
+// an SFTP server, an object store. Several goroutines may use it at once.
 //
 // A Place is opened lazily. Its construction does no I/O, so it cannot fail because a mount or a host is down. The
 // first operation that needs the place returns that error, and a later operation tries again. No operation but List

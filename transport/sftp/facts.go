@@ -21,7 +21,8 @@ func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err e
 		if err != nil {
 			return err
 		}
-		f = backend.Facts{Written: file.ModTime(), Apart: groupOf(file) != groupOf(dir), Free: -1, Files: -1}
+		f = backend.Facts{Written: file.ModTime(), Size: file.Size(), Apart: groupOf(file) != groupOf(dir),
+			Free: -1, Files: -1}
 		for _, e := range []struct {
 			name string
 			has  bool
