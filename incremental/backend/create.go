@@ -56,7 +56,7 @@ func (c Creation) Check() error {
 }
 
 // path names the file in messages.
-func (c Creation) path() string { return c.Place.String() + "/" + c.Name }
+func (c Creation) path() string { return fault.Path(c.Place, c.Name) }
 
 var createTemp = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^.+\.[0-9a-f]{16}\.new\` + durable.TempSuffix + `$`)
@@ -81,13 +81,13 @@ func IsCreateTemp(name string) bool {
 
 // Taken returns the error for a name that something else has.
 func Taken(place fmt.Stringer, name string) error {
-	return fault.New(ErrExists, "%s/%s exists", place, name).Keeping("the file is unchanged").
+	return fault.New(ErrExists, "%s exists", fault.Path(place, name)).Keeping("the file is unchanged").
 		Remedy("inspect the file: another process or host created it, or the reply to an earlier attempt was lost")
 }
 
 // Short returns the error of Place.Extend for a file that has only size bytes.
 func Short(place fmt.Stringer, name string, size, at int64) error {
-	return fault.New(ErrShort, "%s/%s has %d bytes, and should have %d", place, name, size, at).
+	return fault.New(ErrShort, "%s has %d bytes, and should have %d", fault.Path(place, name), size, at).
 		Keeping("the file is unchanged").Remedy("write the file again from its beginning")
 }
 
@@ -109,7 +109,7 @@ func NotFile(place fmt.Stringer, name string, found fs.FileMode, want string) er
 	if found&fs.ModeSymlink != 0 {
 		is = "a symbolic link, " + is
 	}
-	return fault.New(fault.Corrupt, "%s/%s is %s", place, name, is).Keeping("the file is unchanged").
+	return fault.New(fault.Corrupt, "%s is %s", fault.Path(place, name), is).Keeping("the file is unchanged").
 		Remedy("find out who created it, then remove it or replace it with a %s", want)
 }
 

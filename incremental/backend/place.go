@@ -101,7 +101,7 @@ const MaxNames = 400_000
 // TooManyNames returns the error of List for a directory of more than MaxNames names; dir is "" for the repository.
 func TooManyNames(place fmt.Stringer, dir string) error {
 	return fault.New(fault.Corrupt, "%s: the directory has more than %d names",
-		strings.TrimSuffix(place.String()+"/"+dir, "/"), MaxNames).
+		strings.TrimSuffix(fault.Path(place, dir), "/"), MaxNames).
 		Remedy("if another program writes to the directory, stop that program\n" +
 			"if the files are backups, move older chains to a separate directory")
 }
@@ -121,8 +121,11 @@ func ReadSmall(ctx context.Context, src Source, name string, limit int64) ([]byt
 		return nil, err
 	}
 	defer r.Close()
-	return streams.ReadSmall(r, src.String()+"/"+name, limit)
+	return streams.ReadSmall(r, fault.Path(src, name), limit)
 }
 
 // Progress receives how many of how many raw bytes are done. It is called often; the calls come one after the other.
 type Progress func(done, total int64)
+
+// PathOf names a file of a place in a message.
+func PathOf(place fmt.Stringer, name string) string { return fault.Path(place, name) }

@@ -38,7 +38,9 @@ type directory struct {
 	name  string
 }
 
-func (d directory) String() string { return strings.TrimSuffix(d.place.String(), "/") + "/" + d.name }
+func (d directory) String() string {
+	return fault.Path(strings.TrimSuffix(d.place.String(), "/"), d.name)
+}
 
 // file is a stored finding. If it cannot be read, its name still gives the kind and the depth.
 type file struct {

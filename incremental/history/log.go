@@ -86,7 +86,7 @@ func (l *Log) fetch(ctx context.Context, name Name) (Record, error) {
 		return Record{}, err
 	}
 	if err != nil {
-		return Record{}, fmt.Errorf("%s/%s: %w", l.place, name.Path(), err)
+		return Record{}, fmt.Errorf("%s: %w", fault.Path(l.place, name.Path()), err)
 	}
 	e, err := Decode(name, b)
 	if err != nil {
@@ -104,9 +104,8 @@ func (l *Log) accept(r Record, err error) (Record, error) {
 		l.lineage = r.Lineage
 	}
 	if r.Lineage != l.lineage {
-		return Record{}, fault.New(fault.Diverged, "%s/%s: the entry has lineage %s, but the log has lineage %s",
-			l.place,
-			r.Name.Path(), r.Lineage, l.lineage).
+		return Record{}, fault.New(fault.Diverged, "%s: the entry has lineage %s, but the log has lineage %s",
+			fault.Path(l.place, r.Name.Path()), r.Lineage, l.lineage).
 			Remedy("two databases write into one repository: give one of them another directory")
 	}
 	if err := l.keep(r); err != nil {
@@ -126,8 +125,8 @@ const maxKept = 4 << 20
 // same few in each.
 func (l *Log) keep(r Record) error {
 	if l.kept > maxKept {
-		return fault.New(fault.Corrupt, "%s/%s: the entries before it have more than %d MiB of promotions and texts",
-			l.place, r.Name.Path(), maxKept>>20).
+		return fault.New(fault.Corrupt, "%s: the entries before it have more than %d MiB of promotions and texts",
+			fault.Path(l.place, r.Name.Path()), maxKept>>20).
 			Remedy("use another copy of the repository: zodbrepl does not write such a log in normal operation")
 	}
 	if r.Number == 0 {
@@ -180,7 +179,8 @@ func (l *Log) Append(ctx context.Context, e *Entry) (there Record, won bool, err
 		there, err = l.Read(ctx, e.Name)
 		return there, err == nil && bytes.Equal(there.Bytes, b), err
 	}
-	return Record{}, false, fault.New(nil, "%s/%s: cannot determine whether the entry exists", l.place, e.Name.Path()).
+	return Record{}, false, fault.New(nil, "%s: cannot determine whether the entry exists",
+		fault.Path(l.place, e.Name.Path())).
 		Because(err).Remedy("try again (a service retries by itself): the next attempt checks whether the " +
 		"entry was created")
 }
@@ -288,7 +288,7 @@ func (z Zeros) Validate() error {
 func (l *Log) Listing(ctx context.Context) (Listing, error) {
 	listing, err := l.place.List(ctx)
 	if err != nil {
-		err = fmt.Errorf("%s/%s: %w", l.place, Dir, err)
+		err = fmt.Errorf("%s: %w", fault.Path(l.place, Dir), err)
 	}
 	listing.Pruned = joined(listing.Pruned)
 	return listing, err

@@ -25,17 +25,17 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 	}
 	list := inc.Entry.Data.Blobs
 	bad := func(err error) error {
-		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s/%s", src, list.File).Because(err).
+		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s", fault.Path(src, list.File)).Because(err).
 			Remedy("%s", fault.FromCopy(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
 		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fault.New(fault.Gap, "%s/%s is missing, although %s refers to it", src, list.File,
+			err = fault.New(fault.Gap, "%s is missing, although %s refers to it", fault.Path(src, list.File),
 				inc.Entry.Name.Path()).Remedy("%s", fault.FromCopy(src.String()))
 			err = backend.Damaged(src.String(), err)
 		} else if err != nil {
-			err = fmt.Errorf("%s/%s: %w", src, list.File, err)
+			err = fmt.Errorf("%s: %w", fault.Path(src, list.File), err)
 		}
 		if err != nil {
 			yield(blob.Blob{}, err)
@@ -49,7 +49,7 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 			found.Bytes += b.Size
 			switch {
 			case in.Err != nil:
-				err = fmt.Errorf("%s/%s: %w", src, list.File, in.Err)
+				err = fmt.Errorf("%s: %w", fault.Path(src, list.File), in.Err)
 			case err != nil:
 				err = bad(err)
 			case found.Count > list.Count:

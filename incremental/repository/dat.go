@@ -140,7 +140,7 @@ func readDat(ctx context.Context, src backend.Source, full Stamp, limit int) (li
 	}
 	switch {
 	case err != nil:
-		return nil, 0, fmt.Errorf("%s/%s%s: %w", src, full, layout.DatExt, err)
+		return nil, 0, fmt.Errorf("%s: %w", fault.Path(src, string(full)+layout.DatExt), err)
 	case bad:
 		return lines, -1, nil
 	}

@@ -123,7 +123,7 @@ func ReadDrills(ctx context.Context, src backend.Source) (last *Drill, proven ti
 		}
 		if err != nil {
 			if stamp == stamps[len(stamps)-1] && !errors.Is(err, fs.ErrNotExist) {
-				unread = fault.New(nil, "%s/%s", src, stamp.drill()).Because(err).
+				unread = fault.New(nil, "%s", fault.Path(src, stamp.drill())).Because(err).
 					Remedy("run another drill: %s", fault.Run("drill", "-r", src))
 			}
 			continue

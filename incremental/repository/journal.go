@@ -153,7 +153,7 @@ func (i Increment) LastJournalTID() filestorage.TID {
 func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
 	j, err := readFrames(ctx, src, behind)
 	if errors.Is(j.damage, fault.LaterFormat) {
-		return 0, laterJournal(src.String()+"/"+journal.Name(behind), j.damage).Keeping("the journal is unchanged")
+		return 0, laterJournal(fault.Path(src, journal.Name(behind)), j.damage).Keeping("the journal is unchanged")
 	}
 	if len(j.frames) > 0 {
 		last = j.frames[len(j.frames)-1].Last

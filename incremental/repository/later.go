@@ -77,7 +77,7 @@ func refuseLaterJournal(ctx context.Context, src backend.Source, of history.Name
 		return nil
 	}
 	if _, _, err := new(journal.Decoder).Next(header); errors.Is(err, fault.LaterFormat) {
-		return laterJournal(src.String()+"/"+journal.Name(of), err)
+		return laterJournal(fault.Path(src, journal.Name(of)), err)
 	}
 	return nil
 }
@@ -110,8 +110,8 @@ func (p *Past) findLater(ctx context.Context, src backend.Source) {
 		switch {
 		case err != nil || !errors.Is(problem, fault.LaterFormat):
 		case isAltered(ctx, src, name):
-			p.Problems[i].Err = fault.New(fault.Corrupt, "%s/%s does not have the hash that the next entry records",
-				src, problem.File).Remedy("%s", fault.FromCopy(src.String()))
+			p.Problems[i].Err = fault.New(fault.Corrupt, "%s does not have the hash that the next entry records",
+				fault.Path(src, problem.File)).Remedy("%s", fault.FromCopy(src.String()))
 		case p.later == history.Name{} && (p.Timeline.Has(name) || name.Compare(p.Head.Name) > 0):
 			p.later = name
 		}

@@ -190,7 +190,7 @@ func readName(ctx context.Context, src backend.Source, id string) (NamedMoment, 
 	if err != nil && !errors.Is(err, fault.Corrupt) {
 		return NamedMoment{}, nil, err
 	}
-	where := src.String() + "/" + namePath(id)
+	where := fault.Path(src, namePath(id))
 	var f nameFile
 	switch format := strictjson.Format(b); {
 	case err != nil:

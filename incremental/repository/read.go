@@ -101,9 +101,9 @@ func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser,
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, backend.Damaged(src.String(),
-			fault.New(fault.Gap, "%s/%s is missing", src, i.File).Remedy("%s", i.NextStep(src.String())))
+			fault.New(fault.Gap, "%s is missing", fault.Path(src, i.File)).Remedy("%s", i.NextStep(src.String())))
 	case err != nil:
-		return nil, fmt.Errorf("%s/%s: %w", src, i.File, err)
+		return nil, fmt.Errorf("%s: %w", fault.Path(src, i.File), err)
 	}
 	return struct {
 		io.Reader
@@ -125,7 +125,7 @@ func (i Increment) maxStored() int64 {
 // CorruptError returns an error of kind fault.Corrupt about the stored increment in the repository where, with its
 // NextStep.
 func (i Increment) CorruptError(where string, err error) error {
-	err = fault.New(fault.Corrupt, "%s/%s (positions %d to %d)", where, i.File, i.Start, i.End).Because(err).
+	err = fault.New(fault.Corrupt, "%s (positions %d to %d)", fault.Path(where, i.File), i.Start, i.End).Because(err).
 		Remedy("%s", i.NextStep(where))
 	return backend.Damaged(where, err)
 }
@@ -242,7 +242,7 @@ func (i Increment) checkStored(where string, n int64, sum hash.Hash) error {
 // readError distinguishes a read error, which it returns as it is, from a damaged file, which is fault.Corrupt.
 func (i Increment) readError(where string, in *streams.Meter, err error) error {
 	if in.Err != nil {
-		return fmt.Errorf("%s/%s: %w", where, i.File, in.Err)
+		return fmt.Errorf("%s: %w", fault.Path(where, i.File), in.Err)
 	}
 	if i.Entry != nil && in.N > i.Entry.Data.StoredSize {
 		return i.checkStored(where, in.N, nil)
@@ -266,7 +266,7 @@ func (i Increment) VerifyStored(ctx context.Context, src backend.Source) error {
 	defer stored.Close()
 	in := &streams.Meter{Ctx: ctx, R: stored, Sum: sha256.New()}
 	if _, err := io.Copy(io.Discard, in); err != nil {
-		return fmt.Errorf("%s/%s: %w", src, i.File, err)
+		return fmt.Errorf("%s: %w", fault.Path(src, i.File), err)
 	}
 	return i.checkStored(src.String(), in.N, in.Sum)
 }

@@ -116,8 +116,8 @@ func (l *Lease) Explain(ctx context.Context, err error) error {
 		"to see the chains that remain: %s", fault.Run("list", "-r", l.src))
 	if l.err != nil {
 		what += fmt.Sprintf("; this run could not protect the chain (%v)", l.err)
-		next = fault.Stepf("%s\nto prevent this, give this account write permission for %s/%s, or pause pruning "+
-			"while it reads", next, l.src, layout.ReadersDir)
+		next = fault.Stepf("%s\nto prevent this, give this account write permission for %s, or pause pruning "+
+			"while it reads", next, fault.Path(l.src, layout.ReadersDir))
 	}
 	return fault.New(errors.Join(ErrPruned, fault.Gap), "%s", what).Keeping("%s", fault.Kept(err)).Remedy("%s", next)
 }

@@ -95,7 +95,7 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []St
 	}
 	for i, e := range entries {
 		if i == maxStandbyStatuses {
-			return nil, nil, fault.New(fault.Corrupt, "%s/%s: more than %d files", src, layout.StandbyDir, i).
+			return nil, nil, fault.New(fault.Corrupt, "%s: more than %d files", fault.Path(src, layout.StandbyDir), i).
 				Remedy("remove the status files of standbys that no longer exist")
 		}
 		if _, err := uuid.Parse(e.Name()); err != nil {

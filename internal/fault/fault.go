@@ -251,3 +251,12 @@ func ExitCode(err error) int {
 	}
 	return 0
 }
+
+// Path names a file of a repository, which is a string or a fmt.Stringer, without the options of its URL.
+func Path(repository any, name string) string {
+	where := fmt.Sprint(repository)
+	if !strings.HasPrefix(where, "/") && strings.Contains(where, "://") {
+		where, _, _ = strings.Cut(where, "?")
+	}
+	return where + "/" + name
+}

@@ -244,7 +244,7 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 		problems = append(problems, repository.Problem{File: "standby", Err: err})
 	}
 	for _, p := range problems {
-		c := Copy{Where: place.String() + "/" + p.File, Standby: true, Unknown: true}
+		c := Copy{Where: fault.Path(place, p.File), Standby: true, Unknown: true}
 		c.fail(p.Err)
 		s.Copies = append(s.Copies, c)
 	}

@@ -205,7 +205,7 @@ func (f RecordedFinding) nextStep(s Status) fault.Step {
 	case f.Kind == finding.DamagedData && f.Depth > finding.Recent && s.Role != string(node.Standby):
 		return fault.Stepf("do not restart the ZEO server: it may cut Data.fs off at the damage\n%s", step)
 	case f.Kind == finding.DamagedRepository:
-		accept := "remove the files " + string(f.Kind) + ".* from " + f.Repository + "/findings"
+		accept := "remove the files " + string(f.Kind) + ".* from " + fault.Path(f.Repository, "findings")
 		if filepath.IsAbs(f.Repository) {
 			accept = "rm " + fault.Quote(filepath.Join(f.Repository, "findings", string(f.Kind))) + ".*"
 		}

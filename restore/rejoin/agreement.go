@@ -76,8 +76,8 @@ func (r *rejoin) increment(ctx context.Context, i int) (repository.Increment, er
 		e, err := r.log.Read(ctx, r.chain[i])
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return repository.Increment{}, fault.New(fault.Gap, "%s/%s is missing: no older increment can be compared",
-				r.Source, r.chain[i].Path()).Keeping("nothing was changed").
+			return repository.Increment{}, fault.New(fault.Gap, "%s is missing: no older increment can be compared",
+				fault.Path(r.Source, r.chain[i].Path())).Keeping("nothing was changed").
 				Remedy("if there is another copy of the repository, restore the entry from that copy\n" +
 					"otherwise make a full backup on the new master: zodbrepl backup --full")
 		case err != nil:

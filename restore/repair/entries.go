@@ -65,7 +65,8 @@ func (r *repositoryRepair) vouchedEntry(ctx context.Context, ref history.Ref) (e
 	ok, err := r.file(ctx, ref.Path(), func(src backend.Source) error {
 		b, err := backend.ReadSmall(ctx, src, ref.Path(), history.MaxEntry)
 		if err == nil && history.HashOf(b) != ref.SHA256 {
-			err = fault.New(fault.Corrupt, "%s/%s does not have the hash that the next entry records", src, ref.Path())
+			err = fault.New(fault.Corrupt, "%s does not have the hash that the next entry records",
+				fault.Path(src, ref.Path()))
 		}
 		return err
 	})
