@@ -141,6 +141,9 @@ func prove(ctx context.Context, p Place, look func(probe string) error) (err err
 	if err := Require(p, CanCreateExclusively, "the log"); err != nil {
 		return err
 	}
+	if AbilitiesOf(p).Has(StoresObjects) {
+		return proveInBucket(ctx, p, look)
+	}
 	name := "zodbrepl." + randomHex() + ".probe"
 	first, second := []byte("first "+name+"\n"), []byte("second "+name+"\n")
 	defer func() {
@@ -170,4 +173,26 @@ func prove(ctx context.Context, p Place, look func(probe string) error) (err err
 			"put the repository on a local file system, NFS, or an OpenSSH server with hardlink@openssh.com")
 	}
 	return nil
+}
+
+// bucketProbe is the one probe of a bucket. It stays, since the account may have no right to remove it.
+const bucketProbe = "zodbrepl.probe"
+
+// proveInBucket needs one refused creation that has changed nothing. The content is new each time, so that only the
+// first creation ever may succeed.
+func proveInBucket(ctx context.Context, p Place, look func(probe string) error) error {
+	for range 2 {
+		content := randomHex() + "\n"
+		err := p.Create(ctx, bucketProbe, []byte(content))
+		if errors.Is(err, ErrExists) { // Create has read other bytes there
+			return look(bucketProbe)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return Creation{Place: p, Name: bucketProbe}.NotExclusive(
+		"it ignores If-None-Match, so two hosts could both become the master",
+		"to keep backups there without ever deciding a promotion there, add archive=yes to the options of the URL\n"+
+			"otherwise use a store that has conditional writes")
 }

@@ -86,6 +86,9 @@ func Probe(ctx context.Context, p Place) (f Facts, ahead time.Duration, err erro
 		if f, err = p.Facts(ctx, probe); err != nil {
 			return err
 		}
+		if AbilitiesOf(p).Has(StoresObjects) { // its probe is old, and it refuses the requests of a wrong clock
+			return nil
+		}
 		switch { // SFTP has whole seconds
 		case f.Written.Before(began.Truncate(time.Second)):
 			ahead = f.Written.Sub(began)
