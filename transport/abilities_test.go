@@ -98,7 +98,7 @@ func TestATargetThatDoesNotRenameIsNotBegunAnew(t *testing.T) {
 	require.Empty(t, changes)
 }
 
-func TestAPromotionReachesATargetThatDoesNotRenameUnlessIncrementsAreStale(t *testing.T) {
+func TestAPromotionReachesATargetThatDoesNotRenameAndStaleIncrementsStay(t *testing.T) {
 	for _, stale := range []bool{false, true} {
 		m, dir := newMaster(t), t.TempDir()
 		m.backup()
@@ -106,17 +106,17 @@ func TestAPromotionReachesATargetThatDoesNotRenameUnlessIncrementsAreStale(t *te
 		if stale {
 			m.backup()
 		}
-		m.ship(dir)
+		_, err := shipWithout(t, m.to(dir), backend.CanRename|backend.CanAppend)
+		require.NoError(t, err)
 		before := tree(t, dir)
+		other.now = m.now
 		other.promote()
 		other.backup()
-		_, err := shipWithout(t, other.to(dir), backend.CanRename)
-		if !stale {
-			require.NoError(t, err)
-			continue
-		}
-		require.ErrorContains(t, err, "which quarantine needs")
-		require.Subset(t, tree(t, dir), before, "the .dat has all its lines")
+		_, err = shipWithout(t, other.to(dir), backend.CanRename|backend.CanAppend)
+		require.NoError(t, err)
+		require.Subset(t, tree(t, dir), before)
+		_, err = verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
+		require.NoError(t, err)
 	}
 }
 
@@ -128,9 +128,10 @@ func TestAForeignFileStaysOnATargetThatDoesNotRename(t *testing.T) {
 	taken := m.increments()[1].File
 	require.NoError(t, os.WriteFile(filepath.Join(dir, taken), []byte("foreign"), 0o644))
 	_, err := shipWithout(t, m.to(dir), backend.CanRename)
-	require.ErrorIs(t, err, fault.Busy, "its entry may still come")
-	m.later(publishing)
+	require.ErrorContains(t, err, "cannot be renamed there")
+	require.Contains(t, fault.Next(err), "backup --full")
+	m.backup(full)
 	_, err = shipWithout(t, m.to(dir), backend.CanRename)
-	require.ErrorContains(t, err, "which quarantine needs")
+	require.NoError(t, err)
 	require.Equal(t, "foreign", tree(t, dir)[taken])
 }

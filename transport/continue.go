@@ -45,7 +45,7 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	o.Connect = o.Connect.or(o.Options)
-	o.Connect.Log = o.Log
+	o.Connect.Log, o.Connect.MayBegin = o.Log, true
 	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{},
 		hints.Read(ctx, o.Repository, sourceHint).Log)
 	if own.Err != nil || len(own.Epochs) > 0 {
@@ -116,6 +116,7 @@ func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, er
 // that with which Continue would refuse to continue it.
 func Shares(ctx context.Context, o ContinueOptions, where string) (bool, error) {
 	o.Connect = o.Connect.or(o.Options)
+	o.Connect.MayBegin = true
 	f, closer, err := filestorage.Open(o.Data)
 	if err != nil {
 		return false, err

@@ -18,6 +18,8 @@ func (s *shipment) knownDamage(ctx context.Context) error {
 	}
 	if err := record.Err(); err != nil {
 		s.Log.Warn("cannot determine whether the target is known to be damaged", "target", s.where, "err", err)
+	} else {
+		s.hint.Sound = s.storesObjects()
 	}
 	return nil
 }

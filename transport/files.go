@@ -200,7 +200,9 @@ func (s *shipment) has(ctx context.Context, f *file) (ours bool, other, err erro
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil, nil
 	}
-	if err == nil {
+	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
+		err = s.checkSealed(ctx, f, sealed)
+	} else if err == nil {
 		there.Close()
 		err = f.check(ctx, s.target)
 	}
@@ -208,6 +210,15 @@ func (s *shipment) has(ctx context.Context, f *file) (ours bool, other, err erro
 		return false, err, nil
 	}
 	return err == nil, nil, err
+}
+
+// checkSealed is file.check for a file that the key cannot decrypt.
+func (s *shipment) checkSealed(ctx context.Context, f *file, sealed *backend.SealedError) error {
+	facts, err := s.target.Facts(ctx, f.name)
+	if _, sum := backend.FinalName(f.temp); err == nil && (!sealed.Is(sum) || facts.Size != f.size) {
+		return fault.New(fault.Corrupt, "%s has other content", backend.PathOf(s.target, f.name))
+	}
+	return err
 }
 
 // errUnsendable is the kind of the error for an increment that cannot be sent: the repository does not have it whole,
@@ -229,6 +240,11 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 		return fault.New(errUnsendable, "%s in the target belongs to the entry %s (host %s), and differs from "+
 			"this repository's file of the same name", f.name, r.Name, r.Host).Because(other).
 			Keeping("the file in the target is unchanged").
+			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
+	}
+	if s.checkQuarantine() != nil { // it may be the only copy of a stale master's transactions
+		return fault.New(errUnsendable, "%s in the target is a file of another host or history, and cannot be "+
+			"renamed there (%v)", f.name, other).Keeping("the file in the target is unchanged").
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	if s.isStaleList(ctx, f.name) {
@@ -259,7 +275,7 @@ func (s *shipment) quarantine(ctx context.Context, f *file, other error) error {
 		s.Log.Warn("quarantined a file in the target: it has the name of an increment, but no entry refers to it",
 			"target", s.where, "increment", to, "err", other)
 	}
-	return orNewTarget(err)
+	return err
 }
 
 // isStaleList reports whether a file of the target is the blob list of a stale increment. Nobody is publishing that.

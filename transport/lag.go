@@ -34,10 +34,11 @@ type Lag struct {
 
 // readStatuses reads the statuses of the standbys that follow the target, and warns of those that do not.
 func (s *shipment) readStatuses(ctx context.Context) error {
-	if !s.Statuses && len(s.res.Increments) == 0 && time.Since(s.hint.Seen).Abs() < seenEvery {
+	isRecent := s.isQuiet || !s.storesObjects() && time.Since(s.hint.Seen).Abs() < seenEvery
+	if !s.Statuses && len(s.res.Increments) == 0 && isRecent {
 		return nil
 	}
-	statuses, problems, err := repository.ReadStandbyStatuses(ctx, s.target)
+	statuses, problems, err := s.statuses(ctx)
 	if err != nil {
 		return err
 	}

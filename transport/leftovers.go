@@ -26,6 +26,10 @@ func (s *shipment) source() string { return hashOf(s.host + ":" + s.Repository.S
 // contact, after a full, and after a run that died, and not if the target was empty. Its failure is logged; the next
 // run sweeps again.
 func (s *shipment) sweep(ctx context.Context) {
+	if s.storesObjects() { // it has no temporary files
+		s.hint.Unswept = false
+		return
+	}
 	for _, dir := range []string{"", history.Dir} {
 		entries, err := s.target.List(ctx, dir)
 		if errors.Is(err, fs.ErrNotExist) {

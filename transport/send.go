@@ -126,10 +126,10 @@ func (s *shipment) gather(ctx context.Context, name, last history.Name) (batch [
 }
 
 // clearStale renames the data of stale entries to quarantine before the first entry of a new epoch: repozo goes by
-// the names of files.
+// the names of files. It reads no target that cannot rename, so there the data stays.
 func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 	head := s.hint.Log.Head
-	if head.Epoch != name.Epoch {
+	if head.Epoch != name.Epoch || s.checkQuarantine() != nil {
 		return nil
 	}
 	for head.Number == 0 && head.Epoch > 1 {
@@ -142,12 +142,6 @@ func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 		}
 		if head, err = s.log.Before(ctx, zero.Entry); err != nil {
 			return err
-		}
-		if refusal := s.checkQuarantine(); refusal != nil {
-			// Unless the epoch was closed at the fork, something is stale.
-			if r, err := s.log.Read(ctx, head.Next()); err == nil && r.Kind != history.Closed {
-				return refusal
-			}
 		}
 		renamed, err := repository.QuarantineStale(ctx, s.target, s.log, head)
 		for _, name := range renamed {
@@ -232,7 +226,7 @@ func (s *shipment) lack(ctx context.Context, name history.Name, err error) error
 // was published for it and for all behind it is renamed to quarantine; not when both hosts publish the same files.
 func (s *shipment) withdraw(ctx context.Context, c creation, behind []history.Record) error {
 	s.hint.Unswept = true
-	if c.err != nil {
+	if c.err != nil || s.checkQuarantine() != nil { // data without an entry is ignored
 		return c.err
 	}
 	var files []string
@@ -243,9 +237,6 @@ func (s *shipment) withdraw(ctx context.Context, c creation, behind []history.Re
 		if r.Data != nil && !r.Data.Empty() {
 			files = append(files, r.Data.File)
 		}
-	}
-	if err := s.checkQuarantine(); err != nil && len(files) > 0 {
-		return err
 	}
 	_, err := repository.Quarantine(ctx, s.target, files...)
 	return err

@@ -79,7 +79,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	o.Connect.Log = o.Log
+	o.Connect.Log, o.Connect.MayBegin = o.Log, true
 	o.Connect = o.Connect.or(o.Options) // no defaults yet: they would override the timeout of a URL
 	for _, where := range o.Targets {
 		if err := checkPlace(ctx, o.Repository, where); err != nil {
@@ -163,12 +163,13 @@ func remember(ctx context.Context, o ShipOptions, name string, h hints.Hint) {
 // checkPlace refuses a name that OpenWith refuses, and the repository itself. A target that does not answer at once is
 // not the repository, which was read before.
 func checkPlace(ctx context.Context, repo backend.Dir, where string) error {
-	if err := CheckTarget(where); err != nil {
+	at, _, err := parse(where)
+	if err != nil {
 		return err
 	}
-	dir := backend.Dir(LocalDir(where))
+	dir := backend.Dir(at.dir)
 	var from, to os.FileInfo
-	err := timeout.Do(ctx, timeout.Limit{Where: dir, After: time.Second}, func() (err error) {
+	err = timeout.Do(ctx, timeout.Limit{Where: dir, After: time.Second}, func() (err error) {
 		if from, err = os.Stat(string(repo)); err == nil {
 			to, err = os.Stat(string(dir))
 		}

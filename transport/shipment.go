@@ -38,6 +38,9 @@ type shipment struct {
 	before history.Ref   // head of log when the run began
 	sent   history.Ref   // the same when the last run had sent everything
 
+	news    repository.News // of a bucket, when the run began
+	isQuiet bool            // see readNews
+
 	isNew bool         // the target was an empty directory when the run began
 	lacks history.Name // the last increment that the repository has lost
 	begun int          // entries whose files this run has sent
@@ -84,8 +87,14 @@ func (s *shipment) ship(ctx context.Context) error {
 	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
 		s.hint.Log = history.Hint{}
 	}
-	if err = s.run(ctx); err == nil {
+	if err = s.readNews(ctx); err == nil && !s.isIdle(ctx) {
+		err = s.run(ctx)
+	}
+	if err == nil {
 		err = s.finish(ctx)
+	}
+	if err == nil && s.Findings && !s.hint.Sound {
+		s.damage = s.knownDamage(ctx)
 	}
 	if !s.hint.Migrated && legacy.WasMigrated(s.target) {
 		s.hint.Migrated, s.hint.Older = true, s.hint.Older || err != nil // then its statuses may not have been read
@@ -106,12 +115,9 @@ func (s *shipment) ship(ctx context.Context) error {
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
 		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || s.hint.Older != recalled.Older ||
 		s.hint.Migrated != recalled.Migrated || s.hint.Names != recalled.Names ||
-		s.hint.NamesEpoch != recalled.NamesEpoch ||
+		s.hint.NamesEpoch != recalled.NamesEpoch || s.hint.News != recalled.News || s.hint.Sound != recalled.Sound ||
 		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
 		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)
-	}
-	if err == nil && s.Findings {
-		s.damage = s.knownDamage(ctx)
 	}
 	return cmp.Or(err, s.namesError())
 }
@@ -303,7 +309,7 @@ func (s *shipment) prepare(ctx context.Context) error {
 		}
 		s.hint.Exclusive = "" // it may be another server under the same name
 	}
-	if name := TargetName(s.where); s.hint.Exclusive != name {
+	if name := s.target.String(); s.hint.Exclusive != name {
 		if err := backend.ProveExclusive(ctx, s.target); err != nil {
 			return err
 		}

@@ -55,6 +55,10 @@ type Hint struct {
 	Chain ChainSize `json:"chain,omitzero"`
 	// Seen is when the standbys of a target were last looked at.
 	Seen time.Time `json:"seen_at,omitzero"`
+	// News were those of a bucket when it had these Standbys. Sound: it had no finding of damage then.
+	News     repository.News `json:"news,omitzero"`
+	Standbys []string        `json:"standbys,omitempty"`
+	Sound    bool            `json:"sound,omitempty"`
 	// Unswept is true while a run that died may have left temporary files on a target.
 	Unswept bool `json:"unswept,omitempty"`
 	// EarlierBlobs is a hash of the repository's mark when a target last got the blobs of earlier chains.

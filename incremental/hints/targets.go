@@ -11,16 +11,33 @@ import (
 // TargetPrefix begins the name of the hint about a target.
 const TargetPrefix = "target-"
 
-// Targets returns the names of the targets to which this host has shipped a repository.
+// Targets returns the targets to which this host has shipped a repository, by names that open them again.
 func Targets(ctx context.Context, repo backend.Dir) (names []string) {
+	for _, h := range ofTargets(ctx, repo) {
+		names = append(names, h.Exclusive)
+	}
+	return names
+}
+
+// OfTarget returns the hint about one of the Targets, the zero Hint for any other name.
+func OfTarget(ctx context.Context, repo backend.Source, name string) Hint {
+	for _, h := range ofTargets(ctx, repo) {
+		if h.Exclusive == name {
+			return h
+		}
+	}
+	return Hint{}
+}
+
+func ofTargets(ctx context.Context, repo backend.Source) (all []Hint) {
 	entries, _ := repo.List(ctx, layout.HintsDir) // hints may be missing at any time
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), TargetPrefix) {
 			continue
 		}
-		if name := Read(ctx, repo, e.Name()).Exclusive; name != "" {
-			names = append(names, name)
+		if h := Read(ctx, repo, e.Name()); h.Exclusive != "" {
+			all = append(all, h)
 		}
 	}
-	return names
+	return all
 }

@@ -87,6 +87,11 @@ func dataOfTemporary(ctx context.Context, src backend.Source, name history.Name,
 	if err == nil {
 		err = inc.VerifyStored(ctx, src)
 	}
+	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
+		if err = nil; !sealed.Is(e.Data.StoredSHA256) {
+			return "", nil
+		}
+	}
 	if err != nil {
 		return "", unlessUnusable(err)
 	}

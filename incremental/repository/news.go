@@ -1,0 +1,97 @@
+package repository
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+)
+
+// A listing is the most expensive request to an object store, and most directories rarely change. So a bucket has one
+// object that changes after them. It only saves requests: no decision about the history depends on it.
+const (
+	newsName = "zodbrepl.news"
+	maxNews  = 1 << 10
+	// ListEvery is how long a listing is trusted while the news are unchanged. It bounds the delay for what nobody
+	// announces: a file that was lost, or whose writer died before it wrote the news.
+	ListEvery = time.Hour
+)
+
+// News is the state of a bucket's news before it was listed. The zero value matches nothing.
+type News struct {
+	Text string    `json:"text"`
+	Read time.Time `json:"read_at"`
+}
+
+// ReadNews reads the news. Unreadable ones are the zero value, and an error only if the bucket is unresponsive.
+func ReadNews(ctx context.Context, src backend.Source, now time.Time) (News, error) {
+	b, err := backend.ReadSmall(ctx, src, newsName, maxNews)
+	switch {
+	case err == nil, errors.Is(err, fs.ErrNotExist):
+		return News{history.HashOf(b).String(), now.UTC().Truncate(time.Second)}, nil
+	case errors.Is(err, fault.Unreachable):
+		return News{}, err
+	}
+	return News{}, nil
+}
+
+// Confirms reports whether the listings that followed earlier news may still be used.
+func (n News) Confirms(earlier News) bool {
+	age := n.Read.Sub(earlier.Read)
+	return n.Text != "" && n.Text == earlier.Text && age >= 0 && age < ListEvery
+}
+
+// Announcing returns a place that changes the news after it has got a file which only a listing would show.
+func Announcing(p backend.Place) backend.Place { return &announcing{Place: p} }
+
+type announcing struct {
+	backend.Place
+	writing  sync.Mutex
+	standbys sync.Map // the statuses that were announced
+}
+
+func (a *announcing) Abilities() backend.Abilities { return backend.AbilitiesOf(a.Place) }
+
+func (a *announcing) Create(ctx context.Context, name string, content []byte) error {
+	err := a.Place.Create(ctx, name, content)
+	if err == nil && isNews(name) {
+		a.announce(ctx)
+	}
+	return err
+}
+
+func (a *announcing) Replace(ctx context.Context, name string) error {
+	err := a.Place.Replace(ctx, name)
+	if _, isKnown := a.standbys.Load(name); err == nil && !isKnown && path.Dir(name) == layout.StandbyDir &&
+		a.announce(ctx) {
+		a.standbys.Store(name, true)
+	}
+	return err
+}
+
+// announce fails no operation, since its file is stored, and is found within ListEvery.
+func (a *announcing) announce(ctx context.Context) (ok bool) {
+	a.writing.Lock()
+	defer a.writing.Unlock()
+	return backend.WriteFile(ctx, a.Place, newsName, []byte(rand.Text()+"\n")) == nil
+}
+
+func isNews(name string) bool {
+	switch path.Dir(name) {
+	case layout.FindingsDir, layout.DrillsDir, layout.PrunedDir:
+		return true
+	case history.Dir:
+		entry, err := history.ParseName(path.Base(name))
+		return strings.HasSuffix(name, holeExt) || err == nil && entry.Number == 0
+	}
+	return false
+}
