@@ -126,7 +126,7 @@ func (s *Status) sampleStandbyBlobs(ctx context.Context, src backend.Source, st 
 		return // its condition reports a repository that cannot be followed
 	}
 	data, dir := s.Data, st.Blobs.Directory
-	sample := firstBlobs(ctx, src, applied)
+	sample := recalledBlobs(ctx, src, applied)
 	limit := timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}
 	first, err := timeout.Get(ctx, limit, func() (string, error) { return firstMissing(dir, sample) }, nil)
 	if s.disks.blobs = err; first != "" && continues(data, st.Applied.Boundary) { // and no full has come between

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"slices"
 	"strings"
 
@@ -16,7 +17,7 @@ import (
 // findFiles makes it the problem of a copy if a data file of its newest chain is missing. An entry alone does not show
 // that a repository has its transactions.
 func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest history.Record) error {
-	if c.followed {
+	if c.followed || isBrief(src) {
 		return nil
 	}
 	needed, err := filesOf(ctx, src, full, newest)
@@ -50,6 +51,9 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 // filesOf returns the data files of a chain. Its .dat has the names, so only the entries after the lines of that are
 // read: all of them if it is lost, until a backup or a shipment mends it.
 func filesOf(ctx context.Context, src backend.Source, full, newest history.Record) ([]string, error) {
+	if !backend.AbilitiesOf(src).Has(backend.CanAppend) {
+		return unaccounted(ctx, src, full, newest)
+	}
 	files, end := []string{full.Data.File}, full.Data.Position
 	lines, _ := repository.ReadDat(ctx, src, repository.StampOf(full.Data.File))
 	for _, l := range lines {
@@ -74,4 +78,59 @@ func filesOf(ctx context.Context, src backend.Source, full, newest history.Recor
 		}
 	}
 	return files, nil
+}
+
+// unaccounted is filesOf for a repository that has no .dat, and where each entry may cost a request. Entries have the
+// sum of their chain's sizes so far. So it omits the deltas between two entries if the listing has that many bytes
+// there, and bisects the other ranges.
+func unaccounted(ctx context.Context, src backend.Source, full, newest history.Record) ([]string, error) {
+	sizes, err := repository.Sizes(ctx, src)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(sizes, func(file string, _ int64) bool {
+		inc, ok := repository.ParseFileName(file)
+		return !ok || inc.Kind != history.Delta
+	})
+	log, files := repository.ReadLog(src), []string{full.Data.File}
+	for ranges := [][2]history.Record{{full, newest}}; len(ranges) > 0; ranges = ranges[1:] {
+		from, to := ranges[0][0], ranges[0][1]
+		expected := to.Data.ChainStored - from.Data.ChainStored
+		for file, size := range sizes {
+			if file > from.Data.File && file <= to.Data.File {
+				expected -= size
+			}
+		}
+		if expected == 0 {
+			continue
+		}
+		middle, ok, err := between(ctx, log, from, to)
+		switch {
+		case err != nil:
+			return nil, err
+		case ok:
+			ranges = append(ranges, [2]history.Record{from, middle}, [2]history.Record{middle, to})
+		case !to.Data.Empty():
+			files = append(files, to.Data.File)
+		}
+	}
+	return files, nil
+}
+
+// between returns an increment between two of a chain, near the middle. ok is false if there is none.
+func between(ctx context.Context, log *history.Log, from, to history.Record) (r history.Record, ok bool, err error) {
+	middle := to.Zero()
+	if from.Epoch == to.Epoch {
+		middle.Number = (from.Number + to.Number) / 2
+	}
+	halfway := history.Name{Epoch: to.Epoch, Number: (middle.Number + to.Number) / 2}
+	for _, name := range []history.Name{middle, halfway, to.Previous.Name} {
+		if r, err = log.Read(ctx, name); err == nil {
+			r, ok, err = log.NewestIncrement(ctx, r.Ref())
+		}
+		if err != nil || ok && r.Compare(from.Name) > 0 {
+			return r, err == nil, err
+		}
+	}
+	return r, false, nil
 }

@@ -32,3 +32,6 @@ func (s listedOnce) List(ctx context.Context, dir string) ([]fs.DirEntry, error)
 	}
 	return l.entries, l.err
 }
+
+// Abilities returns those of the source.
+func (s listedOnce) Abilities() backend.Abilities { return backend.AbilitiesOf(s.Source) }

@@ -92,10 +92,11 @@ const (
 	roleMaster = "master"
 )
 
-// ReadStatus reads a node and, if one is given, its source. It changes nothing. An unreadable source is a
-// condition of the Status, not an error. The error reports a Data.fs, state file or lock that could not be read.
+// ReadStatus reads a node and, if one is given, its source. It changes nothing but this host's cache of a bucket. An
+// unreadable source is a condition of the Status, not an error. The error reports a Data.fs, state file or lock that
+// could not be read.
 func ReadStatus(ctx context.Context, o StatusOptions) (Status, error) {
-	s, err := readStatus(ctx, o)
+	s, err := readWithMemos(ctx, o, true)
 	if errors.Is(err, filestorage.ErrNotFileStorage) || errors.As(err, new(*filestorage.CorruptError)) {
 		if s.explainDamage(ctx) {
 			return s, nil
@@ -115,13 +116,6 @@ func ifDamaged(err error) fault.Step {
 
 func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	s = Status{Data: o.Data, Role: roleNone, blobs: o.Blobs}
-	if o.Source != nil {
-		o.Source = listOnce(o.Source)
-	}
-	o.Places = slices.Clone(o.Places)
-	for i := range o.Places {
-		o.Places[i].Source = listOnce(o.Places[i].Source)
-	}
 	if o.Data == "" {
 		return s, s.readPlaces(ctx, o.Places)
 	}

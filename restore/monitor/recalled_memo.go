@@ -1,0 +1,190 @@
+package monitor
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/strictjson"
+	"zodbrepl/restore/node"
+)
+
+// memo is what a thorough reading has learned of a bucket in which it has found no fault. It may be lost at any time.
+type memo struct {
+	Where string          `json:"repository"`
+	News  repository.News `json:"news"`
+	Live  bool            `json:"live_backup_running"` // one that has stopped since may have left a journal
+	Head  history.Name    `json:"head"`
+	Chain history.Name    `json:"full"`
+	// Lists has the names in directories. Of the log it has only the ends of the epochs, without Head.
+	Lists   map[string][]string `json:"lists"`
+	Files   map[string][]byte   `json:"files"` // that never change
+	Blobs   []blob.ID           `json:"blob_sample,omitempty"`
+	BlobsOf history.Name        `json:"blob_sample_full,omitzero"`
+}
+
+const (
+	maxMemo = 4 << 20
+	memoExt = ".zodbrepl-listed" // beside the Data.fs of a standby
+)
+
+// readWithMemos is readStatus. A fault in a bucket is always reported from a thorough reading.
+func readWithMemos(ctx context.Context, o StatusOptions, mayAbridge bool) (Status, error) {
+	prepared := o
+	buckets := prepared.prepare(ctx, mayAbridge)
+	s, err := readStatus(ctx, prepared)
+	if err != nil {
+		return s, err
+	}
+	for _, r := range buckets {
+		if !r.isBrief {
+			s.remember(ctx, r)
+		} else if _, ok := s.copyOf(r); !ok {
+			return readWithMemos(ctx, o, false)
+		}
+	}
+	return s, nil
+}
+
+// prepare wraps the sources for one reading, and returns those that are buckets. With mayAbridge, memos are used.
+func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets []*recalled) {
+	wrap := func(src backend.Source, known func(*recalled) (history.Ref, backend.Source)) backend.Source {
+		if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
+			return listOnce(src)
+		}
+		r := &recalled{Source: listOnce(src), failed: map[string]error{},
+			memo: memo{Where: src.String(), Lists: map[string][]string{}, Files: map[string][]byte{}}}
+		head, own := known(r)
+		if now, err := clock.Now(); err == nil && r.file != "" {
+			r.memo.News, r.down = repository.ReadNews(ctx, src, now)
+			if m, ok := r.readMemo(ctx); ok && mayAbridge {
+				r.abridge(ctx, m, head, own)
+			}
+			buckets = append(buckets, r)
+		}
+		return r
+	}
+	var st node.State
+	if o.Data != "" {
+		st, _, _ = node.ReadState(o.Data) // the reading reports the error
+	}
+	if o.Source != nil {
+		o.Source = wrap(o.Source, func(r *recalled) (history.Ref, backend.Source) {
+			if st.Role == node.Standby {
+				r.file = o.Data + memoExt
+			}
+			return st.Applied.Entry, nil
+		})
+	}
+	o.Places = slices.Clone(o.Places)
+	for i, p := range o.Places {
+		o.Places[i].Source = wrap(p.Source, func(r *recalled) (history.Ref, backend.Source) {
+			own := o.Places[0]
+			if own.Local == "" || st.Role == node.Standby {
+				return history.Ref{}, nil
+			}
+			head := hints.OfTarget(ctx, own.Source, r.String()).Log.Head
+			if head != (history.Ref{}) { // so the directory responds
+				id := history.HashOf([]byte(r.String())).String()[:16]
+				r.file = filepath.Join(own.Local, "hints", "listed-"+id)
+				r.memo.Live, _ = repository.IsLive(backend.Dir(own.Local))
+			}
+			return head, own.Source
+		})
+	}
+	return buckets
+}
+
+func (r *recalled) readMemo(ctx context.Context) (m memo, ok bool) {
+	b, err := backend.ReadSmall(ctx, backend.Dir(filepath.Dir(r.file)), filepath.Base(r.file), maxMemo)
+	if err != nil || strictjson.Decode(b, &m) != nil || m.Lists == nil || m.Files == nil {
+		return m, false
+	}
+	return m, m.Where == r.memo.Where && m.Live == r.memo.Live && r.memo.News.Confirms(m.News)
+}
+
+// copyOf returns the copy that a bucket is, if the reading has found no fault there.
+func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
+	where := r.String()
+	i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.Where == where })
+	if i < 0 || r.isUnsure || len(r.memo.Lists["findings"]) > 0 ||
+		slices.ContainsFunc(s.unread, func(u unreadRecord) bool { return u.where == where }) {
+		return c, false
+	}
+	c = s.Copies[i]
+	return c, c.Problem == "" && c.isCounted() && (!c.followed || s.Follows())
+}
+
+// remember stores the memo of a thorough reading, or removes the last one. An account that may not write there lists
+// the bucket each time.
+func (s Status) remember(ctx context.Context, r *recalled) {
+	if b, ok := s.memoOf(ctx, r); !ok ||
+		backend.WriteFile(ctx, backend.Dir(filepath.Dir(r.file)), filepath.Base(r.file), b) != nil {
+		_ = os.Remove(r.file)
+	}
+}
+
+func (s Status) memoOf(ctx context.Context, r *recalled) (encoded []byte, ok bool) {
+	c, ok := s.copyOf(r)
+	if !ok {
+		return nil, false
+	}
+	newest, err := repository.ReadLog(r).Read(ctx, c.newest.Entry.Name)
+	if err != nil || newest.IsMigrated() {
+		return nil, false
+	}
+	m := r.memo
+	m.Head, m.Chain = newest.Name, newest.Data.Chain
+	m.Lists[history.Dir] = endsOfEpochs(m.Lists[history.Dir])
+	if !c.followed && c.journaled == 0 { // only a live backup of this master would write one
+		m.Lists[journal.Dir] = []string{}
+	}
+	maps.DeleteFunc(m.Files, func(name string, _ []byte) bool { return path.Dir(name) == standbyDir })
+	encoded, err = json.Marshal(m)
+	return encoded, err == nil
+}
+
+// endsOfEpochs returns the entries of number 0 in a sorted listing, and the last ones of all epochs but the newest.
+func endsOfEpochs(listed []string) []string {
+	ends := []string{}
+	var before history.Name
+	for _, file := range listed {
+		name, err := history.ParseName(file)
+		if err != nil {
+			continue
+		}
+		if before.Number > 0 && name.Epoch != before.Epoch {
+			ends = append(ends, before.String())
+		}
+		if before = name; name.Number == 0 {
+			ends = append(ends, file)
+		}
+	}
+	return ends
+}
+
+// recalledBlobs is firstBlobs, from the memo in a brief reading.
+func recalledBlobs(ctx context.Context, src backend.Source, newest history.Record) []blob.ID {
+	r, ok := src.(*recalled)
+	if !ok {
+		return firstBlobs(ctx, src, newest)
+	}
+	if !r.isBrief {
+		r.memo.Blobs, r.memo.BlobsOf = firstBlobs(ctx, src, newest), newest.Data.Chain
+	}
+	if r.memo.BlobsOf != newest.Data.Chain { // a pack may have removed them
+		return firstBlobs(ctx, src, newest)
+	}
+	return r.memo.Blobs
+}
