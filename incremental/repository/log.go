@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -48,6 +49,9 @@ func (p logPlace) Read(ctx context.Context, name history.Name) ([]byte, error) {
 	b, err := backend.ReadSmall(ctx, p.Source, name.Path(), history.MaxEntry)
 	if errors.Is(err, fs.ErrNotExist) && legacy.IsContinued(p.Source) {
 		return legacy.Read(p.Source, name)
+	}
+	if bytes.HasPrefix(b, []byte(EncryptedMagic)) {
+		return nil, needsKey(p.Source)
 	}
 	return b, err
 }
@@ -97,12 +101,12 @@ func (p logPlace) List(ctx context.Context) (l history.Listing, err error) {
 			l.Pruned = append(l.Pruned, history.Range{First: a, Last: b})
 		}
 	}
-	l.Entries, err = legacy.List(ctx, p.Source, l, names)
+	l.Entries, err = legacy.List(ctx, refusingEncrypted{p.Source}, l, names) // lists the root if the log is empty
 	return l, err
 }
 
 func (p logPlace) names(ctx context.Context, dir string) ([]string, error) {
-	entries, err := p.Source.List(ctx, dir)
+	entries, err := refusingEncrypted{p.Source}.List(ctx, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // a repository that has no such directory yet
 	}

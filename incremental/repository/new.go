@@ -15,13 +15,13 @@ import (
 // A new repository has only what its file system puts there, and what commands leave that never had a Data.fs. Any
 // other name counts, also a foreign one: the path may be wrong.
 func FirstContent(ctx context.Context, src backend.Source) (string, error) {
-	entries, err := src.List(ctx, "")
+	entries, err := refusingEncrypted{src}.List(ctx, "")
 	if err != nil {
 		return "", err
 	}
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == "lost+found", strings.HasPrefix(name, "."), isLockOrProbe(name):
+		case IsIncidental(name):
 		case name == layout.HintsDir && e.IsDir(): // failed runs are counted there
 			hints, err := src.List(ctx, name)
 			isOfBackup := func(e fs.DirEntry) bool { return e.Name() == layout.OwnHint }
@@ -33,6 +33,11 @@ func FirstContent(ctx context.Context, src backend.Source) (string, error) {
 		}
 	}
 	return "", nil
+}
+
+// IsIncidental reports whether an empty repository may have a name: one of its file system, a lock or a probe.
+func IsIncidental(name string) bool {
+	return name == "lost+found" || strings.HasPrefix(name, ".") || isLockOrProbe(name)
 }
 
 func isLockOrProbe(name string) bool {

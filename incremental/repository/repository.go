@@ -66,7 +66,7 @@ func (p Problem) Effect() string {
 
 // Open lists the repository in src and reads no file. It returns src's error when the listing fails.
 func Open(ctx context.Context, src backend.Source) (*Repository, error) {
-	entries, err := src.List(ctx, "")
+	entries, err := refusingEncrypted{src}.List(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -301,6 +301,9 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	if err := legacy.Broken(r.src); err != nil {
 		p.add(Problem{legacy.ManifestExt, err})
 	}
+	if err := r.dropForged(ctx, p); err != nil {
+		return nil, err
+	}
 	if err := r.findStrays(ctx, p); err != nil {
 		return nil, err
 	}
@@ -311,7 +314,12 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 
 // Lock takes the lock that every change of the repository in dir needs. Until it is announced nothing is
 // written, so that a run that finds nothing to do changes nothing.
-func Lock(dir backend.Dir) (*backend.Lock, error) { return dir.Lock(layout.LockName) }
+func Lock(dir backend.Dir) (*backend.Lock, error) {
+	if err := RefuseEncrypted(dir); err != nil {
+		return nil, err
+	}
+	return dir.Lock(layout.LockName)
+}
 
 // TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing.
 func TryLock(dir backend.Dir) error { return dir.TryLock(layout.LockName) }

@@ -22,6 +22,7 @@ package layout
 //	zodbrepl.lock              flock'ed by the run that changes the repository
 //	zodbrepl.running.lock      flock'ed while a live backup runs
 //	zodbrepl.names.lock        flock'ed by the run that gives a name
+//	zodbrepl.encrypted         the marker of an encrypted target; see docs/format-encrypted.md
 //	*.tmp                      left by a run that died; a later run or prune removes it
 //	*.quarantine               data that is no part of the history; prune removes it when it is told to
 //	quarantine-<stamp>/        a repository: that of a target that was begun anew, without its blobs
@@ -43,6 +44,8 @@ const (
 	NamesDir         = "names"
 	FindingsDir      = "findings"
 	HintsDir         = "hints"
+	EncryptedMarker  = "zodbrepl.encrypted"
+	EncryptedGuard   = "log/99999-0000000000"
 )
 
 // Files in HintsDir that several packages use.

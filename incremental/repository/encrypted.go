@@ -1,0 +1,76 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/fault"
+)
+
+// What shows that a target is encrypted. A place that was opened with a key shows none of them.
+const (
+	EncryptedMarker = layout.EncryptedMarker    // the name of a file in every encrypted target
+	EncryptedGuard  = layout.EncryptedGuard     // the name of a file that is no entry; not in an object store
+	EncryptedMagic  = "age-encryption.org/v1\n" // the beginning of every encrypted file
+)
+
+func needsKey(src backend.Source) error {
+	return fault.New(fault.Usage, "%s is encrypted, and no key was given", src).Keeping("its files are unchanged").
+		Remedy("add the key to its URL, as in file:///DIR?key=FILE\n" +
+			"for the repository of backup, give a plain directory: only targets are encrypted")
+}
+
+// refusingEncrypted fails to list an encrypted target that was opened without a key. That takes no further request.
+type refusingEncrypted struct{ backend.Source }
+
+func (s refusingEncrypted) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	entries, err := s.Source.List(ctx, dir)
+	guardDir, guard := path.Split(EncryptedGuard)
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return dir == "" && e.Name() == EncryptedMarker || e.Name() == guard && dir+"/" == guardDir
+	}) {
+		return nil, needsKey(s.Source)
+	}
+	return entries, err
+}
+
+// RefuseEncrypted returns fault.Usage if a directory is an encrypted target.
+func RefuseEncrypted(dir backend.Dir) error {
+	if _, err := os.Lstat(dir.Path(EncryptedMarker)); err == nil {
+		return needsKey(dir)
+	}
+	return nil
+}
+
+// dropForged verifies the data files of an encrypted target that no entry vouches for, since they count by their
+// names, as increments of repozo. One that is not authentic becomes a problem, and is no increment any more.
+func (r *Repository) dropForged(ctx context.Context, p *Past) error {
+	if !backend.AbilitiesOf(r.src).Has(backend.IsEncrypted) {
+		return nil
+	}
+	files := make([]Increment, 0, len(r.files))
+	for _, inc := range r.files {
+		if !p.named[inc.File] {
+			switch f, err := r.src.Open(ctx, inc.File); {
+			case err == nil:
+				f.Close()
+			case errors.Is(err, fault.Corrupt):
+				p.add(Problem{inc.File, err})
+				continue
+			case errors.Is(err, fs.ErrNotExist): // removed since the listing
+				continue
+			case !errors.Is(err, backend.ErrSealed):
+				return err
+			}
+		}
+		files = append(files, inc)
+	}
+	r.files = files
+	return nil
+}

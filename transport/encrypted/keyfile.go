@@ -1,0 +1,160 @@
+package encrypted
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"filippo.io/age"
+
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// The names of the files that Generate writes.
+const (
+	WriterFile   = "writer.key"
+	RecoveryFile = "recovery.key"
+)
+
+const maxKeyFile = 16 << 10
+
+const recoveryText = `# zodbrepl recovery.key, id %s
+# Decrypts everything. Keep copies away from the master: without this file, nothing can be recovered.
+# Metadata identity:
+%s
+# Data identity:
+%s
+`
+
+const writerText = `# zodbrepl writer.key, id %s
+# For the master. Cannot decrypt transactions and blobs. Both lines are secrets.
+# Metadata identity:
+%s
+# Data recipient:
+%s
+`
+
+// Generate writes a new recovery.key and its writer.key to dir, which it makes if necessary, and returns the recovery
+// key. It refuses if either file exists. A crash leaves none, recovery.key or both, and perhaps a temporary file.
+func Generate(dir string) (*Key, error) {
+	for _, name := range []string{RecoveryFile, WriterFile} {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			return nil, fault.New(fault.Usage, "%s exists", filepath.Join(dir, name)).Keeping("nothing was written").
+				Remedy("give another directory; keep the existing key as long as a target is encrypted with it")
+		}
+	}
+	metadata, err1 := age.GenerateX25519Identity()
+	data, err2 := age.GenerateX25519Identity()
+	if err := cmp.Or(err1, err2); err != nil {
+		return nil, err
+	}
+	k := newKey(metadata, data, data.Recipient())
+	err := durable.MakeDirs(filepath.Clean(dir))
+	if err == nil {
+		err = writeNew(dir, RecoveryFile, fmt.Sprintf(recoveryText, k.ID(), metadata, data))
+	}
+	if err == nil {
+		err = writeNew(dir, WriterFile, fmt.Sprintf(writerText, k.ID(), metadata, k.dataTo))
+	}
+	if err != nil {
+		return nil, fault.Unwritable("keys to "+dir, err, "generate the keys in an empty directory").
+			Keeping("no existing key was changed")
+	}
+	return k, nil
+}
+
+// writeNew creates a file exclusively, whole and durable, for its owner only.
+func writeNew(dir, name, content string) error {
+	d, err := durable.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	temp := name + "." + rand.Text() + durable.TempSuffix
+	f, err := durable.Create(filepath.Join(dir, temp))
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(content)
+	if err = cmp.Or(err, f.Sync(), f.Close()); err == nil {
+		err = durable.RenameNew(d, temp, d, name)
+	}
+	if err != nil {
+		return errors.Join(err, durable.Remove(filepath.Join(dir, temp)))
+	}
+	return durable.SyncDir(dir)
+}
+
+// ReadKey reads a writer.key or a recovery.key. Its errors are fault.Usage and nothing else, so that a missing key is
+// never taken for a missing file of a target. They never quote the content.
+func ReadKey(path string) (*Key, error) {
+	const remedy = "give the path of a writer.key or recovery.key that zodbrepl keygen has written"
+	if strings.Contains(strings.ToUpper(path), identityPrefix) {
+		return nil, fault.New(fault.Usage, "a key was given in place of the path of its file").Remedy(remedy)
+	}
+	var k *Key
+	text, err := durable.ReadFile(path, maxKeyFile)
+	if err == nil {
+		k, err = parseKey(string(text))
+	}
+	if err == nil {
+		return k, nil
+	}
+	if at, ok := errors.AsType[*fs.PathError](err); ok {
+		err = at.Err
+	}
+	e := fault.New(fault.Usage, "cannot use the key file %s: %s", path, err.Error()).Keeping("nothing was changed")
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, e.Remedy("make the account that runs zodbrepl the owner of the key file")
+	}
+	return nil, e.Remedy(remedy)
+}
+
+const (
+	identityPrefix  = "AGE-SECRET-KEY-1"
+	recipientPrefix = "age1"
+)
+
+// parseKey drops the errors of age, which may quote their input.
+func parseKey(text string) (*Key, error) {
+	// Without its byte order mark and its zeros, ASCII in UTF-16 is ASCII.
+	text = strings.NewReplacer("\ufeff", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "").Replace(text)
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
+	var identities []*age.X25519Identity
+	var recipients []*age.X25519Recipient
+	for i, line := range strings.Split(text, "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		for word := range strings.FieldsSeq(line) {
+			upper, lower := strings.ToUpper(word), strings.ToLower(word)
+			if identity, err := age.ParseX25519Identity(upper); err == nil {
+				identities = append(identities, identity)
+			} else if recipient, err := age.ParseX25519Recipient(lower); err == nil {
+				recipients = append(recipients, recipient)
+			} else if strings.HasPrefix(upper, identityPrefix) || strings.HasPrefix(lower, recipientPrefix) {
+				return nil, fmt.Errorf("the key in line %d is incomplete or mistyped", i+1)
+			} else {
+				return nil, fmt.Errorf("line %d is neither an X25519 key of age nor a comment", i+1)
+			}
+		}
+	}
+	var k *Key
+	switch {
+	case len(identities) == 2 && len(recipients) == 0:
+		k = newKey(identities[0], identities[1], identities[1].Recipient())
+	case len(identities) == 1 && len(recipients) == 1:
+		k = newKey(identities[0], nil, recipients[0])
+	default:
+		return nil, fmt.Errorf("expected two identities, or an identity and a recipient (identities: %d, "+
+			"recipients: %d)", len(identities), len(recipients))
+	}
+	if k.metadata.Recipient().String() == k.dataTo.String() {
+		return nil, errors.New("it has the same key for metadata and for data")
+	}
+	return k, nil
+}

@@ -1,0 +1,87 @@
+package encrypted
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"zodbrepl/incremental/history"
+)
+
+// headersAtOnce is the number of files that List verifies in parallel.
+const headersAtOnce = 16
+
+func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	if isReserved(dir) {
+		return nil, p.explainAbsence(ctx, p.absent(dir))
+	}
+	stored, err := p.inner.List(ctx, dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	isMarker := func(e fs.DirEntry) bool { return e.Name() == markerName }
+	emptied := dir == "" && !slices.ContainsFunc(stored, isMarker) || dir == history.Dir && len(stored) == 0
+	k, refused := p.learn(ctx, func(k *knowledge) bool { return k.isMarked() && !emptied })
+	if refused != nil {
+		return nil, refused
+	}
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]fs.DirEntry, len(stored))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(headersAtOnce)
+	for i, e := range stored {
+		switch name := path.Join(dir, e.Name()); {
+		case isReserved(name):
+		case countsByName(name):
+			g.Go(func() error {
+				err := p.verifyName(ctx, name, k.target)
+				if errors.Is(err, fs.ErrNotExist) { // removed since the listing
+					return nil
+				}
+				entries[i] = plainEntry{e}
+				return err
+			})
+		default:
+			entries[i] = plainEntry{e}
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e == nil }), nil
+}
+
+// verifyName verifies that a holder of the key has made a file of that name in the target. That stays true.
+func (p *place) verifyName(ctx context.Context, name, target string) error {
+	if in, _ := p.authentic.Load(name); in == target {
+		return nil
+	}
+	f, err := p.open(ctx, name)
+	if err != nil {
+		return err
+	}
+	f.Close()
+	p.authentic.Store(name, f.target)
+	return nil
+}
+
+// plainEntry shows the plain size of a file.
+type plainEntry struct{ fs.DirEntry }
+
+func (e plainEntry) Info() (fs.FileInfo, error) {
+	fi, err := e.DirEntry.Info()
+	if err != nil || !fi.Mode().IsRegular() {
+		return fi, err
+	}
+	return plainInfo{fi}, nil
+}
+
+type plainInfo struct{ fs.FileInfo }
+
+func (fi plainInfo) Size() int64 { return plainSize(fi.FileInfo.Size()) }

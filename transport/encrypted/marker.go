@@ -1,0 +1,154 @@
+package encrypted
+
+import (
+	"context"
+	"crypto/hmac"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strconv"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+const (
+	format     = 1
+	markerName = repository.EncryptedMarker
+	maxMarker  = 4 << 10
+)
+
+// The guards are plain files at which the releases without encryption fail. Those know no object stores.
+const (
+	logGuard   = repository.EncryptedGuard // 10db72c cannot read the newest entry
+	fenceGuard = "zodbrepl.fence"          // aa0274d cannot read the fence
+	hintsGuard = "hints"                   // ship --anew of 10db72c cannot list it, and stops before it moves the log
+	guardText  = `{"format": 99999, "epoch": "none: this target is encrypted, see ` + markerName + `"}` + "\n"
+)
+
+// isReserved reports whether a name belongs to this layer. To its users, no such file exists.
+func isReserved(name string) bool {
+	return name == markerName || name == logGuard || name == fenceGuard || name == hintsGuard ||
+		strings.HasPrefix(name, hintsGuard+"/")
+}
+
+// marker returns the line in the marker of a target.
+func (k *Key) marker(target string) string {
+	return fmt.Sprintf("zodbrepl-encrypted %d %s %s %x", format, k.ID(), target, k.mac("marker", target))
+}
+
+// readMarker returns the id of the target. The error is fs.ErrNotExist if there is no marker.
+func (p *place) readMarker(ctx context.Context) (string, error) {
+	b, err := backend.ReadSmall(ctx, p.inner, markerName, maxMarker)
+	if err != nil && !errors.Is(err, fault.Corrupt) {
+		return "", err
+	}
+	words := strings.Fields(string(b))
+	if len(words) == 5 && hmac.Equal([]byte(strings.Join(words, " ")), []byte(p.key.marker(words[3]))) {
+		return words[3], nil
+	}
+	if len(words) > 1 && words[0] == "zodbrepl-encrypted" {
+		if n, err := strconv.Atoi(words[1]); err == nil && n > format {
+			return "", fault.Later(fault.Usage, backend.PathOf(p, markerName)+": a marker", n, format)
+		}
+	}
+	if err := p.refuseLostMarker(ctx, "damaged"); err != nil {
+		return "", err
+	}
+	if len(words) == 5 && words[2] != p.key.ID() {
+		if id, err := strconv.ParseUint(words[2], 16, 64); err == nil {
+			return "", refusal("%s is encrypted with the key %016x, but the given key is %s", p.inner, id, p.key.ID()).
+				Remedy("give the key file that has the id %016x in its first line\n"+
+					"to change keys, ship to a new, empty target", id)
+		}
+	}
+	return "", refusal("the marker %s is damaged", backend.PathOf(p, markerName)).
+		Remedy("check that this is the key of the target\nif the target has no backup yet, empty it and ship again")
+}
+
+func refusal(format string, args ...any) *fault.Error {
+	return fault.New(fault.Usage, format, args...).Keeping("its files are unchanged")
+}
+
+// refuseLostMarker returns nil unless one of the newest entries was written with this key. The error then has the
+// content of the marker, which is no secret: the loss of one small file must not cost the backups.
+func (p *place) refuseLostMarker(ctx context.Context, how string) error {
+	entries, _ := p.inner.List(ctx, history.Dir) // the caller refuses anyway
+	for _, e := range slices.Backward(entries[max(0, len(entries)-4):]) {
+		if target := p.targetOf(ctx, history.Dir+"/"+e.Name()); target != "" {
+			return refusal("the marker %s is %s", backend.PathOf(p, markerName), how).
+				Remedy("find out who changed the target, then store this line as that file: %s", p.key.marker(target))
+		}
+	}
+	return ctx.Err()
+}
+
+// inspect returns the id of the target, or "" if it is empty. It refuses every other target.
+func (p *place) inspect(ctx context.Context) (string, error) {
+	target, err := p.readMarker(ctx)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return target, err
+	}
+	entries, err := p.inner.List(ctx, "")
+	if err != nil {
+		return "", err
+	}
+	i := slices.IndexFunc(entries, p.isContent)
+	if i < 0 {
+		return "", nil
+	}
+	if target, err := p.readMarker(ctx); !errors.Is(err, fs.ErrNotExist) { // another process has just begun
+		return target, err
+	}
+	if err := p.refuseLostMarker(ctx, "missing"); err != nil {
+		return "", err
+	}
+	return "", refusal("a key was given, but %s is not an encrypted target: it has %.80q and no %s", p.inner,
+		entries[i].Name(), markerName).
+		Remedy("to use the target as it is, give no key\nto encrypt, ship to a new, empty target")
+}
+
+// isContent reports whether a name shows that a target without a marker is not empty. Running processes may store a
+// status, a lease or a journal before they notice that their target was emptied.
+func (p *place) isContent(e fs.DirEntry) bool {
+	switch e.Name() {
+	case "standby", "readers", "zodbrepl.news":
+		return false
+	case "journal":
+		return p.known.Load().former == ""
+	}
+	return !repository.IsIncidental(e.Name())
+}
+
+// begin creates the marker of an empty target, and returns the id in the marker, which may be another process's.
+func (p *place) begin(ctx context.Context, target string) (string, error) {
+	err := p.inner.Create(ctx, markerName, []byte(p.key.marker(target)+"\n"))
+	if !errors.Is(err, backend.ErrExists) {
+		return target, err
+	}
+	if target, err = p.readMarker(ctx); errors.Is(err, fs.ErrNotExist) {
+		err = refusal("the marker %s was removed, and cannot be created again", backend.PathOf(p, markerName)).
+			Remedy("ship to a new, empty target")
+	}
+	return target, err
+}
+
+// guard creates the guards, unless the last one exists. A crash leaves some of them, and no encrypted file.
+func (p *place) guard(ctx context.Context) error {
+	if p.storesObjects() {
+		return nil
+	}
+	if there, err := p.exists(ctx, hintsGuard); there || err != nil {
+		return err
+	}
+	for _, name := range []string{logGuard, fenceGuard, hintsGuard} {
+		if err := p.inner.Create(ctx, name, []byte(guardText)); err != nil && !errors.Is(err, backend.ErrExists) {
+			return err
+		}
+	}
+	return nil
+}

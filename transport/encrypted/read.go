@@ -1,0 +1,140 @@
+package encrypted
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+
+	"filippo.io/age"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+)
+
+// storedFile is an open file of the inner place, after its header.
+type storedFile struct {
+	io.ReadCloser
+	binding
+	header []byte
+	failed error // of the inner place; age would report some as damage
+}
+
+func (f *storedFile) Read(b []byte) (int, error) {
+	n, err := f.ReadCloser.Read(b)
+	if err != nil && err != io.EOF {
+		f.failed = err
+	}
+	return n, err
+}
+
+// readHeader opens a file. Its binding is zero unless the header is authentic.
+func (p *place) readHeader(ctx context.Context, name string) (*storedFile, error) {
+	r, err := p.inner.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	f := &storedFile{ReadCloser: r, header: make([]byte, headerSize)}
+	n, _ := io.ReadFull(f, f.header)
+	if f.failed != nil {
+		f.Close()
+		return nil, f.failed
+	}
+	f.binding = p.key.authenticate(f.header[:n], name)
+	return f, nil
+}
+
+// targetOf returns the target id of a file, or "" if it cannot be read or is not authentic.
+func (p *place) targetOf(ctx context.Context, name string) string {
+	f, err := p.readHeader(ctx, name)
+	if err != nil {
+		return ""
+	}
+	f.Close()
+	return f.target
+}
+
+// open opens a file that was written with this key, under this name, in this target.
+func (p *place) open(ctx context.Context, name string) (*storedFile, error) {
+	if isReserved(name) {
+		return nil, p.explainAbsence(ctx, p.absent(name))
+	}
+	f, err := p.readHeader(ctx, name)
+	if err != nil {
+		return nil, p.explainAbsence(ctx, err)
+	}
+	if f.target == "" {
+		f.Close()
+		_, refused := p.relearn(ctx)
+		return nil, cmp.Or(refused, p.corrupt(name, "is damaged, or was not written under this name with this key"))
+	}
+	if err := p.admit(ctx, name, f.target); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+func (p *place) corrupt(name, why string) error {
+	e := fault.New(fault.Corrupt, "%s %s", backend.PathOf(p, name), why).Keeping("the file is unchanged")
+	if countsByName(name) {
+		return e.Remedy("find out who wrote the file, then remove it")
+	}
+	return e.Remedy("%s", fault.FromCopy(p.name))
+}
+
+func (p *place) foreign(name string) error { return p.corrupt(name, "belongs to another target") }
+
+func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	f, err := p.open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if f.identity() == nil {
+		f.Close()
+		return nil, (&backend.SealedError{Is: f.binding.is}).Of(backend.PathOf(p, name))
+	}
+	r := &plainFile{p: p, name: name, stored: f}
+	if r.plain, err = age.Decrypt(io.MultiReader(bytes.NewReader(f.header), f), f.identity()); err != nil {
+		f.Close()
+		return nil, r.failure()
+	}
+	return r, nil
+}
+
+// plainFile returns only authenticated bytes, and io.EOF only at the authenticated end.
+type plainFile struct {
+	p      *place
+	name   string
+	stored *storedFile
+	plain  io.Reader
+}
+
+func (r *plainFile) Read(b []byte) (int, error) {
+	n, err := r.plain.Read(b)
+	if err != nil && err != io.EOF {
+		err = r.failure()
+	}
+	return n, err
+}
+
+func (r *plainFile) Close() error { return r.stored.Close() }
+
+// failure replaces an error of age, which may quote the file.
+func (r *plainFile) failure() error {
+	return cmp.Or(r.stored.failed, r.p.corrupt(r.name, "cannot be decrypted: it is damaged or truncated"))
+}
+
+func (p *place) Tail(ctx context.Context, name string, at int64) ([]byte, error) {
+	r, err := p.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if size, err := io.CopyN(io.Discard, r, at); err == io.EOF {
+		return nil, backend.Short(p, name, size, at)
+	} else if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(io.LimitReader(r, backend.MaxTail))
+}
