@@ -82,9 +82,9 @@ func contractAbilities(t *testing.T, p Place) {
 			require.NoError(t, c.do(), "the place states that it can %s", c.name)
 			continue
 		}
-		before := snapshot(t, p.Dir)
+		before := state(t, p)
 		require.ErrorIs(t, c.do(), errors.ErrUnsupported, "the place states that it cannot %s", c.name)
-		require.Equal(t, before, snapshot(t, p.Dir), c.name)
+		require.Equal(t, before, state(t, p), c.name)
 	}
 	missing := p.Sub("missing")
 	defer missing.Close()

@@ -35,13 +35,17 @@ func repositoryOf(t *testing.T, sizes ...int) (backend.Dir, []blob.Blob) {
 
 func (p Place) hasBlobs(t *testing.T, blobs []blob.Blob) {
 	t.Helper()
+	store := blob.In(p)
+	if p.plain() {
+		store = blob.In(backend.Dir(p.Dir))
+	}
 	for _, b := range blobs {
-		require.NoError(t, blob.Check(t.Context(), blob.In(backend.Dir(p.Dir)), b))
+		require.NoError(t, blob.Check(t.Context(), store, b))
 	}
 }
 
 func contractBlobs(t *testing.T, p Place) {
-	from, blobs := repositoryOf(t, 0, 1, 500, 40<<10, 64<<10, 64<<10+1, large(), 7, 8, 9)
+	from, blobs := repositoryOf(t, 0, 1, 500, 40<<10, 64<<10, 64<<10+1, p.sizes()[1], 7, 8, 9)
 	total := int64(0)
 	for _, b := range blobs {
 		total += b.Size
@@ -51,23 +55,26 @@ func contractBlobs(t *testing.T, p Place) {
 	require.NoError(t, p.PutBlobs(t.Context(), blob.Each(blobs), from, progress))
 	require.Equal(t, total, sent.Load())
 	p.hasBlobs(t, blobs)
-	path := p.path(blob.Store.Path(blobs[6].OID, 3))
-	before, err := os.Stat(path)
-	require.NoError(t, err)
-	require.NoError(t, os.Remove(p.path(blob.Store.Path(blobs[5].OID, 3))))
+	same := notWrittenAgain(t, p, blob.Store.Path(blobs[6].OID, 3))
+	lose(t, p, blob.Store.Path(blobs[5].OID, 3))
 	require.NoError(t, p.PutBlobs(t.Context(), blob.Each(blobs), from, nil))
 	p.hasBlobs(t, blobs)
-	after, err := os.Stat(path)
-	require.NoError(t, err)
-	require.True(t, os.SameFile(before, after), "what is there is not sent again")
+	same()
 
 	for _, b := range blobs[4:6] { // damaged there
+		if !p.onDisk() {
+			mustWrite(t, p, blob.Store.Path(b.OID, b.TID), []byte("short"))
+			require.NoError(t, p.PutBlobs(t.Context(), blob.Each(blobs), from, nil))
+			continue
+		}
 		for _, kept := range []string{".quarantine", ".2.quarantine"} {
 			path := p.path(blob.Store.Path(b.OID, b.TID))
 			require.NoError(t, os.Remove(path))
 			require.NoError(t, os.WriteFile(path, []byte("short"), 0o600))
 			require.NoError(t, p.PutBlobs(t.Context(), blob.Each(blobs), from, nil))
-			require.FileExists(t, path+kept)
+			if p.plain() {
+				require.FileExists(t, path+kept)
+			}
 		}
 	}
 	p.hasBlobs(t, blobs)
@@ -87,10 +94,10 @@ func contractBlobsOdd(t *testing.T, p Place) {
 		require.NoError(t, os.WriteFile(path, content, 0o444))
 		err = p.PutBlobs(t.Context(), blob.Each(blobs), from, nil)
 		require.ErrorIs(t, err, fault.Corrupt)
-		require.NoFileExists(t, p.path(blob.Store.Path(blobs[1].OID, 3)))
+		absent(t, p, blob.Store.Path(blobs[1].OID, 3))
 		p.hasBlobs(t, blobs[:1])
 		for _, b := range blobs {
-			require.NoError(t, os.RemoveAll(p.path(blob.Store.Path(b.OID, b.TID))))
+			lose(t, p, blob.Store.Path(b.OID, b.TID))
 		}
 	}
 }

@@ -21,7 +21,7 @@ func contractCancelled(t *testing.T, p Place) {
 	require.ErrorIs(t, err, context.Canceled)
 	_, err = p.Put(ctx, "other", bytes.NewReader(nil), 0, nil)
 	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorIs(t, p.Publish(ctx, file, "other"), context.Canceled)
+	require.ErrorIs(t, p.Publish(ctx, file, file), context.Canceled)
 	require.ErrorIs(t, p.Replace(ctx, file), context.Canceled)
 	require.ErrorIs(t, p.Remove(ctx, file), context.Canceled)
 	for what, err := range supported(p, map[string]error{
@@ -31,11 +31,12 @@ func contractCancelled(t *testing.T, p Place) {
 	}) {
 		require.ErrorIs(t, err, context.Canceled, what)
 	}
-	require.NoFileExists(t, p.path("created"))
-	require.NoFileExists(t, p.path("other"))
+	absent(t, p, "created")
+	absent(t, p, "other")
 	sameBytes(t, []byte("old"), get(t, p, file))
-	require.NoFileExists(t, p.temp("other"))
-	require.FileExists(t, p.temp(file))
+	notPut(t, p, "other")
+	require.NoError(t, p.Replace(t.Context(), file), "what was put is still there")
+	sameBytes(t, []byte("new"), get(t, p, file))
 }
 
 func contractCancelledPut(t *testing.T, p Place) {
@@ -53,6 +54,12 @@ func contractCancelledPut(t *testing.T, p Place) {
 		put(t)
 	}
 	require.ErrorIs(t, err, context.Canceled)
+	if !p.plain() { // any number of parts may have arrived
+		absent(t, p, file)
+		mustWrite(t, p, file, content)
+		sameBytes(t, content, get(t, p, file))
+		return
+	}
 	require.Positive(t, sent)
 	require.Less(t, sent, int64(len(content)))
 	again := mustPut(t, p, file, content)

@@ -11,28 +11,28 @@
 //		}}
 //	})
 //
+// A place with the trait [backend.StoresObjects] has no directory, and is tested through its interface alone.
+//
 // [ReadOnly] and [Full] test places that refuse changes, or that have no room. [Without] takes abilities from a
 // place.
 package placetest
 
 import (
-	"path/filepath"
 	"testing"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 )
 
 // Place is an empty place and the local directory behind it, which the suite reads and changes.
 type Place struct {
 	backend.Place
-	Dir string
-	// Sub returns the place of a directory below Dir, which need not exist.
+	Dir string // "" for a place that stores objects
+	// Sub returns the place of a directory below Dir, which need not exist, and which it does not begin. Sub("")
+	// opens the place itself again, as another process would.
 	Sub func(name string) backend.Place
+	// Large is the size of a file that is sent in three parts, if the place sends parts.
+	Large int
 }
-
-func (p Place) path(name string) string { return filepath.Join(p.Dir, name) }
-func (p Place) temp(name string) string { return p.path(name) + durable.TempSuffix }
 
 // Abilities passes on those of the place: see [backend.AbilitiesOf].
 func (p Place) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
@@ -49,6 +49,9 @@ func Contract(t *testing.T, fresh func(t *testing.T) Place) {
 				if !p.Abilities().Has(group.need) {
 					t.Skip("the place cannot", group.need)
 				}
+				if p.Abilities()&group.unless != 0 {
+					t.Skip("the place is no plain directory")
+				}
 				c.test(t, p)
 			})
 		}
@@ -60,34 +63,26 @@ type promise struct {
 	test func(t *testing.T, p Place)
 }
 
-// promises are grouped by the ability that they are about.
+// promises are grouped by the ability that they are about, and the traits with which they make no sense.
 var promises = []struct {
-	need     backend.Abilities
-	promises []promise
+	need, unless backend.Abilities
+	promises     []promise
 }{
-	{0, []promise{
+	{0, 0, []promise{
 		{"the place can do what it states, and refuses the rest", contractAbilities},
-		{"a file that was put exists for nobody until it is published", contractPublish},
+		{"a file in transit exists for nobody until it has its final name", contractTransit},
+		{"a file in transit does not replace one that has its final name", contractTransitTaken},
+		{"another process completes a file in transit", contractTransitInterrupted},
+		{"nothing of an earlier put gets into the file", contractPutAgain},
 		{"replacing a file is one step", contractReplace},
-		{"publishing under a name that exists fails and changes nothing", contractPublishTaken},
 		{"publishing or replacing by what was not put fails and changes nothing", contractPublishNothing},
 		{"of many that publish one name at once, only one succeeds, and it knows", contractPublishOnce},
-		{"publishing completes what a crash left", contractPublishCompletes},
 		{"a directory is listed", contractListDirectory},
-		{"the directory in a name is made, with the mode of the repository", contractMakeDirectory},
 		{"a file in a directory that is missing is missing", contractMissingDirectory},
 		{"empty content makes an empty file", contractEmpty},
-		{"a partly sent file is resumed, and only the rest is sent", contractResume},
-		{"a temporary file that differs is not trusted", contractDiffers},
-		{"a temporary file that is longer is cut", contractLonger},
 		{"content that ends early is an error and published files stay", contractShort},
-		{"content that fails is an error with its cause", contractFails},
 		{"a cancelled context stops every call", contractCancelled},
 		{"a context cancelled in the middle stops a put, which can be resumed", contractCancelledPut},
-		{"a symbolic link in the place of the temporary file is not followed", contractTempLink},
-		{"a directory in the place of the temporary file is unchanged", contractTempDirectory},
-		{"a symbolic link in the place of the file is replaced, not followed", contractLink},
-		{"a symbolic link is not read", contractReadLink},
 		{"a missing file cannot be opened", contractMissing},
 		{"removing is idempotent and takes the temporary file too", contractRemove},
 		{"an empty directory is removed, and one with a file stays", contractRemoveDirectory},
@@ -96,14 +91,30 @@ var promises = []struct {
 		{"the list is sorted and names the files only as they are", contractList},
 		{"a missing directory fails the first use, not the construction, and is found once it exists",
 			contractNoDirectory},
-		{"a file in the place of the directory fails the first use", contractFileForDirectory},
 		{"a place that was never used can be closed", contractUnused},
 		{"the name is an absolute path or a URL", contractName},
-		{"something else in the place of a directory is not followed", contractOddDirectory},
 		{"blobs arrive whole, and are not sent again", contractBlobs},
 		{"a blob that is missing or altered in the repository is not sent", contractBlobsOdd},
 	}},
-	{backend.CanAppend, []promise{
+	{0, notPlain, []promise{ // they rely on temporary files with the bytes of the content
+		{"a file that was put exists for nobody until it is published", contractPublish},
+		{"publishing under a name that exists fails and changes nothing", contractPublishTaken},
+		{"publishing completes what a crash left", contractPublishCompletes},
+		{"a partly sent file is resumed, and only the rest is sent", contractResume},
+		{"a temporary file that differs is not trusted", contractDiffers},
+		{"a temporary file that is longer is cut", contractLonger},
+		{"content that fails is an error with its cause", contractFails},
+	}},
+	{0, backend.StoresObjects, []promise{
+		{"the directory in a name is made, with the mode of the repository", contractMakeDirectory},
+		{"a symbolic link in the place of the temporary file is not followed", contractTempLink},
+		{"a directory in the place of the temporary file is unchanged", contractTempDirectory},
+		{"a symbolic link in the place of the file is replaced, not followed", contractLink},
+		{"a symbolic link is not read", contractReadLink},
+		{"a file in the place of the directory fails the first use", contractFileForDirectory},
+		{"something else in the place of a directory is not followed", contractOddDirectory},
+	}},
+	{backend.CanAppend, 0, []promise{
 		{"a file is extended in place, and made when it is missing", contractExtend},
 		{"what is appended is there soon, and durable when the file is extended again", contractAppend},
 		{"extending a file cuts what a torn extension left", contractExtendTorn},
@@ -111,12 +122,12 @@ var promises = []struct {
 		{"something else in the place of the file is not extended", contractExtendOdd},
 		{"what a file has gained is read behind what was read", contractTail},
 	}},
-	{backend.CanRename, []promise{
+	{backend.CanRename, 0, []promise{
 		{"a file that is renamed has the new name only, and replaces what had it", contractRename},
 		{"renaming what is not there fails and changes nothing", contractRenameNothing},
 		{"of many that rename one file at once, only one succeeds", contractRenameOnce},
 	}},
-	{backend.CanCreateExclusively, []promise{
+	{backend.CanCreateExclusively, 0, []promise{
 		{"a created file has its bytes and mode, and its directory is made", contractCreate},
 		{"creating the same again succeeds and changes nothing", contractCreateAgain},
 		{"creating a name that exists with other bytes fails and changes nothing", contractCreateExists},
@@ -124,8 +135,10 @@ var promises = []struct {
 		{"of many that create one name at once, only one succeeds, and it knows", contractCreateOnce},
 		{"many that create one name with the same bytes at once all succeed", contractCreateSame},
 		{"a reader sees all of a created file or nothing", contractCreateWhole},
-		{"something else in the place of the name is not touched", contractCreateOdd},
 		{"creating leaves alone what was put under the same name", contractCreateBesidePut},
 		{"exclusive creation can be proven", contractProve},
+	}},
+	{backend.CanCreateExclusively, backend.StoresObjects, []promise{
+		{"something else in the place of the name is not touched", contractCreateOdd},
 	}},
 }

@@ -23,52 +23,41 @@ import (
 
 const entry = "log/00001-0000000042"
 
-// files returns the paths of all files below the place, links and directories too.
-func files(t *testing.T, p Place) (paths []string) {
-	t.Helper()
-	require.NoError(t, filepath.WalkDir(p.Dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && path != p.Dir {
-			rel, _ := filepath.Rel(p.Dir, path)
-			paths = append(paths, rel)
-		}
-		return err
-	}))
-	return paths
-}
-
 func contractCreate(t *testing.T, p Place) {
-	require.NoError(t, os.Chmod(p.Dir, 0o755))
+	if p.onDisk() {
+		require.NoError(t, os.Chmod(p.Dir, 0o755))
+	}
 	umask := unix.Umask(0o077) // the modes must not depend on it
 	defer unix.Umask(umask)
 	for i, n := range []int{0, 1, 300, backend.MaxCreate} {
 		for _, name := range []string{fmt.Sprintf("log/00001-%010d", i), fmt.Sprintf("file-%d", i)} {
 			require.NoError(t, p.Create(t.Context(), name, text(9, n)))
 			sameBytes(t, text(9, n), get(t, p, name))
-			fi, err := os.Lstat(p.path(name))
-			require.NoError(t, err)
-			require.Equal(t, backend.FileMode, fi.Mode())
+			if p.onDisk() {
+				fi, err := os.Lstat(p.path(name))
+				require.NoError(t, err)
+				require.Equal(t, backend.FileMode, fi.Mode())
+			}
 		}
 	}
 	require.Equal(t, []string{"file-0", "file-1", "file-2", "file-3", "log", "log/00001-0000000000",
 		"log/00001-0000000001", "log/00001-0000000002", "log/00001-0000000003"}, files(t, p))
-	fi, err := os.Lstat(p.path("log"))
-	require.NoError(t, err)
-	require.Equal(t, fs.ModeDir|0o755, fi.Mode())
+	if p.onDisk() {
+		fi, err := os.Lstat(p.path("log"))
+		require.NoError(t, err)
+		require.Equal(t, fs.ModeDir|0o755, fi.Mode())
+	}
 }
 
 func contractCreateAgain(t *testing.T, p Place) {
 	for _, content := range [][]byte{text(10, 5000), nil} {
 		name := fmt.Sprintf("log/%d", len(content))
 		require.NoError(t, p.Create(t.Context(), name, content))
-		before, err := os.Lstat(p.path(name))
-		require.NoError(t, err)
+		same := notWrittenAgain(t, p, name)
 		for range 2 {
 			require.NoError(t, p.Create(t.Context(), name, content))
 		}
-		after, err := os.Lstat(p.path(name))
-		require.NoError(t, err)
-		require.True(t, os.SameFile(before, after), "the file was replaced")
-		require.Equal(t, before.ModTime(), after.ModTime())
+		same()
 	}
 	require.Equal(t, []string{"log", "log/0", "log/5000"}, files(t, p))
 }
@@ -84,7 +73,7 @@ func contractCreateExists(t *testing.T, p Place) {
 		require.ErrorIs(t, err, backend.ErrExists)
 		require.ErrorIs(t, err, fs.ErrExist)
 		require.NotErrorIs(t, err, backend.ErrUnknown)
-		require.ErrorContains(t, err, p.String()+"/"+entry)
+		require.ErrorContains(t, err, backend.PathOf(p, entry))
 		sameBytes(t, first, get(t, p, entry))
 		require.Equal(t, before, files(t, p))
 	}
@@ -146,13 +135,23 @@ func contractCreateSame(t *testing.T, p Place) {
 func contractCreateWhole(t *testing.T, p Place) {
 	content := text(12, backend.MaxCreate)
 	for i := range testkit.Size(2, 5) {
-		name := p.path(fmt.Sprintf("whole-%d", i))
+		name := fmt.Sprintf("whole-%d", i)
+		read := func() ([]byte, error) {
+			if p.plain() {
+				return os.ReadFile(p.path(name))
+			}
+			b, err := backend.ReadSmall(t.Context(), p, name, backend.MaxCreate)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("a reader saw a part: %v", err)
+			}
+			return b, err
+		}
 		stop := make(chan struct{})
 		var seen [][]byte
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			for {
-				if b, err := os.ReadFile(name); err == nil && (len(seen) == 0 || !bytes.Equal(b, seen[len(seen)-1])) {
+				if b, err := read(); err == nil && (len(seen) == 0 || !bytes.Equal(b, seen[len(seen)-1])) {
 					seen = append(seen, b)
 				}
 				select {
@@ -163,7 +162,7 @@ func contractCreateWhole(t *testing.T, p Place) {
 				}
 			}
 		})
-		err := p.Create(t.Context(), filepath.Base(name), content)
+		err := p.Create(t.Context(), name, content)
 		close(stop)
 		wg.Wait()
 		require.NoError(t, err)
@@ -186,7 +185,7 @@ func contractCreateOdd(t *testing.T, p Place) {
 		for _, content := range []string{"new", "precious"} {
 			err := p.Create(t.Context(), name, []byte(content))
 			require.ErrorContains(t, err, says)
-			require.ErrorContains(t, err, p.String()+"/"+name)
+			require.ErrorContains(t, err, backend.PathOf(p, name))
 			require.NotErrorIs(t, err, backend.ErrExists)
 			require.NotErrorIs(t, err, backend.ErrUnknown)
 		}
@@ -199,10 +198,14 @@ func contractCreateOdd(t *testing.T, p Place) {
 func contractCreateBesidePut(t *testing.T, p Place) {
 	mustPut(t, p, file, []byte("a file on its way"))
 	require.NoError(t, p.Create(t.Context(), file, []byte("created")))
-	b, err := os.ReadFile(p.temp(file))
-	require.NoError(t, err)
-	require.Equal(t, "a file on its way", string(b))
+	if p.plain() {
+		b, err := os.ReadFile(p.temp(file))
+		require.NoError(t, err)
+		require.Equal(t, "a file on its way", string(b))
+	}
 	sameBytes(t, []byte("created"), get(t, p, file))
+	require.NoError(t, p.Replace(t.Context(), file))
+	sameBytes(t, []byte("a file on its way"), get(t, p, file))
 }
 
 func contractProve(t *testing.T, p Place) {
@@ -217,7 +220,7 @@ func contractProve(t *testing.T, p Place) {
 	replacing := replacer{p}
 	err = backend.ProveExclusive(t.Context(), replacing)
 	require.ErrorIs(t, err, backend.ErrNotExclusive)
-	require.ErrorContains(t, err, p.String())
+	require.ErrorContains(t, err, withoutOptions(p))
 	require.Empty(t, files(t, p), "the probe was left")
 }
 

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,16 +22,18 @@ func contractListDirectory(t *testing.T, p Place) {
 		_, err := p.List(t.Context(), dir)
 		require.ErrorIs(t, err, fs.ErrNotExist)
 		require.ErrorContains(t, err, dir)
-		require.NoError(t, os.Mkdir(p.path(dir), 0o777))
-		require.NoError(t, os.Chmod(p.path(dir), 0o777)) // the server may be of another user
-		entries, err := p.List(t.Context(), dir)
-		require.NoError(t, err)
-		require.Empty(t, entries)
+		if p.onDisk() {
+			require.NoError(t, os.Mkdir(p.path(dir), 0o777))
+			require.NoError(t, os.Chmod(p.path(dir), 0o777)) // the server may be of another user
+			entries, err := p.List(t.Context(), dir)
+			require.NoError(t, err)
+			require.Empty(t, entries)
+		}
 		for _, name := range []string{"b", "a", "c"} {
 			mustWrite(t, p, dir+"/"+name, []byte(dir))
 		}
-		require.NoError(t, os.Mkdir(p.path(dir+"/d"), 0o755))
-		entries, err = p.List(t.Context(), dir)
+		makeDirectory(t, p, dir+"/d")
+		entries, err := p.List(t.Context(), dir)
 		require.NoError(t, err)
 		require.Len(t, entries, 4)
 		for i, e := range entries {
@@ -49,8 +52,12 @@ func contractMakeDirectory(t *testing.T, p Place) {
 	umask := unix.Umask(0o077) // the modes must not depend on it
 	defer unix.Umask(umask)
 	mustWrite(t, p, "replaced/file", []byte("replaced"))
-	mustPut(t, p, file, []byte("published"))
-	require.NoError(t, p.Publish(t.Context(), file, "published/file"))
+	from := file
+	if p.encrypted() {
+		from = transit("published/file", []byte("published"), 1)
+	}
+	mustPut(t, p, from, []byte("published"))
+	require.NoError(t, p.Publish(t.Context(), from, "published/file"))
 	dirs := []string{"replaced", "published"}
 	for dir, write := range supported(p, map[string]func() error{
 		"extend": func() error { return p.Extend(t.Context(), "extend/file", 0, []byte("extend")) },
@@ -81,7 +88,10 @@ func contractMissingDirectory(t *testing.T, p Place) {
 	_, err := p.Open(t.Context(), entry)
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.ErrorIs(t, p.Replace(t.Context(), entry), fs.ErrNotExist)
-	require.ErrorIs(t, p.Publish(t.Context(), entry, file), fs.ErrNotExist)
+	notPut(t, p, entry)
+	if !p.encrypted() {
+		require.ErrorIs(t, p.Publish(t.Context(), entry, file), fs.ErrNotExist)
+	}
 	if p.Abilities().Has(backend.CanRename) {
 		require.ErrorIs(t, p.Rename(t.Context(), entry, file), fs.ErrNotExist)
 	}
@@ -120,8 +130,11 @@ func contractOddDirectory(t *testing.T, p Place) {
 			"remove":          func() error { return p.Remove(t.Context(), dir+"/there") },
 			"create":          func() error { return p.Create(t.Context(), dir+"/new", []byte("new")) },
 		}) {
+			if p.encrypted() && strings.HasPrefix(use, "publish") { // these are no final names
+				continue
+			}
 			err := try()
-			require.ErrorContains(t, err, p.String()+says, use)
+			require.ErrorContains(t, err, withoutOptions(p)+says, use)
 			require.ErrorIs(t, err, fault.Corrupt, use)
 			for _, kind := range []error{fs.ErrNotExist, backend.ErrExists, backend.ErrShort} {
 				require.False(t, errors.Is(err, kind), "%s: %v", use, err)

@@ -72,7 +72,7 @@ func contractExtendShort(t *testing.T, p Place) {
 	for _, name := range []string{file, "missing", "missing/missing"} {
 		err := p.Extend(t.Context(), name, 5, []byte("more"))
 		require.ErrorIs(t, err, backend.ErrShort)
-		require.ErrorContains(t, err, p.String()+"/"+name)
+		require.ErrorContains(t, err, backend.PathOf(p, name))
 	}
 	require.Equal(t, "four", string(get(t, p, file)))
 	require.Equal(t, []string{file}, files(t, p))

@@ -24,7 +24,7 @@ func everyUse(t *testing.T, p backend.Place) map[string]error {
 	_, errs["open in a directory"] = p.Open(t.Context(), entry)
 	_, errs["put"] = p.Put(t.Context(), file, bytes.NewReader([]byte("new")), 3, nil)
 	_, errs["put in a directory"] = p.Put(t.Context(), entry, bytes.NewReader([]byte("new")), 3, nil)
-	errs["publish"] = p.Publish(t.Context(), file, "other")
+	errs["publish"] = p.Publish(t.Context(), file, file)
 	errs["replace"] = p.Replace(t.Context(), file)
 	errs["extend"] = p.Extend(t.Context(), file, 0, []byte("new"))
 	errs["extend what is there"] = p.Extend(t.Context(), file, 3, []byte("new"))
@@ -41,7 +41,7 @@ func refuses(t *testing.T, p backend.Place, says string) {
 	t.Helper()
 	for use, err := range everyUse(t, p) {
 		require.ErrorContains(t, err, says, use)
-		require.ErrorContains(t, err, p.String(), use)
+		require.ErrorContains(t, err, withoutOptions(p), use)
 		require.False(t, errors.Is(err, fs.ErrNotExist), "%s: it looks like a missing file: %v", use, err)
 		require.NotEmpty(t, fault.Next(err), use)
 		require.NotEmpty(t, fault.Kept(err), use)
@@ -52,6 +52,10 @@ func contractNoDirectory(t *testing.T, p Place) {
 	sub := p.Sub("missing")
 	defer sub.Close()
 	refuses(t, sub, "does not exist")
+	if !p.onDisk() {
+		require.Empty(t, files(t, p), "nothing was created")
+		return
+	}
 	require.NoDirExists(t, p.path("missing"), "nothing was created")
 
 	require.NoError(t, os.Mkdir(p.path("missing"), 0o777))
@@ -76,3 +80,6 @@ func contractUnused(t *testing.T, p Place) {
 func contractName(t *testing.T, p Place) {
 	require.True(t, filepath.IsAbs(p.String()) || strings.Contains(p.String(), "://"), p.String())
 }
+
+// withoutOptions returns the part of the name of a place that every message about it has.
+func withoutOptions(p backend.Place) string { return strings.TrimSuffix(backend.PathOf(p, ""), "/") }

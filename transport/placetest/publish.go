@@ -40,7 +40,7 @@ func contractPublishTaken(t *testing.T, p Place) {
 		for range 2 {
 			err := p.Publish(t.Context(), file, name)
 			require.ErrorIs(t, err, backend.ErrExists)
-			require.ErrorContains(t, err, p.String()+"/"+name)
+			require.ErrorContains(t, err, backend.PathOf(p, name))
 		}
 		require.Equal(t, before, files(t, p))
 	}
@@ -59,7 +59,9 @@ func contractPublishNothing(t *testing.T, p Place) {
 	for _, name := range []string{file, "published", "never-put"} {
 		require.ErrorIs(t, p.Replace(t.Context(), name), fs.ErrNotExist)
 		for _, to := range []string{name, file, "other"} {
-			require.ErrorIs(t, p.Publish(t.Context(), name, to), fs.ErrNotExist, "%s to %s", name, to)
+			if to == name || !p.encrypted() {
+				require.ErrorIs(t, p.Publish(t.Context(), name, to), fs.ErrNotExist, "%s to %s", name, to)
+			}
 		}
 	}
 	require.Equal(t, before, files(t, p))
@@ -72,7 +74,7 @@ func contractPublishOnce(t *testing.T, p Place) {
 	for round := range rounds {
 		name := fmt.Sprintf("file-%d", round)
 		content := func(i int) []byte { return fmt.Appendf(nil, "file %d of racer %d", round, i) }
-		temp := func(i int) string { return fmt.Sprintf("%s.%d", name, i) }
+		temp := func(i int) string { return transit(name, content(i), i) }
 		for i, place := range places {
 			_, err := place.Put(t.Context(), temp(i), bytes.NewReader(content(i)), int64(len(content(i))), nil)
 			require.NoError(t, err)
@@ -86,7 +88,9 @@ func contractPublishOnce(t *testing.T, p Place) {
 		won := winner(t, errs, backend.ErrExists)
 		sameBytes(t, content(won), get(t, p, name))
 		for i := range places {
-			require.Equal(t, i != won, exists(p.temp(temp(i))), "what was put is kept until it is published")
+			if p.plain() {
+				require.Equal(t, i != won, exists(p.temp(temp(i))), "what was put is kept until it is published")
+			}
 			require.NoError(t, p.Remove(t.Context(), temp(i)))
 		}
 	}

@@ -15,7 +15,9 @@ import (
 )
 
 func contractEmpty(t *testing.T, p Place) {
-	require.Zero(t, mustPut(t, p, file, nil))
+	if sent := mustPut(t, p, file, nil); !p.encrypted() {
+		require.Zero(t, sent)
+	}
 	require.NoError(t, p.Replace(t.Context(), file))
 	require.Empty(t, get(t, p, file))
 }
@@ -89,8 +91,10 @@ func contractShort(t *testing.T, p Place) {
 	mustWrite(t, p, file, []byte("old"))
 	content := text(5, 100_000)
 	for _, there := range []int{0, 30_000, 100_000} { // bytes that an earlier run left
-		require.NoError(t, os.WriteFile(p.temp(file), content[:there], 0o600))
-		require.NoError(t, os.Chmod(p.temp(file), 0o666)) // the server may be of another user
+		if p.onDisk() {
+			require.NoError(t, os.WriteFile(p.temp(file), content[:there], 0o600))
+			require.NoError(t, os.Chmod(p.temp(file), 0o666)) // the server may be of another user
+		}
 		_, err := p.Put(t.Context(), file, bytes.NewReader(content[:60_000]), 100_000, nil)
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 		sameBytes(t, []byte("old"), get(t, p, file))
@@ -137,7 +141,7 @@ func contractConcurrent(t *testing.T, p Place) {
 }
 
 func contractProgress(t *testing.T, p Place) {
-	content := text(8, large()+1)
+	content := text(8, p.sizes()[1])
 	var last int64
 	_, err := p.Put(t.Context(), file, bytes.NewReader(content), int64(len(content)), func(done, total int64) {
 		if total != int64(len(content)) || done <= last {

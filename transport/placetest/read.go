@@ -2,7 +2,6 @@ package placetest
 
 import (
 	"io/fs"
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,7 +16,7 @@ func contractList(t *testing.T, p Place) {
 	for _, name := range []string{"b.dat", "a.fsz", "Ä ö.blobs", "c"} {
 		mustWrite(t, p, name, []byte(name))
 	}
-	require.NoError(t, os.Mkdir(p.path("d"), 0o755))
+	makeDirectory(t, p, "d")
 	require.Equal(t, []string{"a.fsz", "b.dat", "c", "d", "Ä ö.blobs"}, names(t, p))
 	entries, err := p.List(t.Context(), "")
 	require.NoError(t, err)

@@ -12,8 +12,8 @@ func contractRemove(t *testing.T, p Place) {
 	mustPut(t, p, file, []byte("goes too"))
 	for range 3 {
 		require.NoError(t, p.Remove(t.Context(), file))
-		require.NoFileExists(t, p.path(file))
-		require.NoFileExists(t, p.temp(file))
+		absent(t, p, file)
+		notPut(t, p, file)
 	}
 	require.Equal(t, []string{"stays"}, names(t, p))
 	several := []string{"a", "b", "log/c", "d"}
@@ -22,16 +22,18 @@ func contractRemove(t *testing.T, p Place) {
 	}
 	require.NoError(t, p.Remove(t.Context(), append(several, "missing/e", "f")...))
 	for _, name := range several {
-		require.NoFileExists(t, p.path(name))
+		absent(t, p, name)
 	}
 	require.NoError(t, p.Remove(t.Context()))
 }
 
 func contractRemoveDirectory(t *testing.T, p Place) {
 	mustWrite(t, p, "dir/file", []byte("stays"))
-	require.Error(t, p.Remove(t.Context(), "dir"))
+	if err := p.Remove(t.Context(), "dir"); p.onDisk() { // a bucket has no object of that name
+		require.Error(t, err)
+	}
 	require.Equal(t, "stays", string(get(t, p, "dir/file")))
 	require.NoError(t, p.Remove(t.Context(), "dir/file", "dir"))
-	require.NoDirExists(t, p.path("dir"))
+	require.Empty(t, files(t, p))
 	require.NoError(t, p.Remove(t.Context(), "dir"))
 }
