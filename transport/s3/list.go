@@ -1,0 +1,123 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"zodbrepl/incremental/backend"
+)
+
+const logDir = "log"
+
+// List implements backend.Source. A directory exists as long as it has objects.
+func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	if err := b.checkName(dir); dir != "" && err != nil {
+		return nil, err
+	}
+	var entries []fs.DirEntry
+	ours := false // other objects at the top may be those of any program
+	err := b.list(ctx, dir, func(e *entry) bool {
+		ours = ours || dir != "" || e.name == markerName || e.name == logDir && e.dir
+		if dir != "" || e.name != markerName && e.name != probeName {
+			entries = append(entries, e)
+		}
+		return len(entries) <= backend.MaxNames
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(entries) > backend.MaxNames:
+		return nil, backend.TooManyNames(b, dir)
+	case ours:
+		b.found()
+	case dir != "":
+		return nil, b.missing(ctx, "list", dir)
+	default:
+		b.doubt()
+		if err := b.mustExist(ctx); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
+	return slices.CompactFunc(entries, func(a, b fs.DirEntry) bool { return a.Name() == b.Name() }), nil
+}
+
+func (b *Bucket) hasLog(ctx context.Context) (has bool, err error) {
+	err = b.list(ctx, logDir, func(*entry) bool { has = true; return false })
+	return has, err
+}
+
+// list sends every listing of objects. It yields the entries of a directory until yield returns false.
+func (b *Bucket) list(ctx context.Context, dir string, yield func(*entry) bool) error {
+	prefix := b.at.key(strings.TrimPrefix(dir+"/", "/"))
+	in := &s3.ListObjectsV2Input{Bucket: &b.at.bucket, Prefix: &prefix, Delimiter: new("/")}
+	add := func(key string, e entry) bool {
+		name, ok := strings.CutPrefix(key, prefix)
+		if !ok || name == "." || !fs.ValidPath(name) || strings.Contains(name, "/") { // such as a console's "folder"
+			return true
+		}
+		e.name = strings.Clone(name)
+		return yield(&e)
+	}
+	for {
+		var page *s3.ListObjectsV2Output
+		err := b.request(mayList, dir).do(ctx, func(c *client) (err error) {
+			if page, err = c.ListObjectsV2(ctx, in); err != nil {
+				return err
+			}
+			next := aws.ToString(page.NextContinuationToken)
+			if page.IsTruncated == nil && page.Name == nil ||
+				aws.ToBool(page.IsTruncated) && (next == "" || next == aws.ToString(in.ContinuationToken)) {
+				return errors.New("the answer is no complete listing")
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		for _, o := range page.Contents {
+			if !add(aws.ToString(o.Key), entry{size: aws.ToInt64(o.Size), written: aws.ToTime(o.LastModified)}) {
+				return nil
+			}
+		}
+		for _, p := range page.CommonPrefixes {
+			if !add(strings.TrimSuffix(aws.ToString(p.Prefix), "/"), entry{dir: true}) {
+				return nil
+			}
+		}
+		if !aws.ToBool(page.IsTruncated) {
+			return nil
+		}
+		in.ContinuationToken = page.NextContinuationToken
+	}
+}
+
+// entry is an object or a common prefix, as fs.DirEntry and fs.FileInfo.
+type entry struct {
+	name    string
+	size    int64
+	written time.Time
+	dir     bool
+}
+
+func (e *entry) Name() string               { return e.name }
+func (e *entry) Size() int64                { return e.size }
+func (e *entry) ModTime() time.Time         { return e.written }
+func (e *entry) IsDir() bool                { return e.dir }
+func (e *entry) Sys() any                   { return nil }
+func (e *entry) Type() fs.FileMode          { return e.Mode().Type() }
+func (e *entry) Info() (fs.FileInfo, error) { return e, nil }
+
+func (e *entry) Mode() fs.FileMode {
+	if e.dir {
+		return fs.ModeDir | 0o750
+	}
+	return backend.FileMode
+}
