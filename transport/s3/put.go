@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 
@@ -92,7 +93,8 @@ func (b *Bucket) release(ctx context.Context, p *pending) {
 	}
 }
 
-// Publish implements backend.Place. It also succeeds if the name has the same bytes already.
+// Publish implements backend.Place. It also succeeds if the name has the same bytes already. After an error other than
+// ErrExists, a small file must be put again: a long outage must not fill the memory.
 func (b *Bucket) Publish(ctx context.Context, name, to string) error {
 	return b.publish(ctx, name, to, true)
 }
@@ -125,7 +127,7 @@ func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) e
 	default:
 		err = p.upload.complete(ctx, exclusive)
 	}
-	if err != nil {
+	if errors.Is(err, backend.ErrExists) || err != nil && p.upload != nil {
 		p = b.swap(name, p)
 	}
 	b.release(ctx, p)
