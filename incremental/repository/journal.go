@@ -21,7 +21,8 @@ const maxJournal = 80 << 20
 
 // Journal returns what a live backup has brought behind the newest increment, as an increment that has neither a stamp
 // nor an entry. It is empty when there is nothing, or nothing that can be used: see package journal. The error is of
-// the kind Diverged when the journal is no part of the history.
+// the kind Diverged when the journal is no part of the history. After any other error, such as backend.ErrSealed, the
+// journal may have transactions.
 func (p *Past) Journal(ctx context.Context, src backend.Source) (inc Increment, err error) {
 	if len(p.Increments) == 0 {
 		return inc, nil
@@ -34,13 +35,20 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 	last Increment) (Increment, error) {
 	var promoted *history.Record // behind the journal, with least of it: the rest is no part of the history
 	for at := head; last.Entry != nil; {
-		from, inc := readJournal(ctx, src, at)
+		from, inc, err := readJournal(ctx, src, at)
+		if err != nil {
+			return Increment{}, err
+		}
 		if from != last.Boundary().Boundary {
 			inc = Increment{}
 		}
 		if at == last.Entry.Ref() && inc.Empty() && last.Entry.Previous != nil {
 			// A live backup continues the journal before until the next one has begun.
-			_, before := readJournal(ctx, src, *last.Entry.Previous)
+			_, before, err := readJournal(ctx, src, *last.Entry.Previous)
+			sealed, isSealed := errors.AsType[*backend.SealedError](err)
+			if err != nil && !(isSealed && sealed.Last <= last.Boundary().LastTID) {
+				return Increment{}, err
+			}
 			_, inc, _ = before.cut(last.Boundary().Boundary)
 		}
 		if !inc.Empty() && promoted != nil {
@@ -51,17 +59,25 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 		}
 		r, err := log.Read(ctx, at.Name)
 		if err != nil || r.Previous == nil {
-			break
+			return Increment{}, unlessLogProblem(err)
 		}
 		if r.Kind == history.Promoted &&
 			(promoted == nil || r.Promotion.Boundary.Position < promoted.Promotion.Boundary.Position) {
 			promoted = &r
 		}
 		if at, err = log.Before(ctx, r.Entry); err != nil {
-			break
+			return Increment{}, unlessLogProblem(err)
 		}
 	}
 	return Increment{}, nil
+}
+
+// unlessLogProblem returns nil for a missing or damaged entry, which the readers of the log report themselves.
+func unlessLogProblem(err error) error {
+	if isDamage(err) {
+		return nil
+	}
+	return unlessUnusable(err)
 }
 
 // upTo returns the part of a journal that the host had which an entry promoted.
@@ -149,8 +165,13 @@ func (i Increment) LastJournalTID() filestorage.TID {
 }
 
 // LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none. It refuses a
-// journal of a later format, which may have any.
+// journal of a later format, which may have any. It works with writer.key, too.
 func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
+	if hasSegments(src) {
+		if last, err := lastInSegments(ctx, src, behind); !errors.Is(err, errReadAll) {
+			return last, err
+		}
+	}
 	j, err := readFrames(ctx, src, behind)
 	if errors.Is(j.damage, fault.LaterFormat) {
 		return 0, laterJournal(fault.Path(src, journal.Name(behind)), j.damage).Keeping("the journal is unchanged")
@@ -176,7 +197,9 @@ func readFrames(ctx context.Context, src backend.Source, behind history.Name) (j
 	if errors.Is(err, fs.ErrNotExist) {
 		return j, nil
 	}
-	if err != nil {
+	if hasSegments(src) && isDamage(err) { // b has the segments before
+		j.damage = err
+	} else if err != nil {
 		return j, err
 	}
 	var dec journal.Decoder
@@ -244,10 +267,11 @@ func lostBefore(ctx context.Context, old string, marked, tid filestorage.TID) bo
 
 // readJournal returns where the journal behind an entry begins, and what it and those that continue it have. It is
 // empty when there is none.
-func readJournal(ctx context.Context, src backend.Source, behind history.Ref) (from history.Boundary, inc Increment) {
+func readJournal(ctx context.Context, src backend.Source, behind history.Ref) (from history.Boundary, inc Increment,
+	err error) {
 	j, err := readFrames(ctx, src, behind.Name)
 	if err != nil || j.Entry != behind {
-		return from, inc
+		return from, inc, err
 	}
 	from = j.Boundary
 	var raw []byte
@@ -269,7 +293,7 @@ func readJournal(ctx context.Context, src backend.Source, behind history.Ref) (f
 			break
 		}
 	}
-	return from, InJournal(behind.Name, from.Position, raw, blobs)
+	return from, InJournal(behind.Name, from.Position, raw, blobs), err
 }
 
 // part has bytes of a Data.fs from a position on.

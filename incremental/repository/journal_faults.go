@@ -22,6 +22,7 @@ const journalSettles = time.Second
 // JournalProblems returns why nobody can use all that the journals behind head have, the last entry of the log:
 // damage, a later format, or an entry that is missing or unreadable. While the master lives, its next increment has
 // those transactions. A journal is read while it is written, so only what is still there after a second counts.
+// With writer.key, only the first and the last segment are checked.
 func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) ([]Problem, error) {
 	found, err := journalProblems(ctx, src, head)
 	if err != nil || len(found) == 0 {
@@ -72,7 +73,10 @@ func journalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 	var led history.Name // the journal to which the one before leads, while its increment is on the way
 	for _, name := range names {
 		file := journal.Name(name)
-		j, err := readFrames(ctx, src, name)
+		j, err := readListed(ctx, src, name)
+		if errors.Is(err, backend.ErrSealed) {
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -48,7 +48,7 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 	if !found {
 		return nil
 	}
-	all, err := Journals(ctx, p)
+	all, err := UnsettledJournals(ctx, p, head)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,8 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 //   - The master was put back to an older copy. That is refused, as ErrWentBack, unless Replaced is set.
 //   - The journal is of an earlier epoch: its master went on after this host was promoted.
 //
-// No other copy may be left of those transactions. So such a journal is renamed, and never removed.
+// No other copy may be left of those transactions. So such a journal is renamed, or marked if it is in segments,
+// and never removed.
 func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, behind []history.Name) error {
 	if len(behind) == 0 {
 		return nil
@@ -85,11 +86,21 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 		if err != nil {
 			return err
 		}
-		if !lost {
+		if !lost || hasSegments(p) && isInNextDelta(ctx, p, of, last) {
 			continue
 		}
 		if of.Epoch == epoch && !l.Replaced {
 			return l.refusal(p, last)
+		}
+		if hasSegments(p) {
+			mark, err := markAside(ctx, p, of)
+			if err != nil {
+				return err
+			}
+			l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was set aside", "repository", p,
+				"file", journal.Name(of), "tid", last, "next", "to recover them, copy the repository; in the copy, "+
+					"remove "+mark+", and the entries after "+of.String()+" with their data")
+			continue
 		}
 		aside, err := putAside(ctx, p, journal.Name(of))
 		if err != nil {
@@ -147,11 +158,15 @@ func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
 	if l.Data != "" {
 		return WentBack(l.Data, p.String(), l.Blobs, lost).Keeping("the journal and the increments are unchanged")
 	}
+	without := fault.Text("ship to a new, empty target")
+	if backend.AbilitiesOf(p).Has(backend.CanRename) {
+		without = fault.Stepf("quarantine the target's contents and ship everything again: %s",
+			fault.Run("ship", "-r", l.Repository, "--anew", "--to", p))
+	}
 	return fault.New(ErrWentBack, "%s is missing transaction %s (%s), which a live backup has copied to %s",
 		l.Repository, lost, fault.Time(lost.Time()), p).Keeping("the journal and the increments are unchanged").
 		Remedy("to keep the transactions, back up and ship from the master\n"+
-			"to continue without the transactions, quarantine the target's contents and ship everything again: %s",
-			fault.Run("ship", "-r", l.Repository, "--anew", "--to", p))
+			"to continue without the transactions, %s", without)
 }
 
 // putAside renames a file of a place to quarantine, and returns its name there.

@@ -67,19 +67,24 @@ func RefuseLaterJournals(ctx context.Context, src backend.Source, after history.
 }
 
 func refuseLaterJournal(ctx context.Context, src backend.Source, of history.Name) error {
+	if err := checkJournalHeader(ctx, src, of); errors.Is(err, fault.LaterFormat) {
+		return laterJournal(backend.PathOf(src, journal.Name(of)), err)
+	}
+	return nil
+}
+
+// checkJournalHeader returns why the header of a journal cannot be read.
+func checkJournalHeader(ctx context.Context, src backend.Source, of history.Name) error {
 	f, err := src.Open(ctx, journal.Name(of))
 	if err != nil {
-		return nil
+		return err
 	}
 	defer f.Close()
 	header, err := io.ReadAll(io.LimitReader(f, journal.HeaderBytes))
-	if err != nil {
-		return nil
+	if err == nil {
+		_, _, err = new(journal.Decoder).Next(header)
 	}
-	if _, _, err := new(journal.Decoder).Next(header); errors.Is(err, fault.LaterFormat) {
-		return laterJournal(fault.Path(src, journal.Name(of)), err)
-	}
-	return nil
+	return err
 }
 
 // FirstLater returns the first of the problems that is a file of a later format, or nil.

@@ -2,10 +2,13 @@ package repository
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
 )
 
 // Absence says why a repository does not have the moment of a name.
@@ -59,8 +62,14 @@ func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMome
 	last := past.Increments[len(past.Increments)-1]
 	i := slices.IndexFunc(chains, func(c Chain) bool { return c.Last().Entry == last.Entry })
 	if i >= 0 && m.TID > last.Entry.Data.LastTID {
-		// The error is about a journal that is no part of the history.
-		if journal, err := past.Journal(ctx, r.src); err == nil && journal.LastJournalTID() >= m.TID {
+		journal, err := past.Journal(ctx, r.src)
+		newest := journal.LastJournalTID()
+		if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
+			newest = sealed.Last
+		} else if err != nil && !errors.Is(err, fault.Diverged) { // which is no part of the history
+			return NamePlace{}, err
+		}
+		if newest >= m.TID {
 			return NamePlace{Chain: i, Increments: len(chains[i].Increments)}, nil
 		}
 	}

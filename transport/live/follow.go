@@ -94,6 +94,11 @@ func (m *master) follow(ctx context.Context) (why error) {
 				}
 			}
 		}
+		if !m.busy && !m.failing { // else a backup comes anyway
+			if taken := m.stream.taken.Swap(nil); taken != nil && *taken == m.head.Name {
+				return errJournalTaken
+			}
+		}
 		switch now := time.Now(); {
 		case m.size >= m.Size && !m.busy, m.size >= 2*MaxSize:
 			return errHasItsSize

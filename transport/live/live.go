@@ -91,14 +91,18 @@ func Lock(repository backend.Dir) (*backend.Lock, error) {
 // Run backs up until ctx is done, which is no error: then it makes and ships a last increment. It does the same when a
 // handover needs the repository, see StepAside, and continues after that. A failure of a backup, of a shipment or of a
 // target is logged, and tried again. Run ends with the error when time does not heal it: this host is the master no
-// more, or the histories differ. It refuses at once a target that cannot append, rename or create exclusively.
+// more, or the histories differ. It refuses at once a target that cannot create exclusively, or that neither
+// appends and renames nor stores journals in segments.
 //
 // A process that dies leaves a journal that a backup and a shipment make superfluous; the next Run removes it.
 func Run(ctx context.Context, o Options) error {
 	o = o.withDefaults()
 	for _, t := range o.Targets {
 		// The journal grows by appending, and one that has transactions which Data.fs lost is renamed.
-		const need = backend.CanAppend | backend.CanRename | backend.CanCreateExclusively
+		need := backend.CanAppend | backend.CanRename | backend.CanCreateExclusively
+		if t.hasSegments() {
+			need = backend.CanCreateExclusively
+		}
 		if err := backend.Require(t, need, "a live backup"); err != nil {
 			return err
 		}
@@ -133,9 +137,15 @@ func run(ctx context.Context, o Options) error {
 func (m *master) serve(ctx context.Context) error {
 	inner, stop := context.WithCancelCause(ctx)
 	var sending sync.WaitGroup
+	m.sweepers = map[string]*sweeper{}
 	for _, t := range append([]Target{{Place: m.Repository}}, m.Targets...) {
 		s := &sender{Target: t, repository: m.Repository, stream: m.stream, log: m.Log, stop: stop,
 			delivered: m.deliver, tidy: m.tidy, durableEvery: m.DurableEvery}
+		if t.hasSegments() {
+			s.sweeper = newSweeper(m, t.Place)
+			m.sweepers[t.String()] = s.sweeper
+			sending.Go(func() { s.sweeper.run(inner) })
+		}
 		sending.Go(func() { s.run(inner) })
 	}
 	sending.Go(func() { m.record(inner) })
@@ -201,7 +211,9 @@ func (m *master) end(ctx context.Context) error {
 	for _, t := range m.Targets {
 		all.Go(func() {
 			err := t.Ship(ctx, m.delivered.has(t.String()))
-			if err == nil {
+			if w := m.sweepers[t.String()]; err == nil && w != nil {
+				w.sweep(ctx, repository.ReadLog(m.Repository).Sight(ctx, history.Line{}, m.hint).Line().At.Name)
+			} else if err == nil {
 				err = removeOlder(ctx, t.Place, m.head.Next())
 			}
 			if err != nil {
@@ -219,6 +231,7 @@ type master struct {
 	Options
 	stream    *stream
 	delivered delivered
+	sweepers  map[string]*sweeper // of the targets that store journals in segments
 
 	hint history.Hint // of the log
 	head history.Ref  // the entry behind which the journal is
@@ -230,6 +243,7 @@ type master struct {
 	magic   string       // of that chain
 	size    int64        // bytes of Data.fs in the journal
 	busy    bool         // Options.Backup is running
+	failing bool         // its last call has failed
 	named   time.Time    // repository.NamesChanged before the last backup
 }
 
@@ -240,7 +254,7 @@ func (m *master) run(ctx context.Context) error {
 		begun := time.Now()
 		m.named = repository.NamesChanged(m.Repository)
 		err := m.backup(ctx)
-		if ctx.Err() == nil {
+		if m.failing = err != nil; ctx.Err() == nil {
 			m.Observer.BackedUp(err)
 		}
 		switch {

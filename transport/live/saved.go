@@ -2,6 +2,7 @@ package live
 
 import (
 	"context"
+	"errors"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -43,8 +44,11 @@ func ReadSaved(ctx context.Context, repo backend.Dir, data string) (s Saved, err
 		return s, err
 	}
 	s = Saved{Lineage: r.Lineage, Epoch: head.Epoch, Increment: r.Data.Boundary, Journal: r.Data.Boundary}
-	// The error is about a journal that is no part of the history.
-	if j, err := repository.JournalAfter(ctx, log, repo, head, last); err == nil && !j.Empty() {
+	j, err := repository.JournalAfter(ctx, log, repo, head, last)
+	if err != nil && !errors.Is(err, fault.Diverged) { // which is no part of the history
+		return s, err
+	}
+	if !j.Empty() {
 		s.Journal = history.Boundary{Position: j.End, LastTID: j.LastJournalTID()}
 	}
 	return s, nil

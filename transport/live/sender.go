@@ -24,6 +24,7 @@ import (
 // stream is the journal behind the newest entry, in memory. Each place gets it at its own pace.
 type stream struct {
 	observer Observer
+	taken    atomic.Pointer[history.Name] // a target has another journal after this entry, and needs the next entry
 	mu       sync.Mutex
 	streamed
 }
@@ -33,6 +34,7 @@ type streamed struct {
 	entry   history.Name
 	bytes   []byte          // only ever extended, and replaced with entry
 	last    filestorage.TID // in bytes
+	commits int             // the offset after the frame of last; 0: there is no transaction
 	read    time.Time       // when last was read
 	named   []named         // by the frames in bytes
 	leads   bool            // it has its last frame, which leads to the next journal
@@ -72,6 +74,7 @@ func (s *stream) begin(entry history.Name, begin []byte) {
 			before.before, before.kept, s.before = nil, len(before.bytes), &before
 		}
 		s.entry, s.bytes, s.last, s.named, s.kept, s.leads = entry, begin, 0, nil, 0, false
+		s.commits = 0
 		s.ships++
 	})
 }
@@ -92,7 +95,7 @@ func (s *stream) add(f journal.Frame, enc *journal.Encoder) {
 		}
 		s.bytes, s.last = enc.Append(s.bytes, f), f.Last
 		if s.leads = f.Next != (history.Ref{}); !s.leads {
-			s.read = time.Now()
+			s.read, s.commits = time.Now(), len(s.bytes)
 			s.observer.Read(s.read) // before anybody can deliver it
 		}
 	})
@@ -138,6 +141,11 @@ type sender struct {
 	beside     bool         // the journal goes on beside a shipment: the place is known, and answers
 	live       bool         // the place has all of the newest journal
 	looking    atomic.Bool  // lookBehind is under way
+
+	// For a target that stores journals in segments.
+	sweeper   *sweeper
+	segmented time.Time // when the last segment was begun
+	held      bool      // the next one waits for segmentEvery
 }
 
 // shipment is one of all increments up to an entry.
@@ -153,6 +161,8 @@ type has struct {
 	sent    int          // bytes that a reader sees
 	durable int          // those of them that survive a power failure there
 	saved   time.Time    // when they were made durable last
+	tried   int          // the end of the last segment that may have arrived
+	isTaken bool         // it has the segments of an earlier run
 }
 
 // limit returns how many bytes of the journal the place may have when it has their blobs.
@@ -199,7 +209,7 @@ func (s *sender) run(ctx context.Context) {
 		case changed != nil:
 			// Blobs that are on their way again may fail again.
 			moves := len(s.ahead) == 0 || s.has.entry != stuck.entry || s.has.sent > stuck.sent
-			if reported.Has(outage) && moves {
+			if reported.Has(outage) && moves && !s.has.isTaken {
 				s.log.Warn("commits are reaching the target immediately again", "target", s.String())
 				reported.IsNewReason(outage, "")
 			}
@@ -211,6 +221,8 @@ func (s *sender) run(ctx context.Context) {
 			var due <-chan time.Time
 			if s.has.sent > s.has.durable {
 				due = time.After(s.due())
+			} else if s.held {
+				due = time.After(segmentEvery - time.Since(s.segmented))
 			}
 			select {
 			case <-ctx.Done():
@@ -232,6 +244,9 @@ func (s *sender) step(ctx context.Context) (wait <-chan struct{}, err error) {
 	}
 	if err := s.ship(ctx, now); err != nil {
 		return nil, err
+	}
+	if s.sweeper != nil {
+		return s.stepInSegments(ctx, now)
 	}
 	before := now.before
 	s.live = now.entry == s.has.entry

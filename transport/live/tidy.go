@@ -2,7 +2,6 @@ package live
 
 import (
 	"context"
-	"slices"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -12,14 +11,12 @@ import (
 
 // tidy settles the journals that other runs have left in a place, before the one behind entry is written there.
 func (m *master) tidy(ctx context.Context, p backend.Place, entry history.Name) error {
-	all, err := repository.Journals(ctx, p)
+	all, err := repository.UnsettledJournals(ctx, p, entry)
 	if err != nil {
 		return err
 	}
 	left := repository.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Replaced: m.Replaced, Log: m.Log}
-	return left.Settle(ctx, p, entry.Epoch, slices.DeleteFunc(all, func(of history.Name) bool {
-		return of.Epoch > entry.Epoch
-	}))
+	return left.Settle(ctx, p, entry.Epoch, all)
 }
 
 // removeOlder removes the journals before the one behind entry. The increments have what they had.

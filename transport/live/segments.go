@@ -1,0 +1,83 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/journal"
+)
+
+// segmentEvery is the shortest time between two segments for one target. Each is a file, and may cost money.
+const segmentEvery = time.Second
+
+// errJournalTaken is why follow ends when a target cannot take the journal after the newest entry.
+var errJournalTaken = errors.New("a target has the journal of an earlier run")
+
+func (t Target) hasSegments() bool { return t.Abilities().Has(backend.SegmentsJournals) }
+
+// stepInSegments is the rest of step for a target that stores journals in segments. It gets a header, or a frame that
+// leads to the next journal, only for the sake of a transaction.
+func (s *sender) stepInSegments(ctx context.Context, now streamed) (wait <-chan struct{}, err error) {
+	if s.tidied != s.increments {
+		s.tidied = s.increments
+		s.sweeper.ask(s.increments)
+	}
+	h, before, current := &s.has, now.before, now
+	s.live, s.held = now.entry == h.entry && !h.isTaken, false
+	switch leads := before != nil && before.entry == h.entry; {
+	case now.entry != h.entry && s.shipped == now.ships, leads && h.sent == len(before.bytes):
+		s.has = has{entry: now.entry}
+		if now.commits == 0 { // else with the first segment
+			s.delivered(s.String(), now)
+		}
+		return nil, nil
+	case s.live && now.commits > h.sent:
+	case leads && !h.isTaken && len(before.bytes)-h.sent <= journal.MaxSegment &&
+		(before.commits > h.sent || now.commits > 0):
+		current = *before
+	default:
+		return now.changed, nil
+	}
+	end, err := s.bring(ctx, current)
+	if err != nil {
+		return nil, err
+	}
+	// A segment whose answer was lost is recognized only in content that is as long. The target has its blobs.
+	if end = max(end, h.tried); end <= max(h.sent, journal.HeaderBytes) {
+		return now.changed, nil
+	}
+	if s.held = time.Since(s.segmented) < segmentEvery; s.held {
+		return now.changed, nil
+	}
+	return nil, s.sendSegment(ctx, current, end)
+}
+
+// sendSegment sends the frames up to an end, or as many as a segment holds.
+func (s *sender) sendSegment(ctx context.Context, now streamed, end int) error {
+	h, at := &s.has, s.has.sent
+	n, last := journal.FirstSegment(now.bytes[at:end], int64(at))
+	h.tried, s.segmented = at+n, time.Now()
+	s.sweeper.add(now.entry, last)
+	err := s.meanwhile(ctx, now.entry, func() error {
+		return s.Extend(ctx, journal.Name(now.entry), int64(at), now.bytes[at:at+n])
+	})
+	switch {
+	case errors.Is(err, backend.ErrShort): // somebody has removed it, or the place is another one: Ship knows
+		_ = s.settle() // they are sent again
+		s.has, s.shipped, s.beside = has{entry: h.entry}, 0, false
+		return nil
+	case errors.Is(err, backend.ErrExists):
+		h.isTaken = true
+		s.sweeper.disown(now.entry)
+		s.stream.taken.Store(&now.entry)
+	case err == nil:
+		h.sent, h.durable = at+n, at+n
+		s.lookBehind(ctx)
+		if h.sent >= now.commits {
+			s.delivered(s.String(), now)
+		}
+	}
+	return err
+}
