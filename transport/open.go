@@ -5,14 +5,18 @@ import (
 	"io"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/timeout"
+	"zodbrepl/transport/encrypted"
+	"zodbrepl/transport/internal/segments"
 	"zodbrepl/transport/sftp"
 )
 
 // OpenWith returns the place that a path or a URL names: a directory as a path or file:///path, one of another host as
-// sftp://user@host:port/path. A URL may have options of its own: ?limit-rate=500K&patience=10m. OpenWith does no I/O,
-// as [backend.Place] requires, and refuses only a name that it cannot understand, as a usage error.
+// sftp://user@host:port/path, a bucket as s3://bucket/prefix. A URL may have options of its own:
+// ?limit-rate=500K&patience=10m, and key=FILE if the place is encrypted. OpenWith reads that file, and does not touch
+// the place, as [backend.Place] requires. It refuses only a name or a key that it cannot understand, as a usage error.
 //
 // An operation ends when the place is unresponsive: on a directory after Options.Timeout, one that changes it after
 // Options.WriteTimeout.
@@ -21,7 +25,23 @@ func OpenWith(where string, o Options) (backend.Place, error) {
 	if err != nil {
 		return nil, err
 	}
-	return at.open(q.apply(o).withDefaults()), nil
+	var key *encrypted.Key
+	if file := q.keyFile(); file != "" {
+		if key, err = encrypted.ReadKey(file); err != nil {
+			return nil, err
+		}
+	}
+	place := at.open(q.apply(o).withDefaults())
+	isBucket := backend.AbilitiesOf(place).Has(backend.StoresObjects)
+	if key != nil {
+		place = segments.New(encrypted.New(place, key, addKey(place.String(), q.key)), key)
+	} else if isBucket {
+		place = segments.New(place, nil)
+	}
+	if isBucket {
+		place = repository.Announcing(place)
+	}
+	return place, nil
 }
 
 // mustBeMounted refuses a target on this host whose file system is not mounted: see [durable.MustBeMounted].

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/transport/s3"
 	"zodbrepl/transport/sftp"
 )
 
@@ -16,6 +17,7 @@ import (
 var schemes = []scheme{
 	{name: "file", what: "a directory, as a path or", form: "file:///path", local: true, locate: locateFile},
 	{name: "sftp", what: "a directory of another host", form: "sftp://user@host/path", locate: locateSFTP},
+	{name: "s3", what: "a bucket", form: "s3://bucket/prefix", options: s3.URLOptions, locate: locateS3},
 }
 
 // scheme is one kind of place.
@@ -97,5 +99,16 @@ func locateSFTP(u *url.URL, _ url.Values) (location, error) {
 	canonical.Host = strings.ToLower(remote.Host)
 	return location{name: canonical.String(), open: func(o Options) backend.Place {
 		return sftp.New(remote, o.forSSH())
+	}}, nil
+}
+
+func locateS3(u *url.URL, options url.Values) (location, error) {
+	bucket, err := s3.ParseURL(u, options)
+	if err != nil {
+		return location{}, err
+	}
+	return location{name: bucket.Name(), open: func(o Options) backend.Place {
+		return s3.New(bucket, s3.Options{Timeout: o.Timeout, WriteTimeout: o.WriteTimeout, LimitRate: o.LimitRate,
+			MayBegin: o.MayBegin, Log: o.Log})
 	}}, nil
 }

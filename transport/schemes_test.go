@@ -109,7 +109,7 @@ func TestMessagesListTheRowsOfTheTable(t *testing.T) {
 	for where, says := range map[string]string{
 		"vault://":                   "no shelf is named",
 		"vault:/top":                 "a URL has two slashes",
-		"vault://top?zone=1":         "options are region, limit-rate, patience and keep-...",
+		"vault://top?zone=1":         "options are region, key, limit-rate, patience and keep-...",
 		"vault://top?region=%zz":     "invalid URL escape",
 		"sftp://bms2/x?region=north": "options are limit-rate, patience and keep-...",
 	} {

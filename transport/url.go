@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,9 +17,13 @@ import (
 	"zodbrepl/internal/units"
 )
 
-// LocalDir returns the absolute path of a local directory, "" for a directory of another host and for a bad name.
+// LocalDir returns the absolute path of a local directory whose files can be used directly. It is "" for an encrypted
+// one, for any other place, and for a bad name.
 func LocalDir(where string) string {
-	at, _, _ := parse(where)
+	at, q, _ := parse(where)
+	if q.keyFile() != "" {
+		return ""
+	}
 	return at.dir
 }
 
@@ -63,6 +68,8 @@ func locate(where string) (at location, q query, err error) {
 		return at, q, fmt.Errorf("the name is empty")
 	case strings.ContainsRune(where, 0):
 		return at, q, fmt.Errorf("contains a NUL byte")
+	case !isURL && strings.Contains(where, "?key=") && !isDirectory(where):
+		return at, q, &fault.Error{What: "a path has no options", Next: "write it as file:///path?key=FILE"}
 	case !isURL:
 		dir, err := localPath(where)
 		return localDirectory(dir), q, err
@@ -80,6 +87,9 @@ func locate(where string) (at location, q query, err error) {
 		if errors.As(err, &uerr) {
 			err = uerr.Err
 		}
+		if plain.WithoutPassword(where) != where { // the error may quote a part of it as a port
+			err = errors.New("the URL is malformed; it must not contain credentials")
+		}
 		return at, q, err
 	}
 	if strings.ContainsRune(u.Path, 0) {
@@ -94,6 +104,7 @@ type query struct {
 	limitRate int64
 	timeout   time.Duration
 	keep      retention.Keep
+	key       string     // an absolute path, noKey, or ""
 	own       url.Values // those of the scheme
 }
 
@@ -116,7 +127,7 @@ func parseQuery(where string) (q query, err error) {
 	q.own = url.Values{}
 	for option := range strings.SplitSeq(options, "&") {
 		if err := q.set(kind, option); err != nil {
-			return q, fmt.Errorf("option %q after the '?': %w", option, err)
+			return q, fmt.Errorf("option %q after the '?': %w", plain.WithoutSecretValue(option), err)
 		}
 	}
 	return q, nil
@@ -137,12 +148,14 @@ func (q *query) set(kind scheme, option string) (err error) {
 			err = errors.New("must be greater than 0")
 		}
 		q.timeout = cmp.Or(q.timeout, timeout)
+	case name == "key":
+		err = q.setKey(value)
 	case strings.HasPrefix(name, "keep-"):
 		err = q.keep.Set(name, value)
 	case slices.Contains(kind.options, name):
 		q.own.Add(name, value)
 	default:
-		names := slices.Concat(kind.options, []string{"limit-rate", "patience"})
+		names := slices.Concat(kind.options, []string{"key", "limit-rate", "patience"})
 		err = fmt.Errorf("the options are %s and keep-...; a '?' in the path is written %%3F",
 			strings.Join(names, ", "))
 	}
@@ -165,4 +178,9 @@ func localPath(where string) (string, error) {
 	next := fmt.Sprintf("for a directory on another host, write sftp://%s%s\nfor a local directory, write ./%s",
 		before, after, where)
 	return "", &fault.Error{What: what, Next: next}
+}
+
+func isDirectory(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && fi.IsDir()
 }
