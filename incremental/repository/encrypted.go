@@ -49,12 +49,12 @@ func RefuseEncrypted(dir backend.Dir) error {
 }
 
 // dropForged verifies the data files of an encrypted target that no entry vouches for, since they count by their
-// names, as increments of repozo. One that is not authentic becomes a problem, and is no increment any more.
+// names, as increments of repozo. One that is not authentic becomes a problem, and leaves the listing.
 func (r *Repository) dropForged(ctx context.Context, p *Past) error {
 	if !backend.AbilitiesOf(r.src).Has(backend.IsEncrypted) {
 		return nil
 	}
-	files := make([]Increment, 0, len(r.files))
+	files, forged := make([]Increment, 0, len(r.files)), make(map[string]bool)
 	for _, inc := range r.files {
 		if !p.named[inc.File] {
 			switch f, err := r.src.Open(ctx, inc.File); {
@@ -62,6 +62,7 @@ func (r *Repository) dropForged(ctx context.Context, p *Past) error {
 				f.Close()
 			case errors.Is(err, fault.Corrupt):
 				p.add(Problem{inc.File, err})
+				forged[inc.File] = true
 				continue
 			case errors.Is(err, fs.ErrNotExist): // removed since the listing
 				continue
@@ -72,5 +73,6 @@ func (r *Repository) dropForged(ctx context.Context, p *Past) error {
 		files = append(files, inc)
 	}
 	r.files = files
+	r.names = slices.DeleteFunc(slices.Clone(r.names), func(name string) bool { return forged[name] })
 	return nil
 }

@@ -9,7 +9,9 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -21,12 +23,13 @@ import (
 
 const (
 	objectsAtOnce = 64
-	filesAtOnce   = 256      // a file takes several round trips, and two fsyncs that the disk can merge with others
-	blobBuffers   = 24 << 20 // bytes of all blobs that are under way
-	smallBlob     = 64 << 10 // is sent without asking whether it is there
+	filesAtOnce   = 256       // a file takes several round trips, and two fsyncs that the disk can merge with others
+	blobBuffers   = 24 << 20  // bytes of all blobs that are under way
+	smallBlob     = 64 << 10  // is sent without asking whether it is there
+	abandoned     = time.Hour // after its last change, nobody is uploading a temporary file
 )
 
-// PutBlobs uploads each blob as any other file. A crash leaves whole blobs, and temporary files that prune removes.
+// PutBlobs uploads each blob as any other file. A crash leaves whole blobs, and temporary files for sweep.
 func (p *place) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from backend.Dir,
 	progress func(int64)) error {
 	if progress == nil {
@@ -37,6 +40,7 @@ func (p *place) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error],
 		if _, err := p.relearn(ctx); err != nil {
 			return "", err
 		}
+		p.sweep(ctx)
 		return p.prepare(ctx)
 	})
 	memory := semaphore.NewWeighted(blobBuffers)
@@ -62,6 +66,20 @@ func (p *place) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error],
 		}
 	}
 	return ctx.Err()
+}
+
+// sweep removes the unfinished blobs of runs that died, once, as far as this account may.
+func (p *place) sweep(ctx context.Context) {
+	if p.storesObjects() || p.swept.Swap(true) {
+		return
+	}
+	entries, _ := p.inner.List(ctx, blob.Store.Temp())
+	for _, e := range entries {
+		fi, err := e.Info()
+		if err == nil && strings.HasSuffix(e.Name(), durable.TempSuffix) && time.Since(fi.ModTime()) > abandoned {
+			_ = p.inner.Remove(ctx, blob.Store.Temp()+"/"+e.Name())
+		}
+	}
 }
 
 func (p *place) putBlob(ctx context.Context, target string, b blob.Blob, from backend.Dir,
@@ -132,15 +150,18 @@ func (p *place) checkBlob(ctx context.Context, name string, size int64) error {
 	return err
 }
 
-// publish uploads a new file.
+// publish uploads a new blob.
 func (u *upload) publish(ctx context.Context, name string, sum digest) error {
-	u.name = transitName(name, sum)
+	u.name = blob.Store.Temp() + "/" + randomDigits(32)
+	if u.p.storesObjects() {
+		u.name = transitName(name, sum)
+	}
 	err := u.run(ctx)
 	if err == nil {
 		err = u.p.inner.Publish(ctx, u.name, name)
 	}
 	if err != nil && !errors.Is(err, fault.Unreachable) {
-		_ = u.p.inner.Remove(ctx, u.name) // or prune does
+		_ = u.p.inner.Remove(ctx, u.name) // or sweep does
 	}
 	return err
 }

@@ -2,7 +2,6 @@ package encrypted
 
 import (
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -13,9 +12,10 @@ import (
 )
 
 const (
-	entryName = "log/00001-0000000001"
-	nextEntry = "log/00001-0000000002"
-	dataName  = "2026-01-02-03-04-05.fsz"
+	entryName     = "log/00001-0000000001"
+	nextEntry     = "log/00001-0000000002"
+	dataName      = "2026-01-02-03-04-05.fsz"
+	quarantineDir = "quarantine-2026-02-01-00-00-00/"
 )
 
 // site is a directory with a pair of keys.
@@ -74,10 +74,4 @@ func requireFile(t *testing.T, p backend.Place, name string, want []byte) {
 	got, err := read(t, p, name)
 	require.NoError(t, err)
 	require.True(t, string(want) == string(got), "%s has other content", name)
-}
-
-func noise(size int) []byte {
-	b := make([]byte, size)
-	rand.NewChaCha8([32]byte{}).Read(b)
-	return b
 }

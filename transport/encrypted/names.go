@@ -68,6 +68,8 @@ func countsByName(name string) bool {
 		return err == nil
 	case "names/":
 		return strings.HasSuffix(base, ".dropped") && !strings.HasPrefix(base, ".")
+	case "journal/":
+		return strings.HasSuffix(base, ".aside") && !strings.HasPrefix(base, ".")
 	case "log/":
 		return base == "migrated"
 	case "":

@@ -23,6 +23,7 @@ type place struct {
 	known     atomic.Pointer[knowledge]
 	learning  *semaphore.Weighted // held to replace known
 	authentic sync.Map            // name -> target id, of the files that List has verified
+	swept     atomic.Bool         // see sweep
 }
 
 // New returns a place that stores its files in inner, encrypted. name is its String. New does no I/O.

@@ -3,16 +3,22 @@ package encrypted
 import (
 	"bytes"
 	"crypto/sha256"
+	"errors"
+	"io"
+	"os"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 )
 
 func TestSizesAndProgressAreInPlainBytes(t *testing.T) {
 	for _, size := range []int64{0, 1, chunkSize - 1, chunkSize, chunkSize + 1, inMemory, inMemory + 1, 3 * inMemory} {
-		s, ctx, content := newSite(t), t.Context(), noise(int(size))
+		s, ctx, content := newSite(t), t.Context(), testkit.Noise(int(size))
 		p, temp, reported := s.writer(), transitName(dataName, digest{1}), int64(0)
 		sent, err := p.Put(ctx, temp, bytes.NewReader(content), size, func(done, _ int64) { reported = done })
 		require.NoError(t, err)
@@ -38,11 +44,75 @@ func TestCreateComparesPlainTexts(t *testing.T) {
 	for _, name := range []string{entryName, dataName} {
 		for _, size := range []int{1, backend.MaxCreate} {
 			s, ctx := newSite(t), t.Context()
-			require.NoError(t, s.writer().Create(ctx, name, noise(size)))
+			require.NoError(t, s.writer().Create(ctx, name, testkit.Noise(size)))
 			before := s.stored(t)
-			require.NoError(t, s.writer().Create(ctx, name, noise(size)))
-			require.ErrorIs(t, s.writer().Create(ctx, name, noise(size-1)), backend.ErrExists)
+			require.NoError(t, s.writer().Create(ctx, name, testkit.Noise(size)))
+			require.ErrorIs(t, s.writer().Create(ctx, name, testkit.Noise(size-1)), backend.ErrExists)
 			require.Equal(t, before, s.stored(t))
+		}
+	}
+}
+
+func TestALargeFileGetsThroughAConnectionThatKeepsBreaking(t *testing.T) {
+	var writes, cuts atomic.Int64
+	server, _ := sshtest.StartTrusted(t, sshtest.Options{OneAtATime: true})
+	server.SetRule(func(r sshtest.Request) sshtest.Verdict {
+		if r.Op == "write" && writes.Add(1)%24 == 0 { // no connection carries a quarter of the file
+			cuts.Add(1)
+			return sshtest.CutBefore
+		}
+		return sshtest.Pass
+	})
+	s, content := newSite(t), testkit.Noise(4*inMemory)
+	s.Dir = backend.Dir(server.Dir)
+	write(t, New(overSFTP(t, server, ""), s.writerKey, "target"), dataName, content)
+	require.Greater(t, cuts.Load(), int64(3))
+	requireFile(t, s.reader(), dataName, content)
+}
+
+// A Publish that dies leaves its temporary name as a hard link, which SFTP does not show.
+func TestAnotherCiphertextIsNotWrittenOverAPublishedFile(t *testing.T) {
+	server, _ := sshtest.StartTrusted(t, sshtest.Options{})
+	s := newSite(t)
+	s.Dir = backend.Dir(server.Dir)
+	p := New(overSFTP(t, server, ""), s.writerKey, "target")
+	write(t, p, entryName, []byte("entry"))
+	require.NoError(t, os.Link(s.Path(entryName), s.Path(entryName+".tmp")))
+	before := s.stored(t)[entryName]
+	_, err := p.Put(t.Context(), entryName, bytes.NewReader([]byte("entry")), 5, nil)
+	require.NoError(t, err)
+	require.Equal(t, before, s.stored(t)[entryName])
+}
+
+type countedContent struct {
+	io.ReaderAt
+	read atomic.Int64
+}
+
+func (c *countedContent) ReadAt(b []byte, off int64) (int, error) {
+	c.read.Add(int64(len(b)))
+	return c.ReaderAt.ReadAt(b, off)
+}
+
+func TestALargeFileIsReadOnceAlsoAfterARunThatDied(t *testing.T) {
+	const size = 2 * inMemory
+	s, temp := newSite(t), transitName(dataName, digest{1})
+	for range 2 {
+		content := &countedContent{ReaderAt: bytes.NewReader(testkit.Noise(size))}
+		_, err := s.writer().Put(t.Context(), temp, content, size, nil)
+		require.NoError(t, err)
+		require.EqualValues(t, size, content.read.Load())
+	}
+}
+
+func TestAFileIsRenamedOnlyToWhereItStaysReadable(t *testing.T) {
+	for _, name := range []string{entryName, dataName, "blobs/01/0000000000000001.0400000000000000"} {
+		s := newSite(t)
+		for _, to := range []string{name + ".quarantine", name + ".2.quarantine", quarantineDir + name} {
+			write(t, s.writer(), name, []byte(to))
+			require.ErrorIs(t, s.writer().Rename(t.Context(), name, name+"0"), errors.ErrUnsupported)
+			require.NoError(t, s.writer().Rename(t.Context(), name, to))
+			requireFile(t, s.reader(), to, []byte(to))
 		}
 	}
 }
