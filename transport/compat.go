@@ -46,6 +46,7 @@ func (o Options) or(released ssh.Options) Options {
 		Timeout:      cmp.Or(o.Timeout, released.Patience),
 		WriteTimeout: cmp.Or(o.WriteTimeout, released.Timing.Flush),
 		Log:          cmp.Or(o.Log, released.Log),
+		MayBegin:     o.MayBegin,
 		SSH: SSHOptions{
 			AcceptNew: o.SSH.AcceptNew || released.AcceptNew,
 			Command:   cmp.Or(o.SSH.Command, released.Command),

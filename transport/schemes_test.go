@@ -99,19 +99,19 @@ func TestShipUsesTheTimeoutOfEachURL(t *testing.T) {
 
 func TestMessagesListTheRowsOfTheTable(t *testing.T) {
 	const give = "give a directory, as a path or as file:///path, or a directory of another host as " +
-		"sftp://user@host/path"
+		"sftp://user@host/path, or a bucket as s3://bucket/prefix"
 	require.Equal(t, give, fault.Next(CheckTarget("vault://top")))
-	require.Equal(t, "sftp://user@host/path", RemoteForms())
+	require.Equal(t, "sftp://user@host/path or s3://bucket/prefix", RemoteForms())
 
 	addVault(t)
 	require.Equal(t, give+", or a shelf as vault://shelf", fault.Next(CheckTarget("vault://")))
-	require.Equal(t, "sftp://user@host/path or vault://shelf", RemoteForms())
+	require.Equal(t, "sftp://user@host/path or s3://bucket/prefix or vault://shelf", RemoteForms())
 	for where, says := range map[string]string{
 		"vault://":                   "no shelf is named",
 		"vault:/top":                 "a URL has two slashes",
 		"vault://top?zone=1":         "options are region, key, limit-rate, patience and keep-...",
 		"vault://top?region=%zz":     "invalid URL escape",
-		"sftp://bms2/x?region=north": "options are limit-rate, patience and keep-...",
+		"sftp://bms2/x?region=north": "options are key, limit-rate, patience and keep-...",
 	} {
 		err := CheckTarget(where)
 		require.ErrorIs(t, err, fault.Usage, where)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -60,6 +61,11 @@ type announcing struct {
 }
 
 func (a *announcing) Abilities() backend.Abilities { return backend.AbilitiesOf(a.Place) }
+
+func (a *announcing) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	entries, err := a.Place.List(ctx, dir)
+	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return dir == "" && e.Name() == newsName }), err
+}
 
 func (a *announcing) Create(ctx context.Context, name string, content []byte) error {
 	err := a.Place.Create(ctx, name, content)
