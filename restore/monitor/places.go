@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
@@ -39,7 +40,9 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		return nil
 	}
 	s.LastTime = s.Newest.LastTID.Time()
-	s.countEntries(ctx, repository.ReadLog(places[0].Source))
+	if slices.ContainsFunc(s.Copies, func(c Copy) bool { return c.LastTID < s.Newest.LastTID }) {
+		s.countEntries(ctx, repository.ReadLog(places[0].Source))
+	}
 	return ctx.Err()
 }
 
