@@ -62,7 +62,8 @@ func (b *Bucket) load(ctx context.Context) (*client, error) {
 	cfg, err := config.LoadDefaultConfig(ctx, options...)
 	guessed := cfg.Region == ""
 	if err == nil && guessed { // the providers of roles need a region, too
-		cfg, err = config.LoadDefaultConfig(ctx, append(options, config.WithRegion(cmp.Or(b.region, defaultRegion)))...)
+		options = append(options, config.WithRegion(cmp.Or(b.region, defaultRegion)))
+		cfg, err = config.LoadDefaultConfig(ctx, options...)
 	}
 	if err != nil {
 		return nil, err

@@ -130,7 +130,8 @@ func TestTheCredentialsOfARoleAreRenewed(t *testing.T) {
 	for name, c := range map[string]struct{ variable, answer string }{
 		"container": {"AWS_CONTAINER_CREDENTIALS_FULL_URI",
 			`{"AccessKeyId":"%s","SecretAccessKey":"%s","Expiration":"2100-01-01T00:00:00Z"}`},
-		"web identity": {"AWS_ENDPOINT_URL_STS", `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult>
+		"web identity": {"AWS_ENDPOINT_URL_STS", `<AssumeRoleWithWebIdentityResponse>
+			<AssumeRoleWithWebIdentityResult>
 			<Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken></SessionToken>
 			<Expiration>2100-01-01T00:00:00Z</Expiration></Credentials>
 			</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`},
@@ -172,7 +173,8 @@ func TestAPrivateAuthorityNeedsItsCertificate(t *testing.T) {
 	err := use(t, b)
 	require.ErrorContains(t, err, "cannot load")
 	require.NotErrorIs(t, err, fs.ErrNotExist)
-	setFile(t, "AWS_CA_BUNDLE", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	setFile(t, "AWS_CA_BUNDLE",
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	require.NoError(t, use(t, b))
 }
 

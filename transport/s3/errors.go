@@ -137,7 +137,8 @@ func (r *request) explain(f *failure) error {
 		e = fault.New(nil, "%s: the bucket %q does not exist", b, b.at.bucket).
 			Remedy("check the name of the bucket and the endpoint\nif the bucket is new, create it first")
 	case f.region != "":
-		e = fault.New(nil, "%s: the bucket is in the region %s", b, f.region).Remedy("set region=%s in the URL", f.region)
+		e = fault.New(nil, "%s: the bucket is in the region %s", b, f.region).
+			Remedy("set region=%s in the URL", f.region)
 	case f.wrongRegion():
 		e = fault.New(nil, "%s: the region is wrong", b).Remedy("set region=NAME in the URL to that of the bucket")
 	case f.is(skewed):

@@ -22,9 +22,10 @@ func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	var entries []fs.DirEntry
-	ours := false // other objects at the top may be those of any program
+	// Other objects at the top may be those of any program, and seaweedfs lists directories that have been emptied.
+	ours := false
 	err := b.list(ctx, dir, func(e *entry) bool {
-		ours = ours || dir != "" || e.name == markerName || e.name == logDir && e.dir
+		ours = ours || !e.dir && (dir != "" || e.name == markerName)
 		if dir != "" || e.name != markerName && e.name != probeName {
 			entries = append(entries, e)
 		}
@@ -37,10 +38,12 @@ func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 		return nil, backend.TooManyNames(b, dir)
 	case ours:
 		b.found()
-	case dir != "":
+	case dir != "" && len(entries) == 0:
 		return nil, b.missing(ctx, "list", dir)
 	default:
-		b.doubt()
+		if dir == "" {
+			b.doubt()
+		}
 		if err := b.mustExist(ctx); err != nil {
 			return nil, err
 		}
@@ -50,7 +53,7 @@ func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 }
 
 func (b *Bucket) hasLog(ctx context.Context) (has bool, err error) {
-	err = b.list(ctx, logDir, func(*entry) bool { has = true; return false })
+	err = b.list(ctx, logDir, func(e *entry) bool { has = !e.dir; return !has })
 	return has, err
 }
 

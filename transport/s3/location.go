@@ -88,7 +88,8 @@ func (l *Location) set(name, value string) (err error) {
 
 // isWord reports whether s can be the name of a bucket, a region or a storage class.
 func isWord(s string) bool {
-	return strings.Trim(s, ".") != "" && strings.Trim(strings.ToLower(s), "abcdefghijklmnopqrstuvwxyz0123456789.-_") == ""
+	return strings.Trim(s, ".") != "" &&
+		strings.Trim(strings.ToLower(s), "abcdefghijklmnopqrstuvwxyz0123456789.-_") == ""
 }
 
 // parseEndpoint returns the canonical spelling of an endpoint. Its errors do not quote the value.
@@ -100,7 +101,8 @@ func parseEndpoint(value string) (string, error) {
 		value = "https://" + value
 	}
 	u, err := url.Parse(value)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(value, "?#") {
+	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" ||
+		strings.ContainsAny(value, "?#") {
 		return "", errors.New("the endpoint must have the form https://host[:port] or http://host[:port]")
 	}
 	defaultPort := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]

@@ -10,8 +10,9 @@ import (
 
 func TestEverySpellingHasOneName(t *testing.T) {
 	for name, spellings := range map[string][]string{
-		"s3://b":         {"s3://b/", "S3://b//", "s3://b?archive=No"},
-		"s3://b/a%20b/c": {"s3://b//a b//c/", "s3://b/a%20b/c?region=auto&profile=a%26b&storage-class=standard-ia&archive=1"},
+		"s3://b": {"s3://b/", "S3://b//", "s3://b?archive=No"},
+		"s3://b/a%20b/c": {"s3://b//a b//c/",
+			"s3://b/a%20b/c?region=auto&profile=a%26b&storage-class=standard-ia&archive=1"},
 		"s3://b/p?endpoint=https://store.invalid": {"s3://b/p?endpoint=Store.invalid",
 			"s3://b/p/?endpoint=HTTPS://store.invalid:443/"},
 		"s3://b?endpoint=http://%5B::1%5D:9000": {"s3://b?endpoint=http://[::1]:9000"},

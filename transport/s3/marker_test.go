@@ -33,7 +33,8 @@ func TestAMistypedURLIsNoEmptyRepository(t *testing.T) {
 	s, _ := begun(t)
 	requireRefused(t, openURL(t, s.URL("sit"), Options{}), `prefix "sit"`)
 	requireRefused(t, openURL(t, s.URL(""), Options{}), `prefix ""`)
-	requireRefused(t, openURL(t, "s3://mistyped/site?endpoint="+s.Endpoint, Options{MayBegin: true}), `bucket "mistyped"`)
+	requireRefused(t, openURL(t, "s3://mistyped/site?endpoint="+s.Endpoint, Options{MayBegin: true}),
+		`bucket "mistyped"`)
 	require.Zero(t, count(s, isPut))
 }
 

@@ -190,7 +190,8 @@ func (d *download) resume(cause error) error {
 	}
 	err := d.get(true)
 	f = failureIn(err)
-	if f.is(noSuchKey, "InvalidRange") || f.status == http.StatusPreconditionFailed || d.etag != etag || d.size != size {
+	if f.is(noSuchKey, "InvalidRange") || f.status == http.StatusPreconditionFailed ||
+		d.etag != etag || d.size != size {
 		return fault.New(nil, "%s was replaced or removed during its download", backend.PathOf(d.bucket, d.name)).
 			Keeping("nothing was written to the bucket").Remedy("run the command again")
 	}

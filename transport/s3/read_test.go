@@ -54,7 +54,7 @@ func TestAnUnresponsiveStoreIsUnreachable(t *testing.T) {
 			}
 			<-r.Context().Done()
 		})
-		_, err := readFile(t, openURL(t, "s3://bucket?endpoint="+endpoint, Options{Timeout: 200 * time.Millisecond}), aFull)
+		err := use(t, openURL(t, "s3://bucket?endpoint="+endpoint, Options{Timeout: 200 * time.Millisecond}))
 		require.ErrorIs(t, err, fault.Unreachable)
 		require.ErrorContains(t, err, "no answer")
 	}
@@ -113,7 +113,8 @@ func TestTailAndFactsKnowTheEndOfAFile(t *testing.T) {
 
 func TestAListingHasAllPagesAndOnlyTheRepository(t *testing.T) {
 	s, b := begun(t)
-	for _, key := range []string{"site/a/1", "site/a/2", "site/a.b", "site/c +%", "site/d", "site/" + probeName, "site2/e"} {
+	for _, key := range []string{"site/a/1", "site/a/2", "site/a.b", "site/c +%", "site/d", "site/" + probeName,
+		"site2/e"} {
 		s.Put(key, []byte("x"))
 	}
 	s.Intercept(s3test.Pages(2))

@@ -42,7 +42,8 @@ func (u *upload) resume(ctx context.Context, content io.ReaderAt) error {
 // findOthers lists the unfinished uploads of the key, the newest first. One page is enough.
 func (u *upload) findOthers(ctx context.Context) error {
 	return u.bucket.request(mayListUploads, u.name).do(ctx, func(c *client) error {
-		out, err := c.ListMultipartUploads(ctx, &s3.ListMultipartUploadsInput{Bucket: &u.bucket.at.bucket, Prefix: &u.key})
+		out, err := c.ListMultipartUploads(ctx,
+			&s3.ListMultipartUploadsInput{Bucket: &u.bucket.at.bucket, Prefix: &u.key})
 		if err != nil {
 			return err
 		}

@@ -88,7 +88,8 @@ func (b *Bucket) upload(ctx context.Context, name string, content io.ReaderAt, s
 }
 
 // sendParts begins no part after a failure, but finishes those under way: a later run need not send them.
-func (u *upload) sendParts(ctx context.Context, content io.ReaderAt, progress backend.Progress) (sent int64, err error) {
+func (u *upload) sendParts(ctx context.Context, content io.ReaderAt,
+	progress backend.Progress) (sent int64, err error) {
 	var mu sync.Mutex
 	var done int64
 	finished := func(i int, size, travelled int64) {
@@ -137,8 +138,9 @@ func (u *upload) sendPart(ctx context.Context, i int, p *payload) error {
 	}
 	return u.bucket.request(mayPut, u.name).do(ctx, func(c *client) error {
 		return p.send(func(body io.Reader, md5 *string) error {
-			out, err := c.UploadPart(ctx, &s3.UploadPartInput{Bucket: &u.bucket.at.bucket, Key: &u.key, UploadId: &u.id,
-				PartNumber: new(int32(i + 1)), Body: body, ContentLength: &p.size, ContentMD5: md5}, unsigned)
+			out, err := c.UploadPart(ctx, &s3.UploadPartInput{Bucket: &u.bucket.at.bucket, Key: &u.key,
+				UploadId: &u.id, PartNumber: new(int32(i + 1)), Body: body, ContentLength: &p.size,
+				ContentMD5: md5}, unsigned)
 			if err == nil {
 				u.parts[i] = part{p.md5, aws.ToString(out.ETag)}
 			}

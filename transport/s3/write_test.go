@@ -130,10 +130,13 @@ func TestOnlyDataAndBlobsHaveTheStorageClass(t *testing.T) {
 }
 
 func TestBlobsCostFewRequests(t *testing.T) {
-	for _, c := range []struct{ size, requests, putsAgain int }{{100, 1, 1}, {smallBlob + 1, 2, 0}, {wholeBlob + 1, 8, 0}} {
+	for _, c := range []struct{ size, requests, putsAgain int }{
+		{100, 1, 1}, {smallBlob + 1, 2, 0}, {wholeBlob + 1, 8, 0},
+	} {
 		s, b := begun(t)
 		content, from := noise(1, c.size), backend.Dir(t.TempDir())
-		one := blob.Blob{ID: blob.ID{OID: filestorage.OID(7), TID: 3}, Size: int64(c.size), SHA256: sha256.Sum256(content)}
+		one := blob.Blob{ID: blob.ID{OID: filestorage.OID(7), TID: 3}, Size: int64(c.size),
+			SHA256: sha256.Sum256(content)}
 		name := blob.Store.Path(one.OID, one.TID)
 		require.NoError(t, os.MkdirAll(filepath.Dir(from.Path(name)), 0o700))
 		require.NoError(t, os.WriteFile(from.Path(name), content, 0o600))
