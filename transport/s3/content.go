@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"context"
 	"crypto/md5"
+	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"sync"
 
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
 
@@ -139,15 +142,12 @@ func (b *Bucket) buffer(ctx context.Context, p *payload) (release func(), err er
 
 // spool is buffer for the parts of a file of hundreds of gigabytes. The copy is a file without a name.
 func spool(ctx context.Context, p *payload) (release func(), err error) {
-	f, err := os.CreateTemp("", "zodbrepl-part-")
+	f, err := durable.CreateUnnamed(filepath.Join(os.TempDir(), "zodbrepl-part-"+rand.Text()))
 	if err != nil {
 		return nil, fault.New(nil, "cannot buffer a part of a large upload").Because(asText(err)).Keeping(unchanged).
 			Remedy("set TMPDIR to a writable directory")
 	}
-	if err = os.Remove(f.Name()); err == nil {
-		err = p.copyTo(ctx, f)
-	}
-	if err != nil {
+	if err := p.copyTo(ctx, f); err != nil {
 		f.Close()
 		return nil, err
 	}

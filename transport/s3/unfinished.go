@@ -73,15 +73,17 @@ func (u *upload) matchingParts(ctx context.Context, id string, content io.Reader
 		} else if err != nil {
 			return nil, err
 		}
+		advanced := false // seaweedfs begins a page with the last part of the page before
 		for _, there := range page.Parts {
 			if parts == nil {
 				parts = make([]part, len(u.parts))
 			}
 			i := int(aws.ToInt32(there.PartNumber)) - 1
 			p := u.cut(content, i)
-			if i < 0 || i >= len(parts) || parts[i].etag != "" || p.size != aws.ToInt64(there.Size) {
+			if i < 0 || i >= len(parts) || p.size != aws.ToInt64(there.Size) {
 				return nil, nil
 			}
+			advanced = advanced || parts[i].etag == ""
 			if err := p.hash(ctx); err != nil {
 				return nil, err
 			}
@@ -89,7 +91,7 @@ func (u *upload) matchingParts(ctx context.Context, id string, content io.Reader
 				return nil, nil
 			}
 		}
-		if !aws.ToBool(page.IsTruncated) || len(page.Parts) == 0 {
+		if !aws.ToBool(page.IsTruncated) || !advanced {
 			return parts, nil
 		}
 		in.PartNumberMarker = page.NextPartNumberMarker

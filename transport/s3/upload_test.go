@@ -20,13 +20,13 @@ const twoParts = minPart + 100
 
 func TestALaterProcessResumesAnUpload(t *testing.T) {
 	s, b := begun(t)
-	content := noise(1, 2*minPart+100)
+	content := noise(1, 3*minPart+100)
 	inject(s, always, isPart2, accessDenied)
 	_, err := putFull(t, b, content)
 	require.ErrorIs(t, err, fs.ErrPermission)
 	require.NoError(t, b.Close())
 
-	s.Intercept(s3test.Pages(1))
+	s.Intercept(s3test.Pages(2))
 	b = writerOf(t, s)
 	require.Equal(t, minPart, mustPutFull(t, b, content))
 	require.NoError(t, publishFull(t, b))
