@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"crypto/md5"
-	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"sync"
 
 	"zodbrepl/internal/durable"
@@ -142,7 +140,7 @@ func (b *Bucket) buffer(ctx context.Context, p *payload) (release func(), err er
 
 // spool is buffer for the parts of a file of hundreds of gigabytes. The copy is a file without a name.
 func spool(ctx context.Context, p *payload) (release func(), err error) {
-	f, err := durable.CreateUnnamed(filepath.Join(os.TempDir(), "zodbrepl-part-"+rand.Text()))
+	f, err := durable.CreateUnnamed(os.TempDir())
 	if err != nil {
 		return nil, fault.New(nil, "cannot buffer a part of a large upload").Because(asText(err)).Keeping(unchanged).
 			Remedy("set TMPDIR to a writable directory")
