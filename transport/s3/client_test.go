@@ -132,7 +132,8 @@ func TestTheCredentialsOfARoleAreRenewed(t *testing.T) {
 			`{"AccessKeyId":"%s","SecretAccessKey":"%s","Expiration":"2100-01-01T00:00:00Z"}`},
 		"web identity": {"AWS_ENDPOINT_URL_STS", `<AssumeRoleWithWebIdentityResponse>
 			<AssumeRoleWithWebIdentityResult>
-			<Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken></SessionToken>
+			<Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey>
+			<SessionToken></SessionToken>
 			<Expiration>2100-01-01T00:00:00Z</Expiration></Credentials>
 			</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`},
 	} {
