@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
@@ -56,9 +57,14 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 	}
 	if newest := &chains[len(chains)-1]; newest.Last().Entry != nil {
 		inc, err := past.Journal(ctx, r.Source)
-		if err != nil {
+		switch {
+		case errors.Is(err, fault.Diverged):
 			r.Log.Warn("left out: a journal is not part of the history", "repository", r.Source, "err", err, "next",
 				fault.Next(err))
+		case r.At.TID != 0 && r.At.TID <= newest.Last().Entry.Data.LastTID: // the journal is not needed
+		case r.At.TID == 0 && errors.Is(err, backend.ErrSealed): // only Locate gets here
+		case err != nil:
+			return nil, nil, nil, err
 		}
 		if !inc.Empty() && inc.Start == newest.End() {
 			newest.Increments = append(newest.Increments, inc)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
@@ -51,6 +52,9 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	}
 	d := &drill{DrillOptions: o}
 	res = repository.Drill{Repository: o.Place.String(), Moments: []repository.DrilledMoment{}}
+	if err := backend.RequireUnsealed(o.Place); err != nil {
+		return res, err
+	}
 	if res.Started, err = clock.Now(); err != nil {
 		return res, err
 	}
@@ -83,7 +87,12 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 		res.Problem, res.Next = err.Error(), fault.NextStep(err).Map(d.complete).String()
 	}
 	res.Seconds, res.Dangling = time.Since(started).Seconds(), d.dangling
-	if werr := repository.WriteDrill(ctx, o.Place, res); werr != nil {
+	switch werr := repository.WriteDrill(ctx, o.Place, res); {
+	case errors.Is(werr, fs.ErrPermission) && backend.AbilitiesOf(o.Place).Has(backend.StoresObjects):
+		// Credentials that only read are usual for a bucket, and its past cannot be written.
+		o.Log.Warn("the result of the drill is not recorded, so check does not report it", "repository", o.Place,
+			"err", werr)
+	case werr != nil:
 		err = errors.Join(err, fault.New(nil, "the result of the drill could not be recorded").Because(werr))
 	}
 	return res, err

@@ -30,15 +30,21 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 	for _, src := range all {
 		c, err := examine(ctx, src)
 		if err != nil {
+			ifLost := fault.Text("if that repository is lost, replace it with an empty directory, or remove it from " +
+				"the targets")
+			if backend.AbilitiesOf(src).Has(backend.StoresObjects) {
+				ifLost = fault.Stepf("if the site is new and the URL is right, begin that target once: %s",
+					fault.Run("ship", "--begin", "-r", all[0], "--to", src))
+			}
 			return nil, fault.New(nil, "%s is missing, and it is not known what %s holds", data, src).Because(err).
 				Keeping("nothing was written").
-				Remedy("%s\nif that repository is lost, replace it with an empty directory, or remove it from the "+
-					"targets", cmp.Or(fault.NextStep(err), fault.Text("make that repository readable")))
+				Remedy("%s\n%s", cmp.Or(fault.NextStep(err), fault.Text("make that repository readable")), ifLost)
 		}
 		if c == nil {
 			continue
 		}
-		if used = append(used, c); c.unusable == nil && (best == nil || c.isAfter(best)) {
+		used = append(used, c)
+		if c.unusable == nil && (best == nil || c.isAfter(best) || best.isSealed() && !best.isAfter(c)) {
 			best = c
 		}
 	}
@@ -49,6 +55,10 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 	}
 	if best == nil {
 		return nil, refuseOld(ctx, data, 0)
+	}
+	if err := backend.RequireUnsealed(best.src); err != nil {
+		return nil, fault.New(nil, "%s is missing, and only an encrypted target has the newest backup", data).
+			Because(err).Keeping("nothing was written").Remedy("give the path of recovery.key with --key")
 	}
 	if err := cmp.Or(refuseOld(ctx, data, best.Upto), best.checkWriter(data, all[0], log)); err != nil {
 		return nil, err
@@ -75,8 +85,8 @@ type candidate struct {
 // examine returns nil for a new repository.
 func examine(ctx context.Context, src backend.Source) (*candidate, error) {
 	content, err := repository.FirstContent(ctx, src)
-	if err == nil && filepath.IsAbs(src.String()) {
-		err = durable.MustBeMounted(src.String())
+	if dir := repository.DirectoryOf(src); err == nil && dir != "" {
+		err = durable.MustBeMounted(dir)
 	}
 	if err != nil || content == "" {
 		return nil, err
@@ -101,9 +111,15 @@ func examine(ctx context.Context, src backend.Source) (*candidate, error) {
 					cmp.Or(fault.NextStep(c.unusable), fault.Text("check the path of the repository")))
 		}
 	}
-	c.Lineage = sight.Lineage
+	if c.Lineage = sight.Lineage; c.isSealed() && c.unusable == nil { // Locate has left out its journal
+		last, err := repository.LastInJournal(ctx, src, c.head.Name)
+		c.Upto = max(c.Upto, last)
+		return c, err
+	}
 	return c, nil
 }
+
+func (c *candidate) isSealed() bool { return backend.AbilitiesOf(c.src).Has(backend.IsSealed) }
 
 // isAfter compares the logs first: after a rollback, the later entry has the earlier transaction.
 func (c *candidate) isAfter(other *candidate) bool {

@@ -267,11 +267,7 @@ func (r *recovery) refuseOutput() error {
 
 // inRepository reports whether a directory is that of the repository.
 func (r *recovery) inRepository(dir string) bool {
-	repository := r.Source.String()
-	if !filepath.IsAbs(repository) {
-		return false
-	}
-	one, err1 := os.Stat(repository)
+	one, err1 := os.Stat(repository.DirectoryOf(r.Source))
 	other, err2 := os.Stat(dir)
 	return err1 == nil && err2 == nil && os.SameFile(one, other)
 }

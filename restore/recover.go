@@ -123,6 +123,9 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	if o.Blobs.Directory != "" && o.Stdout != nil && !o.DryRun {
 		return fault.New(fault.Usage, "recover: --blobs needs --output").Keeping("nothing was done")
 	}
+	if err := backend.RequireUnsealed(o.Source); err != nil {
+		return err
+	}
 	if r.repo, err = repository.Open(ctx, o.Source); err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ type advisor struct {
 	data, repository, from, blobs string
 	copy                          string // a repository that this host reads, and does not back up into
 	nodeName                      string // "": a command finds it by itself
+	key                           string // of the command line, which a command with --storage must repeat
 	// instead is the repository that the run has read in place of the configured one.
 	instead  string
 	recovery *recoveryAdvice // nil: the run is no recovery
@@ -50,6 +51,9 @@ const readers = "recover export drill verify list log"
 func (c *common) advisor() advisor {
 	if c.storage != "" {
 		a := advisor{storage: c.storage, config: c.unusualConfig(), data: c.data, nodeName: c.advisedName}
+		if c.isKeyTyped && isKey(c.key) {
+			a.key = absolute(c.key)
+		}
 		if c.file != nil && hasWord(readers, c.command) {
 			s, err := c.file.storage(c.storage)
 			if own := first(s, "repository"); err == nil && own != c.repository && !isSamePath(own, c.repository) {
@@ -163,6 +167,9 @@ func (a advisor) selecting(suggested fault.Command, c *command, flags []cli.Flag
 	}
 	if a.instead != "" && hasWord(readers, c.name) {
 		suggested = suggested.With("-r", a.instead)
+	}
+	if a.key != "" && findFlag(flags, "key") != nil && !given["key"] {
+		suggested = suggested.With("--key", a.key)
 	}
 	if a.config != "" && !given["config"] {
 		suggested = suggested.With("--config", a.config)

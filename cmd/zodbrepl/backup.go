@@ -185,6 +185,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	if b.to, err = o.connect(log); err != nil {
 		return nil, err
 	}
+	b.to.MayBegin = true
 	if len(o.targets) > 0 { // the history of a lost repository goes on, as its targets have it
 		b.base.RestoreLog = func(ctx context.Context) error {
 			_, err := transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: o.data,

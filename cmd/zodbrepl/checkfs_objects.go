@@ -36,7 +36,7 @@ func (o *checkFSOptions) checkObjects(ctx context.Context, state *objects.State,
 	if done(); err != nil || len(report.Problems) == 0 || o.repository == "" {
 		return report, err
 	}
-	source, err := o.open(o.repository, out.logger())
+	source, err := o.openUnsealed(o.repository, out.logger())
 	if err == nil {
 		defer source.Close()
 		err = integrity.FindWhole(ctx, source, report.Problems)

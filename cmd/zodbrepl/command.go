@@ -32,7 +32,7 @@ func allCommands() []*command {
 		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), drillCommand(),
 		verifyCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
-		initCommand(), configCommand(), versionCommand(),
+		initCommand(), keygenCommand(), configCommand(), versionCommand(),
 	}
 }
 
@@ -64,6 +64,7 @@ type common struct {
 
 	outputOptions
 	placeOptions
+	keyOptions
 	hookOptions
 
 	command   string

@@ -67,6 +67,7 @@ func suspicious(file config.File) (warnings []oddity) {
 				}
 			}
 		}
+		examineKeys(s, warn)
 		if first(s, "repository") == "" && first(s, "from") == "" {
 			warnings = append(warnings, oddity{storage: s.Name,
 				text: s.Name + " has neither repository nor from: it is not backed up and follows no repository"})
@@ -106,7 +107,7 @@ func suspicious(file config.File) (warnings []oddity) {
 		}
 		for _, name := range []string{"data", "blobs", "repository", "targets", "from"} {
 			for _, path := range s.Settings[name].Values {
-				dir := transport.LocalDir(path)
+				dir := directoryOf(path)
 				if dir != "" && !filepath.IsAbs(path) && !strings.Contains(path, "://") {
 					warn(name, "%s is not an absolute path: cron and systemd run in other directories", path)
 				}
@@ -157,7 +158,7 @@ func keeps(s config.Storage) bool {
 
 // resolved returns the same name for every spelling of a place, also through symbolic links.
 func resolved(path string) string {
-	dir := transport.LocalDir(path)
+	dir := directoryOf(path)
 	if dir == "" {
 		return transport.TargetName(path)
 	}

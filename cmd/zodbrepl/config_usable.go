@@ -37,7 +37,7 @@ func (s setting) usable(values []string) (err error) {
 		if strings.Contains(value, "://") {
 			return transport.CheckTarget(value)
 		}
-	case "data", "http-users", "tls-cert", "tls-key", "zeo-cert", "zeo-key":
+	case "data", "http-users", "tls-cert", "tls-key", "zeo-cert", "zeo-key", "key":
 		if strings.HasSuffix(value, "/") {
 			_, err = cleanFile(value)
 		}

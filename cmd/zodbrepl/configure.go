@@ -225,6 +225,9 @@ func (v *values) missingSettings() (names []string) {
 // configuration. The options of the connection and of the log are those of c.
 func resolve[O options](other *command, c *common) (o O, err error) {
 	v, err := other.newValues()
+	if err == nil && c.isKeyTyped {
+		v.options.shared().isKeyTyped, err = true, v.assign("key", c.key)
+	}
 	if err == nil {
 		err = v.setFromEnvironment()
 	}
@@ -235,7 +238,7 @@ func resolve[O options](other *command, c *common) (o O, err error) {
 		}
 	}
 	if err == nil {
-		err = v.cleanPaths()
+		err = v.finish()
 	}
 	shared := v.options.shared()
 	shared.placeOptions, shared.outputOptions = c.placeOptions, c.outputOptions

@@ -27,8 +27,8 @@ func diffCommand() *command {
 		usage:     "compare two copies of a database",
 		arguments: []string{"A", "[B]"},
 		text: `A and B are each a Data.fs, a file that rejoin has saved
-(DATA.FS.diverged-TID), or a repository (a directory or
-sftp://user@host/path), of which the newest chain is compared. B defaults to
+(DATA.FS.diverged-TID), or a repository (a directory, or an sftp:// or
+s3:// URL), of which the newest chain is compared. B defaults to
 the Data.fs of the configured database (--storage).
 
 diff prints the last common transaction and its position. It lists every
@@ -134,7 +134,7 @@ func (d *comparison) open(ctx context.Context, where string) (*diff.Side, error)
 	if !strings.Contains(where, "://") && (err != nil || !fi.IsDir()) {
 		return diff.OpenFileSide(ctx, where)
 	}
-	source, err := d.options.open(where, d.log)
+	source, err := d.options.open(d.options.keyed(where), d.log)
 	if err != nil {
 		return nil, err
 	}

@@ -45,6 +45,8 @@ func (s setting) variable() (v variable, err error) {
 	case v.file != "" && text != "":
 		return v, fault.New(fault.Usage, "the environment variables %s and %s are both set", v.name,
 			v.name+fileSuffix).Remedy("unset one of the two")
+	case v.file != "" && s.name == "key": // the setting is a file already, whose content must never become a path
+		v.name, v.values, v.file = v.name+fileSuffix, []string{v.file}, ""
 	case v.file != "":
 		if v.values, err = readValues(v.file, s.isList()); err != nil {
 			return v, fault.New(fault.Usage, "environment variable %s: %v", v.name+fileSuffix, err).
@@ -62,6 +64,9 @@ func (s setting) variable() (v variable, err error) {
 		v.values = s.split(slices.DeleteFunc(strings.Fields(text), func(word string) bool {
 			return word == "," && strings.TrimFunc(text, isSeparator) != ""
 		}))
+	}
+	if s.name == "key" {
+		err = checkKeyPath(v.values[0])
 	}
 	if err == nil {
 		v.values, err = s.expand(v.values)

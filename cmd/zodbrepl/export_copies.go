@@ -45,9 +45,9 @@ func (s *copySearch) inEachCopy(ctx context.Context) error {
 // try exports from a copy. isOpen reports that another one may help. With check, the copy must be readable and of the
 // same database as the earlier ones: nearly every site has a /Plone/news.
 func (s *copySearch) try(ctx context.Context, where string, check bool) (isOpen bool, _ error) {
-	source, err := s.open(where, s.progress.out.logger())
+	source, err := s.openUnsealed(where, s.progress.out.logger())
 	if err != nil {
-		return !errors.Is(err, fault.Usage), err
+		return where != s.repository || !errors.Is(err, fault.Usage), err
 	}
 	defer source.Close()
 	if check {

@@ -14,7 +14,6 @@ import (
 	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
-	"zodbrepl/transport"
 )
 
 // recordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
@@ -33,11 +32,7 @@ func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
 		ctx.Err() != nil {
 		return
 	}
-	if where == transport.TargetName(c.from) { // as it was given, with the options of its URL
-		where = c.from
-	} else if where == transport.TargetName(c.repository) {
-		where = c.repository
-	}
+	where = spelledAs(where, c.from, c.repository) // with the options of its URL
 	place, failed := c.openBriefly(ctx, where, nil, log)
 	if failed != nil {
 		log.Warn("cannot record a finding, so check does not report it", "err", failed)

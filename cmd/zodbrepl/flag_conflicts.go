@@ -41,6 +41,8 @@ var unusedOptions = map[string][]unused{
 	"recover": {{"at stdout discard", "cannot be used with --if-missing, which writes the newest state to a new file",
 		func(v *values) bool { return v.isOn("if-missing") }}},
 	"repair": {{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
+	"ship": {{"all anew prune-targets", "cannot be used with --begin, which sends no backup",
+		func(v *values) bool { return v.isOn("begin") }}},
 	"watch": {
 		{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},
 		{forHTTP, "requires --http", without("http")},

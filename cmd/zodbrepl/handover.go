@@ -102,7 +102,12 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 		return nil, err
 	}
 	places := append(slices.Clone(o.targets), repo)
-	where := cmp.Or(o.to, offeredAt(ctx, o.data, dir, places, to))
+	to.MayBegin = true
+	where, err := o.chosenTarget(repo)
+	if err != nil {
+		return nil, err
+	}
+	where = cmp.Or(where, offeredAt(ctx, o.data, dir, places))
 	if where == "" {
 		if where, err = accepting(ctx, places, to); err != nil {
 			return nil, keeping(err, "nothing was handed over")
@@ -114,6 +119,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	}
 	defer place.Close()
 	h := handover.Options{Data: o.data, Repository: backend.Dir(repo), Place: place, Blobs: blobs,
+		PlaceName: transport.TargetName(where),
 		Alone: func(ctx context.Context) (func(), error) {
 			release, err := live.StepAside(ctx, dir)
 			return release, keeping(err, "nothing was handed over")
@@ -137,9 +143,22 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	return res, out.report(res, func(w io.Writer) { o.print(w, res) })
 }
 
+// chosenTarget returns --to with its key. The bare name of a target, which an offer has, stands for its whole URL.
+func (o *handoverOptions) chosenTarget(repo string) (string, error) {
+	if o.to == "" || sameDir(repo, o.to) {
+		return o.to, nil
+	}
+	chosen := []string{o.to}
+	if o.to == transport.TargetName(o.to) {
+		chosen[0] = spelledAs(o.to, o.targets...)
+	}
+	err := o.keyTargets(chosen)
+	return chosen[0], err
+}
+
 // offeredAt returns the one of several places at which the last entry of this master offers its role; "" for none.
 // The handover reports what cannot be read.
-func offeredAt(ctx context.Context, data string, own backend.Dir, places []string, to transport.Options) string {
+func offeredAt(ctx context.Context, data string, own backend.Dir, places []string) string {
 	m, err := node.OfMaster(ctx, data, repository.ReadLog(own))
 	if err != nil || m.Last.Entry == nil || m.Last.Kind != history.Offered {
 		return ""
@@ -148,11 +167,8 @@ func offeredAt(ctx context.Context, data string, own backend.Dir, places []strin
 		return "" // it was promoted since
 	}
 	for _, where := range places {
-		if place, err := transport.OpenWith(where, to); err == nil {
-			name := history.Printable(place.String())
-			if place.Close(); name == m.Last.Offer.Target {
-				return where
-			}
+		if history.Printable(transport.TargetName(where)) == transport.TargetName(m.Last.Offer.Target) {
+			return where
 		}
 	}
 	return ""
@@ -170,7 +186,8 @@ func accepting(ctx context.Context, places []string, to transport.Options) (stri
 			var standbys []repository.StandbyStatus
 			standbys, _, err = repository.ReadStandbyStatuses(ctx, place)
 			place.Close()
-			if slices.ContainsFunc(standbys, func(a repository.StandbyStatus) bool { return a.Acceptance != "" }) {
+			if !backend.AbilitiesOf(place).Has(backend.IsArchive) &&
+				slices.ContainsFunc(standbys, func(a repository.StandbyStatus) bool { return a.Acceptance != "" }) {
 				return where, nil
 			}
 		}

@@ -16,7 +16,7 @@ var commandGroups = []group{
 	{"Standby and failover", "watch wait promote handover rejoin"},
 	{"Monitor", "status check serve"},
 	{"Work with a Data.fs", "inspect diff check-fs index"},
-	{"Other", "init config repozo version"},
+	{"Other", "init keygen config repozo version"},
 }
 
 // optionGroups are the groups that follow the own options of a command. command:option is the option of that command
@@ -32,6 +32,7 @@ var optionGroups = []group{
 	{"Resources", "jobs nice limit-rate"},
 	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +
 		"ping hook-timeout"},
+	{"Encryption", "key"},
 	{"SSH", "accept-new-host-key ssh-command"},
 	{"Output and logging", "json verbose log-format log-level"},
 	{"Configuration", "storage config parallel node-name"},

@@ -53,7 +53,7 @@ func (o *initOptions) flags() []cli.Flag {
 			transport.RemoteForms()),
 		textFlag(&o.output, "output o", "", "write the configuration to `FILE`; by default $ZODBREPL_CONFIG, or "+
 			defaultConfig),
-		o.jsonFlag(),
+		o.keyFlag(), o.jsonFlag(),
 	}
 }
 
@@ -77,6 +77,7 @@ type initDatabase struct {
 	Repository string            `json:"repository"`
 	Targets    []string          `json:"targets"`
 	From       string            `json:"from,omitempty"`
+	Key        string            `json:"key_path,omitempty"`
 	Account    string            `json:"account"` // for which the preflight ran
 	Level      monitor.Level     `json:"level"`
 	Findings   []monitor.Finding `json:"findings"`
@@ -182,6 +183,7 @@ func (s *setup) print(w io.Writer) {
 		for _, target := range db.Targets {
 			line("target", target)
 		}
+		line("key", db.Key)
 		line("preflight", fmt.Sprintf("%s for the user %s", db.Level, db.Account))
 		for _, f := range db.Findings {
 			if f.Level != monitor.OK {

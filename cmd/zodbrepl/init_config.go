@@ -21,7 +21,6 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
-	"zodbrepl/transport"
 )
 
 // maxConfigBytes is at least the size of any file that package config reads.
@@ -48,6 +47,7 @@ func (db *initDatabase) pathSettings() []pathSetting {
 		{"repository", one(db.Repository), " # the master backs up into this directory"},
 		{"targets", db.Targets, " # and copies the backups there"},
 		{"from", one(db.From), " # a standby follows this copy"},
+		{"key", one(db.Key), " # encrypts the targets; a standby needs recovery.key"},
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *setup) policyText(has config.Storage) (text string) {
 		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
 			used, s.Config)
 	}
-	isRemote := slices.ContainsFunc(s.Databases[0].Targets, func(t string) bool { return transport.LocalDir(t) == "" })
+	isRemote := slices.ContainsFunc(s.Databases[0].Targets, func(t string) bool { return directoryOf(t) == "" })
 	if isRemote && used == "" {
 		s.warn("a target on another host may have earlier backups, so prune-targets is off; review the retention in "+
 			"%s, then turn it on, or prune on that host", s.Config)
@@ -146,7 +146,7 @@ func (s *setup) usedPlace() string {
 			places = append(places, db.Targets...)
 		}
 		for _, place := range places {
-			if dir := transport.LocalDir(place); dir != "" && !isUnused(dir) {
+			if dir := directoryOf(place); dir != "" && !isUnused(dir) {
 				return dir
 			}
 		}
@@ -192,6 +192,9 @@ func (s *setup) compareWith(file config.File) error {
 			return fmt.Errorf("%s is not one of them", db.Name)
 		}
 		for _, p := range db.pathSettings() {
+			if p.name == "key" && db.Key == "" { // the file may have one for all databases
+				continue
+			}
 			if has := file.Storages[i].Settings[p.name].Values; !slices.Equal(has, p.values) {
 				return fmt.Errorf("%s of %s is %q instead of %q", p.name, db.Name, has, p.values)
 			}

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
+	"zodbrepl/transport/encrypted"
 )
 
 // choosePlaces gives each database its repository and its targets.
@@ -47,10 +48,46 @@ func (s *setup) choosePlaces(ctx context.Context) (err error) {
 		db.Repository = s.partOf(s.repository, db)
 		for _, target := range s.targets {
 			db.Targets = append(db.Targets, s.partOf(target, db))
-			db.From = cmp.Or(db.From, transport.LocalDir(s.partOf(target, db)))
+		}
+		db.From = sharedTarget(db.Targets)
+	}
+	return cmp.Or(err, s.chooseKey())
+}
+
+// sharedTarget returns the target that a standby can follow under the same name: a directory, or else a bucket.
+func sharedTarget(targets []string) (bucket string) {
+	for _, target := range targets {
+		switch dir := directoryOf(target); {
+		case dir != "" && transport.WithoutKey(target) != target:
+			return target
+		case dir != "":
+			return dir
+		case isBucket(target):
+			bucket = cmp.Or(bucket, target)
 		}
 	}
-	return err
+	return bucket
+}
+
+// chooseKey gives each database the key of --key.
+func (s *setup) chooseKey() error {
+	if isKey(s.key) {
+		if len(s.targets) == 0 {
+			return fault.New(fault.Usage, "init: --key needs --target: the master's own repository is never encrypted")
+		}
+		s.key = absolute(s.key)
+		key, err := encrypted.ReadKey(s.key)
+		if err != nil {
+			return err
+		}
+		if key.CanRecover() && s.Databases[0].isMaster {
+			s.warn("%s decrypts the backups; a master needs only writer.key", s.key)
+		}
+	}
+	for _, db := range s.Databases {
+		db.Key = s.key
+	}
+	return nil
 }
 
 // partOf returns the repository or target itself for the only database, and a subdirectory for one of several.
@@ -69,6 +106,10 @@ func (s *setup) setRepository(where string) error {
 	where = cmp.Or(where, defaultRepository)
 	if err := transport.CheckTarget(where); err != nil {
 		return err
+	}
+	if isBucket(where) || isEncrypted(where) {
+		return fault.New(fault.Usage, "the repository %s is not a plain directory", where).
+			Remedy("give a directory of this host as the repository, and the URL with --target")
 	}
 	if s.repository = transport.LocalDir(where); s.repository == "" {
 		return fault.New(fault.Usage, "the repository %s is on another host", where).
@@ -114,7 +155,7 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 	if err := transport.CheckTarget(target); err != nil {
 		return err
 	}
-	if dir := transport.LocalDir(target); dir != "" {
+	if dir := directoryOf(target); dir != "" {
 		err := timeout.Do(ctx, timeout.Limit{Where: timeout.Path(dir), After: shortPatience}, func() error {
 			_, err := os.Stat(dir + "/")
 			return err
@@ -133,6 +174,9 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 		if !strings.Contains(target, "://") {
 			target = dir
 		}
+	}
+	if isEncrypted(target) { // with an absolute path
+		target = withKey(transport.WithoutKey(target), transport.KeyOf(target))
 	}
 	if !slices.Contains(s.targets, target) {
 		s.targets = append(s.targets, target)
@@ -185,7 +229,7 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 			break
 		}
 		for _, target := range db.Targets {
-			if err := s.makeInTarget(ctx, transport.LocalDir(target), db.owner); err != nil {
+			if err := s.makeInTarget(ctx, directoryOf(target), db.owner); err != nil {
 				s.warn("cannot create %s; create it as the user %s: %s", target, db.owner.name, err)
 			}
 		}

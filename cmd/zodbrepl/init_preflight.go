@@ -57,7 +57,8 @@ func (o dataOwner) credential() *syscall.Credential {
 func (o dataOwner) environment() []string {
 	env := slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return name != "PATH" && name != "TZ" && !strings.HasPrefix(name, "ZODBREPL_")
+		return !strings.HasPrefix(name, "ZODBREPL_") && !hasWord("PATH TZ AWS_ENDPOINT_URL AWS_ENDPOINT_URL_S3 "+
+			"AWS_REGION AWS_DEFAULT_REGION AWS_CA_BUNDLE AWS_EC2_METADATA_DISABLED", name)
 	})
 	if o.account != nil {
 		env = append(env, "HOME="+o.account.HomeDir, "USER="+o.name)

@@ -6,12 +6,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
-	"zodbrepl/transport"
 )
 
 // initStep is something that the operator does after init.
@@ -50,9 +50,12 @@ func (s *setup) unitObstacle() string {
 		if db.owner.name != "zope" {
 			return "they run as zope (set User=" + db.owner.name + ")"
 		}
+		if isKey(db.Key) && (isInside(resolved(db.Key), "/tmp") || isInside(resolved(db.Key), "/var/tmp")) {
+			return "their sandbox hides " + db.Key + " (see PrivateTmp)"
+		}
 		for _, path := range append([]string{db.Data, db.Blobs, db.Repository}, db.Targets...) {
 			for dir := range strings.FieldsSeq("/home /root /run/user /usr /etc /boot /tmp /var/tmp") {
-				if transport.LocalDir(path) != "" && isInside(resolved(path), dir) {
+				if directoryOf(path) != "" && isInside(resolved(path), dir) {
 					return "their sandbox protects " + dir + " (see ProtectHome, ProtectSystem and PrivateTmp)"
 				}
 			}
@@ -67,6 +70,10 @@ func (s *setup) addSteps(units bool) {
 		s.warn("the systemd units need systemctl edit before you use them: %s", obstacle)
 		units = false
 	}
+	if units && slices.ContainsFunc(s.targets, isBucket) {
+		s.warn("the systemd units do not get the AWS variables of this shell: put them into /etc/zodbrepl/environment, " +
+			"or use ~zope/.aws/credentials or a role")
+	}
 	main := s.Databases[0]
 	follow := s.serviceStep(units, "Follow the master", "watch", "watch")
 	status := initStep{"See the result.", []string{s.commandOf(main, "status")}}
@@ -76,10 +83,17 @@ func (s *setup) addSteps(units bool) {
 	}
 	s.Here = []initStep{s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status}
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
+	if isKey(s.key) || slices.ContainsFunc(s.targets, isEncrypted) {
+		install.Instruction += " Copy recovery.key there, and give its path as the key."
+	}
 	switch {
 	case len(s.targets) == 0:
 		s.OnStandby = []initStep{{Instruction: "A standby needs a copy of the backups: add targets and from to " +
 			s.Config + "."}}
+	case isBucket(main.From):
+		s.OnStandby = []initStep{install,
+			{"Set up the credentials of the bucket, and write the configuration.", []string{s.initLine(s.targets...)}},
+			follow, status}
 	case main.From != "":
 		s.OnStandby = []initStep{install,
 			{"Mount the target, and write the same configuration.", []string{s.initLine(s.targets...)}},
@@ -128,6 +142,9 @@ func (s *setup) initLine(targets ...string) string {
 	words := []string{"init", s.SiteConfig, "-r", s.repository}
 	for _, target := range targets {
 		words = append(words, "--target", target)
+	}
+	if isKey(s.key) {
+		words = append(words, "--key", filepath.Join(filepath.Dir(s.key), "recovery.key"))
 	}
 	if s.Config != defaultConfig {
 		words = append(words, "-o", s.Config)

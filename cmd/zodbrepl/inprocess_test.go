@@ -80,7 +80,7 @@ func cmdCall(ts *testscript.TestScript, neg bool, args []string, variables map[s
 			env = append(env, name+"="+value)
 		}
 	}
-	setEnvironment(env)
+	setEnvironment(withoutAWS(env))
 	ts.Check(os.Chdir(ts.MkAbs(".")))
 	var stdout, stderr output
 	code := strconv.Itoa(inProcess[args[0]](args, &stdout, &stderr))

@@ -48,8 +48,17 @@ func TestMain(m *testing.M) {
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {
 		time.Local = time.UTC // as in the scripts
+		setEnvironment(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") }))
 	}
+	setEnvironment(withoutAWS(os.Environ()))
 	testscript.Main(m, programs)
+}
+
+// withoutAWS keeps a process away from AWS, instance metadata and the user's credentials: without credentials, no
+// request is sent. The variables of s3test take precedence.
+func withoutAWS(env []string) []string {
+	return append([]string{"AWS_EC2_METADATA_DISABLED=true", "AWS_CONFIG_FILE=" + os.DevNull,
+		"AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull}, env...)
 }
 
 // liftTimeLimits turns the timeouts that have no option into watchdogs, here and in the commands that the tests start:

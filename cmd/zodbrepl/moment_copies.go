@@ -35,7 +35,7 @@ func (c *common) withMoment(ctx context.Context, at string, out *console,
 
 func (c *common) withValue(ctx context.Context, v moment.Value, out *console,
 	do func(source backend.Place, at restore.Moment) error) error {
-	own, err := c.open(c.repository, out.logger())
+	own, err := c.openUnsealed(c.repository, out.logger())
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func newestTID(ctx context.Context, src backend.Source) (filestorage.TID, error)
 // that this node follows or has followed. Without a configuration, the targets are those that this host has shipped
 // to.
 func (c *common) otherCopies() (copies []string) {
-	all := slices.Concat(c.givenTargets, []string{c.configured("repository")})
+	all := slices.Concat(c.givenTargets, []string{c.keyed(c.configured("repository"))})
 	if ship, err := resolve[*shipOptions](shipCommand(), c); err == nil && len(ship.targets) > 0 {
 		all = append(all, ship.targets...)
 	} else if dir := backend.Dir(transport.LocalDir(c.repository)); c.file == nil && dir != "" {
@@ -94,7 +94,7 @@ func (c *common) otherCopies() (copies []string) {
 			func() ([]string, error) { return hints.Targets(context.Background(), dir), nil }, nil)
 		all = append(all, shipped...)
 	}
-	all = append(all, c.from, c.configured("from"))
+	all = append(all, c.from, c.keyed(c.configured("from")))
 	if data := cmp.Or(c.data, c.configured("data")); data != "" {
 		state, _, _ := node.ReadState(data) // its disk may be the one that was lost
 		all = append(all, state.Source)
@@ -102,7 +102,7 @@ func (c *common) otherCopies() (copies []string) {
 	seen := []string{transport.TargetName(c.repository)}
 	for _, where := range all {
 		if name := transport.TargetName(where); where != "" && !slices.Contains(seen, name) {
-			copies, seen = append(copies, where), append(seen, name)
+			copies, seen = append(copies, c.rekeyed(where)), append(seen, name)
 		}
 	}
 	return copies
@@ -129,6 +129,14 @@ type otherCopy struct {
 }
 
 func (o *otherCopy) String() string { return transport.TargetName(o.where) }
+
+// argument returns the copy for a suggested command, with the key and the options that it needs.
+func (o *otherCopy) argument() string {
+	if isBucket(o.where) || isEncrypted(o.where) {
+		return o.where
+	}
+	return o.String()
+}
 
 // isMissing reports whether another copy may help with an error.
 func isMissing(err error) bool { return errors.Is(err, restore.ErrMomentMissing) }
@@ -187,7 +195,9 @@ func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, a
 	tid filestorage.TID) (best *otherCopy) {
 	s.notes, s.steps = nil, nil
 	for _, c := range s.copies {
+		var sealed error
 		err := s.ask(ctx, c, func(p backend.Place) (err error) {
+			sealed = backend.RequireUnsealed(p)
 			c.Location, err = locate(ctx, p, at, tid)
 			return err
 		})
@@ -204,7 +214,9 @@ func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, a
 			s.notes = append(s.notes, fmt.Sprintf("the backups in %s end before it, with transaction %s (%s)", c,
 				c.Upto, tidTimeText(c.Upto)))
 			s.steps = append(s.steps, fault.Stepf("for the newest recovery point of that copy, give -r %s --at %s",
-				fault.Quote(c.String()), c.Upto))
+				fault.Quote(c.argument()), c.Upto))
+		case sealed != nil:
+			c.unknown = sealed
 		case best == nil || c.Epoch > best.Epoch || c.Epoch == best.Epoch && c.Upto > best.Upto:
 			if best = c; !c.Ends && c.Epoch >= own.Epoch {
 				return best
@@ -233,7 +245,7 @@ func (s *search) beforeRollback(ctx context.Context, own restore.Location) (*oth
 
 // doubt reports a copy that is not used because it may be of another database. ownEnds: the command succeeds.
 func (s *search) doubt(c *otherCopy, ownEnds bool) {
-	next := fault.Stepf("if that copy is of the same database, give -r %s", fault.Quote(c.String()))
+	next := fault.Stepf("if that copy is of the same database, give -r %s", fault.Quote(c.argument()))
 	s.notes = append(s.notes, fmt.Sprintf("it is not known whether %s has the history of the same database", c))
 	s.steps = append(s.steps, next)
 	if ownEnds {
@@ -315,7 +327,11 @@ func (s *search) explain(err error) error {
 		if c.unknown != nil { // as text: the exit code stays that of the repository
 			all = append(all, fmt.Errorf("it is not known whether %s has it: %s", c,
 				strings.ReplaceAll(c.unknown.Error(), "\n", "; ")))
-			next = fault.Stepf("make %s readable, and run the command again\n%s", c, next)
+			if errors.Is(c.unknown, backend.ErrSealed) {
+				next = fault.Stepf("to read %s, give the path of recovery.key with --key\n%s", c, next)
+			} else {
+				next = fault.Stepf("make %s readable, and run the command again\n%s", c, next)
+			}
 		}
 	}
 	return fault.New(nil, "").Because(errors.Join(all...)).Keeping("%s", fault.Kept(err)).Remedy("%s", next)

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -141,6 +142,9 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		}
 	}
 	if from != "" {
+		if st, _, _ := node.ReadState(o.data); st.Role != node.Standby { // ReadStatus reports the error
+			from = spelledAs(from, o.targets...) // a master may no longer have the key with which it followed
+		}
 		place, err := o.openBriefly(ctx, from, o.probes, o.log)
 		if err != nil {
 			return s, err

@@ -32,7 +32,7 @@ func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slo
 func (c *common) shownRepository() (string, error) {
 	st, _, err := node.ReadState(c.data)
 	if c.repository == "" || st.Role == node.Standby {
-		return cmp.Or(c.from, st.Source), err
+		return cmp.Or(c.from, c.rekeyed(st.Source)), err
 	}
 	return c.repository, err
 }

@@ -33,6 +33,7 @@ func (c *common) withPlace(flags ...cli.Flag) []cli.Flag {
 			"reach sftp:// through `COMMAND` (ssh, perhaps with options) instead of the built-in SSH"),
 		optionalFlag(&c.limitRate, "limit-rate",
 			"send or receive at most `RATE` bytes a second at each repository or target: 200000, 500K, 2M"),
+		c.keyFlag(),
 	}, c.logFlags())
 }
 
@@ -59,6 +60,19 @@ func (c *common) open(where string, log *slog.Logger) (backend.Place, error) {
 		return nil, err
 	}
 	return transport.OpenWith(where, o)
+}
+
+// openUnsealed is open for a command that reads transactions or blobs.
+func (c *common) openUnsealed(where string, log *slog.Logger) (backend.Place, error) {
+	place, err := c.open(where, log)
+	if err != nil {
+		return nil, err
+	}
+	if err := backend.RequireUnsealed(place); err != nil {
+		place.Close()
+		return nil, err
+	}
+	return place, nil
 }
 
 // shortPatience is the timeout of a command for which a person waits. Tests change it.
@@ -102,7 +116,7 @@ func (c *common) followed() (string, error) {
 		return c.from, nil
 	}
 	st, _, err := node.ReadState(c.data)
-	return st.Source, err
+	return c.rekeyed(st.Source), err
 }
 
 // localRepository returns the repository of a command that reads or writes it on this host. A URL is no path: it would
@@ -116,6 +130,12 @@ func localRepository(where string) (backend.Dir, error) {
 	}
 	if dir := transport.LocalDir(where); dir != "" {
 		return backend.Dir(dir), nil
+	}
+	if isBucket(where) || isEncrypted(where) {
+		return "", fault.New(fault.Usage, "the repository %s is not a plain directory: only a target can be a bucket, "+
+			"or encrypted", where).Keeping("nothing was done").
+			Remedy("give a local directory as the repository, and the URL to backup --ship or ship --to\n" +
+				"if the repository was lost, give an empty directory: backup --ship continues the target's history")
 	}
 	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
 		Remedy("to send backups there, give a local directory as the repository, and the URL to backup --ship or " +

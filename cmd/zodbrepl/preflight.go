@@ -1,15 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 	"zodbrepl/transport/ssh"
 )
@@ -48,9 +51,17 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	for _, target := range o.targets {
 		p.Targets = append(p.Targets, name(target))
 	}
+	st, _, _ := node.ReadState(data) // Preflight reports the error
+	isMaster := st.Role != node.Standby && o.repository != "" && isPresent(data)
+	if !isMaster { // it reads with its own key, also what is a target
+		name(cmp.Or(o.from, o.rekeyed(st.Source)))
+	}
+	p.Name = transport.TargetName
 	var mu sync.Mutex
 	var places []backend.Place
 	p.Open = func(where string) (backend.Place, string, error) {
+		to := to
+		to.MayBegin = isMaster && slices.Contains(p.Targets, where)
 		if as, ok := given[where]; ok {
 			where = as
 		}

@@ -36,7 +36,7 @@ func (o *recoverOptions) isAsking(out *console) bool {
 // askMoment shows what can be recovered and returns the moment that a person chooses. An answer that is not understood
 // is asked for again.
 func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment.Value, err error) {
-	source, err := o.open(o.repository, out.logger())
+	source, err := o.openUnsealed(o.repository, out.logger())
 	if err != nil {
 		return at, err
 	}

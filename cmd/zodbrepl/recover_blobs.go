@@ -9,7 +9,6 @@ import (
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
-	"zodbrepl/transport"
 )
 
 // setBlobsOfOutput gives recover the blob directory of a database if the output is its Data.fs. A recovery to another
@@ -88,9 +87,8 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 
 // hasRepository reports whether a database backs up to a repository, ships to it, or follows it.
 func hasRepository(s config.Storage, repository string) bool {
-	all := slices.Concat(s.Settings["repository"].Values, s.Settings["targets"].Values, s.Settings["from"].Values)
-	return slices.ContainsFunc(all, func(own string) bool {
-		return own == repository || isSamePath(transport.LocalDir(own), transport.LocalDir(repository))
+	return slices.ContainsFunc(placesOf(s), func(own string) bool {
+		return isSamePlace(own, repository) || isSamePath(directoryOf(own), directoryOf(repository))
 	})
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 
@@ -89,7 +90,15 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		}
 		res, err = repair.Data(ctx, data)
 	}
-	if done(); res.Repository == "" {
+	if done(); errors.Is(err, fault.Corrupt) {
+		for _, p := range places {
+			if sealed := backend.RequireUnsealed(p); sealed != nil {
+				out.logger().Warn("an encrypted target was not used", "target", p, "err", sealed, "next",
+					"give the path of recovery.key with --key")
+			}
+		}
+	}
+	if res.Repository == "" {
 		return err
 	}
 	return cmp.Or(err, out.report(res, func(w io.Writer) { printRepair(w, res) }))
@@ -100,7 +109,9 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 func (o *repairOptions) openAll(ctx context.Context, out *console) (places []backend.Place, err error) {
 	all := []string{o.repository, o.from}
 	if o.data != "" {
-		all = slices.Concat(all, o.database().Settings["targets"].Values)
+		for _, target := range o.database().Settings["targets"].Values {
+			all = append(all, o.keyed(target))
+		}
 	}
 	if dir := transport.LocalDir(o.repository); o.data != "" && o.file == nil && dir != "" {
 		all = slices.Concat(all, hints.Targets(ctx, backend.Dir(dir)))
@@ -110,7 +121,11 @@ func (o *repairOptions) openAll(ctx context.Context, out *console) (places []bac
 		if where == "" || slices.Contains(opened, transport.TargetName(where)) {
 			continue
 		}
-		place, err := o.open(where, out.logger())
+		open := o.open // a target that writer.key seals still has the blob lists
+		if where == o.repository || where == o.from {
+			open = o.openUnsealed
+		}
+		place, err := open(o.rekeyed(where), out.logger())
 		if err != nil {
 			return places, err
 		}

@@ -66,7 +66,7 @@ func (r *request) resolve(v *values) error {
 	if o, ok := v.options.(completer); ok && err == nil {
 		err = o.complete(r.commandLine)
 	}
-	if err = cmp.Or(err, v.cleanPaths()); err != nil {
+	if err = cmp.Or(err, v.finish()); err != nil {
 		return err
 	}
 	if several == nil {
@@ -96,7 +96,7 @@ func (r *request) newValues() (*values, error) {
 func (r *request) jobFor(file *configFile, storage config.Storage) job {
 	v, err := r.newValues()
 	j := job{storage: storage.Name, options: v.options}
-	j.unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(file, storage), v.cleanPaths())
+	j.unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(file, storage), v.finish())
 	if r.command.name != "serve" { // its one command line is for databases in different modes
 		j.invalid = r.validate(v)
 	}

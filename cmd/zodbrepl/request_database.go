@@ -22,7 +22,7 @@ func (l commandLine) hasStorage() bool {
 
 // resolveDatabase returns the paths and the connection options of the selected database, as status resolves them.
 func (c *common) resolveDatabase(given ...givenOption) (*statusOptions, error) {
-	for name, value := range map[string]string{"storage": c.storage, "config": c.config} {
+	for name, value := range map[string]string{"storage": c.storage, "config": c.config, "key": c.key} {
 		if c.given[name] {
 			given = append(given, givenOption{name, []string{value}})
 		}
@@ -42,7 +42,7 @@ func (c *common) resolveDatabase(given ...givenOption) (*statusOptions, error) {
 	}
 	db := v.options.(*statusOptions)
 	c.storage = db.storage
-	return db, cmp.Or(err, v.cleanPaths())
+	return db, cmp.Or(err, v.finish())
 }
 
 // ignoreDatabase keeps ZODBREPL_STORAGE out of the next steps of a run that may be about another database.
@@ -51,6 +51,7 @@ func (c *common) ignoreDatabase() { c.storage, c.config = "", "" }
 // connectAs takes the connection options that the command line omits from a database.
 func (c *common) connectAs(db *statusOptions) {
 	c.sshCommand, c.limitRate = cmp.Or(c.sshCommand, db.sshCommand), cmp.Or(c.limitRate, db.limitRate)
+	c.key = cmp.Or(c.key, db.key)
 	if !c.given["accept-new-host-key"] {
 		c.acceptNewHostKey = db.acceptNewHostKey
 	}

@@ -60,6 +60,9 @@ func (c *common) configuredWatch(from string) fault.Command {
 	if from == "" && c.configured("from") == "" {
 		watch = watch.With("--from", "REPOSITORY")
 	}
+	if !c.isKeyTyped && from == c.keyed(c.configured("from")) {
+		from = ""
+	}
 	for _, option := range [][2]string{{"from", from}, {"data", c.data}, {"blobs", c.blobs}} {
 		name, value := option[0], absolute(option[1])
 		if value != "" && value != absolute(c.configured(name)) {

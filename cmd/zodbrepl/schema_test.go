@@ -57,6 +57,7 @@ var documents = map[string][]any{
 	"index":    {filestorage.FileReport{}},
 	"init":     {initDocument{}},
 	"inspect":  {divergedLine{}, shownTransaction{}, endLine{}},
+	"keygen":   {keygenDocument{}},
 	"list":     {repository.Listing{}},
 	"log":      {logDocument{}},
 	"notify":   {notification{}},

@@ -95,6 +95,7 @@ var settings = append([]setting{
 	{"quarantine-age", "prune", isAge},
 	{"scratch", "drill serve export", nil},
 	{"python", "drill", nil},
+	{"key", onPlaces, checkKeyPath},
 	{"limit-rate", onPlaces, isSize},
 	{"ssh-command", onPlaces, nil},
 	{"accept-new-host-key", onPlaces, nil},

@@ -11,7 +11,7 @@ import (
 // isPath reports whether the values of the setting may be paths. Shell commands are none: their shell expands them.
 func (s setting) isPath() bool {
 	return hasWord("data repository from targets blobs http-users tls-cert tls-key zeo zeo-cert zeo-key zeo-clients "+
-		"zeo-blobs scratch python", s.name)
+		"zeo-blobs scratch python key", s.name)
 }
 
 // split returns the items of a list that is written with commas. Any other value is one item.

@@ -12,8 +12,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -42,7 +44,10 @@ lost repository.
 An sftp:// target needs an ordinary OpenSSH server. ship reads ~/.ssh/config.
 Keys come from the agent and from files; passwords are not supported. The key
 of the host must be in known_hosts. If the connection breaks, ship retries
-for a while; the next run resumes.`,
+for a while; the next run resumes.
+
+An s3:// target takes its credentials as the AWS CLI does: from the
+environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		example: "zodbrepl ship -r /var/backups/zodb \\\n   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb",
 		codes:   []int{3, 4, 5, 6, 75},
 		usual:   "repository to all limit-rate storage",
@@ -55,6 +60,7 @@ type shipOptions struct {
 	common
 	targets                 []string
 	all, anew, pruneTargets bool
+	begin                   bool
 }
 
 func (o *shipOptions) flags() []cli.Flag {
@@ -65,10 +71,15 @@ func (o *shipOptions) flags() []cli.Flag {
 		boolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
 		boolFlag(&o.anew, "anew",
 			"if a target holds another history, start it again: its contents are moved to quarantine"),
+		boolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: once, "+
+			"before the first recover --if-missing of a new site"),
 		pruneTargetsFlag(&o.pruneTargets),
 		o.jsonFlag(), o.verboseFlag(),
 	)
 }
+
+// With --begin nothing is shipped, so no ping may report that.
+func (o *shipOptions) mode() mode { return mode{plan: o.begin, uncounted: o.begin} }
 
 func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if len(o.targets) == 0 {
@@ -85,6 +96,9 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.begin {
+		return beginTargets(ctx, o.targets, to, out)
+	}
 	results, err := ship(ctx, out, transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all,
 		Anew: o.anew, Findings: true})
 	if results == nil {
@@ -95,6 +109,35 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		dailyPrune{&o.common, out, repo}.ofTargets(ctx, results)
 	}
 	return results, err
+}
+
+// beginTargets writes a probe to each target. The first write creates the marker by which a reader tells an empty
+// prefix from a mistyped one.
+func beginTargets(ctx context.Context, targets []string, to transport.Options, out *console) (any, error) {
+	var results []transport.TargetResult
+	to.MayBegin = true
+	for _, where := range targets {
+		place, err := transport.OpenWith(where, to)
+		if err != nil {
+			return nil, err
+		}
+		defer place.Close()
+		if dir := directoryOf(where); dir != "" {
+			err = durable.MustBeMounted(dir)
+		}
+		if err == nil {
+			_, _, err = backend.Probe(ctx, place)
+		}
+		if err != nil {
+			return nil, keeping(err, "no backup was sent")
+		}
+		results = append(results, transport.TargetResult{Target: where})
+	}
+	return results, out.report(results, func(w io.Writer) {
+		for _, r := range results {
+			plain.Fprintf(w, "%s: ready for backups\n", r.Target)
+		}
+	})
 }
 
 func checkTargets(targets []string) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/config"
+	"zodbrepl/internal/fault"
 )
 
 // values are the options of one command for one database while they are resolved: the options struct, and access to
@@ -40,8 +41,16 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 			return v, err
 		}
 	}
+	shared.isKeyTyped, shared.areTargetsTyped = v.isSet("key"), len(v.targets()) > 0
+	if err := checkKeyPath(shared.key); err != nil && shared.isKeyTyped {
+		shared.key = ""
+		return v, fault.New(fault.Usage, "%s: --key", c.name).Because(err)
+	}
 	return v, nil
 }
+
+// finish is the last step, when the options have their values from all sources.
+func (v *values) finish() error { return cmp.Or(v.cleanPaths(), v.applyKey()) }
 
 // assign sets an option, or adds to a list.
 func (v *values) assign(name string, values ...string) error {

@@ -35,7 +35,10 @@ comes with --quick or --blobs, and if the paths are from the configuration.
 
 With --max-time 30m, nightly runs verify part by part, each continuing the
 last one. The progress is recorded beside Data.fs, and in hints/ of the
-repository, which must be a local directory unless -f is given.`,
+repository, which must be a local directory unless -f is given.
+
+An encrypted repository needs recovery.key. With writer.key, only --quick
+works: it checks entries, blob lists and sizes, and clears no finding.`,
 		example: "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
 		codes:   []int{4, 5, 6},
 		usual:   "repository data quick max-time verbose storage",
@@ -75,6 +78,10 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 		return err
 	}
 	defer source.Close()
+	sealed := backend.RequireUnsealed(source)
+	if sealed != nil && o.data != "" {
+		return sealed
+	}
 	local, onlyData := transport.LocalDir(o.repository), o.data != "" && !o.quick && o.blobs == ""
 	if o.maxTime < 0 || o.maxTime > 0 && local == "" && !onlyData {
 		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
@@ -97,7 +104,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	return cmp.Or(damage, err, out.report(doc, func(w io.Writer) {
 		verbose := o.verbose || isTerminal(out.stdout)
 		if printComparison(w, data.Report, verbose); !onlyData {
-			printVerification(w, doc.Result, verbose)
+			printVerification(w, doc.Result, verbose && sealed == nil) // what was not read is not called good
 		}
 	}))
 }

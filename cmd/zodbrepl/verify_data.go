@@ -22,7 +22,9 @@ import (
 func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
 	error) {
 	isAsked := o.data != ""
-	if !isAsked && !o.quick && (o.repository == o.configured("repository") || o.repository == o.configured("from")) {
+	isConfigured := func(name string) bool { return o.repository == o.keyed(o.configured(name)) }
+	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil &&
+		(isConfigured("repository") || isConfigured("from")) {
 		o.data = o.configured("data")
 	}
 	if o.data == "" {

@@ -53,6 +53,10 @@ keep:
 # target to quarantine-TIME. prune removes them after this time; by default never.
 # quarantine-age: 90d
 
+# Encrypt all targets with this key of zodbrepl keygen. The master's own repository stays plain. A standby needs
+# recovery.key. A target may have its own key, or none: s3://bucket/prefix?key=none
+# key: /etc/zodbrepl/writer.key
+
 # How other hosts are reached.
 # limit-rate: 2M
 # ssh-command: ssh -F /etc/zodbrepl/ssh_config

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
@@ -42,8 +43,10 @@ func (v *verifier) blobs(ctx context.Context, chains []repository.Chain) error {
 		c.incs = append(c.incs, chain.Increments...)
 	}
 	c.incs = append(c.incs, v.past.Stale...)
-	if live, err := v.past.Journal(ctx, v.repo.Source()); err == nil { // else it is no part of the history
+	if live, err := v.past.Journal(ctx, v.repo.Source()); err == nil {
 		c.incs = append(c.incs, live)
+	} else if !errors.Is(err, fault.Diverged) && !isDamage(err) && !errors.Is(err, backend.ErrSealed) {
+		return err // the others are no part of the history, or are reported elsewhere
 	}
 	lines := int64(0)
 	for _, inc := range c.incs {

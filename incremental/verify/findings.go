@@ -116,7 +116,7 @@ func (v *verifier) readAllSince(record *finding.Record) bool {
 	isNewer := func(f finding.Finding) bool {
 		return f.Kind == finding.DamagedRepository && f.Found.After(v.turn.Began)
 	}
-	return !v.found.incomplete && !v.turn.cut && !v.turn.Fault && v.total > 0 &&
+	return !v.found.incomplete && !v.turn.cut && !v.turn.Fault && v.total > 0 && !isSealed(v.repo.Source()) &&
 		!(v.turn.continued && slices.ContainsFunc(record.All(), isNewer))
 }
 

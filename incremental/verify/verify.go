@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"strings"
 	"sync"
@@ -29,7 +30,7 @@ const maxJobs = 8
 // Options selects how thoroughly Repository and Chains check.
 type Options struct {
 	// Quick checks stored sizes and SHA-256 only, and of blobs the size. It decodes only what repozo wrote, which has
-	// none.
+	// none. A sealed repository can be verified only so, and without the hashes.
 	Quick bool
 	// Blobs is a blob directory that must have the blobs of the newest chain, and unless Quick with the content that
 	// the repository lists; "": none is checked.
@@ -69,7 +70,7 @@ type Result struct {
 	// Since is the time since which all that the repository had then was read without a fault; zero: never, or the
 	// host does not remember it.
 	Since   time.Time `json:"verified_since,omitzero"`
-	Partial bool      `json:"is_partial"` // the time was over before everything was read
+	Partial bool      `json:"is_partial"` // not everything was read: the time was over, or it is sealed
 	OK      bool      `json:"ok"`
 }
 
@@ -92,6 +93,9 @@ type IncrementResult struct {
 // Repository found no fault; its kind is that of the first fault. The result is complete in both cases. It is zero
 // when the repository cannot be listed, and partial when ctx is done.
 func Repository(ctx context.Context, src backend.Source, o Options) (Result, error) {
+	if err := refuseSealed(src, o); err != nil {
+		return Result{}, err
+	}
 	started := time.Now()
 	res := Result{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
@@ -190,8 +194,11 @@ func Chains(ctx context.Context, repo *repository.Repository, chains []repositor
 	return v.first, nil
 }
 
-// logged adds what the log says of entries that are no part of a chain.
+// logged adds what was not verified: sealed content, and entries and files that are no part of a chain.
 func (v *verifier) logged(p *repository.Past) {
+	if isSealed(v.repo.Source()) {
+		v.res.Partial, v.res.Warnings = true, append(v.res.Warnings, sealedWarning)
+	}
 	for _, inc := range p.Stale {
 		v.res.Stale = append(v.res.Stale, inc.Entry.Name)
 	}
@@ -215,6 +222,8 @@ type verifier struct {
 	count int
 	jobs  int                 // number of jobs that the increments share
 	free  *semaphore.Weighted // the jobs that are not in use
+
+	sealedFiles []fs.DirEntry // see listSealed
 
 	mu    sync.Mutex // guards done
 	done  int64
@@ -275,6 +284,9 @@ func jobsFor(raw int64, jobs int) int { return int(min(int64(jobs), 1+raw/codec.
 
 // chain reads the increments of a chain in parallel and judges them in order.
 func (v *verifier) chain(ctx context.Context, c repository.Chain) error {
+	if err := v.listSealed(ctx); err != nil {
+		return err
+	}
 	read := func(ctx context.Context, inc repository.Increment) *visit {
 		r := &visit{Increment: inc}
 		n := jobsFor(r.End-r.Start, v.jobs)
@@ -309,7 +321,7 @@ func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 		}
 	}()
 	if v.Quick && r.Entry != nil {
-		if r.err = r.VerifyStored(ctx, v.repo.Source()); v.Progress != nil {
+		if r.err = v.verifyStored(ctx, r.Increment); v.Progress != nil {
 			v.advance(r.End - r.Start)
 		}
 		return

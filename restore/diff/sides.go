@@ -63,6 +63,9 @@ func OpenFileSide(ctx context.Context, path string) (*Side, error) {
 // OpenRepository opens the newest chain of a repository's timeline as a Side. It returns fault.Gap when the
 // repository holds no chain, or when an increment of the chain is missing or corrupt.
 func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
+	if err := backend.RequireUnsealed(src); err != nil {
+		return nil, err
+	}
 	repo, err := repository.Open(ctx, src)
 	if err != nil {
 		return nil, err

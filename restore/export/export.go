@@ -112,7 +112,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if e.path = graph.NewPath(o.Path); o.OID != nil {
 		e.path = nil
 	}
-	err := e.checkOutput()
+	err := cmp.Or(backend.RequireUnsealed(o.Source), e.checkOutput())
 	if err == nil && o.Source != nil {
 		e.res.Repository = o.Source.String()
 		err = e.fromRepository(ctx)

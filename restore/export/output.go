@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -22,7 +23,7 @@ func (e *exporter) checkOutput() error {
 		return nil
 	}
 	dir := filepath.Dir(e.Output)
-	if e.Source != nil && isSame(dir, e.Source.String()) {
+	if e.Source != nil && isSame(dir, repository.DirectoryOf(e.Source)) {
 		return fault.New(fault.Usage, "output %s is in the repository itself", e.Output).
 			Remedy("export to another directory")
 	}

@@ -28,6 +28,9 @@ type Options struct {
 	Blobs      incremental.BlobOptions // of the last backup
 	// Place is what the standby follows; it may be the repository itself.
 	Place backend.Place
+	// PlaceName identifies Place in the offer, which other hosts read: without a key or other options of this host.
+	// "": its String.
+	PlaceName string
 	// Ship brings the place up to date with the repository; nil when it is the repository.
 	Ship func(context.Context) error
 	// Alone makes the live backup of the repository stop, and keeps others from beginning until release is called;
@@ -173,6 +176,11 @@ func Cancel(ctx context.Context, o Options) (Result, error) {
 }
 
 func newHandover(o Options) (*handover, error) {
+	if backend.AbilitiesOf(o.Place).Has(backend.IsArchive) {
+		return nil, fault.New(fault.Refused, "%s is an archive: it cannot decide which host is the master", o.Place).
+			Keeping("nothing was changed").
+			Remedy("let the standby follow a target that creates files exclusively, and give that with --to")
+	}
 	h := &handover{Options: o}
 	h.Log = cmp.Or(h.Log, slog.New(slog.DiscardHandler))
 	h.Wait = cmp.Or(h.Wait, DefaultWait)
@@ -225,7 +233,7 @@ func (h *handover) already(ctx context.Context) (res Result, done bool, err erro
 		err = fault.New(fault.Gap, "%s has no backup of %s", h.Repository, h.Data).Keeping("nothing was changed").
 			Remedy("if this is the wrong repository, specify the repository of this master\n"+
 				"if there is no backup yet, make the first one: %s", fault.Run("backup"))
-	case h.offer.Entry != nil && h.offer.Offer.Target != h.target():
+	case h.offer.Entry != nil && !h.isTarget(h.offer.Offer.Target):
 		err = fault.New(fault.Usage, "the role was offered in %s, not in %s", h.offer.Offer.Target, h.target()).
 			Keeping("nothing was changed").
 			Remedy("use the same options as before, with --to %s", h.offer.Offer.Target)
@@ -240,7 +248,12 @@ func follows(st node.State, entry history.Ref) bool {
 }
 
 // target returns the name of the place as an offer has it.
-func (h *handover) target() string { return history.Printable(h.Place.String()) }
+func (h *handover) target() string { return history.Printable(cmp.Or(h.PlaceName, h.Place.String())) }
+
+// isTarget reports whether the name in an offer is that of the place. Earlier releases wrote its String.
+func (h *handover) isTarget(name string) bool {
+	return name == h.target() || name == history.Printable(h.Place.String())
+}
 
 func (h *handover) result(state string) Result {
 	res := Result{Data: h.Data, State: state, Place: h.Place.String(), Lineage: h.master.Lineage,

@@ -318,6 +318,7 @@ func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 		v.about(c.Where, func() { s.checkCopy(v, c, l, now) })
 	}
 	v.proven(drillLabel, s.Drilled, now, l.Drill, runDrill(), "no drill has succeeded")
+	s.checkEncryptedDrills(v, l.Drill, now)
 	if len(s.Copies) > 0 && s.Copies[0].Free != nil { // it is on this host, which remembers that
 		own := s.Copies[0]
 		v.about(own.Where, func() {

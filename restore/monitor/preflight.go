@@ -22,6 +22,8 @@ type PreflightOptions struct {
 	From       string   // which it follows as a standby; "": the one that watch has followed
 	// Open opens a repository, without I/O. local is its directory on this host, "" for one on another host.
 	Open func(where string) (place backend.Place, local string, err error)
+	// Name returns what all spellings of a repository have in common, as the names above are; nil: there is only one.
+	Name func(where string) string
 	// Shares reports whether a repository has the history of Data.fs. If it has, the error tells why a backup could
 	// not continue it.
 	Shares func(ctx context.Context, where string) (bool, error)

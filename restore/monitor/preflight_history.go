@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -93,7 +94,11 @@ func (p *preflight) checkShared(ctx context.Context, v *Verdict, where string) {
 	case shares:
 		v.find(OK, "", "%s has the history of %s", where, p.Data)
 	default:
-		v.find(Critical, "give the repository of this database, or an empty directory",
+		unused := "an empty directory"
+		if strings.HasPrefix(where, "s3://") {
+			unused = "an unused prefix"
+		}
+		v.find(Critical, "give the repository of this database, or "+unused,
 			"%s has the history of another database than %s", where, p.Data)
 	}
 }
@@ -110,6 +115,14 @@ func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
 		return
 	}
 	from := p.sites[i].place
+	if backend.AbilitiesOf(from).Has(backend.IsSealed) {
+		v.find(Critical, "give this host recovery.key", "%s cannot be followed: %s", from, backend.ErrSealed)
+		return
+	}
+	if backend.AbilitiesOf(from).Has(backend.IsArchive) {
+		v.find(Warning, "for a failover, follow a target that creates files exclusively",
+			"%s is an archive: no promotion is decided there", from)
+	}
 	verdict, sight := standby.Look(ctx, from, p.state)
 	err := standby.Refusal(verdict, p.state)
 	if sight.Known && len(sight.Epochs) == 0 && p.state.Applied.Position == 0 {

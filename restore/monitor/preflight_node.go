@@ -39,9 +39,13 @@ func (p *preflight) checkNode(ctx context.Context, v *Verdict) {
 	}
 	p.follows = p.state.Role == node.Standby || !p.known && !p.exists || p.Repository == "" && p.From != ""
 	if p.follows {
+		followed := p.state.Source
+		if p.Name != nil {
+			followed = p.Name(followed)
+		}
 		if p.From == "" {
-			p.From = p.state.Source
-		} else if p.state.Source != "" && p.state.Source != p.From {
+			p.From = followed
+		} else if followed != "" && followed != p.From {
 			v.find(Warning, "check which repository is correct, and give it to both watch and check with --from",
 				"watch last followed %s, but the configured repository is %s", p.state.Source, p.From)
 		}

@@ -60,7 +60,11 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 		if ahead < 0 {
 			side = "behind"
 		}
-		v.find(Warning, "synchronize the clocks of both hosts with NTP, for example with chrony",
+		clocks := "the clocks of both hosts"
+		if backend.AbilitiesOf(place).Has(backend.StoresObjects) {
+			clocks = "the clock of this host"
+		}
+		v.find(Warning, "synchronize "+clocks+" with NTP, for example with chrony",
 			"%s: its clock is %s %s that of this host", place, units.Elapsed(ahead.Abs()), side)
 	}
 	if facts.Apart {

@@ -67,6 +67,8 @@ type Status struct {
 	// not known to be over. Drilled is when the newest one without a fault began.
 	Drill   *repository.Drill `json:"last_drill,omitempty"`
 	Drilled time.Time         `json:"drilled_at,omitzero"`
+	// encryptedDrills has an element for each encrypted repository whose drills could be read.
+	encryptedDrills []encryptedDrill
 	// Runs are the last runs that have succeeded, as far as they are known: for the first repository of a master, or
 	// the one that a standby follows, if it is on this host. A standby has none of backup and ship.
 	Runs []hints.Run `json:"last_runs,omitempty"`
@@ -303,6 +305,9 @@ func (s *Status) readDrills(ctx context.Context, src backend.Source) {
 	}
 	if last != nil && (s.Drill == nil || s.Drill.OK && (!last.OK || last.Started.After(s.Drill.Started))) {
 		s.Drill = last
+	}
+	if err == nil && backend.AbilitiesOf(src).Has(backend.IsEncrypted) {
+		s.encryptedDrills = append(s.encryptedDrills, encryptedDrill{src.String(), proven})
 	}
 	if proven.After(s.Drilled) {
 		s.Drilled = proven

@@ -104,6 +104,9 @@ type Extra struct {
 //
 // It holds ZODB's lock on the Data.fs, except with DryRun. It can be repeated, also after a crash. See carryOut.
 func Run(ctx context.Context, o Options) (res Result, err error) {
+	if err := backend.RequireUnsealed(o.Source); err != nil {
+		return res, err
+	}
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now

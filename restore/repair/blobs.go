@@ -154,7 +154,8 @@ func (r *dataRepair) restoreBlobs(ctx context.Context, tree *blob.Tree, bad []bl
 			case err == nil:
 				restored[b.ID] = true
 				r.res.restored(tree.Path(b.ID))
-			case r.DryRun, unread, b.State == blob.Missing, errors.Is(err, fault.Corrupt):
+			case r.DryRun, unread, b.State == blob.Missing, errors.Is(err, fault.Corrupt),
+				errors.Is(err, backend.ErrSealed):
 				why[b.ID] = cmp.Or(why[b.ID], err)
 			default:
 				return err

@@ -7,8 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -21,9 +19,7 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/streams"
 )
 
 // RepositoryOptions say which repository to repair, and from where. Place and From are required.
@@ -54,6 +50,9 @@ type repositoryRepair struct {
 func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error) {
 	if o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler)); o.Progress == nil {
 		o.Progress = func(int64, int64) {}
+	}
+	if err := cmp.Or(backend.RequireUnsealed(o.Place), backend.RequireUnsealed(o.From)); err != nil {
+		return res, err
 	}
 	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
 	r := &repositoryRepair{RepositoryOptions: o, res: &res, view: &view{o.Place, o.From, map[string]bool{}}}
@@ -124,10 +123,15 @@ func (r *repositoryRepair) files(ctx context.Context) error {
 		done += inc.End - inc.Start
 		r.Progress(done, total)
 	}
-	if err := r.blobs(ctx, listed); err != nil {
+	if err := r.blobs(ctx, listed); err != nil || !r.isPlainDirectory() {
 		return err
 	}
 	return r.dats(ctx, repo, past.Increments)
+}
+
+// isPlainDirectory reports whether the repository has .dat files, and temporary files that can be read.
+func (r *repositoryRepair) isPlainDirectory() bool {
+	return backend.AbilitiesOf(r.Place)&(backend.StoresObjects|backend.IsEncrypted) == 0
 }
 
 func (r *repositoryRepair) blobs(ctx context.Context, incs []repository.Increment) error {
@@ -248,54 +252,4 @@ func (r *repositoryRepair) locked(ctx context.Context, do func() error) (err err
 	defer lock.Close()
 	lock.Announce()
 	return do()
-}
-
-// copy puts the file of From under a temporary name, checks it there, and renames it into place.
-func (r *repositoryRepair) copy(ctx context.Context, name string, check func(backend.Source) error) error {
-	f, err := r.open(ctx, name)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	fi, err := f.Stat()
-	if err == nil {
-		_, err = r.Place.Put(ctx, name, f, fi.Size(), r.Progress)
-	}
-	if err != nil {
-		return err
-	}
-	crashpoint.At(ctx, "file copied")
-	if err := check(unfinished{r.Place}); err != nil {
-		return fault.New(nil, "the copy of %s is damaged on arrival: %s", name, err).
-			Remedy("check the disk and the memory of both hosts, then repair again")
-	}
-	return r.Place.Replace(ctx, name)
-}
-
-// open returns a file of From for random access. One of another host is copied to a file without a name first.
-func (r *repositoryRepair) open(ctx context.Context, name string) (*os.File, error) {
-	if where := r.From.String(); filepath.IsAbs(where) {
-		return backend.Dir(where).OpenAt(ctx, name)
-	}
-	in, err := r.From.Open(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	f, err := durable.CreateUnnamed(cmp.Or(string(r.Local), os.TempDir()))
-	if err != nil {
-		return nil, err
-	}
-	if _, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: in}); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return f, nil
-}
-
-// unfinished gives the temporary file of a name in place of the file.
-type unfinished struct{ backend.Source }
-
-func (u unfinished) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	return u.Source.Open(ctx, name+durable.TempSuffix)
 }

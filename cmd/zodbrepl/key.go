@@ -1,0 +1,217 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/config"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/transport"
+)
+
+// noKey, in place of a key file, means that a target is not encrypted.
+const noKey = "none"
+
+// keyOptions select the key of encrypted targets. Once the options are resolved, the key is in each URL to which it
+// applies, so no command can forget it, and a suggested command has it.
+type keyOptions struct {
+	key             string
+	isKeyTyped      bool // it is from the command line, and replaces the key in a URL
+	areTargetsTyped bool // so are the targets, which keep their own keys
+}
+
+func (c *common) keyFlag() cli.Flag {
+	return textFlag(&c.key, "key", "", "the key `FILE` of encrypted targets: writer.key or recovery.key of zodbrepl "+
+		"keygen, or none. The master's own repository is never encrypted")
+}
+
+// checkKeyPath refuses what is no path of a key. Its error does not quote the value.
+func checkKeyPath(value string) error {
+	switch {
+	case value == "":
+		return errors.New("the path is empty; for no encryption, give none")
+	case strings.Contains(value, "\n") || strings.Contains(value, "AGE-SECRET-KEY-"):
+		return errors.New("give the path of the key file, not its content")
+	}
+	return nil
+}
+
+func isKey(file string) bool { return file != "" && file != noKey }
+
+func isEncrypted(where string) bool { return transport.KeyOf(where) != "" }
+
+// directoryOf returns the directory of a repository on this host, encrypted or not; "" for any other.
+func directoryOf(where string) string { return transport.LocalDir(transport.WithoutKey(where)) }
+
+func isBucket(where string) bool { return strings.HasPrefix(strings.ToLower(where), "s3://") }
+
+// isSamePlace reports whether two paths or URLs name one repository, whatever their keys and options.
+func isSamePlace(a, b string) bool {
+	return a != "" && transport.TargetName(a) == transport.TargetName(b)
+}
+
+// spelledAs returns the first of places that is the same as where, or else where.
+func spelledAs(where string, places ...string) string {
+	if i := slices.IndexFunc(places, func(p string) bool { return isSamePlace(p, where) }); i >= 0 {
+		return places[i]
+	}
+	return where
+}
+
+// withKey gives a key to a path or URL that has none.
+func withKey(where, key string) string {
+	if !isKey(key) {
+		return where
+	}
+	return transport.WithKey(where, key)
+}
+
+// withKeyOf is withKey with the key that a database has in its URL of that place, if it has one there.
+func withKeyOf(db config.Storage, where, otherwise string) string {
+	known := spelledAs(where, slices.Concat(db.Settings["from"].Values, db.Settings["targets"].Values)...)
+	if transport.WithoutKey(known) != known { // also for none
+		return withKey(where, transport.KeyOf(known))
+	}
+	return withKey(where, otherwise)
+}
+
+// rekeyed returns a URL with the key of the command line in place of its own. A place without a key stays plain: a
+// hint or a state remembers the key of an encrypted one.
+func (c *common) rekeyed(where string) string {
+	if c.isKeyTyped && isKey(c.key) && isEncrypted(where) {
+		return withKey(transport.WithoutKey(where), c.key)
+	}
+	return where
+}
+
+// keyed returns a repository that the command reads, with its key.
+func (c *common) keyed(where string) string {
+	if where == "" || isKey(c.key) && c.isOwn(where) {
+		return where
+	}
+	return c.rekeyed(withKeyOf(c.database(), where, c.key))
+}
+
+// isOwn reports whether the configuration or the environment has a directory as the repository of a master. Its
+// content must not decide: whoever can write to an encrypted directory could make it look like a plain one.
+func (c *common) isOwn(where string) bool {
+	dir := transport.LocalDir(where)
+	if dir == "" {
+		return false
+	}
+	all, _ := c.allDatabases() // without them the key applies, and a plain repository refuses it
+	return slices.ContainsFunc(all, func(s config.Storage) bool {
+		return cmp.Or(first(s, "data"), first(s, "targets")) != "" &&
+			isSamePath(transport.LocalDir(first(s, "repository")), dir)
+	})
+}
+
+// allDatabases returns those of the environment and of the file, also if the command line has turned that off.
+func (c *common) allDatabases() ([]config.Storage, error) {
+	path := cmp.Or(c.config, os.Getenv("ZODBREPL_CONFIG"), defaultConfig)
+	file, err := cmp.Or(c.file, &configFile{path: path}).read()
+	env, _ := environmentDatabase()
+	return append([]config.Storage{env}, file.Storages...), err
+}
+
+// shippedDatabase returns the database whose backups the command ships. Paths on the command line turn the
+// configuration off, but not its encryption: what was once sent in plain text cannot be taken back.
+func (c *common) shippedDatabase(targets []string) (config.Storage, error) {
+	if c.file != nil {
+		return c.database(), nil
+	}
+	all, err := c.allDatabases()
+	if err != nil && c.key == "" {
+		text, _ := durable.ReadFile(cmp.Or(c.config, defaultConfig), maxConfigBytes)
+		if len(text) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ {,?&])?key *[:=]`).Match(text) {
+			return config.Storage{}, fault.New(fault.Usage, "it is not known whether the targets are to be encrypted").
+				Because(err).Remedy("correct the configuration, or give --key FILE or --key none")
+		}
+	}
+	for _, s := range slices.Backward(all) {
+		has := func(where string) bool { return slices.ContainsFunc(placesOf(s), samePlaceAs(where)) }
+		isKeyed := isKey(first(s, "key")) || slices.ContainsFunc(placesOf(s), isEncrypted)
+		if isKeyed && (slices.ContainsFunc(targets, has) || isSamePath(first(s, "data"), c.data) ||
+			hasRepository(s, c.repository)) {
+			return s, nil
+		}
+	}
+	return config.Storage{}, nil
+}
+
+func samePlaceAs(a string) func(string) bool { return func(b string) bool { return isSamePlace(a, b) } }
+
+// placesOf returns the repositories that a database backs up to, ships to, or follows.
+func placesOf(s config.Storage) []string {
+	return slices.Concat(s.Settings["repository"].Values, s.Settings["targets"].Values, s.Settings["from"].Values)
+}
+
+// targets returns the targets among the options, which may be changed in place.
+func (v *values) targets() []string {
+	for _, name := range []string{"ship", "to", "target"} {
+		if f := v.set.Lookup(name); f != nil {
+			if l, ok := f.Value.(*list); ok {
+				return *l
+			}
+		}
+	}
+	return nil
+}
+
+// applyKey puts the key into the targets, into --from, and into a repository that is not the master's own.
+func (v *values) applyKey() error {
+	c, targets := v.options.shared(), v.targets()
+	if v.set.Lookup("key") == nil || c.command == "init" { // which writes the setting
+		return nil
+	}
+	if !isConfigurable(c.command) && c.key == "" {
+		env, err := setting{name: "key"}.variable()
+		if c.key = cmp.Or(env.values...); err != nil {
+			return err
+		}
+	}
+	if err := c.keyTargets(targets); err != nil {
+		return err
+	}
+	own := c.ownByUse(len(targets) > 0)
+	for _, where := range []*string{&c.repository, &c.from} {
+		if !isSamePlace(own, *where) {
+			*where = c.keyed(*where)
+		}
+	}
+	return nil
+}
+
+// keyTargets gives their keys to targets, in place.
+func (c *common) keyTargets(targets []string) error {
+	if len(targets) == 0 {
+		return nil
+	}
+	db, err := c.shippedDatabase(targets)
+	for i, where := range targets {
+		if !c.areTargetsTyped || !isEncrypted(where) {
+			targets[i] = c.rekeyed(withKeyOf(db, where, cmp.Or(c.key, first(db, "key"))))
+		}
+	}
+	return err
+}
+
+// ownByUse returns the repository that the command line itself shows to be the master's own, or "".
+func (c *common) ownByUse(hasTargets bool) string {
+	switch {
+	case hasWord("backup ship handover promote", c.command):
+		return c.repository
+	case hasWord("status check serve", c.command) && (c.data != "" || hasTargets):
+		return transport.LocalDir(c.repository)
+	case c.command == "repair" && c.from != "" && c.file == nil && isKey(c.key) && !c.isOwn(c.from):
+		return cmp.Or(transport.LocalDir(c.repository), transport.LocalDir(c.from))
+	}
+	return ""
+}

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestKeygenOverwritesNoKey(t *testing.T) {
+	s := newOffsite(t, "directory")
+	require.NoError(t, checkJSON("keygen", []byte(s.run(0, "keygen -o new --json"))))
+	before := s.read("new/recovery.key")
+	s.run(2, "keygen -o new")
+	require.Equal(t, before, s.read("new/recovery.key"))
+}
+
+func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		s.backup()
+		s.upload(2, "second")
+		s.run(0, "backup A -r repo")
+		s.run(0, "keygen -o other")
+		before, keys := s.stored(""), []string{"other/recovery.key"}
+		if isEncrypted(s.words["WRITE"]) {
+			keys = append(keys, "none")
+		}
+		for _, key := range keys {
+			for _, line := range []string{"ship -r repo --to TARGET", "ship --anew -r repo --to TARGET",
+				"list -r TARGET", "log -r TARGET", "verify -r TARGET", "drill -r TARGET --scratch out",
+				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1 --orphans"} {
+				require.Regexp(t, "is (not )?encrypted", s.run(2, line+" --key "+key), line)
+			}
+		}
+		require.Equal(t, before, s.stored(""))
+		require.Contains(t, s.run(2, "backup A -r WRITE"), "not a plain directory")
+	}, offsiteKinds[:3]...)
+}
+
+func TestKeyOfTheWriterReadsNoContentAndVouchesForNone(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.backup()
+	before := s.stored("")
+	for _, line := range []string{"recover -r WRITE -o out/Data.fs", "drill -r WRITE --scratch out", "verify -r WRITE",
+		"verify -r WRITE -f a/Data.fs", "export -r WRITE --oid 0 -o out/x", "diff WRITE a/Data.fs",
+		"rejoin A --from WRITE", "repair -r repo --from WRITE", "repair -r WRITE --from repo", "repair A -r WRITE",
+		"watch --once B --from WRITE", "check --preflight B --from WRITE"} {
+		require.Contains(t, s.run(2, line), "recovery.key", line)
+	}
+	require.Equal(t, before, s.stored(""))
+	require.Empty(t, filesBelow(t, "out"))
+
+	s.damage(`\.fsz$`, flipLast)
+	s.run(4, "verify --quick -r READ")
+	out := s.run(0, "verify -v --quick -r WRITE")
+	require.Contains(t, out, "was not read")
+	require.NotContains(t, out, "good")
+	s.run(2, "check A -r repo --target WRITE")
+	s.damage(`\.fsz$`, func(b []byte) []byte { return b[:len(b)-1] })
+	s.run(4, "verify --quick -r WRITE")
+	s.run(0, "repair -r WRITE --from repo --key keys/recovery.key")
+}
+
+func TestKeySettingIsForEveryTargetAndNotForTheOwnRepository(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.words["PLAIN"] = t.TempDir()
+	s.configure("key: " + absolute("keys/writer.key") + "\ntargets: ['TARGET', 'file://PLAIN?key=none']\n" +
+		"keep-last: 1\nprune: true\nprune-targets: true")
+	for _, line := range []string{"backup", "backup --full", "verify", "prune", "drill --scratch out"} {
+		require.Empty(t, s.run(0, line))
+	}
+	require.NotContains(t, s.run(0, "config check"), "warning")
+	s.requireRecovered("-r repo --key keys/recovery.key")
+	s.requireRecovered("-r PLAIN --storage main")
+	s.requireRecovered("-r TARGET --key keys/recovery.key")
+	s.run(0, "list -r TARGET --storage main")
+
+	s.run(0, "check")
+	require.Contains(t, s.run(1, "check --max-drill-age 30d"), "no drill with recovery.key")
+	s.run(0, "drill -r WRITE --key keys/recovery.key --scratch out")
+	s.run(0, "check --max-drill-age 30d")
+
+	// Paths turn the configuration off, but not its key.
+	for _, line := range []string{"ship -r repo --to NEW", "backup A -r repo --ship NEW", "ship --to NEW"} {
+		s.words["NEW"] = t.TempDir()
+		s.run(0, line)
+		s.requireRecovered("-r NEW --key keys/recovery.key")
+	}
+	s.configure("key: keys/missing.key\ntargets: ['TARGET']")
+	require.Regexp(t, `(?s)no such file.*not an absolute path`, s.run(0, "config check"))
+	s.configure("key: keys/writer.key\ntargets: ['s3://']")
+	s.run(2, "config check")
+	require.Contains(t, s.run(2, "ship -r repo --to out"), "whether the targets are to be encrypted")
+	s.run(2, "ship -r repo --to out --key=")
+	require.Empty(t, filesBelow(t, "out"))
+}
+
+func TestKeyInTheEnvironmentIsAPath(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	t.Setenv("ZODBREPL_KEY", string(s.read("keys/recovery.key")))
+	t.Setenv("ZODBREPL_REPOSITORY", "repo")
+	for _, line := range []string{"backup A --ship TARGET", "config show"} {
+		require.Contains(t, s.run(2, line), "not its content")
+	}
+	t.Setenv("ZODBREPL_KEY", "")
+	t.Setenv("ZODBREPL_KEY_FILE", "keys/recovery.key")
+	s.run(0, "backup A --ship TARGET")
+	s.requireRecovered("-r READ")
+	s.run(0, "diff TARGET a/Data.fs")
+}
+
+func TestKeyOnTheCommandLineOpensASealedCopy(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup --name first")
+	s.requireRecovered("--if-missing")
+	s.requireRecovered("--at first")
+	blob := s.upload(2, "second")
+	s.run(0, "backup --name second")
+	require.NoError(t, errors.Join(os.Remove(blob), os.RemoveAll("repo/blobs")))
+	require.Contains(t, s.run(4, "repair"), "recovery.key")
+	s.run(0, "repair --key keys/recovery.key")
+	s.loseRepository()
+	require.Contains(t, s.run(2, "recover --if-missing -o out/Data.fs"), "recovery.key")
+	require.Contains(t, s.run(6, "recover --at second -o out/Data.fs"), "recovery.key")
+	require.Empty(t, filesBelow(t, "out"))
+	require.Empty(t, s.stored("/findings/"))
+	s.requireRecovered("--if-missing --key keys/recovery.key")
+	s.requireRecovered("--at second --key keys/recovery.key")
+}

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+	"zodbrepl/transport/encrypted"
+)
+
+func keygenCommand() *command {
+	return &command{
+		name:  "keygen",
+		usage: "create the keys for encrypted targets",
+		text: `Writes two files, which only their owner can read. It overwrites no key.
+
+writer.key is for the master. With it the master ships, prunes and checks,
+but cannot decrypt a transaction or a blob. recovery.key decrypts everything:
+a recovery, a drill and a standby need it. Keep it away from the master, in
+two places. Without it, nobody can recover from an encrypted target.
+
+Select a key with the setting key, with --key, or with ?key=FILE in a URL.`,
+		example: "zodbrepl keygen -o keys",
+		usual:   "output",
+		options: func() options { return &keygenOptions{} },
+		run:     each(runKeygen),
+	}
+}
+
+type keygenOptions struct {
+	common
+	output string
+}
+
+func (o *keygenOptions) flags() []cli.Flag {
+	return []cli.Flag{
+		needed{textFlag(&o.output, "output o", "", "write writer.key and recovery.key into `DIR`, which is created")},
+		o.jsonFlag(),
+	}
+}
+
+// keygenDocument is the result of keygen in JSON.
+type keygenDocument struct {
+	ID       string `json:"key_id"`
+	Writer   string `json:"writer_key_path"`
+	Recovery string `json:"recovery_key_path"`
+}
+
+func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
+	if strings.Contains(o.output, "://") {
+		return fault.New(fault.Usage, "keygen: --output is a URL").Remedy("give a directory of this host")
+	}
+	dir := absolute(o.output)
+	key, err := encrypted.Generate(dir)
+	if err != nil {
+		return err
+	}
+	doc := keygenDocument{key.ID(), filepath.Join(dir, "writer.key"), filepath.Join(dir, "recovery.key")}
+	return out.report(doc, func(w io.Writer) {
+		plain.Fprintf(w, "created the keys with the id %s; both files are secret\n\n", doc.ID)
+		plain.Fprintf(w, "%s\n  Copy it to the master, for the user that runs the backups, and give its\n"+
+			"  path in the setting key. It cannot decrypt transactions or blobs.\n", doc.Writer)
+		plain.Fprintf(w, "%s\n  Keep it in two safe places, and not on the master. A recovery, a drill and\n"+
+			"  a standby need it. If it is lost, so are the encrypted backups.\n", doc.Recovery)
+	})
+}

@@ -1,0 +1,264 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/sshtest"
+	"zodbrepl/transport"
+)
+
+// offsite is a master in a/ and a second host in b/, which share only a target. In a command line, TARGET is that
+// target without a key, WRITE has the key of the master, and READ that of a standby. A and B are the paths of a
+// database.
+type offsite struct {
+	blobSite
+	bucket  *s3test.Server // nil: the target is none
+	dir     string         // of a target that is no bucket
+	words   map[string]string
+	printed strings.Builder
+}
+
+// newOffsite returns a site without a backup. At the end of the test it searches all output and files for secrets.
+func newOffsite(t *testing.T, kind string) *offsite {
+	s, target := &offsite{}, ""
+	switch strings.TrimPrefix(kind, "encrypted ") {
+	case "bucket":
+		s.bucket = s3test.Start(t)
+		target = s.bucket.URL("site")
+	case "directory":
+		s.dir = t.TempDir()
+		target = s.dir
+	case "sftp":
+		s.dir = t.TempDir()
+		server, home := sshtest.Start(t, sshtest.Options{Dir: s.dir}), sshtest.NewHome(t)
+		home.Trust(server)
+		home.AddKey("id_ed25519", server.Key)
+		target = server.URL(s.dir)
+	}
+	inEmptyDirectory(t, "repo", "b", "b/repo", "out")
+	t.Setenv("ZODBREPL_MIN_FREE", "1K")
+	s.blobSite = newBlobSite(t, "a", plainBlob)
+	s.words = map[string]string{"TARGET": target, "WRITE": target, "READ": target,
+		"A": "--data a/Data.fs --blobs a/blobs", "B": "--data b/Data.fs --blobs b/blobs"}
+	s.run(0, "keygen -o keys")
+	if strings.HasPrefix(kind, "encrypted ") {
+		s.words["WRITE"] = transport.WithKey(target, "keys/writer.key")
+		s.words["READ"] = transport.WithKey(target, "keys/recovery.key")
+	}
+	// The first object of grow is no pickle, which a drill and an export need.
+	require.NoError(t, os.WriteFile(s.data, s.read(filepath.Join(sources, "fixtures/data/plain.fs")), 0o640))
+	s.upload(1, "first")
+	t.Cleanup(s.requireNoSecret)
+	return s
+}
+
+func eachOffsite(t *testing.T, test func(*testing.T, *offsite), kinds ...string) {
+	for _, kind := range kinds {
+		t.Run(kind, func(t *testing.T) { test(t, newOffsite(t, kind)) })
+	}
+}
+
+func (s *offsite) expand(line string) string {
+	return regexp.MustCompile(`\b[A-Z]+\b`).ReplaceAllStringFunc(line,
+		func(word string) string { return cmp.Or(s.words[word], word) })
+}
+
+func (s *offsite) run(code int, line string) string {
+	s.t.Helper()
+	out := said(s.t, code, s.expand(line))
+	s.printed.WriteString(out)
+	return out
+}
+
+func (s *offsite) start(line string) *process { return start(s.t, strings.Fields(s.expand(line))...) }
+
+func (s *offsite) stop(p *process) {
+	s.t.Helper()
+	require.Zero(s.t, p.stop(s.t, syscall.SIGTERM), p.stderr.String())
+	s.printed.WriteString(p.stderr.String())
+}
+
+func (s *offsite) backup() {
+	s.t.Helper()
+	require.Empty(s.t, s.run(0, "backup A -r repo --ship WRITE"))
+}
+
+func (s *offsite) read(path string) []byte {
+	b, err := os.ReadFile(path)
+	require.NoError(s.t, err)
+	return b
+}
+
+// configure writes the configuration of the master, with further settings.
+func (s *offsite) configure(settings string) {
+	text := fmt.Sprintf("data: %s\nblobs: %s\nrepository: %s\n%s\n", absolute(s.data), absolute(s.blobs),
+		absolute("repo"), s.expand(settings))
+	require.NoError(s.t, os.WriteFile("site.yaml", []byte(text), 0o600))
+	s.t.Setenv("ZODBREPL_CONFIG", absolute("site.yaml"))
+}
+
+// stored returns the keys or paths of the target's files that match a regular expression.
+func (s *offsite) stored(pattern string) (names []string) {
+	if s.bucket != nil {
+		names = s.bucket.List("")
+	} else {
+		names = filesBelow(s.t, s.dir)
+	}
+	re := regexp.MustCompile(pattern)
+	return slices.DeleteFunc(names, func(name string) bool { return !re.MatchString(name) })
+}
+
+// damage changes the first file of the target that matches.
+func (s *offsite) damage(pattern string, change func([]byte) []byte) {
+	name := s.stored(pattern)[0]
+	if s.bucket != nil {
+		s.bucket.Put(name, change(s.bucket.Get(name)))
+		return
+	}
+	b := change(s.read(name))
+	require.NoError(s.t, errors.Join(os.Remove(name), os.WriteFile(name, b, 0o640)))
+}
+
+func flipLast(b []byte) []byte { b[len(b)-1] ^= 1; return b }
+
+func filesBelow(t *testing.T, dir string) (paths []string) {
+	require.NoError(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() {
+			paths = append(paths, path)
+		}
+		return err
+	}))
+	return paths
+}
+
+func (s *offsite) requireNoSecret() {
+	secret := regexp.MustCompile(`AGE-SECRET-KEY-1|age1[a-z0-9]{50}|` + regexp.QuoteMeta(s3test.Owner.Secret()))
+	require.NotRegexp(s.t, secret, s.printed.String())
+	for _, path := range filesBelow(s.t, ".") {
+		require.Equal(s.t, filepath.Ext(path) == ".key", secret.Match(s.read(path)), path)
+	}
+}
+
+func (s *offsite) requireRecovered(options string) {
+	s.t.Helper()
+	dir := s.t.TempDir()
+	s.run(0, "recover -o "+dir+"/Data.fs --blobs "+dir+"/blobs "+options)
+	require.True(s.t, same(s.t, s.data, dir+"/Data.fs"))
+	require.Equal(s.t, blobsIn(s.t, s.blobs), blobsIn(s.t, dir))
+}
+
+func (s *offsite) loseRepository() {
+	require.NoError(s.t, errors.Join(os.RemoveAll("repo"), os.Mkdir("repo", 0o750)))
+}
+
+var offsiteKinds = []string{"bucket", "encrypted bucket", "encrypted directory", "encrypted sftp"}
+
+func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		s.run(0, "check --preflight A -r repo --target WRITE")
+		s.backup()
+		s.upload(2, "second")
+		s.run(0, "backup A -r repo")
+		require.Contains(t, s.run(0, "ship -v -r repo --to WRITE"), "1 increment")
+		require.Contains(t, s.run(0, "list --json -r WRITE"), ".deltafs")
+		require.Contains(t, s.run(0, "log --json -r WRITE"), ".deltafs")
+		s.run(0, "status -r WRITE")
+		require.Contains(t, s.run(0, "check A -r repo --target WRITE"), "repositories 2")
+		require.Contains(t, s.run(0, "check --preflight A -r repo --target WRITE"), "has the same history")
+		s.run(0, "diff READ a/Data.fs")
+		s.run(0, "export -r READ --oid 0 -o out/root.zexp --scratch out")
+		require.FileExists(t, "out/root.zexp")
+		s.run(0, "drill -r READ --scratch out")
+		require.Len(t, s.stored("/drills/"), 1)
+		require.Empty(t, s.run(0, "verify -r READ"))
+
+		for _, pattern := range []string{`\.fsz$`, `\.blob$`, `/log/.*1$`} {
+			s.damage(pattern, flipLast)
+		}
+		s.run(4, "verify -r READ")
+		s.run(2, "check A -r repo --target WRITE")
+		s.run(0, "repair -r READ --from repo")
+		require.Empty(t, s.stored(`\.(dat|tmp)$`))
+		s.run(0, "check A -r repo --target WRITE")
+		s.run(0, "verify --quick -r WRITE")
+		require.NoError(t, os.Remove("repo/"+filepath.Base(s.stored(`\.fsz$`)[0])))
+		require.Contains(t, s.run(0, "repair -r repo --from READ"), "restored")
+
+		s.loseRepository()
+		s.upload(3, "third")
+		s.run(0, "backup A -r repo --ship WRITE")
+		s.requireRecovered("-r READ")
+		s.run(0, "backup --full A -r repo --ship WRITE")
+		s.run(0, "prune -r WRITE --keep-last 1")
+		require.Len(t, s.stored(`fsz$`), 1)
+		s.requireRecovered("-r READ")
+	}, offsiteKinds...)
+}
+
+func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		s.backup()
+		live := s.start("backup --live A -r repo --ship WRITE --http 127.0.0.1:0")
+		watch := s.start("watch B --from READ --accept-handover --interval 50ms --node-name b")
+		s.run(0, "wait --from WRITE -f a/Data.fs")
+		until(t, "a journal", func() bool { return isPresent("repo/journal") })
+		s.upload(2, "second")
+		s.run(0, "wait --from WRITE -f a/Data.fs")
+		s.requireRecovered("-r READ")
+		for _, line := range []string{"verify --quick -r WRITE", "list -r WRITE", "log -r WRITE", "status -r WRITE",
+			"prune -r WRITE --keep-last 1", "check A -r repo --target WRITE", "check B --node-name b",
+			"check --preflight B -r b/repo --from READ --target WRITE --node-name b"} {
+			s.run(0, line)
+		}
+		serve := s.start("serve -r WRITE --http 127.0.0.1:0")
+		for _, url := range []string{addressOf(t, live), addressOf(t, serve)} {
+			for _, path := range []string{"/", "/metrics"} {
+				_, body := httpGet(t, url+path)
+				require.Contains(t, body, s.bucket.Bucket)
+				require.NotContains(t, body, "cannot")
+				s.printed.WriteString(body)
+			}
+		}
+		s.stop(serve)
+		s.stop(live)
+
+		s.run(0, "handover A -r repo --target WRITE")
+		for _, entry := range filesBelow(t, "repo/log") {
+			require.NotContains(t, string(s.read(entry)), "key=", "an offer is read by other hosts")
+		}
+		require.Contains(t, s.run(0, "handover A -r repo --to READ"), "handed over before")
+		s.printed.WriteString(watch.stderr.String())
+		b := blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
+		b.upload(3, "third")
+		const backupOfB = "backup B -r b/repo --ship WRITE --node-name b"
+		s.run(0, backupOfB)
+		s.run(0, "watch --once A --from READ")
+		require.True(t, same(t, s.data, b.data))
+
+		s.run(0, "promote A")
+		b.upload(4, "lost")
+		s.run(3, backupOfB)
+		s.upload(5, "fifth")
+		s.run(0, "backup A -r repo --ship WRITE")
+		s.run(0, "rejoin B --from READ --node-name b")
+		s.run(0, "watch --once B --from READ --node-name b")
+		require.True(t, same(t, s.data, b.data))
+		s.run(0, "verify -r READ")
+		s.requireRecovered("-r READ")
+		require.NoError(t, os.Remove("keys/recovery.key")) // a master does not need the key with which it followed
+		s.run(0, "check A -r repo --target WRITE")
+	}, offsiteKinds[:2]...)
+}
