@@ -58,7 +58,7 @@ func (r *recovery) chains(ctx context.Context) ([]repository.Chain, []repository
 	if newest := &chains[len(chains)-1]; newest.Last().Entry != nil {
 		inc, err := past.Journal(ctx, r.Source)
 		switch {
-		case errors.Is(err, fault.Diverged):
+		case errors.Is(err, fault.Diverged), errors.Is(err, fault.Corrupt):
 			r.Log.Warn("left out: a journal is not part of the history", "repository", r.Source, "err", err, "next",
 				fault.Next(err))
 		case r.At.TID != 0 && r.At.TID <= newest.Last().Entry.Data.LastTID: // the journal is not needed

@@ -29,7 +29,7 @@ func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		for _, key := range keys {
 			for _, line := range []string{"ship -r repo --to TARGET", "ship --anew -r repo --to TARGET",
 				"list -r TARGET", "log -r TARGET", "verify -r TARGET", "drill -r TARGET --scratch out",
-				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1 --orphans"} {
+				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1"} {
 				require.Regexp(t, "is (not )?encrypted", s.run(2, line+" --key "+key), line)
 			}
 		}
@@ -115,7 +115,7 @@ func TestKeyOnTheCommandLineOpensASealedCopy(t *testing.T) {
 	s.configure("targets: ['WRITE']")
 	s.run(0, "backup --name first")
 	s.requireRecovered("--if-missing")
-	s.requireRecovered("--at first")
+	s.requireRecovered("--at name:first")
 	blob := s.upload(2, "second")
 	s.run(0, "backup --name second")
 	require.NoError(t, errors.Join(os.Remove(blob), os.RemoveAll("repo/blobs")))
@@ -123,9 +123,9 @@ func TestKeyOnTheCommandLineOpensASealedCopy(t *testing.T) {
 	s.run(0, "repair --key keys/recovery.key")
 	s.loseRepository()
 	require.Contains(t, s.run(2, "recover --if-missing -o out/Data.fs"), "recovery.key")
-	require.Contains(t, s.run(6, "recover --at second -o out/Data.fs"), "recovery.key")
+	require.Contains(t, s.run(6, "recover --at name:second -o out/Data.fs"), "recovery.key")
 	require.Empty(t, filesBelow(t, "out"))
 	require.Empty(t, s.stored("/findings/"))
 	s.requireRecovered("--if-missing --key keys/recovery.key")
-	s.requireRecovered("--at second --key keys/recovery.key")
+	s.requireRecovered("--at name:second --key keys/recovery.key")
 }

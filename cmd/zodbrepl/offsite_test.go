@@ -185,7 +185,7 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 		require.Len(t, s.stored("/drills/"), 1)
 		require.Empty(t, s.run(0, "verify -r READ"))
 
-		for _, pattern := range []string{`\.fsz$`, `\.blob$`, `/log/.*1$`} {
+		for _, pattern := range []string{`\.fsz$`, `/blobs/`, `/log/.*1$`} {
 			s.damage(pattern, flipLast)
 		}
 		s.run(4, "verify -r READ")

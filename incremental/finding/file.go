@@ -69,20 +69,41 @@ func (d directory) readOnce(ctx context.Context) (files []file, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	if err == nil && len(entries) > maxFiles {
+	cleared := d.cleared(ctx, entries)
+	if err == nil && len(entries)-2*len(cleared) > maxFiles {
 		err = fmt.Errorf("it has more than %d files", maxFiles)
 	}
 	if err != nil {
 		return nil, fault.New(nil, "cannot read the findings in %s", d).Because(err)
 	}
 	for _, e := range entries {
-		if f, ok := parseName(e.Name()); ok { // else a temporary file, or one of a file manager
+		if f, ok := parseName(e.Name()); ok && !cleared[e.Name()] { // other names are temporary, or foreign
 			f.in = d
 			f.err = f.read(ctx)
 			files = append(files, f)
 		}
 	}
 	return files, nil
+}
+
+// clearedExt follows the name of a finding in the name of a mark. An account that may not delete in a bucket creates
+// the mark instead.
+const clearedExt = ".cleared"
+
+// cleared returns the names of the findings that have a mark. Where the place is encrypted, a name alone may be forged.
+func (d directory) cleared(ctx context.Context, entries []fs.DirEntry) map[string]bool {
+	names, traits := map[string]bool{}, backend.AbilitiesOf(d.place)
+	for _, e := range entries {
+		name, ok := strings.CutSuffix(e.Name(), clearedExt)
+		if ok = ok && traits.Has(backend.StoresObjects); ok && traits.Has(backend.IsEncrypted) {
+			_, err := backend.ReadSmall(ctx, d.place, d.name+"/"+e.Name(), backend.MaxCreate)
+			ok = err == nil
+		}
+		if ok {
+			names[name] = true
+		}
+	}
+	return names
 }
 
 func parseName(name string) (f file, ok bool) {
@@ -135,7 +156,11 @@ func (f file) remove(ctx context.Context) error {
 	case nil:
 		return nil
 	case backend.Place:
-		return place.Remove(ctx, f.path())
+		err := place.Remove(ctx, f.path())
+		if errors.Is(err, fs.ErrPermission) && backend.AbilitiesOf(place).Has(backend.StoresObjects) {
+			return place.Create(ctx, f.path()+clearedExt, []byte("cleared\n"))
+		}
+		return err
 	}
 	return fmt.Errorf("%s is open for reading only", f.in.place)
 }

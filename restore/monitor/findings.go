@@ -199,6 +199,12 @@ func (f RecordedFinding) nextStep(s Status) fault.Step {
 	default:
 		return repair
 	}
+	isSealed := func(c Copy) bool {
+		return c.Where == f.Repository && backend.AbilitiesOf(c.place).Has(backend.IsSealed)
+	}
+	if clears.Name == "verify" && slices.ContainsFunc(s.Copies, isSealed) {
+		clears = clears.With("--key", "recovery.key")
+	}
 	step := fault.Stepf("%s\nafter the repair, clear this finding: %s",
 		cmp.Or(repair, fault.Stepf("repair %s", f.Subject)), clears)
 	switch {

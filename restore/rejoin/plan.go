@@ -52,6 +52,9 @@ func (r *rejoin) plan(ctx context.Context) error {
 		return err
 	}
 	if r.journal, err = repository.JournalAfter(ctx, r.log, r.Source, head, inc); err != nil {
+		if !errors.Is(err, fault.Diverged) && !errors.Is(err, fault.Corrupt) {
+			return err
+		}
 		r.Log.Info("a journal is not part of the new history", "repository", r.Source, "err", err)
 	}
 	lease := repository.NewLease(r.Source, inc)

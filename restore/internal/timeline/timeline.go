@@ -99,7 +99,12 @@ func Read(ctx context.Context, repo *repository.Repository, src backend.Source) 
 		newest := &chains[n-1]
 		if newest.Last().Entry != nil {
 			// A journal that is no part of the history is left out, as in a recovery.
-			if inc, _ := t.past.Journal(ctx, src); !inc.Empty() && inc.Start == newest.End() {
+			inc, err := t.past.Journal(ctx, src)
+			if err != nil && !errors.Is(err, fault.Diverged) && !errors.Is(err, fault.Corrupt) &&
+				!errors.Is(err, backend.ErrSealed) {
+				return nil, err
+			}
+			if !inc.Empty() && inc.Start == newest.End() {
 				newest.Increments = append(newest.Increments, inc)
 			}
 		}
