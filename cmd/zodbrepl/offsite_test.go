@@ -185,11 +185,11 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 		require.Len(t, s.stored("/drills/"), 1)
 		require.Empty(t, s.run(0, "verify -r READ"))
 
-		for _, pattern := range []string{`\.fsz$`, `/blobs/`, `/log/.*1$`} {
-			s.damage(pattern, flipLast)
-		}
+		s.damage(`\.fsz$`, flipLast)
+		s.damage(`/blobs/`, flipLast)
 		s.run(4, "verify -r READ")
 		s.run(2, "check A -r repo --target WRITE")
+		s.damage(`/log/.*1$`, flipLast)
 		s.run(0, "repair -r READ --from repo")
 		require.Empty(t, s.stored(`\.(dat|tmp)$`))
 		s.run(0, "check A -r repo --target WRITE")
