@@ -1,12 +1,19 @@
 package encrypted
 
 import (
+	"net/url"
 	"path"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
+	"zodbrepl/transport/placetest"
+	"zodbrepl/transport/s3"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )
@@ -18,4 +25,45 @@ func overSFTP(t *testing.T, s *sshtest.Server, sub string) backend.Place {
 			Sync: hang, Alive: hang, Grace: hang, Pause: time.Millisecond, MaxPause: 5 * time.Millisecond}})
 	t.Cleanup(func() { p.Close() })
 	return p
+}
+
+func inBucket(t *testing.T, s *s3test.Server, sub string) backend.Place {
+	u, err := url.Parse(s.URL(path.Join("site", sub)))
+	require.NoError(t, err)
+	at, err := s3.ParseURL(u, u.Query())
+	require.NoError(t, err)
+	p := s3.New(at, s3.Options{MayBegin: sub == ""})
+	t.Cleanup(func() { p.Close() })
+	return p
+}
+
+func around(t *testing.T, dir string, large int, inner func(sub string) backend.Place) placetest.Place {
+	key := newSite(t).recoveryKey
+	open := func(sub string) backend.Place {
+		p := inner(sub)
+		return New(p, key, p.String())
+	}
+	return placetest.Place{Place: open(""), Sub: open, Dir: dir, Large: large}
+}
+
+func TestContractInADirectory(t *testing.T) {
+	placetest.Contract(t, func(t *testing.T) placetest.Place {
+		dir := t.TempDir()
+		return around(t, dir, 3*inMemory, func(sub string) backend.Place { return backend.Dir(path.Join(dir, sub)) })
+	})
+}
+
+func TestContractOverSFTP(t *testing.T) {
+	testkit.Long(t, "the short tier has the contract in a directory, and broken connections")
+	placetest.Contract(t, func(t *testing.T) placetest.Place {
+		s, _ := sshtest.StartTrusted(t, sshtest.Options{})
+		return around(t, s.Dir, 3*inMemory, func(sub string) backend.Place { return overSFTP(t, s, sub) })
+	})
+}
+
+func TestContractInABucket(t *testing.T) {
+	placetest.Contract(t, func(t *testing.T) placetest.Place {
+		s := s3test.Start(t)
+		return around(t, "", 11<<20, func(sub string) backend.Place { return inBucket(t, s, sub) })
+	})
 }
