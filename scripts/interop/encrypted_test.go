@@ -6,7 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -71,7 +71,7 @@ func usesOf(t *testing.T, target, repo, data string) [][]string {
 
 func TestEveryCommandRefusesAnEncryptedTargetWithoutItsKey(t *testing.T) {
 	t.Parallel()
-	data, repo, plain, keys := fixturetest.Copy(t, "blobs"), t.TempDir(), t.TempDir(), t.TempDir()
+	data, repo, plain, keys := fixturetest.Copy(t, "blobs.fs"), t.TempDir(), t.TempDir(), t.TempDir()
 	target, url, _ := encryptedTarget(t, t.TempDir())
 	begun, _, key := encryptedTarget(t, keys)
 	require.NoError(t, backend.ProveExclusive(t.Context(), encrypted.New(backend.Dir(begun), key, begun)))
@@ -103,7 +103,7 @@ func TestReleasesWithoutEncryptionRefuseAnEncryptedTarget(t *testing.T) {
 	testkit.Long(t, "it builds each release from the history")
 	t.Parallel()
 	for _, release := range []string{firstRelease, "10db72c"} {
-		program, data, repo := built.Release(t, root, release), fixturetest.Copy(t, "blobs"), t.TempDir()
+		program, data, repo := built.Release(t, root, release), fixturetest.Copy(t, "blobs.fs"), t.TempDir()
 		require.NoError(t, exec.Command(program, "backup", "-f", data, "-r", repo, "--ship", t.TempDir()).Run())
 		for _, hasBackups := range []bool{false, true} {
 			target, url, key := encryptedTarget(t, t.TempDir())
@@ -126,13 +126,11 @@ func TestReleasesWithoutEncryptionRefuseAnEncryptedTarget(t *testing.T) {
 			if release == firstRelease {
 				continue
 			}
+			refused("prune", "-r", target, "--keep-last", "1", "--orphans")
 			refused("ship", "-r", repo, "--to", target, "--anew")
 			moved := map[string]string{}
 			for name, content := range contents(t, target) {
-				if dir, rest, _ := strings.Cut(name, "/"); strings.HasPrefix(dir, "quarantine-") {
-					name = rest
-				}
-				moved[name] = content
+				moved[regexp.MustCompile(`/quarantine-[0-9-]+`).ReplaceAllString(name, "")] = content
 			}
 			require.Equal(t, before, moved)
 		}

@@ -43,6 +43,8 @@ func around(t *testing.T, dir string, large int, inner func(sub string) backend.
 		p := inner(sub)
 		return New(p, key, p.String())
 	}
+	_, err := open("").(*place).prepare(t.Context()) // the suite plants files, which a new target must not have
+	require.NoError(t, err)
 	return placetest.Place{Place: open(""), Sub: open, Dir: dir, Large: large}
 }
 

@@ -15,6 +15,9 @@ import (
 // headersAtOnce is the number of files that List verifies in parallel.
 const headersAtOnce = 16
 
+// fewNames: a target with more is not new, so an empty log misleads nobody, and listing the log may take long.
+const fewNames = 32
+
 func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if isReserved(dir) {
 		return nil, p.explainAbsence(ctx, p.absent(dir))
@@ -24,7 +27,8 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	isMarker := func(e fs.DirEntry) bool { return e.Name() == markerName }
-	emptied := dir == "" && !slices.ContainsFunc(stored, isMarker) || dir == history.Dir && len(stored) == 0
+	emptied := dir == "" && !slices.ContainsFunc(stored, isMarker) ||
+		dir == history.Dir && (len(stored) == 0 || isOnlyGuard(stored))
 	k, refused := p.learn(ctx, func(k *knowledge) bool { return k.isMarked() && !emptied })
 	if refused != nil {
 		return nil, refused
@@ -32,12 +36,16 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if err != nil {
 		return nil, err
 	}
+	if dir == history.Dir && isOnlyGuard(stored) {
+		return nil, p.absent(dir)
+	}
 	entries := make([]fs.DirEntry, len(stored))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(headersAtOnce)
 	for i, e := range stored {
 		switch name := path.Join(dir, e.Name()); {
 		case isReserved(name):
+		case name == history.Dir && len(stored) < fewNames && p.hasNoLog(ctx):
 		case countsByName(name):
 			g.Go(func() error {
 				err := p.verifyName(ctx, name, k.target)
@@ -55,6 +63,19 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e == nil }), nil
+}
+
+// hasNoLog reports whether the directory of the log exists only for the guard.
+func (p *place) hasNoLog(ctx context.Context) bool {
+	if p.storesObjects() {
+		return false
+	}
+	log, err := p.inner.List(ctx, history.Dir)
+	return err == nil && isOnlyGuard(log)
+}
+
+func isOnlyGuard(log []fs.DirEntry) bool {
+	return len(log) == 1 && log[0].Name() == path.Base(logGuard)
 }
 
 // verifyName verifies that a holder of the key has made a file of that name in the target. That stays true.

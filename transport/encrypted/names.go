@@ -70,6 +70,8 @@ func countsByName(name string) bool {
 		return strings.HasSuffix(base, ".dropped") && !strings.HasPrefix(base, ".")
 	case "journal/":
 		return strings.HasSuffix(base, ".aside") && !strings.HasPrefix(base, ".")
+	case "findings/":
+		return strings.HasSuffix(base, ".cleared") && !strings.HasPrefix(base, ".")
 	case "log/":
 		return base == "migrated"
 	case "":

@@ -87,11 +87,14 @@ func (p *place) mayRename(ctx context.Context, from, to string) error {
 	if err := p.refuseReserved(from, to); err != nil {
 		return err
 	}
+	if err := p.mayChange(ctx); err != nil {
+		return err
+	}
 	if !slices.Contains(boundNames(to), boundName(from)) {
 		return fault.New(errors.ErrUnsupported, "cannot rename %s to %s: an encrypted file is bound to its name",
 			backend.PathOf(p, from), to).Keeping("the file is unchanged")
 	}
-	return p.mayChange(ctx)
+	return nil
 }
 
 func (p *place) refuseReserved(names ...string) error {

@@ -99,7 +99,7 @@ func TestAFirstFileOfAnotherTargetIsFoundAtTheSecond(t *testing.T) {
 func TestAForgedFileThatCountsByItsNameFailsTheListing(t *testing.T) {
 	for _, name := range []string{"names/a.dropped", quarantineDir + "names/a.dropped", "log/migrated",
 		"pruned/00001-0000000001_00001-0000000009", "journal/00001-0000000001.aside", "2026-01-02-03-04-05.manifest",
-		"2026-01-02-03-04-05.handover"} {
+		"2026-01-02-03-04-05.handover", "findings/a.cleared"} {
 		s := newSite(t)
 		for _, forged := range forgeries(t, s, name) {
 			s.plant(t, name, forged)

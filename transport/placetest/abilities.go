@@ -75,7 +75,7 @@ func contractAbilities(t *testing.T, p Place) {
 	}{
 		{"extend", func() error { return p.Extend(ctx, file, 3, []byte("new")) }},
 		{"append", func() error { return p.Append(ctx, file, 6, nil) }},
-		{"rename", func() error { return p.Rename(ctx, "from", "to") }},
+		{"rename", func() error { return p.Rename(ctx, "from", "from.quarantine") }},
 		{"create", func() error { return p.Create(ctx, "created", []byte("new")) }},
 	} {
 		if p.Abilities().Has(needs[c.name]) {

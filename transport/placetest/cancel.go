@@ -26,7 +26,7 @@ func contractCancelled(t *testing.T, p Place) {
 	require.ErrorIs(t, p.Remove(ctx, file), context.Canceled)
 	for what, err := range supported(p, map[string]error{
 		"extend": p.Extend(ctx, "other", 0, nil),
-		"rename": p.Rename(ctx, file, "other"),
+		"rename": p.Rename(ctx, file, aside),
 		"create": p.Create(ctx, "created", nil),
 	}) {
 		require.ErrorIs(t, err, context.Canceled, what)

@@ -22,7 +22,7 @@ func contractListDirectory(t *testing.T, p Place) {
 		_, err := p.List(t.Context(), dir)
 		require.ErrorIs(t, err, fs.ErrNotExist)
 		require.ErrorContains(t, err, dir)
-		if p.onDisk() {
+		if p.onDisk() && !(p.encrypted() && dir == "log") { // that one exists, for a guard
 			require.NoError(t, os.Mkdir(p.path(dir), 0o777))
 			require.NoError(t, os.Chmod(p.path(dir), 0o777)) // the server may be of another user
 			entries, err := p.List(t.Context(), dir)
@@ -62,8 +62,12 @@ func contractMakeDirectory(t *testing.T, p Place) {
 	for dir, write := range supported(p, map[string]func() error{
 		"extend": func() error { return p.Extend(t.Context(), "extend/file", 0, []byte("extend")) },
 		"rename": func() error {
-			mustWrite(t, p, file, []byte("rename"))
-			return p.Rename(t.Context(), file, "rename/file")
+			from := file
+			if p.encrypted() {
+				from = "rename/file.quarantine"
+			}
+			mustWrite(t, p, from, []byte("rename"))
+			return p.Rename(t.Context(), from, "rename/file")
 		},
 		"create": func() error { return p.Create(t.Context(), "create/file", []byte("create")) },
 	}) {
@@ -93,7 +97,7 @@ func contractMissingDirectory(t *testing.T, p Place) {
 		require.ErrorIs(t, p.Publish(t.Context(), entry, file), fs.ErrNotExist)
 	}
 	if p.Abilities().Has(backend.CanRename) {
-		require.ErrorIs(t, p.Rename(t.Context(), entry, file), fs.ErrNotExist)
+		require.ErrorIs(t, p.Rename(t.Context(), entry, entry+".quarantine"), fs.ErrNotExist)
 	}
 	require.NoError(t, p.Remove(t.Context(), entry))
 	require.Empty(t, files(t, p))
@@ -130,7 +134,7 @@ func contractOddDirectory(t *testing.T, p Place) {
 			"remove":          func() error { return p.Remove(t.Context(), dir+"/there") },
 			"create":          func() error { return p.Create(t.Context(), dir+"/new", []byte("new")) },
 		}) {
-			if p.encrypted() && strings.HasPrefix(use, "publish") { // these are no final names
+			if p.encrypted() && strings.HasSuffix(use, " it") { // a file is bound to its name
 				continue
 			}
 			err := try()

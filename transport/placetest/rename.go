@@ -1,32 +1,36 @@
 package placetest
 
 import (
-	"fmt"
 	"io/fs"
 	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/testkit"
 )
 
+// aside is a name that file can get in an encrypted place too.
+const aside = file + durable.QuarantineSuffix
+
 func contractRename(t *testing.T, p Place) {
 	mustWrite(t, p, file, []byte("the file"))
-	mustWrite(t, p, "other", []byte("what had the name"))
-	require.NoError(t, p.Rename(t.Context(), file, "other"))
-	require.Equal(t, []string{"other"}, names(t, p))
-	sameBytes(t, []byte("the file"), get(t, p, "other"))
-	require.NoError(t, p.Rename(t.Context(), "other", "quarantine/log/file")) // both directories are made
-	sameBytes(t, []byte("the file"), get(t, p, "quarantine/log/file"))
+	mustWrite(t, p, aside, []byte("what had the name"))
+	require.NoError(t, p.Rename(t.Context(), file, aside))
+	require.Equal(t, []string{aside}, names(t, p))
+	sameBytes(t, []byte("the file"), get(t, p, aside))
+	mustWrite(t, p, "log/file", []byte("the file"))
+	require.NoError(t, p.Rename(t.Context(), "log/file", "quarantine-1/log/file")) // both directories are made
+	sameBytes(t, []byte("the file"), get(t, p, "quarantine-1/log/file"))
 }
 
 func contractRenameNothing(t *testing.T, p Place) {
-	mustWrite(t, p, "other", []byte("stays"))
+	mustWrite(t, p, aside, []byte("stays"))
 	mustPut(t, p, file, []byte("not published"))
-	require.ErrorIs(t, p.Rename(t.Context(), file, "other"), fs.ErrNotExist)
-	require.Equal(t, []string{"other"}, names(t, p))
-	sameBytes(t, []byte("stays"), get(t, p, "other"))
+	require.ErrorIs(t, p.Rename(t.Context(), file, aside), fs.ErrNotExist)
+	require.Equal(t, []string{aside}, names(t, p))
+	sameBytes(t, []byte("stays"), get(t, p, aside))
 }
 
 func contractRenameOnce(t *testing.T, p Place) {
@@ -36,11 +40,11 @@ func contractRenameOnce(t *testing.T, p Place) {
 		errs := make([]error, n)
 		var wg sync.WaitGroup
 		for i := range n {
-			wg.Go(func() { errs[i] = p.Rename(t.Context(), file, fmt.Sprintf("taken-%d", i)) })
+			wg.Go(func() { errs[i] = p.Rename(t.Context(), file, durable.QuarantineName(file, i+1)) })
 		}
 		wg.Wait()
 		won := winner(t, errs, fs.ErrNotExist)
-		require.Equal(t, []string{fmt.Sprintf("taken-%d", won)}, names(t, p))
-		require.NoError(t, p.Remove(t.Context(), fmt.Sprintf("taken-%d", won)))
+		require.Equal(t, []string{durable.QuarantineName(file, won+1)}, names(t, p))
+		require.NoError(t, p.Remove(t.Context(), durable.QuarantineName(file, won+1)))
 	}
 }
