@@ -21,17 +21,24 @@ import (
 // An operation ends when the place is unresponsive: on a directory after Options.Timeout, one that changes it after
 // Options.WriteTimeout.
 func OpenWith(where string, o Options) (backend.Place, error) {
+	place, _, err := openLayers(where, o)
+	return place, err
+}
+
+// openLayers is OpenWith, and also returns the lowest layer of the place.
+func openLayers(where string, o Options) (place, storage backend.Place, err error) {
 	at, q, err := parse(where)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var key *encrypted.Key
 	if file := q.keyFile(); file != "" {
 		if key, err = encrypted.ReadKey(file); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	place := at.open(q.apply(o).withDefaults())
+	storage = at.open(q.apply(o).withDefaults())
+	place = storage
 	isBucket := backend.AbilitiesOf(place).Has(backend.StoresObjects)
 	if key != nil {
 		place = segments.New(encrypted.New(place, key, addKey(place.String(), q.key)), key)
@@ -41,7 +48,7 @@ func OpenWith(where string, o Options) (backend.Place, error) {
 	if isBucket {
 		place = repository.Announcing(place)
 	}
-	return place, nil
+	return place, storage, nil
 }
 
 // mustBeMounted refuses a target on this host whose file system is not mounted: see [durable.MustBeMounted].

@@ -40,6 +40,7 @@ type shipment struct {
 
 	news    repository.News // of a bucket, when the run began
 	isQuiet bool            // see readNews
+	locks   *locks          // nil without lock=
 
 	isNew bool         // the target was an empty directory when the run began
 	lacks history.Name // the last increment that the repository has lost
@@ -68,11 +69,15 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	defer lock.Close()
-	if s.target, err = OpenWith(s.where, s.Connect); err != nil {
+	target, storage, err := openLayers(s.where, s.Connect)
+	if err != nil {
 		return err
 	}
-	s.target = crashpoint.Wrap(ctx, s.target)
+	s.target = crashpoint.Wrap(ctx, target)
 	defer s.target.Close()
+	if err := s.openLocks(ctx, storage, id); err != nil {
+		return err
+	}
 	if err := backend.Require(s.target, backend.CanCreateExclusively, "the log"); err != nil {
 		return err
 	}
@@ -94,7 +99,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		err = s.finish(ctx)
 	}
 	if err == nil && s.Findings && !s.hint.Sound {
-		s.damage = s.knownDamage(ctx)
+		s.damage = errors.Join(s.knownDamage(ctx), s.damage)
 	}
 	if !s.hint.Migrated && legacy.WasMigrated(s.target) {
 		s.hint.Migrated, s.hint.Older = true, s.hint.Older || err != nil // then its statuses may not have been read
@@ -309,6 +314,9 @@ func (s *shipment) prepare(ctx context.Context) error {
 		}
 		s.hint.Exclusive = "" // it may be another server under the same name
 	}
+	if err := s.proveLocks(ctx, isNew); err != nil {
+		return err
+	}
 	if name := s.target.String(); s.hint.Exclusive != name {
 		if err := backend.ProveExclusive(ctx, s.target); err != nil {
 			return err
@@ -373,6 +381,9 @@ func (s *shipment) finish(ctx context.Context) error {
 	}
 	s.sendNames(ctx, s.dat.full)
 	s.fetchNames(ctx)
+	if err := s.extendLocks(ctx); err != nil {
+		return err
+	}
 	if err := s.sendEarlierBlobs(ctx); err != nil {
 		return err
 	}

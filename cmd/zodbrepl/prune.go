@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -104,6 +105,10 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
 	res, err := retention.Prune(ctx, place, p)
 	done()
+	if o.brief && errors.Is(err, retention.ErrMayNotDelete) { // prune-targets is one setting for all targets
+		p.Log.Info("this account may not delete: the target is left to a prune on another host", "target", place)
+		return nil
+	}
 	if err != nil || !shown {
 		return err
 	}

@@ -59,6 +59,8 @@ type Hint struct {
 	News     repository.News `json:"news,omitzero"`
 	Standbys []string        `json:"standbys,omitempty"`
 	Sound    bool            `json:"sound,omitempty"`
+	// Locks is in a hint of its own: see LocksPrefix.
+	Locks Locks `json:"locks,omitzero"`
 	// Unswept is true while a run that died may have left temporary files on a target.
 	Unswept bool `json:"unswept,omitempty"`
 	// EarlierBlobs is a hash of the repository's mark when a target last got the blobs of earlier chains.

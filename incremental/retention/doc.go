@@ -10,6 +10,8 @@
 //   - A chain stays while a reader has a [repository.Lease] on it.
 //   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run
 //     continues.
+//   - In a bucket, an account that may not delete changes nothing.
 //
 // [Outlook] shows the decision without a change. [OncePerDay] limits the prunes that follow backups to one a day.
+// [Needed] lists the files that object locks must protect.
 package retention

@@ -141,7 +141,7 @@ func longestPause(moments []time.Time) time.Duration {
 // nothingIsOld reports whether every chain stays, as far as the names of the files tell. Increments without a file are
 // no moments then, so that a chain may go a little later.
 func (p *prune) nothingIsOld(r *repository.Repository) bool {
-	if p.Orphans || p.Quarantine != (Age{}) && (p.Local != "" || len(r.QuarantineDirs()) > 0) {
+	if p.Orphans || p.Quarantine != (Age{}) && (p.Local != "" || isBucket(r.Source()) || len(r.QuarantineDirs()) > 0) {
 		return false
 	}
 	if p.isFarAhead(r.LastStamp()) {
@@ -290,6 +290,9 @@ func (p *prune) standbys(ctx context.Context) (all []repository.StandbyStatus, e
 // goes reports whether an entry is to be removed: it belongs to what goes of a chain, or stands behind that, such as
 // the entry of an offer or of a stale increment, and before the next chain.
 func (p *prune) goes(name history.Name) bool {
+	if p.quarantined[name] {
+		return false
+	}
 	for _, o := range p.orphans {
 		if o.has(name) {
 			return o.stays == ""

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/clock"
@@ -84,6 +85,9 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, err
 	}
 	p := &prune{Options: o, removal: removal{place: place, log: o.Log}, res: &res, now: now}
+	if err := p.requireDeletion(ctx, place); err != nil {
+		return res, err
+	}
 	if err := p.dropNames(ctx, place); err != nil || !o.removes() {
 		return res, err
 	}
@@ -109,8 +113,11 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, nil
 	}
 	p.readers.forgetDead(ctx, place)
-	if p.repo != nil { // a brief run that finds nothing old reads no more
+	if p.repo != nil && !isBucket(place) { // a brief run that finds nothing old reads no more
 		sweep(ctx, place)
+	}
+	if err := p.removeJournals(ctx, place); err != nil {
+		return res, err
 	}
 	isNews := !p.removal.empty()
 	if isNews {
@@ -271,6 +278,10 @@ func (p *prune) choose(ctx context.Context, r *removal) error {
 
 // collect finds all but what is in quarantine.
 func (p *prune) collect(ctx context.Context, r *removal) error {
+	p.res.Expired = 0
+	if err := p.findStale(ctx, r); err != nil {
+		return err
+	}
 	if err := r.find(ctx, p.goes, p.loose(ctx)); err != nil {
 		return err
 	}
@@ -302,6 +313,8 @@ type prune struct {
 	sizes   map[string]int64 // of the increments without an entry
 	res     *Result
 	now     time.Time
+
+	quarantined map[history.Name]bool // see findStale
 }
 
 // understand returns an error when the log cannot be read whole, or when its newest chain cannot be used: the older

@@ -56,7 +56,7 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 			continue
 		}
 		last := i == len(listing.Entries)-1 || listing.Entries[i+1].Epoch > name.Epoch
-		e, err := r.repo.Log().Read(ctx, name)
+		e, err := r.entry(ctx, name)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), err == nil && last && e.Kind.Closes():
 			continue
@@ -82,6 +82,17 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 		r.bytes += b.Size
 	}
 	return nil
+}
+
+// entry returns an entry of the log, without a request if it is one of an increment on the timeline.
+func (r *removal) entry(ctx context.Context, name history.Name) (history.Record, error) {
+	i, found := slices.BinarySearchFunc(r.past.Increments, name, func(inc repository.Increment, n history.Name) int {
+		return inc.Entry.Name.Compare(n)
+	})
+	if found {
+		return *r.past.Increments[i].Entry, nil
+	}
+	return r.repo.Log().Read(ctx, name)
 }
 
 // findUnreadable finds the lists of blobs that cannot be read, after a search that failed. It returns what another
@@ -173,11 +184,14 @@ func (r *removal) allLists(ctx context.Context, incs []repository.Increment) (it
 		lists = append(lists, func(yield func(blob.Blob, error) bool) {
 			f, err := r.repo.Source().Open(ctx, name)
 			if err != nil {
+				if errors.Is(err, fault.Unreachable) {
+					yield(blob.Blob{}, err)
+				}
 				return
 			}
 			defer f.Close()
 			for b, err := range blob.Read(f) {
-				if err != nil || !yield(b, nil) {
+				if err != nil && !errors.Is(err, fault.Unreachable) || !yield(b, err) {
 					return
 				}
 			}
@@ -203,8 +217,11 @@ func (r *removal) run(ctx context.Context) error {
 	if unlisted != nil && !isFull(unlisted) {
 		return unlisted
 	}
-	// One after the other: what is left of a chain without entries is still a chain.
-	if err := r.remove(ctx, 1, data); err != nil {
+	jobs := 1 // one after the other: what is left of a chain without entries is still a chain
+	if isBucket(r.place) && len(r.loose) == 0 {
+		jobs = blobstore.Jobs
+	}
+	if err := r.remove(ctx, jobs, data); err != nil {
 		return err
 	}
 	if unlisted != nil { // now there is room

@@ -41,6 +41,11 @@ type Bucket struct {
 	failed   failedCheck         // guarded by checking
 	known    atomic.Pointer[knowledge]
 
+	clock      storeClock
+	lockProven atomic.Bool
+	reused     atomic.Bool // see Activity
+	past       past
+
 	mu   sync.Mutex
 	puts map[string]*pending
 	held atomic.Int64 // bytes that puts keeps in memory
@@ -56,7 +61,8 @@ func New(at Location, o Options) *Bucket {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	return &Bucket{at: at, options: o, in: streams.NewLimiter(o.LimitRate), out: streams.NewLimiter(o.LimitRate),
-		buffers: semaphore.NewWeighted(maxBuffered), checking: semaphore.NewWeighted(1), puts: map[string]*pending{}}
+		buffers: semaphore.NewWeighted(maxBuffered), checking: semaphore.NewWeighted(1), puts: map[string]*pending{},
+		past: past{indexing: semaphore.NewWeighted(listingsAtOnce)}}
 }
 
 // String implements backend.Source.
@@ -67,6 +73,9 @@ func (b *Bucket) Abilities() backend.Abilities {
 	a := backend.CanCreateExclusively | backend.StoresObjects
 	if b.at.archive {
 		a |= backend.IsArchive
+	}
+	if b.isPast() {
+		a |= backend.IsPast
 	}
 	return a
 }

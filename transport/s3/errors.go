@@ -178,6 +178,9 @@ func (r *request) denied(path string) *fault.Error {
 	if r.action == mayGet { // without the right to list, AWS denies the reading of a missing key
 		need += " and " + mayList
 	}
+	if r.action == mayPut && r.bucket.at.lock != 0 {
+		need += " and " + mayPutRetention
+	}
 	return fault.New(fs.ErrPermission, "%s cannot be %s: %s is denied", path, verb, r.action).
 		Remedy("check the bucket and the prefix, and allow the account %s there", need)
 }

@@ -26,7 +26,7 @@ func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	ours := false
 	err := b.list(ctx, dir, func(e *entry) bool {
 		ours = ours || !e.dir && (dir != "" || e.name == markerName)
-		if dir != "" || e.name != markerName && e.name != probeName {
+		if dir != "" || e.name != markerName && e.name != probeName && e.name != lockProbeName {
 			entries = append(entries, e)
 		}
 		return len(entries) <= backend.MaxNames
@@ -59,6 +59,9 @@ func (b *Bucket) hasLog(ctx context.Context) (has bool, err error) {
 
 // list sends every listing of objects. It yields the entries of a directory until yield returns false.
 func (b *Bucket) list(ctx context.Context, dir string, yield func(*entry) bool) error {
+	if b.isPast() {
+		return b.listPast(ctx, dir, yield)
+	}
 	prefix := b.at.key(strings.TrimPrefix(dir+"/", "/"))
 	in := &s3.ListObjectsV2Input{Bucket: &b.at.bucket, Prefix: &prefix, Delimiter: new("/")}
 	add := func(key string, e entry) bool {

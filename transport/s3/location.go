@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // URLOptions are the names that ParseURL takes from the query of a URL.
-var URLOptions = []string{"endpoint", "region", "profile", "storage-class", "archive"}
+var URLOptions = []string{"endpoint", "region", "profile", "storage-class", "archive", "lock", "as-of"}
 
 // Location is a prefix of a bucket, and the options of its URL.
 type Location struct {
@@ -24,6 +25,8 @@ type Location struct {
 	profile  string
 	class    string
 	archive  bool
+	lock     Lock
+	asOf     time.Time // the last second that a view of the past includes; zero: the present
 }
 
 // ParseURL validates s3://bucket/prefix and its URLOptions, without I/O. It ignores other options.
@@ -76,6 +79,10 @@ func (l *Location) set(name, value string) (err error) {
 			return fault.New(nil, "objects of the storage class %s cannot be read without a restore", l.class).
 				Remedy("use a class with immediate access, such as STANDARD_IA or GLACIER_IR")
 		}
+	case "lock":
+		l.lock, err = parseLock(value)
+	case "as-of":
+		l.asOf, err = parseAsOf(value)
 	case "archive":
 		value = strings.ToLower(value)
 		l.archive = slices.Contains([]string{"yes", "true", "on", "1"}, value)
@@ -114,9 +121,9 @@ func credentialsIn(what string) error {
 	return fault.New(nil, "%s must not contain a user or a password", what).Remedy(giveCredentials)
 }
 
-// Name returns the identity: the bucket, the prefix and the endpoint of the URL, the same for every spelling.
+// Name returns the identity: the bucket, the prefix, the endpoint and as-of of the URL, the same for every spelling.
 func (l Location) Name() string {
-	return Location{bucket: l.bucket, prefix: l.prefix, endpoint: l.endpoint}.String()
+	return Location{bucket: l.bucket, prefix: l.prefix, endpoint: l.endpoint, asOf: l.asOf}.String()
 }
 
 // String returns the URL with all options.
@@ -134,6 +141,12 @@ func (l Location) String() string {
 	add("storage-class", l.class)
 	if l.archive {
 		add("archive", "yes")
+	}
+	if l.lock != 0 {
+		add("lock", fmt.Sprintf("%dd", l.lock.Days()))
+	}
+	if !l.asOf.IsZero() {
+		add("as-of", l.asOf.Format(time.RFC3339))
 	}
 	u.RawQuery = strings.Join(query, "&")
 	return u.String()

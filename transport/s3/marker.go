@@ -88,6 +88,8 @@ func (b *Bucket) check(ctx context.Context) (*knowledge, error) {
 		}
 		switch {
 		case k.exists:
+		case b.isPast():
+			return nil, b.notYet()
 		case before != nil && before.exists && (before.checked || !before.fresh()):
 			return nil, fault.New(nil, "%s does not exist any more: its marker and its log have vanished", b).
 				Keeping("nothing was created").Remedy("find out who removed the objects, and restore them\n" +
@@ -155,6 +157,9 @@ func (b *Bucket) readMarker(ctx context.Context) (m marker, err error) {
 // beginWrite must precede each write. It gives an unused prefix its marker. An exclusive write also needs the marker
 // and the URL to agree on whether this is an archive.
 func (b *Bucket) beginWrite(ctx context.Context, exclusive bool) error {
+	if err := b.mayWrite(ctx); err != nil {
+		return err
+	}
 	marked := func(k *knowledge) bool {
 		return k.exists && !exclusive || k.marker.Format != 0 && (k.marker.Archive || !b.at.archive)
 	}

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -30,7 +31,7 @@ type pending struct {
 // in order, and its upload is not resumed.
 func (b *Bucket) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
 	progress backend.Progress) (sent int64, err error) {
-	if err := b.checkName(name); err != nil {
+	if err := cmp.Or(b.refusePast(), b.checkName(name)); err != nil {
 		return 0, err
 	}
 	if _, err := b.check(ctx); err != nil {
@@ -105,7 +106,7 @@ func (b *Bucket) Replace(ctx context.Context, name string) error {
 }
 
 func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) error {
-	if err := b.checkName(to); err != nil {
+	if err := cmp.Or(b.refusePast(), b.checkName(to)); err != nil {
 		return err
 	}
 	if _, err := b.check(ctx); err != nil {
@@ -145,7 +146,7 @@ func (b *Bucket) Remove(ctx context.Context, names ...string) error {
 }
 
 func (b *Bucket) remove(ctx context.Context, name string) error {
-	if err := b.checkName(name); err != nil {
+	if err := cmp.Or(b.refusePast(), b.checkName(name)); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {

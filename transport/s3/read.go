@@ -88,6 +88,7 @@ type download struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	at, end int64
+	version *string // nil: the current one
 	body    io.ReadCloser
 	err     error // of all further reads
 
@@ -102,12 +103,20 @@ func (b *Bucket) download(ctx context.Context, name string, at, end int64) (*dow
 		return nil, err
 	}
 	d := &download{request: b.request(mayGet, name), at: at, end: end}
+	if b.isPast() {
+		id, err := b.versionOf(ctx, name)
+		if id == "" {
+			return nil, err
+		}
+		d.version, d.action = &id, mayGetVersion
+	}
 	d.ctx, d.cancel = context.WithCancel(ctx)
 	err := d.get(at > 0 || end != toEnd)
 	if failureIn(err).status == http.StatusRequestedRangeNotSatisfiable { // the object is empty, or ends before at
 		err = d.get(false)
 	}
 	if err == nil {
+		b.noteReuse(name, d.written)
 		return d, nil
 	}
 	d.cancel()
@@ -120,7 +129,7 @@ func (b *Bucket) download(ctx context.Context, name string, at, end int64) (*dow
 // get sends every GET of an object, and leaves the body at d.at.
 func (d *download) get(ranged bool) error {
 	b := d.bucket
-	in := &s3.GetObjectInput{Bucket: &b.at.bucket, Key: new(b.at.key(d.name))}
+	in := &s3.GetObjectInput{Bucket: &b.at.bucket, Key: new(b.at.key(d.name)), VersionId: d.version}
 	if ranged {
 		in.Range = new(fmt.Sprintf("bytes=%d-%d", d.at, d.end-1))
 	}

@@ -26,6 +26,7 @@ func (u *upload) resume(ctx context.Context, content io.ReaderAt) error {
 		var parts []part
 		if parts, err = u.matchingParts(ctx, u.others[i], content); parts != nil {
 			u.id, u.parts = u.others[i], parts
+			u.bucket.reused.Store(true)
 			u.others = slices.Delete(u.others, i, i+1)
 			break
 		}

@@ -67,6 +67,7 @@ func (w wire) Do(req *http.Request) (*http.Response, error) {
 		cancel(err)
 		return nil, context.Cause(ctx)
 	}
+	w.bucket.clock.observe(resp)
 	if req.Method == http.MethodPost { // a completion sends its status first, and its result when it is done
 		limit = answer
 	}

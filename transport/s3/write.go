@@ -31,13 +31,15 @@ func (b *Bucket) newObject(name string) *s3.PutObjectInput {
 	if isBulk(name) {
 		in.StorageClass = types.StorageClass(b.at.class)
 	}
+	b.addLock(in, name)
 	return in
 }
 
 // newUpload is newObject for a multipart upload.
 func (b *Bucket) newUpload(name string) *s3.CreateMultipartUploadInput {
 	o := b.newObject(name)
-	return &s3.CreateMultipartUploadInput{Bucket: o.Bucket, Key: o.Key, StorageClass: o.StorageClass}
+	return &s3.CreateMultipartUploadInput{Bucket: o.Bucket, Key: o.Key, StorageClass: o.StorageClass,
+		ObjectLockMode: o.ObjectLockMode, ObjectLockRetainUntilDate: o.ObjectLockRetainUntilDate}
 }
 
 // isBulk reports whether a name is that of a data file or a blob. Other files are small and often read, which the

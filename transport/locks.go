@@ -1,0 +1,224 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+	"zodbrepl/transport/s3"
+)
+
+const (
+	locksAtOnce    = 64
+	lockCheckpoint = 5000             // files between two records of the progress
+	lockTurn       = 20 * time.Second // after which a pass that can wait yields to the next increment
+)
+
+// locks keeps the promise of lock=. A new object has a lock with some slack. Before the slack of the oldest one is used
+// up, a pass extends the locks of all files that are still needed. A crash leaves some longer locks, and a hint from
+// which the next run continues. Without the hint, the pass is repeated.
+type locks struct {
+	*shipment
+	bucket *s3.Bucket
+	name   string // of the hint
+	stored hints.Hint
+	hints.Locks
+}
+
+// openLocks sets s.locks if the storage under the target has lock=. It refuses a view of the past.
+func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id string) error {
+	if backend.AbilitiesOf(storage).Has(backend.IsPast) {
+		return fault.New(fault.Usage, "as-of= is a read-only view, and cannot be a target").Keeping("nothing was sent").
+			Remedy("remove as-of= from the URL; after a break-in, ship to a new prefix")
+	}
+	if bucket, ok := storage.(*s3.Bucket); ok && bucket.Lock() != 0 {
+		stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
+		s.locks = &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks}
+	}
+	return nil
+}
+
+// proveLocks refuses a target that does not lock, when it is new or lock= has changed.
+func (s *shipment) proveLocks(ctx context.Context, isNew bool) error {
+	l := s.locks
+	if l == nil || !isNew && l.Days == l.bucket.Lock().Days() {
+		return nil
+	}
+	if err := l.bucket.ProveLock(ctx); err != nil {
+		return err
+	}
+	if isNew || l.Days == 0 {
+		l.Chain = s.there.Chain
+	}
+	l.Locks = hints.Locks{Days: l.bucket.Lock().Days(), Chain: l.Chain}
+	l.save(ctx)
+	return nil
+}
+
+// extendLocks follows the increments of a run. A failed extension is reported as known damage is: the target has all
+// increments, so nothing that waits for them is held back.
+func (s *shipment) extendLocks(ctx context.Context) error {
+	if err := s.proveLocks(ctx, false); err != nil || s.locks == nil {
+		return err
+	}
+	l := s.locks
+	defer l.save(context.WithoutCancel(ctx))
+	at, err := l.bucket.Activity()
+	if err == nil {
+		err = l.extend(ctx, at)
+	}
+	switch {
+	case err == nil || ctx.Err() != nil:
+		s.hint.SetReason("locks", "")
+	case s.Findings:
+		s.damage = fault.New(nil, "not all object locks in %s were extended", s.where).Because(err).
+			Keeping("all increments were shipped")
+	default:
+		s.hint.Warn(s.Log, "locks", at.Now.Format(time.DateOnly), "not all object locks were extended; all increments "+
+			"were shipped", "target", s.where, "err", err, "next", fault.Next(err))
+	}
+	return ctx.Err()
+}
+
+func (l *locks) save(ctx context.Context) {
+	if l.stored.Locks != l.Locks {
+		l.stored.Locks = l.Locks
+		remember(ctx, l.ShipOptions, l.name, l.stored)
+	}
+}
+
+// extend does what is due: nothing, the files of new increments that this run has not written, or a whole pass.
+func (l *locks) extend(ctx context.Context, at s3.Activity) error {
+	head, lock := l.hint.Log.Head, l.bucket.Lock()
+	holds := func(p hints.LockPass, limit time.Duration) bool {
+		age := at.Now.Sub(p.Since)
+		return age > -time.Minute && age < limit && p.Head.Epoch == head.Epoch &&
+			(p.Head == l.before || p.Head.Compare(l.before.Name) < 0)
+	}
+	isOwn := !at.Reused && l.res.Resumed == 0
+	var doubt, err error
+	switch {
+	case l.isNew && isOwn:
+		if doubt, err = l.pass(ctx, head.Name, nil); err != nil {
+			return err
+		}
+		l.Done = hints.LockPass{Since: at.Began, Head: head}
+	case !holds(l.Done, lock.Renewal()):
+		if !holds(l.Begun, lock.Renewal()) {
+			l.Begun, l.Reached = hints.LockPass{Since: at.Now, Head: head}, ""
+		}
+		canWait := l.Known || holds(l.Done, lock.Renewal()+lock.Grace()/2) // a live backup ships again soon
+		if doubt, err = l.pass(ctx, history.Name{}, l.recorder(ctx, canWait)); errors.Is(err, errYielded) {
+			return doubt
+		} else if err != nil {
+			return err
+		}
+		l.Done, l.Begun, l.Reached = l.Begun, hints.LockPass{}, ""
+	case isOwn && l.Done.Head == l.before && l.Chain == l.from.Chain:
+		l.Done.Head = head
+	}
+	if l.Done.Head != head {
+		more, err := l.pass(ctx, l.Done.Head.Name, nil)
+		if doubt = cmp.Or(doubt, more); err != nil {
+			return err
+		}
+	}
+	l.Done.Head, l.Chain = head, l.from.Chain
+	return doubt
+}
+
+var errYielded = errors.New("the next shipment continues")
+
+// recorder returns the function that records the progress of a whole pass.
+func (l *locks) recorder(ctx context.Context, canWait bool) func(lockable) error {
+	var began time.Time
+	count := 0
+	return func(f lockable) error {
+		if l.Reached, count = f.position, count+1; count == 1 {
+			began = time.Now()
+		} else if count%lockCheckpoint == 0 {
+			l.save(ctx)
+		}
+		if canWait && time.Since(began) > lockTurn {
+			return errYielded
+		}
+		return nil
+	}
+}
+
+// pass extends the locks of the needed files, except those of the increments up to known. With record it begins after
+// l.Reached. Damage in the target is a doubt, and must not leave the other files without protection.
+func (l *locks) pass(ctx context.Context, known history.Name, record func(lockable) error) (doubt, err error) {
+	if err := l.bucket.ProveLock(ctx); err != nil {
+		return nil, err
+	}
+	needs, err := retention.Needed(ctx, l.target, l.Chain, known)
+	if err != nil {
+		return nil, err
+	}
+	doubt, after := needs.Problem, ""
+	if record != nil {
+		after = l.Reached
+	}
+	for f, err := range streams.Ahead(ctx, lockables(needs, after), locksAtOnce, l.lock) {
+		if f.err == nil && errors.Is(err, fs.ErrNotExist) {
+			doubt, err = fault.New(fault.Gap, "%s is missing", backend.PathOf(l.target, f.name)).
+				Remedy("see %s", fault.Run("verify", "-r", l.target, "--quick")), nil
+		}
+		if err == nil && record != nil {
+			err = record(f)
+		}
+		if err != nil {
+			return doubt, err
+		}
+	}
+	return doubt, ctx.Err()
+}
+
+func (l *locks) lock(ctx context.Context, f lockable) error {
+	if f.err != nil {
+		return f.err
+	}
+	if f.isOptional {
+		if _, err := l.bucket.Facts(ctx, f.name); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+	}
+	return l.bucket.ExtendLock(ctx, f.name)
+}
+
+// lockable is a file of a pass, or the error of a blob list.
+type lockable struct {
+	name       string
+	position   string // ascends during a pass, and does not depend on the other files
+	isOptional bool
+	err        error
+}
+
+func lockables(needs retention.Needs, after string) iter.Seq[lockable] {
+	return func(yield func(lockable) bool) {
+		for _, name := range needs.Files {
+			if f := (lockable{name: name, position: "1 " + name}); f.position > after && !yield(f) {
+				return
+			}
+		}
+		for b, err := range needs.Blobs {
+			f := lockable{blob.Store.Path(b.OID, b.TID), fmt.Sprintf("2 %016x %016x", uint64(b.OID), uint64(b.TID)),
+				b.State != blob.Stored, err}
+			if (err != nil || f.position > after) && !yield(f) {
+				return
+			}
+		}
+	}
+}
