@@ -124,8 +124,8 @@ func markAside(ctx context.Context, p backend.Place, of history.Name) (string, e
 }
 
 // RemoveReplacedJournals removes the journals in segments whose transactions are in increments of the history, and
-// counts them. Those that were set aside stay, and so do those at the end of each epoch. It reads one or two journals of
-// an epoch. A crash leaves the beginning of a journal, which the next call removes.
+// counts them. Those that were set aside stay, and so do those at the end of each epoch. It reads one or two journals
+// of an epoch. A crash leaves the beginning of a journal, which the next call removes.
 func RemoveReplacedJournals(ctx context.Context, p backend.Place) (removed int, err error) {
 	if !hasSegments(p) {
 		return 0, nil

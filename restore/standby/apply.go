@@ -35,7 +35,7 @@ const listEvery = 10 * time.Minute
 func (s *follower) look(ctx context.Context) history.Sight {
 	s.o.Polling()
 	s.log = repository.WriteLog(s.src, s.logger)
-	if now := s.now(); now.Sub(s.listed).Abs() >= listEvery {
+	if now := s.now(); now.Sub(s.listed).Abs() >= s.pace(listEvery, repository.ListEvery) {
 		s.hint, s.listed = history.Hint{}, now
 	}
 	sight := s.log.Sight(ctx, s.state.Line(), s.hint)

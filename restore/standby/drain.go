@@ -65,6 +65,9 @@ func (p *promotion) run(ctx context.Context) error {
 		if err := p.s.refuseLater(view.Log.Err); err != nil { // it has arrived since refuseLaterFiles
 			return err
 		}
+		if err := p.s.refuseKey(view.Log.Err); err != nil {
+			return err
+		}
 		v := p.judge(view)
 		if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
 			return p.barred
@@ -73,6 +76,11 @@ func (p *promotion) run(ctx context.Context) error {
 			return fault.New(fault.Refused, "cannot read the positions of the other standbys").
 				Because(cmp.Or(v.Err, errors.New("no repository can be read"))).Keeping("nothing was promoted").
 				Remedy("if no other standby has later transactions, promote without --most-advanced")
+		}
+		if v.Step == history.CreateClosed { // before the state has the promotion
+			if why := p.s.cannotDecide(p.limited, !p.compared); why != nil {
+				return p.s.refuseDeciding(why)
+			}
 		}
 		switch v.Step {
 		case history.Stop, history.CopyPromoted:
@@ -277,7 +285,7 @@ func (p *promotion) report(ctx context.Context, v history.Verdict) node.Promotio
 		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.Next())
 	}
 	if p.seen.Known && p.s.state.Role == node.Standby {
-		if err := p.s.lostInJournal(p.limited); err != nil {
+		if err := cmp.Or(p.s.lostInJournal(p.limited), p.s.undrained); err != nil {
 			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
 		}
 		st := p.s.state

@@ -39,8 +39,10 @@ type follower struct {
 	listed time.Time    // when the hint was taken from a listing
 	// lineage is that of the log which the last look found, "" for none. No status is written to the repository of
 	// another database, nor to an empty mount point.
-	lineage string
-	accepts bool // the node takes over when the master offers its role
+	lineage   string
+	accepts   bool      // the node takes over when the master offers its role
+	framed    time.Time // when a journal had new bytes last
+	undrained error     // why a promotion has not applied the journal to its end
 	// acceptance is the id that an offer of the master must name, "" when none is accepted.
 	acceptance   string
 	noDrain      bool // a promotion does without what is not applied
@@ -142,7 +144,13 @@ func (s *follower) open(ctx context.Context) (err error) {
 	err = s.state.Identify(s.data)
 	s.renewed = s.state.Node != id
 	if s.accepts && err == nil {
-		s.acceptance = acceptanceOf(s.state.Node, s.src.String())
+		limited, cancel := context.WithTimeout(ctx, answerLimit) // ZEO clients wait to read
+		defer cancel()
+		if why := s.cannotDecide(limited, true); why != nil {
+			s.logger.Warn("no handover is accepted in this repository", "repository", s.src, "err", why)
+		} else {
+			s.acceptance = acceptanceOf(s.state.Node, s.src.String())
+		}
 	}
 	return err
 }

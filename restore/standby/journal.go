@@ -31,6 +31,9 @@ type tail struct {
 	doubt time.Time // since when the next frame does not hold; zero: it does
 	bad   bool      // it is of no use for now; the next increment has what it has
 	lost  error     // why: the source has lost a blob
+
+	problem  error     // the last result of lostInJournal
+	examined time.Time // when that was
 }
 
 // doubtFor is how long a frame that does not hold is read again: some servers write the pieces of a file in any order.
@@ -84,6 +87,9 @@ func (s *follower) isRecoverable(ctx context.Context) (bool, error) {
 		return false, unreadable(ctx, err)
 	}
 	inc, err := repository.JournalAfter(ctx, s.log, s.src, head, last)
+	if err != nil && !errors.Is(err, fault.Diverged) {
+		return false, unreadable(ctx, err)
+	}
 	if err != nil && ctx.Err() == nil {
 		s.leaveJournal(&s.late, err)
 	}
@@ -110,6 +116,9 @@ func (s *follower) applyFrom(ctx context.Context, t *tail, behind history.Ref, l
 		*t = tail{entry: behind, of: behind}
 	}
 	for {
+		if t.bad && s.sourceIs(backend.SegmentsJournals) { // segments never change
+			return true, nil
+		}
 		b, err := s.src.Tail(ctx, journal.Name(t.of.Name), t.at)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && t.of != behind: // it is about to begin
@@ -128,7 +137,7 @@ func (s *follower) applyFrom(ctx context.Context, t *tail, behind history.Ref, l
 		if ok, err := counts(ctx); !ok || err != nil {
 			return false, err
 		}
-		t.at += int64(len(b))
+		t.at, s.framed = t.at+int64(len(b)), time.Now()
 		t.rest = append(t.rest, b...)
 		if err := s.applyFrames(ctx, t, limit); err != nil {
 			*t = tail{} // what was read and not applied is read again

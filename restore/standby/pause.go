@@ -8,6 +8,7 @@ import (
 
 	"github.com/fsnotify/fsnotify"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 )
@@ -23,6 +24,9 @@ const rereadEvery = time.Minute
 
 // pause waits for the next poll. Meanwhile it applies what the journal of the source brings, if there is one.
 func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error {
+	if w.follower.sourceIs(backend.SegmentsJournals) {
+		return w.pauseInSegments(ctx)
+	}
 	next := time.After(w.Interval)
 	for told := time.Now(); ; {
 		var look <-chan time.Time
@@ -68,7 +72,7 @@ func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error
 // One that could not be used is read again from its beginning. A reader may come across bytes that are about to be
 // replaced: after a power failure of the source, or before all of a write has arrived at a file server.
 func (w *watcher) follow(ctx context.Context) error {
-	if time.Since(w.reread) >= rereadEvery {
+	if time.Since(w.reread) >= w.follower.pace(rereadEvery, bucketLookEvery) {
 		for _, t := range []*tail{&w.follower.tail, &w.follower.late} {
 			if t.bad {
 				*t, w.reread = tail{}, time.Now()
@@ -79,8 +83,11 @@ func (w *watcher) follow(ctx context.Context) error {
 	if there {
 		w.live = time.Now()
 	}
-	if err == nil && (w.Once || w.follower.tail.bad) {
-		err = w.follower.lostInJournal(ctx)
+	if t := &w.follower.tail; err == nil && (w.Once || t.bad) {
+		if time.Since(t.examined) >= w.follower.pace(0, bucketLookEvery) { // it reads every segment
+			t.problem, t.examined = w.follower.lostInJournal(ctx), time.Now()
+		}
+		err = t.problem
 	}
 	return err
 }

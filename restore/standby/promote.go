@@ -89,7 +89,8 @@ type PromoteResult struct {
 // old master cannot be notified yet. Neither do increments that cannot be applied, which are among Missing, nor a
 // source that hangs. A blob directory that is full, hangs or is not mounted does not either: BlobCheck tells what is
 // missing there. When another host was promoted first, the node stays a standby, and the error is of the kind
-// Refused. So it is for an entry or a journal of a later format, unless IgnoreLaterFormats is set.
+// Refused. So it is for an entry or a journal of a later format, unless IgnoreLaterFormats is set, and for a source
+// in which no promotion can be decided. A wrong or missing key, and writer.key on a standby, are of the kind Usage.
 //
 // A master is promoted as well when its epoch was closed by a promotion that never ended, and when the place to which
 // it has offered its role is gone. Its server may go on running.
@@ -147,6 +148,14 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	master, err := p.findMaster(ctx, before, there)
 	if err != nil {
 		return res, err
+	}
+	if !master && o.Source != nil { // a master applies nothing, and usually has nothing to decide
+		if err := s.refuseKey(backend.RequireUnsealed(o.Source)); err != nil {
+			return res, err
+		}
+		if why := s.cannotDecide(ctx, false); why != nil {
+			return res, s.refuseDeciding(why)
+		}
 	}
 	reached := before.Applied.Entry
 	if master {

@@ -23,7 +23,8 @@ type quiet struct {
 
 // still reports whether the next entry does not exist yet.
 func (s *follower) still(ctx context.Context, q quiet) bool {
-	if q.next == (history.Name{}) || time.Since(q.seen) >= lookEvery || legacy.IsContinued(s.src) {
+	isDue := time.Since(q.seen) >= s.pace(lookEvery, bucketLookEvery)
+	if q.next == (history.Name{}) || isDue || legacy.IsContinued(s.src) {
 		return false
 	}
 	s.o.Polling()

@@ -98,8 +98,9 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 			}
 		}
 		if !s.noDrain { // nothing follows in the log, and the journal may have more
-			if _, err := s.applyJournalTo(ctx, math.MaxInt64); err != nil {
-				s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err", err)
+			if _, s.undrained = s.applyJournalTo(ctx, math.MaxInt64); s.undrained != nil {
+				s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err",
+					s.undrained)
 			}
 		}
 		view := s.view(sight)
@@ -152,6 +153,9 @@ func (s *follower) entry(kind history.Kind, name history.Name, previous history.
 
 // publish creates an entry in the log. Another host may have been faster: the next look tells.
 func (s *follower) publish(ctx context.Context, e *history.Entry) (err error) {
+	if why := s.cannotDecide(ctx, true); why != nil {
+		return s.refuseDeciding(why)
+	}
 	if !s.proven {
 		err = backend.ProveExclusive(ctx, s.src)
 		s.proven = err == nil

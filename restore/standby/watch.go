@@ -86,7 +86,8 @@ type WatchResult struct {
 // they become the condition in the state file, in the log and in the standby status, and the next poll tries again.
 //
 // While nothing is new, a poll reads one name. A source that has lost its files, as an empty mount point has, shows
-// the same until the whole log is looked at: it becomes a condition within a minute.
+// the same until the whole log is looked at: it becomes a condition within a minute. bucket.go has the pace for a
+// source that charges for each request.
 //
 // A crash leaves what succession.go and the tables of follower.append and follower.replace say; the next Watch or
 // Promote finishes it or cuts it off.
@@ -110,6 +111,9 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 	}
 	if st, _, err := node.ReadState(w.Data); err == nil && st.Unserved && o.AcceptHandover {
 		return w.serve(ctx, st)
+	}
+	if err := backend.RequireUnsealed(o.Source); err != nil {
+		return WatchResult{}, err
 	}
 	if err := node.CheckAddresses("refuse-if-address", o.RefuseIfAddress); err != nil {
 		return WatchResult{}, err

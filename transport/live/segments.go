@@ -44,22 +44,22 @@ func (s *sender) stepInSegments(ctx context.Context, now streamed) (wait <-chan 
 	if err != nil {
 		return nil, err
 	}
-	// A segment whose answer was lost is recognized only in content that is as long. The target has its blobs.
-	if end = max(end, h.tried); end <= max(h.sent, journal.HeaderBytes) {
-		return now.changed, nil
-	}
 	if s.held = time.Since(s.segmented) < segmentEvery; s.held {
 		return now.changed, nil
 	}
-	return nil, s.sendSegment(ctx, current, end)
+	// A segment whose answer was lost is recognized only in content that is as long. The target has its blobs.
+	n, last := journal.FirstSegment(current.bytes[h.sent:max(end, h.tried)], int64(h.sent))
+	if n == 0 || h.sent+n == journal.HeaderBytes {
+		return now.changed, nil
+	}
+	s.sweeper.add(current.entry, last)
+	return nil, s.sendSegment(ctx, current, n)
 }
 
-// sendSegment sends the frames up to an end, or as many as a segment holds.
-func (s *sender) sendSegment(ctx context.Context, now streamed, end int) error {
+// sendSegment sends the next n bytes of a journal.
+func (s *sender) sendSegment(ctx context.Context, now streamed, n int) error {
 	h, at := &s.has, s.has.sent
-	n, last := journal.FirstSegment(now.bytes[at:end], int64(at))
 	h.tried, s.segmented = at+n, time.Now()
-	s.sweeper.add(now.entry, last)
 	err := s.meanwhile(ctx, now.entry, func() error {
 		return s.Extend(ctx, journal.Name(now.entry), int64(at), now.bytes[at:at+n])
 	})

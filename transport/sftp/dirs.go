@@ -98,6 +98,23 @@ func (s *session) dir(path string) *handle {
 	return h.(*handle)
 }
 
+// forgetDir closes the handle of a directory that was removed. An encrypted target has a directory for each journal, so
+// a live backup would use up the server's descriptors.
+func (s *session) forgetDir(name, path string) {
+	s.making.Delete(name)
+	known, ok := s.dirs.LoadAndDelete(path)
+	if !ok {
+		return
+	}
+	h := known.(*handle)
+	h.Lock()
+	defer h.Unlock()
+	if h.f != nil {
+		s.release(h.f)
+		h.f = nil
+	}
+}
+
 // knownDir is dir for one that may have been removed since this connection found it. Then it knows nothing about it.
 func (s *session) knownDir(path string) *handle {
 	if h, known := s.dirs.Load(path); known {

@@ -233,6 +233,7 @@ func (t *Target) remove(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
+		s.forgetDir(name, t.at(name))
 		return t.syncNames(ctx, s, path.Dir(name))
 	})
 	if errors.Is(err, fs.ErrNotExist) {

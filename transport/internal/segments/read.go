@@ -39,7 +39,7 @@ func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return p.Place.Open(ctx, name)
 }
 
-// first returns the first segment of a journal, or why the journal cannot be read. That there is none takes one request.
+// first returns the first segment of a journal, or why the journal cannot be read. Its absence takes one request.
 func (p *place) first(ctx context.Context, of history.Name) ([]byte, error) {
 	if p.recall(of).isAside {
 		if err := p.refuseAside(ctx, of); err != nil {

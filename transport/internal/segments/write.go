@@ -114,7 +114,8 @@ func (p *place) publish(ctx context.Context, name string, content []byte) error 
 	if err == nil {
 		err = p.Publish(ctx, transit, name)
 	}
-	if err != nil && !errors.Is(err, fault.Unreachable) && !p.Abilities().Has(backend.StoresObjects) {
+	isLeft := errors.Is(err, backend.ErrExists) || err != nil && !p.Abilities().Has(backend.StoresObjects)
+	if isLeft && !errors.Is(err, fault.Unreachable) {
 		_ = p.Place.Remove(ctx, transit) // else it goes with the journal
 	}
 	return err
