@@ -71,9 +71,13 @@ func (p *place) forget(of history.Name) {
 	delete(p.memos, of)
 }
 
-// Abilities adds the trait: see [backend.AbilitiesOf].
+// Abilities adds the traits: see [backend.AbilitiesOf].
 func (p *place) Abilities() backend.Abilities {
-	return backend.AbilitiesOf(p.Place)&^backend.CanAppend | backend.SegmentsJournals
+	a := backend.AbilitiesOf(p.Place)&^backend.CanAppend | backend.SegmentsJournals
+	if p.isSealed() {
+		a |= backend.IsSealed
+	}
+	return a
 }
 
 // entryOf returns the entry of the journal that has a name.
