@@ -40,8 +40,9 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 		f, err := p.Open(ctx, journal.Name(of))
 		if err == nil {
 			f.Close()
-			found = true
-		} else if !errors.Is(err, fs.ErrNotExist) {
+		}
+		found = err == nil || errors.Is(err, backend.ErrSealed) || hasSegments(p) && isDamage(err)
+		if !found && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
