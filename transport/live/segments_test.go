@@ -92,7 +92,7 @@ func (s *site) open(url string) backend.Place {
 func (s *site) shipTo(url string) {
 	s.o.Targets = []live.Target{{Place: s.open(url), Ship: func(ctx context.Context, known bool) error {
 		_, err := transport.Ship(ctx, transport.ShipOptions{Repository: s.o.Repository, Targets: []string{url},
-			Known: known, Replaced: s.o.Replaced, Log: s.o.Log, Connect: transport.Options{MayBegin: true}})
+			Known: known, Replaced: s.o.Replaced, Log: s.o.Log})
 		return err
 	}}}
 }
@@ -299,6 +299,21 @@ func TestWriterKeyDetectsAMasterThatWentBack(t *testing.T) {
 		s.start()
 		require.Zero(t, s.meter.warnings.Load())
 		require.Equal(t, kept, s.segments())
+	})
+}
+
+func TestWriterKeyShipsAfterALiveBackupHasDied(t *testing.T) {
+	sealed(t, func(t *testing.T, s *sealedSite) {
+		for range 2 {
+			s.start()
+			s.commit(1)
+			s.after(time.Second)
+			s.die()
+			s.commit(1)
+		}
+		require.NoError(t, os.Truncate(s.segments()[0], 10))
+		s.backUpAndShip()
+		s.after(0)
 	})
 }
 
