@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 )
 
 // segmentEvery is the shortest time between two segments for one target. Each is a file, and may cost money.
@@ -56,17 +57,28 @@ func (s *sender) stepInSegments(ctx context.Context, now streamed) (wait <-chan 
 	return nil, s.sendSegment(ctx, current, n)
 }
 
+// startAgain forgets what the target has: somebody has removed files, or it is another one. Ship finds out.
+func (s *sender) startAgain() {
+	_ = s.settle() // the blobs are sent again
+	s.has, s.shipped, s.beside = has{entry: s.has.entry}, 0, false
+}
+
 // sendSegment sends the next n bytes of a journal.
 func (s *sender) sendSegment(ctx context.Context, now streamed, n int) error {
 	h, at := &s.has, s.has.sent
 	h.tried, s.segmented = at+n, time.Now()
+	if at == 0 { // the target may have been emptied, and an encrypted one begun again with another id
+		if _, err := repository.ReadLog(s.Place).Read(ctx, s.increments); err != nil {
+			s.startAgain()
+			return err
+		}
+	}
 	err := s.meanwhile(ctx, now.entry, func() error {
 		return s.Extend(ctx, journal.Name(now.entry), int64(at), now.bytes[at:at+n])
 	})
 	switch {
-	case errors.Is(err, backend.ErrShort): // somebody has removed it, or the place is another one: Ship knows
-		_ = s.settle() // they are sent again
-		s.has, s.shipped, s.beside = has{entry: h.entry}, 0, false
+	case errors.Is(err, backend.ErrShort):
+		s.startAgain()
 		return nil
 	case errors.Is(err, backend.ErrExists):
 		h.isTaken = true

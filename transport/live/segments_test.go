@@ -341,12 +341,12 @@ func TestARestartWithoutAnIncrementKeepsTheEarlierSegments(t *testing.T) {
 func TestAnEmptiedTargetGetsItsSegmentsAgain(t *testing.T) {
 	sealed(t, func(t *testing.T, s *sealedSite) {
 		s.start()
-		s.commit(1)
-		s.after(time.Second)
-		require.NoError(t, errors.Join(os.RemoveAll(string(s.target)), os.Mkdir(string(s.target), 0o755)))
-		s.commit(1)
-		_, s.reader = s.meteredWith(s.recovery)
-		s.after(5 * time.Second)
+		for range 2 { // before the first segment, and after it
+			require.NoError(t, errors.Join(os.RemoveAll(string(s.target)), os.Mkdir(string(s.target), 0o755)))
+			s.commit(1)
+			_, s.reader = s.meteredWith(s.recovery)
+			s.after(10 * time.Second)
+		}
 	})
 }
 
