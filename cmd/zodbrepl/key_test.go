@@ -30,7 +30,7 @@ func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
 			for _, line := range []string{"ship -r repo --to TARGET", "ship --anew -r repo --to TARGET",
 				"list -r TARGET", "log -r TARGET", "verify -r TARGET", "drill -r TARGET --scratch out",
 				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1"} {
-				require.Regexp(t, "is (not )?encrypted", s.run(2, line+" --key "+key), line)
+				require.Regexp(t, "is (not an )?encrypted", s.run(2, line+" --key "+key), line)
 			}
 		}
 		require.Equal(t, before, s.stored(""))

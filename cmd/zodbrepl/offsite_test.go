@@ -223,10 +223,13 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 			"check --preflight B -r b/repo --from READ --target WRITE --node-name b"} {
 			s.run(0, line)
 		}
+		t.Setenv("ZODBREPL_TARGETS", s.words["WRITE"]) // a sealed journal is compared too
+		s.requireRecovered("--if-missing -r repo --node-name c")
+		t.Setenv("ZODBREPL_TARGETS", "")
 		serve := s.start("serve -r WRITE --http 127.0.0.1:0")
-		for _, url := range []string{addressOf(t, live), addressOf(t, serve)} {
+		for _, address := range []string{addressOf(t, live), addressOf(t, serve)} {
 			for _, path := range []string{"/", "/metrics"} {
-				_, body := httpGet(t, url+path)
+				_, body := httpGet(t, "http://"+address+path)
 				require.Contains(t, body, s.bucket.Bucket)
 				require.NotContains(t, body, "cannot")
 				s.printed.WriteString(body)
