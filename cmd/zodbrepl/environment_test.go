@@ -20,6 +20,9 @@ func TestEverySettingCanComeFromAFile(t *testing.T) {
 		want := example.Storages[0].Settings[s.name].Values
 		require.NoError(t, os.WriteFile(s.name, []byte(strings.Join(want, "\r\n")+"\r\n"), 0o600))
 		t.Setenv(s.variableName()+"_FILE", s.name)
+		if s.name == "key" { // the file is the key
+			want = []string{s.name}
+		}
 		_, got := s.inEnvironment()
 		require.Equal(t, want, got)
 	}

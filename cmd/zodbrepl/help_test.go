@@ -159,6 +159,9 @@ func TestExamplesAreCommandLines(t *testing.T) {
 				if strings.Contains(line, "sftp://") { // the host of an example is never contacted
 					args = slices.Insert(args, 2, "--ssh-command", "false")
 				}
+				if c.name == "keygen" { // it needs no input, so it succeeds
+					args[len(args)-1] = t.TempDir()
+				}
 				switch c.name { // what has no end of its own
 				case "watch":
 					args = append(args, "--once")
