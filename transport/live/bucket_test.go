@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -206,9 +207,11 @@ func TestALiveBackupOverSFTPCanBeEncrypted(t *testing.T) {
 	require.Len(t, s.segments(), 2)
 	require.NoError(t, s.end())
 	require.Empty(t, restoretest.FileNames(t, s.target.Path("journal")))
-	descriptors, _ := filepath.Glob("/proc/self/fd/*") // the server runs in this process
-	for _, fd := range descriptors {
-		file, _ := os.Readlink(fd)
-		require.NotContains(t, file, s.target.Path("journal/0"))
-	}
+	s.await("the server closes the directory", func() bool {
+		descriptors, _ := filepath.Glob("/proc/self/fd/*") // the server runs in this process
+		return !slices.ContainsFunc(descriptors, func(fd string) bool {
+			file, _ := os.Readlink(fd)
+			return strings.HasPrefix(file, s.target.Path("journal/0"))
+		})
+	})
 }

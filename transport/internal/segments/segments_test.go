@@ -77,8 +77,9 @@ func frames(t *testing.T, raw string) (content []byte, ends []int64) {
 	require.NoError(t, err)
 	ends = []int64{0}
 	for i := range filestorage.TID(40) {
-		content = enc.Append(content, journal.Frame{Start: at, End: at + int64(len(raw)), Last: i + 1, Raw: []byte(raw)})
-		at, ends = at+int64(len(raw)), append(ends, int64(len(content)))
+		end := at + int64(len(raw))
+		content = enc.Append(content, journal.Frame{Start: at, End: end, Last: i + 1, Raw: []byte(raw)})
+		at, ends = end, append(ends, int64(len(content)))
 	}
 	return content, ends
 }
