@@ -299,18 +299,6 @@ func TestWriterKeyDetectsAMasterThatWentBack(t *testing.T) {
 		s.start()
 		require.Zero(t, s.meter.warnings.Load())
 		require.Equal(t, kept, s.segments())
-
-		s.commit(1)
-		s.after(time.Second)
-		s.die()
-		other := newSite(t)
-		require.NoError(t, other.o.Backup(t.Context(), history.Boundary{}))
-		_, err = transport.Ship(t.Context(), transport.ShipOptions{Repository: other.o.Repository, Anew: true,
-			Targets: []string{s.reader.String()}})
-		require.NoError(t, err)
-		require.Empty(t, s.segments())
-		moved, _ := filepath.Glob(s.target.Path("quarantine-*/journal/*/*"))
-		require.Len(t, moved, len(kept)+1)
 	})
 }
 

@@ -128,19 +128,10 @@ func (p *place) isAside(ctx context.Context, of history.Name) (bool, error) {
 	return err == nil, err
 }
 
-// Rename implements backend.Place. A journal moves as one directory. One that was set aside is not listed, so it moves
-// with its mark, and first.
+// Rename implements backend.Place. A journal moves as one directory.
 func (p *place) Rename(ctx context.Context, from, to string) error {
-	name, isMark := strings.CutSuffix(from, journal.AsideExt)
-	of, isJournal := entryOf(name)
-	if isJournal {
+	if of, ok := entryOf(from); ok {
 		p.forget(of)
-	}
-	if isJournal && isMark {
-		err := p.Place.Rename(ctx, name, strings.TrimSuffix(to, journal.AsideExt))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
 	}
 	return p.Place.Rename(ctx, from, to)
 }
