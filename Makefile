@@ -104,7 +104,7 @@ race: ## the packages with concurrency (FULL=1: all) under the race detector, wh
 interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
 	scripts/venv.sh .venv $(if $(FULL),.venv58 .venvplone)
 	$(if $(FULL),scripts/python2.sh)
-	scripts/debian.sh strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
+	scripts/debian.sh age strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto systemd-analyze:systemd)
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \
 		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))

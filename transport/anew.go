@@ -51,6 +51,10 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 //	in quarantine   behind each file: a log that ends as before, and is refused as before; the next run with Anew
 //	                continues, with another directory
 func (s *shipment) beginAnew(ctx context.Context) error {
+	if backend.AbilitiesOf(s.target).Has(backend.IsEncrypted) { // the files of the old history would stay authentic
+		return orNewTarget(fault.New(errors.ErrUnsupported, "an encrypted target cannot start a new history").
+			Keeping("its files are unchanged"))
+	}
 	if err := s.checkQuarantine(); err != nil {
 		return err
 	}

@@ -53,6 +53,7 @@ func TestKeyOfTheWriterReadsNoContentAndVouchesForNone(t *testing.T) {
 
 	s.damage(`\.fsz$`, flipLast)
 	s.run(4, "verify --quick -r READ")
+	s.damage(`\.fsz$`, flipLast) // it is whole again, but only recovery.key clears the finding
 	out := s.run(0, "verify -v --quick -r WRITE")
 	require.Contains(t, out, "was not read")
 	require.NotContains(t, out, "good")

@@ -38,7 +38,8 @@ last one. The progress is recorded beside Data.fs, and in hints/ of the
 repository, which must be a local directory unless -f is given.
 
 An encrypted repository needs recovery.key. With writer.key, only --quick
-works: it checks entries, blob lists and sizes, and clears no finding.`,
+works: it checks entries, blob lists, full backups, and the headers of other
+files, and clears no finding.`,
 		example: "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
 		codes:   []int{4, 5, 6},
 		usual:   "repository data quick max-time verbose storage",

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 
@@ -17,6 +18,8 @@ type SealedError struct {
 	// Is reports whether a data file was put with that sum in its [TransitName], or a blob with that hash. It is nil for
 	// a journal.
 	Is func(sum [sha256.Size]byte) bool
+	// Verify reads a full backup and checks that no stored byte has changed. It is nil for other files.
+	Verify func(context.Context) error
 	// Last is the last transaction in a journal; 0 if there is none.
 	Last filestorage.TID
 }

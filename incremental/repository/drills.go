@@ -67,6 +67,9 @@ const (
 
 // WriteDrill adds the evidence of a drill to the repository in p.
 func WriteDrill(ctx context.Context, p backend.Place, d Drill) error {
+	if d.Problem != "" && backend.AbilitiesOf(p).Has(backend.IsEncrypted) { // it may quote data to writer.key
+		d.Problem = "an encrypted target does not store the cause; see the output of the drill"
+	}
 	d.Problem = d.Problem[:min(len(d.Problem), backend.MaxCreate/8)] // an escape takes 6 bytes
 	b, err := json.MarshalIndent(d, "", "  ")
 	if err != nil {

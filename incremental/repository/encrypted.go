@@ -20,6 +20,9 @@ const (
 	EncryptedMagic  = "age-encryption.org/v1\n" // the beginning of every encrypted file
 )
 
+// EncryptedMeta is the directory of an encrypted target for the checksums of its full backups.
+const EncryptedMeta = layout.EncryptedMeta
+
 func needsKey(src backend.Source) error {
 	return fault.New(fault.Usage, "%s is encrypted, and no key was given", src).Keeping("its files are unchanged").
 		Remedy("add the key to its URL, as in file:///DIR?key=FILE\n" +

@@ -101,6 +101,9 @@ func (p logPlace) List(ctx context.Context) (l history.Listing, err error) {
 			l.Pruned = append(l.Pruned, history.Range{First: a, Last: b})
 		}
 	}
+	if backend.AbilitiesOf(p.Source).Has(backend.IsEncrypted) {
+		l.Marks = slices.Clone(l.Pruned)
+	}
 	l.Entries, err = legacy.List(ctx, refusingEncrypted{p.Source}, l, names) // lists the root if the log is empty
 	return l, err
 }

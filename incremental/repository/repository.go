@@ -168,7 +168,8 @@ type Past struct {
 	Stale    []Increment
 	Problems []Problem
 
-	named map[string]bool // files that an entry names, also one that is being removed
+	lineage string
+	named   map[string]bool // files that an entry names, also one that is being removed
 	// strays are stale too, and have no entry: files that a master of the first release has added after a migration.
 	strays []string
 	// unjoined are the promotions on the timeline that follow an entry which this log does not have.
@@ -224,7 +225,7 @@ func (r *Repository) findTimeline(ctx context.Context, p *Past) error {
 		case err != nil:
 			return err
 		}
-		if p.Head = head.Ref(); head.Kind.Closes() {
+		if p.Head, p.lineage = head.Ref(), head.Lineage; head.Kind.Closes() {
 			p.Head = *head.Previous
 		}
 		p.Timeline, err = r.log.Timeline(ctx, p.Head)
@@ -244,6 +245,9 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	}
 	p := &Past{Listing: listing, named: make(map[string]bool)}
 	if err := r.findTimeline(ctx, p); err != nil {
+		return nil, err
+	}
+	if err := r.checkPruned(ctx, p); err != nil {
 		return nil, err
 	}
 	p.Increments = make([]Increment, 0, len(listing.Entries))

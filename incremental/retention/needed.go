@@ -131,6 +131,9 @@ func framework(ctx context.Context, repo *repository.Repository, past *repositor
 		return nil, err
 	}
 	dirs := []string{history.Dir, layout.PrunedDir, layout.NamesDir, journal.Dir}
+	if backend.AbilitiesOf(src).Has(backend.IsEncrypted) {
+		dirs = append(dirs, layout.EncryptedMeta)
+	}
 	for _, of := range journals {
 		dirs = append(dirs, journal.Name(of))
 	}

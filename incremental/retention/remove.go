@@ -74,6 +74,9 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 			r.bytes += e.Data.StoredSize
 		}
 	}
+	if err := r.refuseMarkedNewest(); err != nil {
+		return err
+	}
 	for b, err := range r.onlyTheirs(ctx) {
 		if err != nil {
 			return err
@@ -351,7 +354,7 @@ func (r *removal) mark(ctx context.Context) error {
 		if err := repository.MarkHole(ctx, r.place, behind); err != nil {
 			return err
 		}
-		if err := r.place.Create(ctx, layout.PrunedDir+"/"+entries.String(), nil); err != nil {
+		if err := r.repo.MarkPruned(ctx, r.place, entries); err != nil {
 			return err
 		}
 	}

@@ -73,7 +73,7 @@ func (v *verifier) blobs(ctx context.Context, chains []repository.Chain) error {
 		}
 	}
 	c.known = nil
-	if v.Quick || v.turn.cut {
+	if v.Quick && !isSealed(v.repo.Source()) || v.turn.cut {
 		return nil
 	}
 	return c.read(ctx)
@@ -169,8 +169,14 @@ func (c *blobCheck) read(ctx context.Context) error {
 		if b.State != blob.Stored {
 			return nil
 		}
-		if c.readDirectory(ctx, b); c.bad[b.ID] {
+		if !c.Quick {
+			c.readDirectory(ctx, b)
+		}
+		if c.bad[b.ID] {
 			return nil
+		}
+		if isSealed(c.repo.Source()) {
+			return checkSealedBlob(ctx, c.repo.Source(), b)
 		}
 		return blob.Check(ctx, blob.In(c.repo.Source()), b)
 	}

@@ -9,12 +9,13 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
 
 // sealedWarning is in the result for a repository whose key decrypts only entries and lists.
-const sealedWarning = "the content of increments, journals and blobs was not read: that needs recovery.key"
+const sealedWarning = "the content of deltas, journals and blobs was not read: that needs recovery.key"
 
 func isSealed(src backend.Source) bool { return backend.AbilitiesOf(src).Has(backend.IsSealed) }
 
@@ -25,7 +26,7 @@ func refuseSealed(src backend.Source, o Options) error {
 	}
 	err := backend.RequireUnsealed(src)
 	return fault.New(nil, "").Because(err).
-		Remedy("%s\nto check only the entries, the blob lists, and the presence and sizes of files: %s",
+		Remedy("%s\nto check only the entries, the blob lists, the full backups, and the headers of other files: %s",
 			fault.NextStep(err), fault.Run("verify", "-r", src, "--quick"))
 }
 
@@ -38,7 +39,7 @@ func (v *verifier) listSealed(ctx context.Context) (err error) {
 }
 
 // verifyStored checks the size and the hash of a stored increment. Of a sealed one it checks the size, and that it was
-// stored for that hash.
+// stored for that hash, and of a full backup every stored byte.
 func (v *verifier) verifyStored(ctx context.Context, inc repository.Increment) error {
 	src, want := v.repo.Source(), inc.Entry.Data
 	err := inc.VerifyStored(ctx, src)
@@ -60,6 +61,22 @@ func (v *verifier) verifyStored(ctx context.Context, inc repository.Increment) e
 			fmt.Errorf("is %d bytes long, its entry records %d", fi.Size(), want.StoredSize))
 	case !sealed.Is(want.StoredSHA256):
 		return inc.CorruptError(src.String(), errors.New("is another file than its entry records"))
+	case sealed.Verify != nil:
+		return sealed.Verify(ctx)
+	}
+	return nil
+}
+
+// checkSealedBlob checks that a blob was stored under its name for the listed hash.
+func checkSealedBlob(ctx context.Context, src backend.Source, b blob.Blob) error {
+	err := blob.Check(ctx, blob.In(src), b)
+	sealed, ok := errors.AsType[*backend.SealedError](err)
+	switch {
+	case !ok:
+		return err
+	case !sealed.Is(b.SHA256):
+		return fault.New(fault.Corrupt, "%s is another file than its blob list records",
+			backend.PathOf(src, blob.Store.Path(b.OID, b.TID))).Remedy("%s", fault.FromCopy(src.String()))
 	}
 	return nil
 }

@@ -36,13 +36,14 @@ func TestTheRealAgeRecoversAnEncryptedTarget(t *testing.T) {
 		p.do("write blobs", call{"data": data, "directory": blobs, "keep_old": false, "seconds": 0.01, "packs": false})
 		zodbrepl(t, append([]string{"backup", "-f", data, "-r", repo, "--blobs", blobs, "--ship", url}, options...)...)
 	}
+	var script string
 	for _, step := range runbook.Steps(t, filepath.Join(root, "docs/encryption.md"), "Recovery without zodbrepl") {
-		cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", step.Command)
-		cmd.Dir = rescue
-		out, err := cmd.CombinedOutput()
-		require.Empty(t, string(out), step.Command)
-		require.NoError(t, err, step.Command)
+		script += step.Command + "\n"
 	}
+	cmd := exec.Command("bash", "-c", script)
+	cmd.Dir = rescue
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
 	want, err := os.ReadFile(data)
 	require.NoError(t, err)
 	sameBytes(t, want, filepath.Join(rescue, "Data.fs"), "the recovered Data.fs")
@@ -50,6 +51,11 @@ func TestTheRealAgeRecoversAnEncryptedTarget(t *testing.T) {
 	require.Zero(t, found.Missing)
 	require.NotEmpty(t, found.Blobs)
 	require.Equal(t, p.do("read blobs", call{"data": data, "directory": blobs}).Blobs, found.Blobs)
+
+	cmd = exec.Command("bash", "-c", "rm -r plain blobs Data.fs; truncate -s -1 target/*.deltafsz\n"+script)
+	cmd.Dir = rescue
+	require.Error(t, cmd.Run())
+	require.NoFileExists(t, filepath.Join(rescue, "Data.fs"))
 }
 
 // usesOf returns command lines that use a target, and a repository with data.

@@ -87,7 +87,7 @@ func (p *place) putBlob(ctx context.Context, target string, b blob.Blob, from ba
 	name := blob.Store.Path(b.OID, b.TID)
 	var damaged bool
 	if b.Size > smallBlob {
-		err := p.checkBlob(ctx, name, b.Size)
+		err := p.checkBlob(ctx, name, b)
 		if damaged = errors.Is(err, fault.Corrupt); !damaged && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -107,14 +107,14 @@ func (p *place) putBlob(ctx context.Context, target string, b blob.Blob, from ba
 		return err
 	}
 	if !damaged {
-		if err := u.publish(ctx, name, b.SHA256); !errors.Is(err, backend.ErrExists) {
+		if err := u.publish(ctx, name); !errors.Is(err, backend.ErrExists) {
 			return err
 		}
-		if err := p.checkBlob(ctx, name, b.Size); !errors.Is(err, fault.Corrupt) && !errors.Is(err, fs.ErrNotExist) {
+		if err := p.checkBlob(ctx, name, b); !errors.Is(err, fault.Corrupt) && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return u.replace(ctx, name, b.SHA256)
+	return u.replace(ctx, name)
 }
 
 // verified returns the content of a blob, if its file f is the listed one.
@@ -134,27 +134,30 @@ func verified(ctx context.Context, b blob.Blob, from backend.Dir, f io.ReaderAt)
 	return bytes.NewReader(content[:n]), nil
 }
 
-// checkBlob returns nil if the target has a blob with its size and an authentic header.
-func (p *place) checkBlob(ctx context.Context, name string, size int64) error {
+// checkBlob returns nil if the target has a blob with its size and an authentic header for its hash.
+func (p *place) checkBlob(ctx context.Context, name string, b blob.Blob) error {
 	facts, err := p.inner.Facts(ctx, name)
 	if err != nil {
 		return err
 	}
-	if facts.Size != storedSize(size) {
+	if facts.Size != storedSize(b.Size) {
 		return p.corrupt(name, "has the wrong size")
 	}
 	f, err := p.open(ctx, name)
-	if err == nil {
-		f.Close()
+	if err != nil {
+		return err
 	}
-	return err
+	if f.Close(); !f.is(b.SHA256) {
+		return p.corrupt(name, "has other content")
+	}
+	return nil
 }
 
 // publish uploads a new blob.
-func (u *upload) publish(ctx context.Context, name string, sum digest) error {
+func (u *upload) publish(ctx context.Context, name string) error {
 	u.name = blob.Store.Temp() + "/" + randomDigits(32)
 	if u.p.storesObjects() {
-		u.name = transitName(name, sum)
+		u.name = transitName(name, digest{})
 	}
 	err := u.run(ctx)
 	if err == nil {
@@ -167,7 +170,7 @@ func (u *upload) publish(ctx context.Context, name string, sum digest) error {
 }
 
 // replace uploads a file in place of a damaged one, which goes to quarantine where that is possible.
-func (u *upload) replace(ctx context.Context, name string, sum digest) error {
+func (u *upload) replace(ctx context.Context, name string) error {
 	inner := u.p.inner
 	if !backend.AbilitiesOf(inner).Has(backend.CanRename) {
 		u.name = name
@@ -186,6 +189,6 @@ func (u *upload) replace(ctx context.Context, name string, sum digest) error {
 		if err := inner.Rename(ctx, name, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		return u.publish(ctx, name, sum)
+		return u.publish(ctx, name)
 	}
 }

@@ -41,7 +41,8 @@ func TestABlobIsVerifiedAndReplacesOnlyADamagedOne(t *testing.T) {
 		require.Equal(t, before, s.stored(t))
 
 		whole := before[name]
-		for _, damaged := range [][]byte{whole[:len(whole)-1], make([]byte, len(whole))} {
+		write(t, s.writer(), name, make([]byte, size))
+		for _, damaged := range [][]byte{s.stored(t)[name], whole[:len(whole)-1], make([]byte, len(whole))} {
 			s.plant(t, name, damaged)
 			require.NoError(t, putBlobs(t, s.writer(), from, b))
 			requireFile(t, s.reader(), name, content)

@@ -6,10 +6,12 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/durable"
 )
 
 // headersAtOnce is the number of files that List verifies in parallel.
@@ -44,7 +46,7 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	g.SetLimit(headersAtOnce)
 	for i, e := range stored {
 		switch name := path.Join(dir, e.Name()); {
-		case isReserved(name):
+		case isReserved(name), name == metaDir:
 		case name == history.Dir && len(stored) < fewNames && p.hasNoLog(ctx):
 		case countsByName(name):
 			g.Go(func() error {
@@ -52,11 +54,13 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 				if errors.Is(err, fs.ErrNotExist) { // removed since the listing
 					return nil
 				}
-				entries[i] = plainEntry{e}
+				entries[i] = plainEntry{e, e.Name()}
 				return err
 			})
+		case strings.HasSuffix(name, durable.TempSuffix):
+			entries[i] = plainEntry{e, p.key.mask(e.Name())}
 		default:
-			entries[i] = plainEntry{e}
+			entries[i] = plainEntry{e, e.Name()}
 		}
 	}
 	if err := g.Wait(); err != nil {
@@ -92,8 +96,13 @@ func (p *place) verifyName(ctx context.Context, name, target string) error {
 	return nil
 }
 
-// plainEntry shows the plain size of a file.
-type plainEntry struct{ fs.DirEntry }
+// plainEntry shows the plain size of a file, and the sender of a temporary one.
+type plainEntry struct {
+	fs.DirEntry
+	name string
+}
+
+func (e plainEntry) Name() string { return e.name }
 
 func (e plainEntry) Info() (fs.FileInfo, error) {
 	fi, err := e.DirEntry.Info()

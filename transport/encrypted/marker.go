@@ -60,6 +60,10 @@ func (p *place) readMarker(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if len(words) == 5 && words[2] != p.key.ID() {
+		if k := p.key; k.CanRecover() && words[2] == newKey(k.data, nil, k.metadata.Recipient()).ID() {
+			return "", refusal("the two keys in the key file for %s are in the wrong order", p.inner).
+				Remedy("exchange the two lines in the key file")
+		}
 		if id, err := strconv.ParseUint(words[2], 16, 64); err == nil {
 			return "", refusal("%s is encrypted with the key %016x, but the given key is %s", p.inner, id, p.key.ID()).
 				Remedy("give the key file that has the id %016x in its first line\n"+
@@ -97,7 +101,7 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	i := slices.IndexFunc(entries, p.isContent)
+	i := slices.IndexFunc(entries, isContent)
 	if i < 0 {
 		return "", nil
 	}
@@ -113,13 +117,11 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 }
 
 // isContent reports whether a name shows that a target without a marker is not empty. Running processes may store a
-// status, a lease or a journal before they notice that their target was emptied.
-func (p *place) isContent(e fs.DirEntry) bool {
+// status or a lease before they notice that their target was emptied.
+func isContent(e fs.DirEntry) bool {
 	switch e.Name() {
 	case "standby", "readers", "zodbrepl.news":
 		return false
-	case "journal":
-		return p.known.Load().former == ""
 	}
 	return !repository.IsIncidental(e.Name())
 }

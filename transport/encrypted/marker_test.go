@@ -36,6 +36,10 @@ func TestATargetThatIsNotOfTheKeyIsRefusedAndUnchanged(t *testing.T) {
 		"but the given key is":    func(s *site) { s.writerKey = newSite(t).writerKey },
 		"is missing":              func(s *site) { require.NoError(t, os.Remove(s.Path(markerName))) },
 		"format 2":                func(s *site) { s.plant(t, markerName, []byte("zodbrepl-encrypted 2\n")) },
+		"wrong order": func(s *site) {
+			k := s.recoveryKey
+			s.writerKey = newKey(k.data, k.metadata, k.metadata.Recipient())
+		},
 		"is damaged": func(s *site) {
 			words := bytes.Fields(s.stored(t)[markerName])
 			words[3] = bytes.Repeat([]byte("0"), idDigits)
@@ -126,12 +130,13 @@ func TestARunningProcessFollowsATargetThatIsEmptied(t *testing.T) {
 	requireFile(t, following, entryName, nil)
 
 	empty()
-	write(t, running, "journal/a", nil)
+	write(t, running, "standby/a", nil)
 	require.ErrorIs(t, errorOf(running.List(ctx, "log")), fs.ErrNotExist)
 	write(t, running, entryName, nil)
 	fresh := s.reader()
 	require.NoError(t, errorOf(fresh.List(ctx, "")))
-	requireFile(t, fresh, "journal/a", nil)
+	requireFile(t, fresh, entryName, nil)
+	requireDamage(t, errorOf(read(t, fresh, "standby/a")), "another target")
 
 	empty()
 	write(t, s.writer(), entryName, []byte("of another process"))

@@ -2,6 +2,7 @@ package encrypted
 
 import (
 	"crypto/rand"
+	"crypto/subtle"
 	"encoding/hex"
 	"path"
 	"strings"
@@ -47,13 +48,13 @@ func outsideQuarantine(name string) string {
 func isMetadata(name string) bool {
 	if dir, _, ok := strings.Cut(name, "/"); ok {
 		switch dir {
-		case "log", "pruned", "names", "standby", "drills", "findings", "readers", "journal":
+		case "log", "pruned", "names", "standby", "drills", "findings", "readers", "journal", "meta":
 			return true
 		}
 		return false
 	}
 	switch path.Ext(name) {
-	case ".dat", ".blobs", ".probe":
+	case ".dat", ".blobs", ".probe", ".meta":
 		return true
 	}
 	return name == "zodbrepl.earlier-blobs" || name == "zodbrepl.news"
@@ -89,4 +90,21 @@ func randomDigits(n int) string {
 	b := make([]byte, n/2)
 	rand.Read(b) // never fails
 	return hex.EncodeToString(b)
+}
+
+// mask returns the name in the inner place. That of a file in transit would show the hashes of its plain text and of
+// its sender's host and path, which confirm guesses. With the ending .tmp the name is from a listing: its sum is masked
+// already, and mask is its own inverse, so that a sender recognises its files.
+func (k *Key) mask(name string) string {
+	transit, listed := strings.CutSuffix(name, durable.TempSuffix)
+	final, sum := backend.FinalName(transit)
+	if final == transit {
+		return name
+	}
+	if !listed {
+		sum = digest(k.mac("transit", transit))
+	}
+	sender, _ := hex.DecodeString(path.Ext(transit)[1:]) // FinalName has checked it
+	subtle.XORBytes(sender, sender, k.mac("sender", string(sum[:])))
+	return backend.TransitName(final, sum, hex.EncodeToString(sender)) + name[len(transit):]
 }

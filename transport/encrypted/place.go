@@ -59,7 +59,7 @@ func (p *place) Publish(ctx context.Context, name, to string) error {
 	if err := p.mayRename(ctx, name, to); err != nil {
 		return err
 	}
-	return p.inner.Publish(ctx, name, to)
+	return p.inner.Publish(ctx, p.key.mask(name), p.key.mask(to))
 }
 
 func (p *place) Replace(ctx context.Context, name string) error {
@@ -69,7 +69,7 @@ func (p *place) Replace(ctx context.Context, name string) error {
 	if err := p.mayRename(ctx, name, name); err != nil {
 		return err
 	}
-	return p.inner.Replace(ctx, name)
+	return p.inner.Replace(ctx, p.key.mask(name))
 }
 
 func (p *place) Rename(ctx context.Context, from, to string) error {
@@ -79,7 +79,7 @@ func (p *place) Rename(ctx context.Context, from, to string) error {
 	if err := p.mayRename(ctx, from, to); err != nil {
 		return err
 	}
-	return p.inner.Rename(ctx, from, to)
+	return p.inner.Rename(ctx, p.key.mask(from), p.key.mask(to))
 }
 
 // mayRename refuses a name under which the file could not be read.
@@ -109,7 +109,14 @@ func (p *place) Remove(ctx context.Context, names ...string) error {
 	if err := p.mayChange(ctx); err != nil {
 		return err
 	}
-	return p.inner.Remove(ctx, slices.DeleteFunc(slices.Clone(names), isReserved)...)
+	names = slices.DeleteFunc(slices.Clone(names), isReserved)
+	for i, name := range names {
+		names[i] = p.key.mask(name)
+	}
+	if err := p.inner.Remove(ctx, names...); err != nil {
+		return err
+	}
+	return p.removeChecksums(ctx, names)
 }
 
 func (p *place) Facts(ctx context.Context, name string) (backend.Facts, error) {
@@ -119,7 +126,7 @@ func (p *place) Facts(ctx context.Context, name string) (backend.Facts, error) {
 	if isReserved(name) {
 		return backend.Facts{}, p.absent(name)
 	}
-	f, err := p.inner.Facts(ctx, name)
+	f, err := p.inner.Facts(ctx, p.key.mask(name))
 	f.Size = plainSize(f.Size)
 	return f, err
 }

@@ -31,7 +31,7 @@ func (p *place) Put(ctx context.Context, name string, content io.ReaderAt, size 
 	if err != nil {
 		return 0, err
 	}
-	u := &upload{p: p, name: name, content: content, size: size, progress: progress}
+	u := &upload{p: p, name: p.key.mask(name), content: content, size: size, progress: progress}
 	_, sum := backend.FinalName(name)
 	if sum == (digest{}) && !isMetadata(boundName(name)) {
 		h := sha256.New()
@@ -41,10 +41,13 @@ func (p *place) Put(ctx context.Context, name string, content io.ReaderAt, size 
 		h.Sum(sum[:0])
 	}
 	u.to = p.key.bind(target, name, sum)
-	if err := p.discard(ctx, name); err != nil {
+	if err := p.discard(ctx, u.name); err != nil {
 		return 0, err
 	}
-	err = u.run(ctx)
+	if err = u.run(ctx); err == nil && isFull(u.to.name) {
+		file, sum := u.checksum.end(u.to.name)
+		err = p.Create(ctx, file, sum)
+	}
 	return u.sent, err
 }
 
@@ -70,22 +73,32 @@ type upload struct {
 	progress backend.Progress
 
 	sent, reported int64
+	checksum       *checksum // of the last encryption of a full backup
 }
 
 func (u *upload) plain(ctx context.Context) io.Reader {
 	return &streams.Meter{Ctx: ctx, R: io.NewSectionReader(u.content, 0, u.size)}
 }
 
+// encryption returns the function that writes a new ciphertext.
+func (u *upload) encryption(ctx context.Context) func(io.Writer) error {
+	sum := io.Discard
+	if isFull(u.to.name) {
+		u.checksum = &checksum{key: u.p.key}
+		sum = u.checksum
+	}
+	return func(w io.Writer) error { return encryptTo(io.MultiWriter(sum, w), u.plain(ctx), u.size, u.to) }
+}
+
 func (u *upload) run(ctx context.Context) error {
-	write := func(w io.Writer) error { return encryptTo(w, u.plain(ctx), u.size, u.to) }
 	if u.size <= inMemory {
 		stored := bytes.NewBuffer(make([]byte, 0, storedSize(u.size)))
-		if err := write(stored); err != nil {
+		if err := u.encryption(ctx)(stored); err != nil {
 			return fmt.Errorf("reading %s to ship it: %w", u.name, err)
 		}
 		return u.send(ctx, bytes.NewReader(stored.Bytes()))
 	}
-	s := newStream(write)
+	s := newStream(u.encryption(ctx))
 	err := u.send(ctx, s)
 	if rewound := s.close(); err == nil || !rewound {
 		return err
@@ -95,7 +108,7 @@ func (u *upload) run(ctx context.Context) error {
 	spool, dir, err := u.createSpool()
 	if err == nil {
 		defer spool.Close()
-		err = write(spool)
+		err = u.encryption(ctx)(spool)
 	}
 	if err != nil {
 		return fault.New(nil, "cannot make an encrypted copy of %s in %s to resume its upload", u.name, dir).

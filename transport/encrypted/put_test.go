@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -67,6 +69,7 @@ func TestALargeFileGetsThroughAConnectionThatKeepsBreaking(t *testing.T) {
 	s.Dir = backend.Dir(server.Dir)
 	write(t, New(overSFTP(t, server, ""), s.writerKey, "target"), dataName, content)
 	require.Greater(t, cuts.Load(), int64(3))
+	require.NoError(t, verifySealed(t, s.writer()))
 	requireFile(t, s.reader(), dataName, content)
 }
 
@@ -115,4 +118,22 @@ func TestAFileIsRenamedOnlyToWhereItStaysReadable(t *testing.T) {
 			requireFile(t, s.reader(), to, []byte(to))
 		}
 	}
+}
+
+func TestATemporaryNameShowsNeitherTheHashNorTheSender(t *testing.T) {
+	const sender = "0123456789abcdef"
+	s, ctx, sum := newSite(t), t.Context(), sha256.Sum256(nil)
+	p := s.writer()
+	require.NoError(t, errorOf(p.Put(ctx, backend.TransitName(entryName, sum, sender), bytes.NewReader(nil), 0, nil)))
+	before := s.stored(t)
+	for name := range before {
+		require.NotRegexp(t, fmt.Sprintf("%x|%s", sum, sender), name)
+	}
+	entries, err := p.List(ctx, "log")
+	require.NoError(t, err)
+	listed := "log/" + entries[0].Name()
+	require.True(t, strings.HasSuffix(listed, sender+".tmp"))
+	requireFile(t, p, listed, nil)
+	require.NoError(t, p.Remove(ctx, listed))
+	require.Len(t, s.stored(t), len(before)-1)
 }

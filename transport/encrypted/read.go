@@ -59,7 +59,7 @@ func (p *place) open(ctx context.Context, name string) (*storedFile, error) {
 	if isReserved(name) {
 		return nil, p.explainAbsence(ctx, p.absent(name))
 	}
-	f, err := p.readHeader(ctx, name)
+	f, err := p.readHeader(ctx, p.key.mask(name))
 	if err != nil {
 		return nil, p.explainAbsence(ctx, err)
 	}
@@ -92,7 +92,11 @@ func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	}
 	if f.identity() == nil {
 		f.Close()
-		return nil, (&backend.SealedError{Is: f.binding.is}).Of(backend.PathOf(p, name))
+		sealed := &backend.SealedError{Is: f.binding.is}
+		if isFull(name) {
+			sealed.Verify = func(ctx context.Context) error { return p.verifyFull(ctx, name, f.binding) }
+		}
+		return nil, sealed.Of(backend.PathOf(p, name))
 	}
 	r := &plainFile{p: p, name: name, stored: f}
 	if r.plain, err = age.Decrypt(io.MultiReader(bytes.NewReader(f.header), f), f.identity()); err != nil {

@@ -28,6 +28,8 @@ var sample = map[string]bool{
 	"drills/a":                  true,
 	"findings/a":                true,
 	"readers/a":                 true,
+	"meta/a":                    true,
+	"a.meta":                    true,
 	"pruned/a":                  true,
 	"journal/a/b":               true,
 }
@@ -40,6 +42,7 @@ func TestTheStoredSampleKeepsOpening(t *testing.T) {
 	s := site{"testdata/format1", writer, recovery}
 	_, err = s.writer().List(t.Context(), "")
 	require.NoError(t, err)
+	require.NoError(t, verifySealed(t, s.writer()))
 	for name, isMetadata := range sample {
 		requireFile(t, s.reader(), name, []byte(name))
 		if isMetadata {

@@ -19,7 +19,6 @@ type knowledge struct {
 	witness string    // the file that the id is from; "" if it is from the marker
 	read    time.Time // when the marker was read
 	guarded bool
-	former  string // the id before the target was emptied
 }
 
 func (k *knowledge) hasID() bool    { return k.target != "" }
@@ -52,12 +51,12 @@ func (p *place) refresh(ctx context.Context) (*knowledge, error) {
 	old, now := p.known.Load(), time.Now()
 	target, err := p.inspect(ctx)
 	if errors.Is(err, fault.Usage) { // the next write must be refused as well
-		p.known.Store(&knowledge{target: old.target, witness: markerName, former: old.former})
+		p.known.Store(&knowledge{target: old.target, witness: markerName})
 	}
 	if err != nil {
 		return nil, err
 	}
-	k := &knowledge{target: target, read: now, former: cmp.Or(target, old.former)}
+	k := &knowledge{target: target, read: now}
 	p.known.Store(k)
 	if !old.hasID() || !k.hasID() || old.target == target {
 		return k, nil
@@ -119,14 +118,14 @@ func (p *place) prepare(ctx context.Context) (target string, err error) {
 	if k.guarded {
 		return k.target, nil
 	}
-	if target = k.target; target == "" { // with the former id, files that were stored meanwhile stay valid
-		if target, err = p.begin(ctx, cmp.Or(k.former, randomDigits(idDigits))); err != nil {
+	if target = k.target; target == "" {
+		if target, err = p.begin(ctx, randomDigits(idDigits)); err != nil {
 			return "", err
 		}
 	}
 	if err := p.guard(ctx); err != nil {
 		return "", err
 	}
-	p.known.Store(&knowledge{target: target, read: k.read, guarded: true, former: target})
+	p.known.Store(&knowledge{target: target, read: k.read, guarded: true})
 	return target, nil
 }

@@ -45,6 +45,7 @@ const (
 	FindingsDir      = "findings"
 	HintsDir         = "hints"
 	EncryptedMarker  = "zodbrepl.encrypted"
+	EncryptedMeta    = "meta"
 	EncryptedGuard   = "log/99999-0000000000"
 )
 
