@@ -26,6 +26,7 @@ type advisor struct {
 	copy                          string // a repository that this host reads, and does not back up into
 	nodeName                      string // "": a command finds it by itself
 	key                           string // of the command line, which a command with --storage must repeat
+	isKeyOfWriter                 bool   // the run ships with it; recovery.key is not suggested for a backup
 	// instead is the repository that the run has read in place of the configured one.
 	instead  string
 	recovery *recoveryAdvice // nil: the run is no recovery
@@ -47,12 +48,15 @@ func switchesOn(switches map[string]bool) []string {
 // readers are the commands that only read the repository that they are given.
 const readers = "recover export drill verify list log"
 
+// shippers are the commands that send backups to targets.
+const shippers = "backup ship handover"
+
 // advisor returns that of a run. Only an option that is a setting of the command selects its database.
 func (c *common) advisor() advisor {
 	if c.storage != "" {
 		a := advisor{storage: c.storage, config: c.unusualConfig(), data: c.data, nodeName: c.advisedName}
 		if c.isKeyTyped && isKey(c.key) {
-			a.key = absolute(c.key)
+			a.key, a.isKeyOfWriter = absolute(c.key), hasWord(shippers, c.command)
 		}
 		if c.file != nil && hasWord(readers, c.command) {
 			s, err := c.file.storage(c.storage)
@@ -168,7 +172,8 @@ func (a advisor) selecting(suggested fault.Command, c *command, flags []cli.Flag
 	if a.instead != "" && hasWord(readers, c.name) {
 		suggested = suggested.With("-r", a.instead)
 	}
-	if a.key != "" && findFlag(flags, "key") != nil && !given["key"] {
+	if a.key != "" && findFlag(flags, "key") != nil && !given["key"] &&
+		(a.isKeyOfWriter || !hasWord(shippers, c.name)) {
 		suggested = suggested.With("--key", a.key)
 	}
 	if a.config != "" && !given["config"] {

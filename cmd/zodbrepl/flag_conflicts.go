@@ -31,7 +31,11 @@ const (
 
 // unusedOptions are those of each command.
 var unusedOptions = map[string][]unused{
-	"backup":   {{forHTTP, "requires --http", without("http")}},
+	"backup": {
+		{forHTTP, "requires --http", without("http")},
+		{"key", "requires --ship: the master's own repository is never encrypted",
+			func(v *values) bool { return isKey(v.text("key")) && without("ship")(v) }},
+	},
 	"check-fs": {{"blobs", "requires --objects", func(v *values) bool { return !v.isOn("objects") }}},
 	"export": {
 		{"repository scratch jobs", "cannot be used with --data, which is read as it is", with("data")},

@@ -35,6 +35,7 @@ func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		}
 		require.Equal(t, before, s.stored(""))
 		require.Contains(t, s.run(2, "backup A -r WRITE"), "not a plain directory")
+		require.Contains(t, s.run(2, "backup A -r repo --key keys/writer.key"), "never encrypted")
 	}, offsiteKinds[:3]...)
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -29,7 +30,7 @@ func TestOffsiteAMistypedBucketOrPrefixIsNoEmptyRepository(t *testing.T) {
 		}
 		require.Equal(t, before, s.stored(""))
 		require.Empty(t, filesBelow(t, "out"))
-	}, offsiteKinds[:2]...)
+	}, bucketKinds()...)
 }
 
 func TestOffsiteANewSiteStartsOnceItsTargetIsBegun(t *testing.T) {
@@ -40,7 +41,7 @@ func TestOffsiteANewSiteStartsOnceItsTargetIsBegun(t *testing.T) {
 		s.run(0, "ship --begin -r repo")
 		require.Contains(t, s.run(0, line), "new and empty")
 		s.backup()
-	}, offsiteKinds[:2]...)
+	}, bucketKinds()...)
 }
 
 func TestOffsiteReadersNeedNoRightToWrite(t *testing.T) {
@@ -65,6 +66,23 @@ func TestOffsiteReadersNeedNoRightToWrite(t *testing.T) {
 	s.run(0, "watch --once B --from READ")
 	s.damage(`\.fsz$`, flipLast)
 	s.run(4, "verify -r READ")
+}
+
+func TestOffsiteThePastOfABucketIsOnlyRead(t *testing.T) {
+	s := newOffsite(t, "encrypted versioned bucket")
+	s.backup()
+	then := time.Now().UTC().Truncate(time.Second).Add(time.Second)
+	until(t, "a later second", func() bool { return time.Now().After(then.Add(time.Second)) })
+	s.bucket.Delete(s.stored("")...)
+	s.bucket.Reset()
+	s.words["READ"] += "&as-of=" + then.Format(time.RFC3339)
+	s.requireRecovered("-r READ")
+	require.Empty(t, s.run(0, "verify -r READ"))
+	require.Contains(t, s.run(0, "drill -r READ --scratch out"), "not recorded")
+	s.run(0, "repair -r repo --from READ")
+	for _, r := range s.bucket.Requests() {
+		require.Equal(t, http.MethodGet, r.Method, r.String())
+	}
 }
 
 func TestOffsiteDataWithoutAnEntryIsNoFault(t *testing.T) {

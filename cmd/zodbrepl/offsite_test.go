@@ -17,6 +17,7 @@ import (
 
 	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport"
 )
 
@@ -37,6 +38,9 @@ func newOffsite(t *testing.T, kind string) *offsite {
 	switch strings.TrimPrefix(kind, "encrypted ") {
 	case "bucket":
 		s.bucket = s3test.Start(t)
+		target = s.bucket.URL("site")
+	case "versioned bucket":
+		s.bucket = s3test.StartVersioned(t)
 		target = s.bucket.URL("site")
 	case "directory":
 		s.dir = t.TempDir()
@@ -168,6 +172,8 @@ func (s *offsite) loseRepository() {
 
 var offsiteKinds = []string{"bucket", "encrypted bucket", "encrypted directory", "encrypted sftp"}
 
+func bucketKinds() []string { return offsiteKinds[testkit.Size(1, 0):2] }
+
 func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, s *offsite) {
 		s.run(0, "check --preflight A -r repo --target WRITE")
@@ -207,7 +213,7 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 		s.run(0, "prune -r WRITE --keep-last 1")
 		require.Len(t, s.stored(`fsz$`), 1)
 		s.requireRecovered("-r READ")
-	}, offsiteKinds...)
+	}, testkit.Size([]string{"bucket", "encrypted sftp"}, offsiteKinds)...)
 }
 
 func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
@@ -265,5 +271,5 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 		s.requireRecovered("-r READ")
 		require.NoError(t, os.Remove("keys/recovery.key")) // a master does not need the key with which it followed
 		s.run(0, "check A -r repo --target WRITE")
-	}, offsiteKinds[:2]...)
+	}, bucketKinds()...)
 }
