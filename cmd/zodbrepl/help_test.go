@@ -238,7 +238,7 @@ func TestAnArgumentInPlaceOfAnOptionIsExplained(t *testing.T) {
 // take a file of several kinds as an argument.
 func TestTheDataFsHasOneFlag(t *testing.T) {
 	without := map[string]bool{"ship": true, "recover": true, "drill": true, "list": true, "log": true,
-		"prune": true, "inspect": true, "diff": true, "version": true, "config": true, "init": true}
+		"prune": true, "inspect": true, "diff": true, "version": true, "config": true, "init": true, "keygen": true}
 	for _, c := range commands() {
 		names := [][]string{}
 		for _, f := range flagsOf(c) {

@@ -71,8 +71,8 @@ func (s *setup) addSteps(units bool) {
 		units = false
 	}
 	if units && slices.ContainsFunc(s.targets, isBucket) {
-		s.warn("the systemd units do not get the AWS variables of this shell: put them into /etc/zodbrepl/environment, " +
-			"or use ~zope/.aws/credentials or a role")
+		s.warn("the systemd units do not get the AWS variables of this shell: put them into " +
+			"/etc/zodbrepl/environment, or use ~zope/.aws/credentials or a role")
 	}
 	main := s.Databases[0]
 	follow := s.serviceStep(units, "Follow the master", "watch", "watch")

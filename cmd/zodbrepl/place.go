@@ -132,8 +132,8 @@ func localRepository(where string) (backend.Dir, error) {
 		return backend.Dir(dir), nil
 	}
 	if isBucket(where) || isEncrypted(where) {
-		return "", fault.New(fault.Usage, "the repository %s is not a plain directory: only a target can be a bucket, "+
-			"or encrypted", where).Keeping("nothing was done").
+		return "", fault.New(fault.Usage, "the repository %s is not a plain directory: only a target can be "+
+			"a bucket, or encrypted", where).Keeping("nothing was done").
 			Remedy("give a local directory as the repository, and the URL to backup --ship or ship --to\n" +
 				"if the repository was lost, give an empty directory: backup --ship continues the target's history")
 	}

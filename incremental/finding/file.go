@@ -90,7 +90,7 @@ func (d directory) readOnce(ctx context.Context) (files []file, err error) {
 // the mark instead.
 const clearedExt = ".cleared"
 
-// cleared returns the names of the findings that have a mark. Where the place is encrypted, a name alone may be forged.
+// cleared returns the names of the findings that have a mark. If the place is encrypted, a name may be forged.
 func (d directory) cleared(ctx context.Context, entries []fs.DirEntry) map[string]bool {
 	names, traits := map[string]bool{}, backend.AbilitiesOf(d.place)
 	for _, e := range entries {
