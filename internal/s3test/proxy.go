@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"reflect"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -20,11 +21,12 @@ import (
 
 // Request is a request that has reached the proxy with its whole body.
 type Request struct {
-	Method string
-	Key    string // with its prefix; "" for the bucket itself
-	Query  url.Values
-	Header http.Header
-	Bytes  int64 // of the request's body
+	Account Account // that has signed it
+	Method  string
+	Key     string // with its prefix; "" for the bucket itself
+	Query   url.Values
+	Header  http.Header
+	Bytes   int64 // of the request's body
 	// Status and AnswerBytes, its Content-Length, describe the answer, also a lost one. They are 0 until there is one.
 	Status      int
 	AnswerBytes int64
@@ -50,8 +52,8 @@ type Fault struct {
 	AnswerHeader  http.Header   // replaces these headers of the answer, such as Date
 }
 
-// Interceptor decides about each request, in the request's goroutine. If it changes the query or the headers, the proxy
-// signs the request again for the same account.
+// Interceptor decides about each request, in the request's goroutine. If it changes the account, the query or the
+// headers, the proxy signs the request again.
 type Interceptor func(r *Request) Fault
 
 // IgnoreConditions is the Interceptor of a store that cannot create exclusively, and does not say so.
@@ -107,17 +109,29 @@ func (s *Server) Reset() {
 	s.requests = nil
 }
 
+// Drain waits for the requests that the proxy is serving, such as those of a client that has died.
+func (s *Server) Drain() {
+	for s.serving.Load() > 0 {
+		runtime.Gosched() // a sleep would let the time of a synctest bubble pass
+	}
+}
+
 // hangUp closes the connection of the current request.
 func hangUp() { panic(http.ErrAbortHandler) }
 
 func (s *Server) serve(w http.ResponseWriter, in *http.Request) {
+	s.serving.Add(1)
+	defer s.serving.Add(-1)
 	body := bytes.NewBuffer(make([]byte, 0, in.ContentLength+bytes.MinRead))
 	size, err := body.ReadFrom(in.Body)
 	if err != nil {
 		hangUp()
 	}
 	_, key, _ := strings.Cut(strings.TrimPrefix(in.URL.Path, "/"), "/")
-	record := &Request{Method: in.Method, Key: key, Query: in.URL.Query(), Header: in.Header, Bytes: size}
+	_, credential, _ := strings.Cut(in.Header.Get("Authorization"), "Credential=")
+	account, _, _ := strings.Cut(credential, "/")
+	record := &Request{Account: Account(account), Method: in.Method, Key: key, Query: in.URL.Query(),
+		Header: in.Header, Bytes: size}
 	changed := *record
 	changed.Query, changed.Header = in.URL.Query(), in.Header.Clone()
 	s.mu.Lock()
@@ -141,7 +155,7 @@ func (s *Server) serve(w http.ResponseWriter, in *http.Request) {
 		answerError(w, fault)
 		return
 	}
-	answer, err := s.forward(in, changed, body)
+	answer, err := s.forward(in, changed, body, !reflect.DeepEqual(changed, *record))
 	if err != nil {
 		s.answered(record, http.StatusBadGateway, 0)
 		answerError(w, Fault{Status: http.StatusBadGateway, Code: "BadGateway", Message: err.Error()})
@@ -159,20 +173,18 @@ func (s *Server) answered(r *Request, status int, size int64) {
 }
 
 // forward completes the request even if its client dies, as a server does.
-func (s *Server) forward(in *http.Request, r Request, body *bytes.Buffer) (*http.Response, error) {
+func (s *Server) forward(in *http.Request, r Request, body *bytes.Buffer, sign bool) (*http.Response, error) {
 	ctx := context.WithoutCancel(in.Context())
 	out, err := http.NewRequestWithContext(ctx, in.Method, "http://"+s.process.address+in.RequestURI, body)
 	if err != nil {
 		return nil, err
 	}
 	out.Host, out.Header = in.Host, r.Header
-	if !reflect.DeepEqual(r.Header, in.Header) || !reflect.DeepEqual(r.Query, in.URL.Query()) {
+	if sign {
 		out.URL.RawQuery = r.Query.Encode()
-		_, credential, _ := strings.Cut(in.Header.Get("Authorization"), "Credential=")
-		account, _, _ := strings.Cut(credential, "/")
 		signer := v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
 		hash := r.Header.Get("X-Amz-Content-Sha256")
-		if err := signer.SignHTTP(ctx, Account(account).credentials(), out, hash, "s3", Region, time.Now()); err != nil {
+		if err := signer.SignHTTP(ctx, r.Account.credentials(), out, hash, "s3", Region, time.Now()); err != nil {
 			return nil, err
 		}
 	}

@@ -29,6 +29,7 @@ type Server struct {
 
 	t         testing.TB
 	process   *process
+	serving   atomic.Int64
 	mu        sync.Mutex
 	requests  []*Request
 	intercept Interceptor
@@ -90,7 +91,8 @@ func (s *Server) freeSpace() {
 
 // URL returns s3://BUCKET/PREFIX?endpoint=..., with further options such as "key=/dir/writer.key".
 func (s *Server) URL(prefix string, options ...string) string {
-	return strings.Join(append([]string{"s3://" + s.Bucket + "/" + prefix + "?endpoint=" + s.Endpoint}, options...), "&")
+	query := append([]string{"endpoint=" + s.Endpoint}, options...)
+	return "s3://" + s.Bucket + "/" + prefix + "?" + strings.Join(query, "&")
 }
 
 // Env returns the AWS_* variables for a child that does not inherit the environment. They select the Owner.

@@ -65,7 +65,7 @@ func TestAnAnswerCanBeCut(t *testing.T) {
 func TestAnAccountMayDoOnlyWhatThePolicyAllows(t *testing.T) {
 	s := Start(t)
 	require.ErrorContains(t, create(s, Writer, "a", "new"), "AccessDenied")
-	s.SetPolicy(fmt.Sprintf(`{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": {"AWS": [%q]},
+	s.SetPolicy(fmt.Sprintf(`{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": %q,
 		"Action": ["s3:PutObject"], "Resource": ["arn:aws:s3:::%s/*"]}]}`, Writer.Principal(), s.Bucket))
 	require.NoError(t, create(s, Writer, "a", "new"))
 	require.ErrorContains(t, create(s, Reader, "b", "new"), "AccessDenied")
