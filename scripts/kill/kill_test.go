@@ -35,8 +35,20 @@ const (
 // realRepozo checks a repository with the real repozo; set with the tag interop.
 var realRepozo func(w *world, dir string, settled bool)
 
-func TestKilledAnywhereNothingIsLost(t *testing.T) {
-	seed, rounds := testkit.Seed(t), cmp.Or(*givenRounds, testkit.Size(6, 100))
+func rounds() int { return cmp.Or(*givenRounds, testkit.Size(6, 100)) }
+
+func TestKilledAnywhereNothingIsLost(t *testing.T) { play(t, kind{}, rounds()) }
+
+// Each kind of target gets a fifth of the rounds.
+func TestKilledAnywhereNothingIsLostOffSite(t *testing.T) {
+	n := (rounds() + 4) / 5
+	t.Run("bucket", func(t *testing.T) { play(t, kind{inBucket: true}, n) })
+	t.Run("encrypted bucket", func(t *testing.T) { play(t, kind{inBucket: true, encrypted: true}, n) })
+	t.Run("encrypted directory", func(t *testing.T) { play(t, kind{encrypted: true}, n) })
+}
+
+func play(t *testing.T, k kind, rounds int) {
+	seed := testkit.Seed(t)
 	n := &tally{}
 	began := time.Now()
 	t.Run("rounds", func(t *testing.T) {
@@ -46,7 +58,7 @@ func TestKilledAnywhereNothingIsLost(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, uint64(i)))
 				for left := (rounds + worlds - 1) / worlds; left > 0; left -= roundsOfWorld {
 					t.Run("world", func(t *testing.T) {
-						w := newWorld(t, command, rng, n)
+						w := newWorld(t, command, k, rng, n)
 						for range min(left, roundsOfWorld) {
 							w.round()
 						}
@@ -117,6 +129,9 @@ func (w *world) round() {
 // delay is the time in which a command is killed: what it usually takes and a little more.
 func (w *world) delay(name string) time.Duration {
 	if name == "live" {
+		if !w.plain() {
+			return 2500 * time.Millisecond // a journal gets a segment each second
+		}
 		return time.Second
 	}
 	return max(w.usual[name]*6/5, 5*time.Millisecond)
@@ -142,6 +157,8 @@ func (w *world) ended(v *victim) {
 	case v.name == "ship":
 		// nothing there yet, or a backup died before its entry; the other ship is at it
 		allowed = append(allowed, 6, 75)
+	case w.inBucket && w.content("shared/log/00001-0000000000") == nil:
+		allowed = append(allowed, 1, 6) // the prefix was unused when the round began
 	default:
 		allowed = append(allowed, 6) // nothing there yet
 	}
@@ -152,6 +169,7 @@ func (w *world) ended(v *victim) {
 // afterKill looks at everything that is on disk, while the writer goes on.
 func (w *world) afterKill(before []byte) {
 	t := w.t
+	w.copyTarget()
 	for _, dir := range []string{"repo", "shared"} {
 		raw, ok, err := asRepozo(w.path(dir))
 		require.NoError(t, err, "%s, as repozo reads it", dir)
@@ -159,9 +177,9 @@ func (w *world) afterKill(before []byte) {
 			require.NoError(t, w.history().explain(dir+", as repozo reads it,", raw))
 		}
 		if w.published(dir) != "" {
-			w.run([]int{0}, "verify", "-r", w.path(dir))
+			w.verify(dir)
 		}
-		if ok && realRepozo != nil && w.codecs[0] != "zstd" {
+		if ok && w.forRepozo(dir) {
 			realRepozo(w, dir, false)
 		}
 	}
@@ -198,6 +216,9 @@ func (w *world) afterKill(before []byte) {
 	codes := []int{0}
 	if w.published("shared") == "" {
 		codes = []int{6}
+		if w.inBucket { // the prefix may be unused, and a request of a killed process may still arrive
+			codes = []int{0, 1, 6}
+		}
 	}
 	w.run(codes, w.watchArgs(true)...)
 	if standby = w.content("standby/Data.fs"); standby != nil {
@@ -219,6 +240,7 @@ func (w *world) settle() {
 	w.run([]int{0}, w.watchArgs(true)...)
 	w.run([]int{0}, w.recoverArgs()...)
 
+	w.copyTarget()
 	repo, _, err := asRepozo(w.path("repo"))
 	require.NoError(t, err)
 	require.NoError(t, w.history().explain("repo", repo))
@@ -238,12 +260,13 @@ func (w *world) settle() {
 	}
 	w.checkBlobs("what was recovered", repo, "recovered.blobs")
 	for _, dir := range []string{"repo", "shared"} {
-		w.run([]int{0}, "verify", "-r", w.path(dir))
+		w.verify(dir)
 		w.nothingLeft(dir)
-		if realRepozo != nil && w.codecs[0] != "zstd" {
+		if w.forRepozo(dir) {
 			realRepozo(w, dir, true)
 		}
 	}
+	w.nothingLeft("encrypted")
 	w.nothingLeft("standby")
 }
 

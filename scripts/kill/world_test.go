@@ -26,13 +26,16 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/s3test"
 )
 
 // hangs is the time after which a process that has not done its part is taken to hang.
 const hangs = time.Minute
 
-// world is a master with its repository, a shared directory, a standby and a recovered file, all in one directory.
+// world is a master with its repository, a shared target, a standby and a recovered file.
 type world struct {
+	kind
+	bucket *s3test.Server
 	t      *testing.T
 	rng    *rand.Rand
 	bin    string   // zodbrepl
@@ -51,14 +54,15 @@ type world struct {
 // tally counts what happened, for the log.
 type tally struct{ rounds, killed, ended, writers, worlds atomic.Int64 }
 
-func newWorld(t *testing.T, bin string, rng *rand.Rand, n *tally) *world {
-	w := &world{t: t, rng: rng, bin: bin, dir: t.TempDir(), usual: map[string]time.Duration{}, tally: n}
+func newWorld(t *testing.T, bin string, k kind, rng *rand.Rand, n *tally) *world {
+	w := &world{kind: k, t: t, rng: rng, bin: bin, dir: t.TempDir(), usual: map[string]time.Duration{}, tally: n}
 	w.codecs = [][]string{{"gzip", "gzip", "none"}, {"zstd"}}[rng.IntN(2)]
 	for _, d := range []string{"master", "repo", "shared", "standby", "history"} {
 		require.NoError(t, os.Mkdir(w.path(d), 0o777))
 	}
 	require.NoError(t, os.WriteFile(w.path("master/Data.fs"), fixtures.Plain(), 0o666))
 	require.NoError(t, filestorage.MakeBlobDir(w.path("master/blobs"), filestorage.Bushy))
+	w.makeTarget()
 	n.worlds.Add(1)
 	w.startWriter()
 	t.Cleanup(func() {
@@ -186,7 +190,7 @@ func (w *world) backupArgs() []string {
 	case 1:
 		args = append(args, "--deep")
 	case 2:
-		args = append(args, "--ship", w.path("shared"))
+		args = append(args, "--ship", w.target())
 	}
 	return args
 }
@@ -194,16 +198,16 @@ func (w *world) backupArgs() []string {
 // liveArgs are those of a backup that stays. It brings commits in a journal, and often an increment.
 func (w *world) liveArgs() []string {
 	return []string{"backup", "--live", "-f", w.path("master/Data.fs"), "-r", w.path("repo"), "--blobs",
-		w.path("master/blobs"), "--ship", w.path("shared"), "--increment-every", "300ms",
+		w.path("master/blobs"), "--ship", w.target(), "--increment-every", "300ms",
 		"--codec", w.codecs[0]}
 }
 
 func (w *world) shipArgs() []string {
-	return []string{"ship", "-r", w.path("repo"), "--to", w.path("shared")}
+	return []string{"ship", "-r", w.path("repo"), "--to", w.target()}
 }
 
 func (w *world) watchArgs(once bool) []string {
-	args := []string{"watch", "--from", w.path("shared"), "--data", w.path("standby/Data.fs"), "--blobs",
+	args := []string{"watch", "--from", w.source(), "--data", w.path("standby/Data.fs"), "--blobs",
 		w.path("standby/blobs"), "--blob-grace", "0s"}
 	if once {
 		return append(args, "--once")
@@ -212,7 +216,7 @@ func (w *world) watchArgs(once bool) []string {
 }
 
 func (w *world) recoverArgs() []string {
-	return []string{"recover", "-r", w.path("shared"), "-o", w.path("recovered.fs"), "--blobs",
+	return []string{"recover", "-r", w.source(), "-o", w.path("recovered.fs"), "--blobs",
 		w.path("recovered.blobs")}
 }
 
