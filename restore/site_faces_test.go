@@ -12,11 +12,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
+	"zodbrepl/transport"
 )
 
 // The reports of a Data.fs that has lost a backed-up transaction, and of one from which packs have removed them all.
@@ -28,11 +28,10 @@ const (
 // requireFaces: status, check, the metrics and the page tell the same of a host, and what the site knows of it.
 func (s *site) requireFaces(h *siteHost) {
 	own := monitor.Place{Source: h.repo, Local: string(h.repo)}
-	o := monitor.StatusOptions{Data: h.data, Source: own.Source, Local: own.Local, Places: []monitor.Place{own}}
-	for _, other := range s.hosts {
-		if other != h {
-			o.Places = append(o.Places, monitor.Place{Source: backend.Dir(s.line(h, other))})
-		}
+	o := monitor.StatusOptions{Data: h.data, Source: s.source(h), Places: []monitor.Place{own}}
+	o.Local = transport.LocalDir(o.Source.String())
+	for _, line := range s.lines(h) {
+		o.Places = append(o.Places, monitor.Place{Source: s.open(line)})
 	}
 	status, err := monitor.ReadStatus(context.Background(), o)
 	if _, missing := os.Stat(h.data); missing != nil && err != nil {
@@ -140,8 +139,8 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 	if status.Condition.Next != "" && status.Condition.Name != node.ConditionBehind { // that is a matter of its age
 		require.Contains(s.t, all.String(), status.Condition.Message)
 	}
-	own, log := max(s.state(h).Epoch(), 1), s.newest(h).Head.Epoch
-	if h.own != nil && log > own {
+	own, log := max(s.state(h).Epoch(), 1), s.newest(s.followed(h)).Head.Epoch
+	if h.own != nil && log > own && !s.cutOff(h) {
 		require.Equal(s.t, monitor.Critical, v.Level, "another host has replaced %s, in epoch %d", h.name, log)
 	}
 }
@@ -208,10 +207,10 @@ func samples(t require.TestingT, text string) map[string]float64 {
 // requireHealth: the health of a watch that has just ended is what status reads from the disk.
 func (s *site) requireHealth(h *siteHost, health *monitor.Health, err error) {
 	r := health.Report()
-	if r.Condition.Name == "" || errors.Is(err, fault.Refused) || s.state(h).Role != node.Standby {
+	if r.Condition.Name == "" || errors.Is(err, fault.Refused) || s.state(h).Role != node.Standby || s.cutOff(h) {
 		return // it has not followed, or will not again
 	}
-	status, err := monitor.ReadStatus(context.Background(), monitor.StatusOptions{Data: h.data, Source: h.repo})
+	status, err := monitor.ReadStatus(context.Background(), monitor.StatusOptions{Data: h.data, Source: s.source(h)})
 	require.NoError(s.t, err)
 	require.Equal(s.t, status.Epoch, r.Epoch)
 	require.Equal(s.t, status.Boundary, r.Boundary)

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
@@ -46,7 +45,7 @@ type handing struct {
 }
 
 func (s *site) handoverOptions(from, to *siteHost) handover.Options {
-	return handover.Options{Data: from.data, Repository: from.repo, Place: backend.Dir(s.line(from, to)),
+	return handover.Options{Data: from.data, Repository: from.repo, Place: s.open(s.line(from, to)),
 		Blobs: incremental.BlobOptions{Directory: from.blobs},
 		Ship: func(context.Context) error {
 			_, err := transport.Ship(
@@ -141,7 +140,8 @@ func (s *site) requireOneMaster() {
 		if st.Role != node.Promoted || st.Promotion == nil || !st.Promotion.Handover {
 			continue
 		}
-		offer, err := repository.ReadLog(h.repo).Read(context.Background(), st.Zeros[len(st.Zeros)-1].Previous.Name)
+		log := repository.ReadLog(s.followed(h).repo)
+		offer, err := log.Read(context.Background(), st.Zeros[len(st.Zeros)-1].Previous.Name)
 		if errors.Is(err, os.ErrNotExist) {
 			continue // its repository was begun anew
 		}
@@ -161,7 +161,7 @@ func (s *site) requireOneMaster() {
 // isWithdrawn reports whether a repository has the withdrawal of an offer. The target gets it first.
 func (s *site) isWithdrawn(offer history.Ref) bool {
 	return slices.ContainsFunc(s.hosts, func(h *siteHost) bool {
-		r, err := repository.ReadLog(h.repo).Read(context.Background(), offer.Next())
+		r, err := repository.ReadLog(s.followed(h).repo).Read(context.Background(), offer.Next())
 		return err == nil && r.Kind == history.Withdrawn && *r.Previous == offer
 	})
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -33,7 +33,25 @@ import (
 //
 // The histories are the same ones each time, unless TEST_SEED says otherwise; make walk makes thousands of new ones.
 // With -v it prints the number of histories, of their steps, and of each outcome.
-func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
+func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) { walk(t, 20, func(*site) {}) }
+
+// The same for hosts that share only one target. A master has writer.key, and nobody may delete from the bucket.
+func TestAnyHistoryOffSiteKeepsThePromises(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		inBucket, encrypted bool
+	}{{"bucket", true, false}, {"encrypted bucket", true, true}, {"encrypted directory", false, true}} {
+		t.Run(c.name, func(t *testing.T) {
+			var bucket *s3test.Server
+			if c.inBucket {
+				bucket = s3test.Start(t)
+			}
+			walk(t, 5, func(s *site) { s.share(bucket, c.encrypted) })
+		})
+	}
+}
+
+func walk(t *testing.T, cases int, prepare func(*site)) {
 	base := ""
 	if fi, err := os.Stat("/dev/shm"); err == nil && fi.IsDir() {
 		base = "/dev/shm"
@@ -42,13 +60,14 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 	histories, steps := 0, 0
 	outcomes := map[string]int{}
 	test := t
-	testkit.Check(t, 20, func(t *rapid.T) {
+	testkit.Check(t, cases, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(base, "site")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)
 		s := newSite(t, dir, rapid.Uint64().Draw(t, "seed"), "a", "b", "c")
 		defer s.close()
 		s.test = test
+		prepare(s)
 		s.begin()
 		histories++
 		s.outcomes = outcomes
@@ -56,9 +75,15 @@ func TestAnyHistoryOfASiteKeepsThePromises(t *testing.T) {
 			outcomes["a history with blobs"]++
 		}
 		actions := s.actions()
+		if s.shared != nil && s.shared.bucket != nil {
+			actions["a line will be cut before an answer"] = func(t *rapid.T) {
+				s.cutAfter(s.some(t, "host"), rapid.IntRange(1, 6).Draw(t, "writes"))
+			}
+		}
 		for name, do := range actions {
 			actions[name] = func(t *rapid.T) {
 				do(t)
+				s.closePlaces()
 				steps++
 			}
 		}
@@ -175,7 +200,7 @@ func (s *site) actions() map[string]func(*rapid.T) {
 		"a master is promoted at a target": func(t *rapid.T) {
 			if h, to := s.two(t); s.mayWrite(h) {
 				s.tryPromote(h, rapid.SampledFrom(append([]string{""}, promotePoints...)).Draw(t, "point"),
-					func(o *standby.PromoteOptions) { o.Source = backend.Dir(s.line(h, to)) })
+					func(o *standby.PromoteOptions) { o.Source = s.open(s.line(h, to)) })
 			}
 		},
 		"the target of an offer is given up": func(t *rapid.T) {
@@ -288,7 +313,7 @@ func (s *site) tryWatch(h *siteHost) error {
 		s.requireRefused(h, func() error { _, err := s.watch(h); return err })
 		return s.told("watch", fault.Refused)
 	}
-	if h.own != nil && s.newest(h).Head.Epoch <= 1 { // a master that never was a standby, and knows of no other
+	if h.own != nil && s.newest(s.followed(h)).Head.Epoch <= 1 { // a first master that knows of no other
 		before := restoretest.Tree(s.t, filepath.Dir(h.data))
 		_, err := s.watch(h)
 		require.Error(s.t, err)
@@ -299,7 +324,9 @@ func (s *site) tryWatch(h *siteHost) error {
 	_, err := s.watch(h)
 	if h.touched {
 		require.Error(s.t, err, "what a server wrote on the standby %s was not noticed", h.name)
-		require.Contains(s.t, []int{3, 5}, fault.ExitCode(err), "%v", err)
+		if !s.cutOff(h) {
+			require.Contains(s.t, []int{3, 5}, fault.ExitCode(err), "%v", err)
+		}
 	}
 	return s.told("watch", err)
 }
@@ -307,8 +334,9 @@ func (s *site) tryWatch(h *siteHost) error {
 // excuse forgets that a server was started on a host if its promotion has only the last step left: it is the master.
 func (s *site) excuse(h *siteHost) {
 	if p := s.state(h).Promoting; p != nil && p.Entry != nil {
-		zero, err := repository.ReadLog(h.repo).Read(context.Background(), p.Entry.Name)
-		h.touched = h.touched && (err != nil || zero.Ref() != p.Entry.Ref() || s.newest(h).Head.Epoch > zero.Epoch)
+		at := s.followed(h)
+		zero, err := repository.ReadLog(at.repo).Read(context.Background(), p.Entry.Name)
+		h.touched = h.touched && (err != nil || zero.Ref() != p.Entry.Ref() || s.newest(at).Head.Epoch > zero.Epoch)
 	}
 }
 

@@ -30,17 +30,19 @@ import (
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
+	"zodbrepl/transport/encrypted"
 )
 
 // site is some hosts for one database, as its operator has them: each has a Data.fs and a repository, its own
 // increments or those that are shipped to it. A line leads from every host to the repository of every other.
 type site struct {
-	t     require.TestingT
-	test  *testing.T // of the live backups
-	dir   string
-	rng   *rand.Rand
-	clock time.Time
-	hosts []*siteHost
+	t      require.TestingT
+	test   *testing.T // of the live backups
+	dir    string
+	rng    *rand.Rand
+	clock  time.Time
+	hosts  []*siteHost
+	shared *sharedTarget // nil: the hosts ship to each other
 	// histories has the hash of the bytes before the end of each increment that was ever made.
 	histories map[history.Boundary]map[[32]byte]bool
 	outcomes  map[string]int // how often what ended how
@@ -135,6 +137,7 @@ func newSite(t require.TestingT, dir string, seed uint64, names ...string) *site
 }
 
 func (s *site) close() {
+	s.closePlaces()
 	for _, h := range s.hosts {
 		s.stopZEO(h)
 	}
@@ -142,17 +145,24 @@ func (s *site) close() {
 
 // line is the path by which a host sees the other's repository.
 func (s *site) line(from, to *siteHost) string {
+	if s.shared != nil {
+		return s.sharedURL(from, encrypted.WriterFile)
+	}
 	return filepath.Join(s.dir, "lines", from.name+"-"+to.name)
 }
 
 func (s *site) heal(from, to *siteHost) {
-	if err := os.Symlink(string(to.repo), s.line(from, to)); !errors.Is(err, os.ErrExist) {
+	if s.shared != nil {
+		s.connect(from, true)
+	} else if err := os.Symlink(string(to.repo), s.line(from, to)); !errors.Is(err, os.ErrExist) {
 		require.NoError(s.t, err)
 	}
 }
 
 func (s *site) cut(from, to *siteHost) {
-	if err := os.Remove(s.line(from, to)); !errors.Is(err, os.ErrNotExist) {
+	if s.shared != nil {
+		s.connect(from, false)
+	} else if err := os.Remove(s.line(from, to)); !errors.Is(err, os.ErrNotExist) {
 		require.NoError(s.t, err)
 	}
 }
@@ -370,8 +380,9 @@ func (s *site) ship(from, to *siteHost, after int64, change ...func(*transport.S
 }
 
 func (s *site) watchOptions(h *siteHost) standby.WatchOptions {
-	return standby.WatchOptions{Source: h.repo, Data: h.data, Once: true, Now: s.now(h),
-		Blobs: standby.BlobOptions{Directory: h.blobs, Store: string(h.repo)}}
+	source := s.source(h)
+	return standby.WatchOptions{Source: source, Data: h.data, Once: true, Now: s.now(h),
+		Blobs: standby.BlobOptions{Directory: h.blobs, Store: transport.LocalDir(source.String())}}
 }
 
 func (s *site) watch(h *siteHost, change ...func(*standby.WatchOptions)) (res standby.WatchResult, err error) {
@@ -409,7 +420,7 @@ func (s *site) promoteIn(
 	h *siteHost,
 	change ...func(*standby.PromoteOptions),
 ) (res standby.PromoteResult, err error) {
-	o := standby.PromoteOptions{Data: h.data, Source: h.repo, Backups: h.repo, Blobs: h.blobs, Now: s.now(h)}
+	o := standby.PromoteOptions{Data: h.data, Source: s.source(h), Backups: h.repo, Blobs: h.blobs, Now: s.now(h)}
 	for _, c := range change {
 		c(&o)
 	}
@@ -427,7 +438,7 @@ func (s *site) rejoinIn(
 	h *siteHost,
 	change ...func(*rejoin.Options),
 ) (res rejoin.Result, err error) {
-	o := rejoin.Options{Data: h.data, Source: h.repo, Now: s.now(h), Blobs: h.blobs}
+	o := rejoin.Options{Data: h.data, Source: s.source(h), Now: s.now(h), Blobs: h.blobs}
 	for _, c := range change {
 		c(&o)
 	}

@@ -72,8 +72,10 @@ func (s *site) live(t *rapid.T) {
 	journals := s.journalsOfOthers(h)
 	var l *liveRun
 	var failed any // a panic must not end in the bubble: rapid waits for it
+	s.simulate(true)
 	restoretest.Simulate(s.test, func(*testing.T) {
 		defer func() { failed = recover() }()
+		defer s.simulate(false)
 		l = s.startLive(h)
 		defer l.kill()
 		l.pass(livePoll)
@@ -105,6 +107,7 @@ func (s *site) live(t *rapid.T) {
 // that its header names.
 func (s *site) journalsOfOthers(h *siteHost) (all []string) {
 	for _, at := range s.hosts {
+		at = s.followed(at)
 		paths, err := filepath.Glob(at.repo.Path(journal.Dir + "/?????-??????????"))
 		require.NoError(s.t, err)
 		for _, path := range paths {
@@ -140,11 +143,7 @@ func (s *site) startLive(h *siteHost) *liveRun {
 		_, err := s.backup(h, func(o *incremental.BackupOptions) { o.Delivered = had })
 		return s.told("live backup", err)
 	}
-	for _, other := range s.hosts {
-		if other == h {
-			continue
-		}
-		line := s.line(h, other)
+	for _, line := range s.lines(h) {
 		ship := func(ctx context.Context, known bool) error {
 			for l.held.Load() && ctx.Err() == nil {
 				time.Sleep(livePoll)
@@ -156,7 +155,7 @@ func (s *site) startLive(h *siteHost) *liveRun {
 				Known: known})
 			return err
 		}
-		o.Targets = append(o.Targets, live.Target{Place: torn{backend.Dir(line), l}, Ship: ship})
+		o.Targets = append(o.Targets, live.Target{Place: torn{s.open(line), l}, Ship: ship})
 	}
 	l.turn <- struct{}{}
 	go func() { l.ended <- live.Run(l.ctx, o) }()
@@ -168,6 +167,8 @@ type torn struct {
 	backend.Place
 	by *liveRun
 }
+
+func (p torn) Abilities() backend.Abilities { return backend.AbilitiesOf(p.Place) }
 
 func (p torn) Append(ctx context.Context, name string, at int64, content []byte) error {
 	return p.tear(ctx, p.Place.Append, name, at, content)
@@ -183,7 +184,10 @@ func (p torn) tear(ctx context.Context, write func(context.Context, string, int6
 		return write(ctx, name, at, content)
 	}
 	p.by.torn.Add(1)
-	return errors.Join(errCrashed, write(ctx, name, at, content[:len(content)/2]))
+	if p.Abilities().Has(backend.CanAppend) { // a segment is whole, and only its answer is lost
+		content = content[:len(content)/2]
+	}
+	return errors.Join(errCrashed, write(ctx, name, at, content))
 }
 
 // pass lets time pass, and then everybody come to rest.
@@ -272,9 +276,12 @@ func (l *liveRun) watch(h *siteHost) {
 // recover requires that a recovery from a repository is the past of a master, with all that was delivered there.
 func (l *liveRun) recover(h *siteHost) {
 	s, out := l.s, filepath.Join(l.s.dir, "recovered.fs")
+	if s.cutOff(h) {
+		return
+	}
 	defer os.Remove(out)
-	_, err := restore.Recover(context.Background(), restore.RecoverOptions{Source: h.repo, Output: out})
-	gap := errors.Is(err, fault.Gap) && s.closedEarly(h)
+	_, err := restore.Recover(context.Background(), restore.RecoverOptions{Source: s.source(h), Output: out})
+	gap := errors.Is(err, fault.Gap) && s.closedEarly(s.followed(h))
 	if gap { // it must not call what is before the gap the newest
 		s.outcomes["recover: a gap after a promotion that died"]++
 		err = s.recoverAsAdvised(h, out, err)
@@ -295,11 +302,11 @@ func (l *liveRun) recover(h *siteHost) {
 // deliveredTo returns what was delivered to a host, and not packed away since. It is nothing as soon as another master
 // has replaced this one there.
 func (l *liveRun) deliveredTo(h *siteHost) (tids []filestorage.TID) {
-	s, place := l.s, l.s.line(l.h, h)
-	if h == l.h {
+	s, place := l.s, l.s.open(l.s.line(l.h, h)).String()
+	if h == l.h && s.shared == nil {
 		place = string(h.repo)
 	}
-	if s.newest(h).Head.Epoch > max(1, s.state(l.h).Epoch()) {
+	if s.newest(s.followed(h)).Head.Epoch > max(1, s.state(l.h).Epoch()) {
 		return nil
 	}
 	l.mu.Lock()

@@ -30,6 +30,7 @@ func (s *site) requirePromises() {
 		s.requireOwn(h)
 		s.requireOnePast(h)
 		s.requireStored(h)
+		s.requireStored(s.followed(h))
 		epoch := s.state(h).Epoch()
 		if s.state(h).Applied.Position == 0 { // Data.fs is built anew, perhaps from a full of an earlier epoch
 			epoch, h.epoch = 0, 0
@@ -55,7 +56,8 @@ func (s *site) requireNothingLost(h *siteHost) {
 	for tid := range h.acked {
 		if !there[tid] && stored == nil {
 			stored = s.stored(h)
-			maps.Copy(stored, s.journaled(h)) // rejoin cuts off what watch applies again from there
+			maps.Copy(stored, s.stored(s.followed(h)))
+			maps.Copy(stored, s.journaled(s.followed(h))) // rejoin cuts off what watch applies again from there
 		}
 		require.True(
 			s.t,

@@ -38,6 +38,10 @@ func (s *site) settle() {
 		}
 	}
 	s.finishHandovers()
+	if s.shared != nil {
+		s.settleShared()
+		return
+	}
 	m := s.master()
 	for range 2 {
 		s.startZEO(m)
@@ -142,7 +146,7 @@ func (s *site) recoverAsAdvised(h *siteHost, out string, refusal error) error {
 	tid, _, _ := strings.Cut(option, " ")
 	at, err := restore.ParseMoment(tid)
 	require.NoError(s.t, err, "%s", fault.Explain(refusal))
-	_, err = restore.Recover(context.Background(), restore.RecoverOptions{Source: h.repo, Output: out, At: at})
+	_, err = restore.Recover(context.Background(), restore.RecoverOptions{Source: s.source(h), Output: out, At: at})
 	return err
 }
 
@@ -179,7 +183,13 @@ func (s *site) follow(m, h *siteHost) {
 		h.kept = map[string][32]byte{}
 	}
 	require.NoError(s.t, err, "from %s to %s", m.name, h.name)
-	if _, err = s.watch(h); err == nil {
+	s.catchUp(m, h)
+}
+
+// catchUp makes h apply all that m has shipped, after a rejoin if it needs one.
+func (s *site) catchUp(m, h *siteHost) {
+	_, err := s.watch(h)
+	if err == nil {
 		return
 	}
 	why := err

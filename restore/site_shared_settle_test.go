@@ -1,0 +1,99 @@
+package restore_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
+	"zodbrepl/restore/node"
+	"zodbrepl/restore/standby"
+)
+
+// settleShared is settle for hosts that share a target. The target alone then recovers the master's Data.fs and blobs.
+func (s *site) settleShared() {
+	m := s.sharedMaster()
+	for range 2 {
+		s.startZEO(m)
+		s.commit(m)
+		s.stopZEO(m)
+		require.NoError(s.t, s.deliver(m), "the master %s", m.name)
+		for _, h := range s.hosts {
+			if h == m {
+				continue
+			}
+			if s.catchUp(m, h); s.state(h).Role == node.Promoted { // its watch could continue a promotion only now
+				s.settle()
+				return
+			}
+			s.requireSameFile(m, h)
+		}
+	}
+	fresh := &siteHost{name: "a new host", data: filepath.Join(s.dir, "new.fs"), seen: map[string]remembered{}}
+	o := restore.RecoverOptions{Source: s.source(m), Output: fresh.data}
+	if m.blobs != "" {
+		fresh.blobs = filepath.Join(s.dir, "new.blobs")
+		o.Blobs.Directory = fresh.blobs
+	}
+	_, err := restore.Recover(context.Background(), o)
+	require.NoError(s.t, err)
+	s.requireSameFile(m, fresh)
+	s.requireBlobs(fresh)
+}
+
+// deliver backs a host up, and ships.
+func (s *site) deliver(h *siteHost) error {
+	if _, err := s.backup(h); err != nil {
+		return err
+	}
+	return s.shipPatiently(h, nil)
+}
+
+// sharedMaster returns the host whose backups the target accepts. If it refuses all, a host is promoted there.
+func (s *site) sharedMaster() *siteHost {
+	hosts := slices.Clone(s.hosts)
+	slices.SortStableFunc(hosts, func(a, b *siteHost) int {
+		return cmp.Or(cmp.Compare(s.state(b).Epoch(), s.state(a).Epoch()),
+			cmp.Compare(s.state(b).Applied.LastTID, s.state(a).Applied.LastTID))
+	})
+	var refusals []string
+	succeeds := func(h *siteHost, err error) bool {
+		if err != nil {
+			refusals = append(refusals, h.name+": "+fault.Explain(err))
+			require.NotEmpty(s.t, fault.Next(err), "%v", refusals)
+		}
+		return err == nil
+	}
+	for _, h := range hosts {
+		if !s.mayWrite(h) {
+			continue
+		}
+		err := s.deliver(h)
+		if succeeds(h, err) {
+			return h
+		}
+		e := s.newest(s.followed(h))
+		zeros := s.state(h).Zeros
+		isItsOwn := e.Head.Epoch == 1 || len(zeros) > 0 && zeros[len(zeros)-1].Ref() == e.Zero
+		require.False(s.t, isItsOwn && !e.Kind.Closes() && e.Kind != history.Offered,
+			"the target refuses its master: %v", refusals)
+		require.True(s.t, errors.Is(err, fault.Refused) || errors.Is(err, fault.Diverged), "%v", refusals)
+	}
+	for _, asItIs := range []bool{false, true} {
+		for _, h := range hosts {
+			_, err := s.promote(h, func(o *standby.PromoteOptions) { o.NoDrain = asItIs })
+			if succeeds(h, err) && succeeds(h, s.deliver(h)) {
+				h.touched = false
+				return h
+			}
+		}
+	}
+	require.Fail(s.t, "nobody is the master, and nobody can be promoted", "%v", refusals)
+	return nil
+}
