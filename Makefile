@@ -61,7 +61,7 @@ GOTESTFLAGS ?= -count=1
 SHM := $(shell [ -w /dev/shm ] && [ "$$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -ge 2097152 ] && \
 	echo /dev/shm)
 ifneq ($(SHM),)
-test race interop hosts kill walk: export TMPDIR := $(SHM)
+test race interop seaweedfs hosts kill walk: export TMPDIR := $(SHM)
 endif
 
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
@@ -86,22 +86,27 @@ dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd6
 	for arch in amd64 arm64; do GOOS=linux GOARCH=$$arch $(BUILD) -o dist/zodbrepl-linux-$$arch ./cmd/zodbrepl; done
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $(GO) run ./scripts/dist $(VERSION)
 
+# The tests would install it too, but several at once, and within their timeouts.
+.PHONY: s3-server
+s3-server:
+	@internal/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
+
 .PHONY: test
-test: ## every package, in small scopes and with fixed seeds; needs only Go
+test: s3-server ## every package, in small scopes and with fixed seeds; needs only Go
 	CGO_ENABLED=0 $(GO) test $(SHORT) -p 4 -timeout 20m $(GOTESTFLAGS) ./...
 
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
-	FULL=1 HISTORIES=150 .ci/run lint test race interop hosts walk demo
+	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts walk demo
 
 .PHONY: race
-race: ## the packages with concurrency (FULL=1: all) under the race detector, which needs a C compiler
+race: s3-server ## the packages with concurrency (FULL=1: all) under the race detector, which needs a C compiler
 	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
 	CGO_ENABLED=1 $(GO) test -race $(SHORT) -p 3 -timeout 40m $(GOTESTFLAGS) \
 		$(if $(FULL),./...,$$(scripts/concurrent.sh))
 
 .PHONY: interop
-interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
+interop: s3-server ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
 	scripts/venv.sh .venv $(if $(FULL),.venv58 .venvplone)
 	$(if $(FULL),scripts/python2.sh)
 	scripts/debian.sh age strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
@@ -114,6 +119,12 @@ interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; in
 ifneq ($(FULL),)
 	CGO_ENABLED=0 $(GO) test -tags interop -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl -run TestNothingThatIsRead
 endif
+
+.PHONY: seaweedfs
+seaweedfs: ## the packages whose tests use S3, in small scopes, against seaweedfs; needs micromamba
+	@internal/s3test/install.sh seaweedfs >/dev/null
+	TEST_S3=seaweedfs CGO_ENABLED=0 $(GO) test -short -p 2 -timeout 30m $(GOTESTFLAGS) \
+		$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/s3test/ { print $$1 }')
 
 .PHONY: hosts
 hosts: ## the runbooks, systemd, Pacemaker, keepalived, the packages and the image, on hosts in namespaces; needs root
@@ -136,13 +147,15 @@ fuzz: ## run every fuzz target for FUZZTIME (20s)
 	scripts/lint/fuzz.sh $(FUZZTIME)
 
 .PHONY: kill
-kill: ## kill backup, ship, watch and recover at random moments, ROUNDS (1000) times
+kill: s3-server ## kill backup, ship, watch and recover at random moments, ROUNDS (1000) times
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./scripts/kill -kill.rounds=$(ROUNDS) $(GOTESTFLAGS)
 
 .PHONY: walk
-walk: ## check every promise in HISTORIES (3000) random histories of three hosts
+walk: s3-server ## check every promise in HISTORIES (3000) random histories of three hosts
 	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./restore \
 		-run TestAnyHistoryOfASite -rapid.checks=$(HISTORIES) $(GOTESTFLAGS)
+	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./restore \
+		-run TestAnyHistoryOffSite -rapid.checks=$$((($(HISTORIES) + 9) / 10)) $(GOTESTFLAGS)
 
 .PHONY: cluster
 cluster: ## let CLUSTER_ROUNDS (100) random things fail in Pacemaker clusters of three machines; needs root; hours

@@ -131,7 +131,7 @@ func (p *process) seaweedfs(t testing.TB, cmd *exec.Cmd) {
 			"credentials": []any{map[string]any{"accessKey": a, "secretKey": a.Secret()}}})
 	}
 	cmd.Args = append(cmd.Args, "-logtostderr", "server", "-dir="+p.dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
-		"-master.telemetry=false", "-master.peers=none",
+		"-master.telemetry=false", "-master.electionTimeout=1s",
 		"-volume.max=10000", "-volume.minFreeSpace=0", "-s3", "-s3.ip.bind=127.0.0.1",
 		"-s3.port.iceberg=0", "-s3.config="+p.writeJSON(t, "s3.json", map[string]any{"identities": identities}))
 	ports := "PORTS="
