@@ -33,6 +33,9 @@ func (s *site) requireFaces(h *siteHost) {
 	for _, line := range s.lines(h) {
 		o.Places = append(o.Places, monitor.Place{Source: s.open(line)})
 	}
+	if s.shared != nil && s.mayWrite(h) {
+		o.Source = o.Places[1].Source // with writer.key
+	}
 	status, err := monitor.ReadStatus(context.Background(), o)
 	if _, missing := os.Stat(h.data); missing != nil && err != nil {
 		return // it has neither a Data.fs nor a state
@@ -73,7 +76,7 @@ func (s *site) requireFaces(h *siteHost) {
 	}
 	s.requireRuns(h, status, of)
 	for i, c := range status.Copies {
-		if i == 0 && c.LastTID != 0 {
+		if i == 0 && c.LastTID != 0 && (!isStandby || o.Local != "") {
 			require.Positive(s.t, *c.Size)
 			require.EqualValues(s.t, *c.Size, of("zodbrepl_copy_size_bytes", "copy", c.Where))
 		}
@@ -179,8 +182,12 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 
 // requireBackedUp: all that the server of a host has committed, and that its Data.fs has, is in its repository.
 func (s *site) requireBackedUp(h *siteHost) {
-	there, stored := s.tids(h.data), s.stored(h)
-	for tid := range s.journaled(h) {
+	at := h
+	if s.state(h).Role == node.Standby {
+		at = s.followed(h)
+	}
+	there, stored := s.tids(h.data), s.stored(at)
+	for tid := range s.journaled(at) {
 		stored[tid] = true
 	}
 	for tid := range h.acked {

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -52,7 +54,18 @@ func (s *site) deliver(h *siteHost) error {
 	if _, err := s.backup(h); err != nil {
 		return err
 	}
-	return s.shipPatiently(h, nil)
+	err := s.shipPatiently(h, nil)
+	// In a bucket, the file of a stale master keeps its name.
+	for range 5 {
+		if s.shared.bucket == nil || !strings.Contains(fault.Next(err), "which gets another name") {
+			break
+		}
+		s.outcomes["ship: a name is taken"]++
+		_, err = s.backup(h, func(o *incremental.BackupOptions) { o.Full = true })
+		require.NoError(s.t, err)
+		err = s.shipPatiently(h, nil)
+	}
+	return err
 }
 
 // sharedMaster returns the host whose backups the target accepts. If it refuses all, a host is promoted there.

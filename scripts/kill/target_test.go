@@ -88,8 +88,8 @@ func (w *world) forRepozo(dir string) bool {
 	return realRepozo != nil && w.codecs[0] != "zstd" && (dir == "repo" || w.plain())
 }
 
-// published matches entries, increments and blob lists.
-var published = regexp.MustCompile(`^(log/0\d{4}-\d{10}|[\d-]+\.((delta)?fs(z|zst)?|blobs))$`)
+// published matches entries, holes, increments and blob lists.
+var published = regexp.MustCompile(`^(log/0\d{4}-\d{10}(\.hole)?|[\d-]+\.((delta)?fs(z|zst)?|blobs))$`)
 
 // copyTarget makes "shared" a plain copy of the target's published files.
 func (w *world) copyTarget() {
