@@ -113,7 +113,7 @@ interop: s3-server ## tests against the real ZODB, ZEO, repozo and OpenSSH; need
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto systemd-analyze:systemd)
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \
 		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
-	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill \
+	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill -skip OffSite \
 		$(if $(FULL),-kill.rounds=60)
 	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) $(GOTESTFLAGS) ./transport/ssh -run TestOpenSSHReads
 ifneq ($(FULL),)

@@ -42,6 +42,9 @@ func TestAnyHistoryOffSiteKeepsThePromises(t *testing.T) {
 		inBucket, encrypted bool
 	}{{"bucket", true, false}, {"encrypted bucket", true, true}, {"encrypted directory", false, true}} {
 		t.Run(c.name, func(t *testing.T) {
+			if !c.encrypted {
+				testkit.Long(t, "the encrypted bucket has the same layer")
+			}
 			var bucket *s3test.Server
 			if c.inBucket {
 				bucket = s3test.Start(t)

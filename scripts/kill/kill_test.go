@@ -42,9 +42,13 @@ func TestKilledAnywhereNothingIsLost(t *testing.T) { play(t, kind{}, rounds()) }
 // Each kind of target gets a fifth of the rounds.
 func TestKilledAnywhereNothingIsLostOffSite(t *testing.T) {
 	n := (rounds() + 4) / 5
-	t.Run("bucket", func(t *testing.T) { play(t, kind{inBucket: true}, n) })
 	t.Run("encrypted bucket", func(t *testing.T) { play(t, kind{inBucket: true, encrypted: true}, n) })
-	t.Run("encrypted directory", func(t *testing.T) { play(t, kind{encrypted: true}, n) })
+	for name, k := range map[string]kind{"bucket": {inBucket: true}, "encrypted directory": {encrypted: true}} {
+		t.Run(name, func(t *testing.T) {
+			testkit.Long(t, "the encrypted bucket has both layers")
+			play(t, k, n)
+		})
+	}
 }
 
 func play(t *testing.T, k kind, rounds int) {
