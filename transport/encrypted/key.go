@@ -80,7 +80,7 @@ func encryptTo(stored io.Writer, plain io.Reader, size int64, to age.Recipient) 
 	if err != nil {
 		return err
 	}
-	n, err := io.Copy(w, plain)
+	n, err := io.Copy(w, io.LimitReader(plain, size+1)) // the limit keeps the buffer of a small file small
 	switch {
 	case err != nil:
 		return err
