@@ -1,0 +1,173 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/s3test"
+)
+
+// newImmutable returns a site whose bucket has object lock, and the policy of docs/immutable.md. WRITE, READ and PRUNE
+// have its accounts. SPARE is a standby that may be promoted.
+func newImmutable(t *testing.T, kind string) *offsite {
+	s := newOffsite(t, kind)
+	s.bucket = s3test.StartLocked(t)
+	_, policy, _ := strings.Cut(s.immutablePage(), "```json")
+	policy, _, _ = strings.Cut(policy, "```")
+	if s3test.IsSeaweedFS() {
+		policy = regexp.MustCompile(`\{"AWS": ("\w+")\}`).ReplaceAllString(policy, "$1")
+	}
+	s.bucket.SetPolicy(strings.NewReplacer("BUCKET", s.bucket.Bucket, "PREFIX", "site",
+		"WRITER", s3test.Writer.Principal(), "READER", s3test.Reader.Principal(),
+		"PRUNER", s3test.Pruner.Principal()).Replace(strings.TrimSpace(policy)))
+	url := func(a s3test.Account, key string) string {
+		if kind == "bucket" {
+			return s.bucket.URL("site", "profile="+string(a))
+		}
+		return s.bucket.URL("site", "profile="+string(a), "key="+absolute("keys/"+key+".key"))
+	}
+	s.words["WRITE"], s.words["SPARE"] = url(s3test.Writer, "writer"), url(s3test.Writer, "recovery")
+	s.words["READ"], s.words["PRUNE"] = url(s3test.Reader, "recovery"), url(s3test.Pruner, "writer")
+	return s
+}
+
+func (s *offsite) immutablePage() string {
+	return string(s.read(filepath.Join(sources, "docs/immutable.md")))
+}
+
+// commitLive leaves a commit and its blob in the journal of the bucket, and in no increment.
+func (s *offsite) commitLive() {
+	live := s.start("backup --live A -r repo --ship WRITE")
+	until(s.t, "a journal", func() bool { return isPresent("repo/journal") })
+	s.upload(9, "live")
+	until(s.t, "the commit in the bucket", func() bool {
+		if len(s.stored("/journal/")) > 0 {
+			s.run(0, "watch --once B --from READ --node-name b")
+		}
+		return isPresent("b/Data.fs") && same(s.t, s.data, "b/Data.fs")
+	})
+	s.stop(live)
+}
+
+// destroy overwrites and deletes every object and version that an account can. It counts the removed versions.
+func (s *offsite) destroy(a s3test.Account) (removed int) {
+	ctx, c, bucket := s.t.Context(), s.bucket.ClientOf(a), &s.bucket.Bucket
+	before, err := s.bucket.Client.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: bucket})
+	require.NoError(s.t, err)
+	for _, key := range append(s.stored(""), "site/pruned/00001-0000000001_00001-0000000099", "site/log/00002-0000000000") {
+		_, err := c.PutObject(ctx, &s3.PutObjectInput{Bucket: bucket, Key: &key, Body: strings.NewReader("garbage")})
+		require.NoError(s.t, err)
+		_, err = c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: bucket, Key: &key})
+		require.Equal(s.t, a == s3test.Owner, err == nil, "%s: %v", key, err)
+	}
+	for _, v := range before.Versions {
+		if _, err := c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: bucket, Key: v.Key,
+			VersionId: v.VersionId}); err == nil {
+			removed++
+		}
+	}
+	return removed
+}
+
+func TestImmutableHistoryIsRecoveredAfterABreakIn(t *testing.T) {
+	for _, kind := range offsiteKinds[:2] {
+		for _, account := range []s3test.Account{s3test.Writer, s3test.Owner} {
+			t.Run(kind+" "+string(account), func(t *testing.T) { breakIn(t, newImmutable(t, kind), account) })
+		}
+	}
+}
+
+func breakIn(t *testing.T, s *offsite, account s3test.Account) {
+	s.backup()
+	if account == s3test.Owner {
+		s.words["WRITE"] += "&lock=1d"
+	}
+	s.upload(2, "second")
+	s.run(0, "backup A -r repo --name second")
+	second := s.read(s.data)
+	s.upload(3, "third")
+	s.run(0, "backup --full A -r repo --ship WRITE")
+	s.commitLive()
+	s.words["PAST"] = s.words["READ"] + "&as-of=" + time.Now().Format(time.RFC3339)
+	listed := s.run(0, "log -r PAST") // waits for the end of the second
+	require.Equal(t, account == s3test.Owner, s.destroy(account) > 0)
+
+	require.Equal(t, listed, s.run(0, "log -r PAST"))
+	require.Contains(t, s.run(0, "list -r PAST"), "second")
+	s.run(0, "recover -r PAST --at second -o out/Data.fs --blobs out/blobs")
+	require.Equal(t, second, s.read("out/Data.fs"))
+	s.run(0, "export -r PAST --oid 0 -o out/root.zexp --scratch out")
+	s.run(0, "drill -r PAST --scratch out")
+	require.NoError(t, os.MkdirAll("new/repo", 0o750))
+	s.words["NEW"] = s.bucket.URL("new")
+	_, runbook, _ := strings.Cut(s.immutablePage(), "## After a break-in")
+	for _, line := range regexp.MustCompile(`(?m)^ +zodbrepl (.*)`).FindAllStringSubmatch(runbook, -1) {
+		require.NotRegexp(t, "(?i)warn", s.run(0, line[1]))
+	}
+	s.requireRecovered("-r NEW")
+}
+
+func TestImmutableNewestChainOutlastsTheUnlockedOnes(t *testing.T) {
+	s := newImmutable(t, "encrypted bucket")
+	s.backup()
+	s.upload(2, "second")
+	s.run(0, "backup --full A -r repo --ship WRITE")
+	s.run(0, "ship -r repo --to WRITE&lock=1d")
+	s.words["PAST"] = s.words["READ"] + "&as-of=" + time.Now().Format(time.RFC3339)
+	s.run(0, "log -r PAST")
+	s.destroy(s3test.Owner)
+	s.requireRecovered("-r PAST")
+	s.run(6, "verify -r PAST")
+}
+
+func TestImmutablePolicyAllowsAllWork(t *testing.T) {
+	for _, kind := range offsiteKinds[:2] {
+		t.Run(kind, func(t *testing.T) {
+			s := newImmutable(t, kind)
+			for _, word := range []string{"WRITE", "SPARE", "PRUNE"} {
+				s.words[word] += "&lock=1d"
+			}
+			s.run(0, "check --preflight A -r repo --target WRITE")
+			s.backup()
+			s.commitLive()
+			s.backup()
+			s.upload(2, "second")
+			for _, line := range []string{"backup --full A -r repo --ship WRITE", "watch --once B --from SPARE --node-name b",
+				"ship -r repo --to WRITE&keep-last=1 --prune-targets", "verify -r READ", "drill -r READ --scratch out",
+				"check A -r repo --target WRITE"} {
+				s.run(0, line)
+			}
+			require.Contains(t, s.run(1, "prune -r WRITE --keep-last 1"), "s3:DeleteObject")
+			require.Empty(t, s.stored(`/pruned/|\.hole`))
+			require.NotEmpty(t, s.stored("/journal/"))
+			s.run(0, "prune -r PRUNE --keep-last 1")
+			require.Len(t, s.stored("fsz$|/journal/"), 1)
+			s.run(0, "promote B --node-name b")
+			s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
+			s.requireRecovered("-r READ")
+			require.NotRegexp(t, "(?i)warn|not recorded", s.printed.String())
+		})
+	}
+}
+
+func TestImmutableLocksAreExtendedByAnIdleLiveBackup(t *testing.T) {
+	s := newImmutable(t, "bucket")
+	s.backup()
+	live := s.start("backup --live --increment-every 100ms A -r repo --ship WRITE&lock=1d")
+	for range 2 {
+		var hint []string
+		until(t, "a finished extension", func() bool {
+			hint, _ = filepath.Glob("repo/hints/locks-????????????????")
+			return len(hint) == 1 && strings.Contains(string(s.read(hint[0])), `"done"`)
+		})
+		require.NoError(t, os.Remove(hint[0]))
+	}
+	s.stop(live)
+}

@@ -1,0 +1,153 @@
+package transport
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/s3test"
+	"zodbrepl/transport/encrypted"
+)
+
+// lockedBucket returns a bucket with object lock, and its URL with writer.key and without lock=.
+func lockedBucket(t *testing.T) (*s3test.Server, string) {
+	s, keys := s3test.StartLocked(t), t.TempDir()
+	_, err := encrypted.Generate(keys)
+	require.NoError(t, err)
+	return s, WithKey(s.URL("site"), filepath.Join(keys, encrypted.WriterFile))
+}
+
+// extendedBy ships, and returns the keys whose locks were extended.
+func (m *master) extendedBy(s *s3test.Server, to string) (keys []string) {
+	m.t.Helper()
+	s.Reset()
+	require.NoError(m.t, m.shipAsCommand(to))
+	for _, r := range s.Requests() {
+		if r.Method == "PUT" && r.Query.Has("retention") {
+			keys = append(keys, r.Key)
+		}
+	}
+	return keys
+}
+
+func (m *master) ageLocks(to string, days int) {
+	name := hints.LocksPrefix + hashOf(TargetName(to))
+	h := hints.Read(m.t.Context(), m.repo, name)
+	h.Locks.Done.Since = h.Locks.Done.Since.AddDate(0, 0, -days)
+	require.NoError(m.t, hints.Write(m.t.Context(), m.repo, name, h))
+}
+
+func TestLocksAreExtendedOnceAWeek(t *testing.T) {
+	m := newMaster(t)
+	s, to := lockedBucket(t)
+	to += "&lock=35d"
+	blobs := m.withBlobs()
+	m.backup(blobs)
+	m.name("kept")
+	require.NotContains(t, strings.Join(m.extendedBy(s, to), " "), "/blobs/", "they were written with a lock")
+	m.backup(blobs, full)
+	m.settle(to)
+	unneeded := m.increments()[1]
+	m.backup(blobs, full)
+	require.NotContains(t, strings.Join(m.extendedBy(s, to), " "), "/blobs/", "the chain before has them too")
+	m.backup(m.withBlobs())
+	m.ageLocks(to, 6)
+	require.Empty(t, m.extendedBy(s, to))
+	require.Empty(t, m.extendedBy(s, to))
+	require.LessOrEqual(t, len(s.Requests()), 3)
+
+	m.ageLocks(to, 1)
+	want := slices.DeleteFunc(s.List(""), func(key string) bool {
+		return strings.Contains(key, string(unneeded.Stamp)) || key == "site/"+unneeded.Entry.Name.Path() ||
+			key == "site/zodbrepl.news" || strings.HasSuffix(key, ".probe")
+	})
+	require.ElementsMatch(t, want, m.extendedBy(s, to))
+	t.Setenv("ZODBREPL_NOW", "2080-01-01T00:00:00Z")
+	require.Empty(t, m.extendedBy(s, to))
+}
+
+func TestLocksThatFailHoldNothingBackAndAreContinued(t *testing.T) {
+	m := newMaster(t)
+	s, to := lockedBucket(t)
+	m.backup(m.withBlobs())
+	m.ship(to)
+	to += "&lock=35d"
+	s.Intercept(func(r *s3test.Request) s3test.Fault {
+		if r.Query.Has("retention") && strings.Contains(r.Key, "/blobs/") {
+			return s3test.Fault{Status: 403, Code: "AccessDenied"}
+		}
+		return s3test.Fault{}
+	})
+	require.ErrorContains(t, m.shipAsCommand(to), "s3:PutObjectRetention")
+	m.backup(m.withBlobs())
+	o := m.to(to)
+	log, text := logged()
+	o.Log = log
+	res, err := Ship(t.Context(), o)
+	require.NoError(t, err)
+	require.Len(t, res[0].Increments, 1)
+	require.Contains(t, text.String(), `WARN msg="not all object locks`)
+	s.Intercept(nil)
+	keys := m.extendedBy(s, to)
+	require.Subset(t, keys, s.List("site/blobs/"))
+	require.NotContains(t, keys, "site/"+m.increments()[0].File)
+
+	s.Put("site/"+m.increments()[0].Entry.Data.Blobs.File, []byte("damaged"))
+	m.ageLocks(to, 7)
+	require.ErrorIs(t, m.shipAsCommand(to), fault.Corrupt)
+	require.Empty(t, m.extendedBy(s, to), "the pass has got past the damage")
+}
+
+func TestLocksNeedABucketWithObjectLock(t *testing.T) {
+	m, s := standard(t), s3test.StartVersioned(t)
+	require.ErrorContains(t, m.shipAsCommand(s.URL("site", "lock=35d")), "does not have object lock")
+	require.ErrorContains(t, m.shipAsCommand(s.URL("site", "as-of=2024-03-01%2010:00+01:00")), "cannot be a target")
+	require.Empty(t, s.List(""))
+}
+
+func TestADeletedBlobIsShippedOverItsDeleteMarker(t *testing.T) {
+	s, sealed := lockedBucket(t)
+	for prefix, to := range map[string]string{"site": sealed, "plain": s.URL("plain")} {
+		m := newMaster(t)
+		blobs := m.withBlobs()
+		m.backup(blobs)
+		m.ship(to)
+		s.Delete(s.List(prefix + "/blobs/")...)
+		m.backup(blobs, full)
+		m.ship(to)
+		require.Len(t, s.List(prefix+"/blobs/"), 1)
+	}
+}
+
+func TestStaleDataInABucketIsPrunedOnlyByItsAge(t *testing.T) {
+	m, s := newMaster(t), s3test.Start(t)
+	to := s.URL("site")
+	m.backup()
+	other := m.twin()
+	m.backup()
+	m.ship(to)
+	stale := []string{"site/" + m.increments()[1].File, "site/2024-03-01-11-30-00.deltafsz"}
+	s.Put(stale[1], []byte("without an entry"))
+	other.promote()
+	other.now = m.now
+	other.backup(full)
+	other.ship(to)
+	prune := func(age, later int) []string {
+		_, err := retention.Prune(t.Context(), openBucket(t, to), retention.Options{Keep: retention.Keep{Last: 1},
+			Quarantine: retention.Age{Days: age}, Now: func() time.Time { return time.Now().AddDate(0, 0, later) }})
+		require.NoError(t, err)
+		requireVerified(t, to)
+		return s.List("site/2024")
+	}
+	newest := "site/" + other.increments()[1].File
+	require.ElementsMatch(t, append(stale, newest), prune(0, 100))
+	require.ElementsMatch(t, append(stale, newest), prune(90, 89))
+	require.Equal(t, []string{newest}, prune(90, 91))
+}
