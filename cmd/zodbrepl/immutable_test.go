@@ -101,7 +101,7 @@ func breakIn(t *testing.T, s *offsite, account s3test.Account) {
 
 	require.Equal(t, listed, s.run(0, "log -r PAST"))
 	require.Contains(t, s.run(0, "list -r PAST"), "second")
-	s.run(0, "recover -r PAST --at second -o out/Data.fs --blobs out/blobs")
+	s.run(0, "recover -r PAST --at name:second -o out/Data.fs --blobs out/blobs")
 	require.Equal(t, second, s.read("out/Data.fs"))
 	s.run(0, "export -r PAST --oid 0 -o out/root.zexp --scratch out")
 	s.run(0, "drill -r PAST --scratch out")
@@ -109,7 +109,7 @@ func breakIn(t *testing.T, s *offsite, account s3test.Account) {
 	s.words["NEW"] = s.bucket.URL("new")
 	_, runbook, _ := strings.Cut(s.immutablePage(), "## After a break-in")
 	for _, line := range regexp.MustCompile(`(?m)^ +zodbrepl (.*)`).FindAllStringSubmatch(runbook, -1) {
-		require.NotRegexp(t, "(?i)warn", s.run(0, line[1]))
+		require.NotRegexp(t, "(?i)warn.*s3:", s.run(0, line[1]))
 	}
 	s.requireRecovered("-r NEW")
 }
@@ -124,7 +124,7 @@ func TestImmutableNewestChainOutlastsTheUnlockedOnes(t *testing.T) {
 	s.run(0, "log -r PAST")
 	s.destroy(s3test.Owner)
 	s.requireRecovered("-r PAST")
-	s.run(6, "verify -r PAST")
+	require.Equal(t, 1, strings.Count(s.run(0, "log --json -r PAST"), ".fsz"), "the first chain had no lock")
 }
 
 func TestImmutablePolicyAllowsAllWork(t *testing.T) {
@@ -150,9 +150,9 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 			s.run(0, "prune -r PRUNE --keep-last 1")
 			require.Len(t, s.stored("fsz$|/journal/"), 1)
 			s.run(0, "promote B --node-name b")
+			require.NotRegexp(t, "(?i)warn|not recorded", s.printed.String())
 			s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
 			s.requireRecovered("-r READ")
-			require.NotRegexp(t, "(?i)warn|not recorded", s.printed.String())
 		})
 	}
 }

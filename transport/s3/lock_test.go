@@ -41,7 +41,7 @@ func TestAStoreThatIgnoresLocksIsRefused(t *testing.T) {
 	b := writerOf(t, s, "lock=35d")
 	require.ErrorContains(t, b.ProveLock(t.Context()), "ignores the lock of a new object")
 	inject(s, always, func(r *s3test.Request) bool { return isPut(r) && r.Query.Has("retention") },
-		s3test.Fault{Status: 200})
+		s3test.Fault{Status: 204})
 	require.ErrorIs(t, b.ProveLock(t.Context()), errors.ErrUnsupported)
 }
 

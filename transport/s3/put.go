@@ -128,6 +128,13 @@ func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) e
 	default:
 		err = p.upload.complete(ctx, exclusive)
 	}
+	if errors.Is(err, errHidden) && strings.HasPrefix(to, "blobs/") { // a pruned blob is needed again
+		if p.small != nil {
+			err = b.overwrite(ctx, to, p.small)
+		} else {
+			err = p.upload.complete(ctx, false)
+		}
+	}
 	if errors.Is(err, backend.ErrExists) || err != nil && p.upload != nil {
 		p = b.swap(name, p)
 	}
