@@ -65,7 +65,7 @@ func TestLocksAreExtendedOnceAWeek(t *testing.T) {
 
 	m.ageLocks(to, 1)
 	want := slices.DeleteFunc(s.List(""), func(key string) bool {
-		return strings.Contains(key, string(unneeded.Stamp)) || key == "site/"+unneeded.Entry.Name.Path() ||
+		return strings.HasPrefix(key, "site/"+string(unneeded.Stamp)) || key == "site/"+unneeded.Entry.Name.Path() ||
 			key == "site/zodbrepl.news" || strings.HasSuffix(key, ".probe")
 	})
 	require.ElementsMatch(t, want, m.extendedBy(s, to))
