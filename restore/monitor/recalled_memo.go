@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/strictjson"
 	"zodbrepl/restore/node"
 )
@@ -131,7 +131,7 @@ func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
 func (s Status) remember(ctx context.Context, r *recalled) {
 	if b, ok := s.memoOf(ctx, r); !ok ||
 		backend.WriteFile(ctx, backend.Dir(filepath.Dir(r.file)), filepath.Base(r.file), b) != nil {
-		_ = os.Remove(r.file)
+		_ = durable.Remove(r.file)
 	}
 }
 

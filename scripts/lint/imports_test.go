@@ -35,6 +35,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},
+	{"internal/s3test", "internal/testkit"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
@@ -58,7 +59,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/internal/layout"},
 	{"incremental/internal/idlist", "incremental/blob"},
 	{"incremental/internal/layout", ""},
-	{"incremental/backend", "internal/... incremental/blob incremental/history"},
+	{"incremental/backend", "internal/... filestorage incremental/blob incremental/history"},
 	{"incremental/history", "internal/... filestorage"},
 	{"incremental/codec", "internal/..."},
 	{"incremental/blob", "internal/... filestorage"},
@@ -66,7 +67,12 @@ var allowed = []struct{ from, to string }{
 
 	{"transport", "internal/... filestorage incremental incremental/backend incremental/blob incremental/hints " +
 		"incremental/history incremental/repository incremental/retention transport/sftp transport/ssh " +
-		"incremental/finding"},
+		"incremental/finding transport/s3 transport/encrypted transport/internal/segments"},
+	{"transport/s3", "internal/... incremental/backend incremental/blob"},
+	{"transport/encrypted", "internal/... incremental/backend incremental/blob incremental/history " +
+		"incremental/repository"},
+	{"transport/internal/segments", "internal/... filestorage incremental/backend incremental/history " +
+		"incremental/journal"},
 	{"transport/live", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
 	{"transport/sftp", "internal/... incremental/backend incremental/blob transport/ssh"},
@@ -97,7 +103,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
-		"restore/standby incremental/blob restore/internal/search restore/internal/timeline"},
+		"restore/standby incremental/blob incremental/journal restore/internal/search restore/internal/timeline"},
 	{"restore/internal/timeline", "internal/... filestorage incremental/backend incremental/history " +
 		"incremental/repository"},
 	{"restore/internal/search", "internal/... filestorage incremental/backend incremental/repository " +
@@ -111,7 +117,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
 		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
 		"restore/rejoin restore/standby restore/zeo incremental/finding incremental/blob incremental/scrub " +
-		"filestorage/objects restore/integrity restore/repair incremental/journal restore/export"},
+		"filestorage/objects restore/integrity restore/repair incremental/journal restore/export " +
+		"transport/encrypted transport/s3"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},
@@ -123,12 +130,14 @@ const onlyForCompat = "restore/diff restore/handover restore/monitor restore/rej
 // libraries lists, for a library of another module, the packages that may import it: the others use those packages.
 var libraries = map[string][]string{
 	"golang.org/x/crypto/ssh": {"zodbrepl/transport/ssh", "zodbrepl/internal/sshtest"},
+	"filippo.io/age":          {"zodbrepl/transport/encrypted"},
+	"github.com/aws":          {"zodbrepl/transport/s3", "zodbrepl/internal/s3test"},
 	"github.com/pkg/sftp":     {"zodbrepl/transport/sftp", "zodbrepl/internal/sshtest"},
 }
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
 var testOnly = []string{"fixtures/...", "internal/sshtest", "internal/testkit", "restore/restoretest",
-	"transport/placetest", "scripts/..."}
+	"internal/s3test", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.
 type goPackage struct {
