@@ -21,6 +21,8 @@ import (
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/repair"
+	"zodbrepl/transport/encrypted"
+	"zodbrepl/transport/s3"
 )
 
 // The linker sets them (see the Makefile).
@@ -111,6 +113,8 @@ func fileFormats() []fileFormat {
 		both("name", repository.NameFormat),
 		both("diverged-bytes", diff.DivergedFormat),
 		{Kind: "overwritten-bytes", Writes: repair.OverwrittenFormat},
+		both("bucket", s3.Format),
+		both("encrypted-target", encrypted.Format),
 	}
 }
 

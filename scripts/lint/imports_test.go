@@ -129,10 +129,10 @@ const onlyForCompat = "restore/diff restore/handover restore/monitor restore/rej
 
 // libraries lists, for a library of another module, the packages that may import it: the others use those packages.
 var libraries = map[string][]string{
-	"golang.org/x/crypto/ssh": {"zodbrepl/transport/ssh", "zodbrepl/internal/sshtest"},
-	"filippo.io/age":          {"zodbrepl/transport/encrypted"},
-	"github.com/aws":          {"zodbrepl/transport/s3", "zodbrepl/internal/s3test"},
-	"github.com/pkg/sftp":     {"zodbrepl/transport/sftp", "zodbrepl/internal/sshtest"},
+	"golang.org/x/crypto/ssh":                 {"zodbrepl/transport/ssh", "zodbrepl/internal/sshtest"},
+	"filippo.io/age":                          {"zodbrepl/transport/encrypted"},
+	"github.com/aws/aws-sdk-go-v2/service/s3": {"zodbrepl/transport/s3", "zodbrepl/internal/s3test"},
+	"github.com/pkg/sftp":                     {"zodbrepl/transport/sftp", "zodbrepl/internal/sshtest"},
 }
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.

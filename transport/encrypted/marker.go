@@ -16,8 +16,10 @@ import (
 	"zodbrepl/internal/fault"
 )
 
+// Format is that of the marker, and so of everything in an encrypted target.
+const Format = 1
+
 const (
-	format     = 1
 	markerName = repository.EncryptedMarker
 	maxMarker  = 4 << 10
 )
@@ -38,7 +40,7 @@ func isReserved(name string) bool {
 
 // marker returns the line in the marker of a target.
 func (k *Key) marker(target string) string {
-	return fmt.Sprintf("zodbrepl-encrypted %d %s %s %x", format, k.ID(), target, k.mac("marker", target))
+	return fmt.Sprintf("zodbrepl-encrypted %d %s %s %x", Format, k.ID(), target, k.mac("marker", target))
 }
 
 // readMarker returns the id of the target. The error is fs.ErrNotExist if there is no marker.
@@ -52,8 +54,8 @@ func (p *place) readMarker(ctx context.Context) (string, error) {
 		return words[3], nil
 	}
 	if len(words) > 1 && words[0] == "zodbrepl-encrypted" {
-		if n, err := strconv.Atoi(words[1]); err == nil && n > format {
-			return "", fault.Later(fault.Usage, backend.PathOf(p, markerName)+": a marker", n, format)
+		if n, err := strconv.Atoi(words[1]); err == nil && n > Format {
+			return "", fault.Later(fault.Usage, backend.PathOf(p, markerName)+": a marker", n, Format)
 		}
 	}
 	if err := p.refuseLostMarker(ctx, "damaged"); err != nil {

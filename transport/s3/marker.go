@@ -11,10 +11,12 @@ import (
 	"zodbrepl/internal/streams"
 )
 
+// Format is that of the marker, and so of the layout of a bucket.
+const Format = 1
+
 const (
-	markerName   = "zodbrepl.bucket"
-	probeName    = "zodbrepl.probe"
-	markerFormat = 1
+	markerName = "zodbrepl.bucket"
+	probeName  = "zodbrepl.probe"
 
 	// recheck is how long the repository is believed to exist before its marker is read again.
 	recheck = time.Minute
@@ -145,8 +147,8 @@ func (b *Bucket) readMarker(ctx context.Context) (m marker, err error) {
 	}
 	err = json.Unmarshal(text, &m)
 	switch {
-	case m.Format > markerFormat:
-		return m, fault.Later(nil, path+": a marker", m.Format, markerFormat)
+	case m.Format > Format:
+		return m, fault.Later(nil, path+": a marker", m.Format, Format)
 	case err != nil || m.Format < 1:
 		return m, fault.New(fault.Corrupt, "%s is not a valid marker", path).Keeping(unchanged).
 			Remedy("find out who changed the object, then remove it: the next shipment writes it again")
@@ -182,7 +184,7 @@ func (b *Bucket) beginWrite(ctx context.Context, exclusive bool) error {
 // writeMarker returns the marker that the prefix has afterwards. That of an archive replaces another one, since a
 // person chooses archive=yes after a failed probe, which has left a marker.
 func (b *Bucket) writeMarker(ctx context.Context) (marker, error) {
-	m := marker{Format: markerFormat, Archive: b.at.archive}
+	m := marker{Format: Format, Archive: b.at.archive}
 	text, _ := json.Marshal(m) // it cannot fail
 	content := inMemory(append(text, '\n'))
 	if !m.Archive {
