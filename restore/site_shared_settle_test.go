@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,9 +17,10 @@ import (
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
+	"zodbrepl/transport"
 )
 
-// settleShared is settle for hosts that share a target. The target alone then recovers the master's Data.fs and blobs.
+// settleShared is settle for hosts that share a target.
 func (s *site) settleShared() {
 	m := s.sharedMaster()
 	for range 2 {
@@ -37,10 +39,41 @@ func (s *site) settleShared() {
 			s.requireSameFile(m, h)
 		}
 	}
-	fresh := &siteHost{name: "a new host", data: filepath.Join(s.dir, "new.fs"), seen: map[string]remembered{}}
+	s.requireRecovery(m)
+	if s.shared.bucket != nil && s.rng.IntN(2) == 0 {
+		s.moveToNewPrefix(m)
+	}
+}
+
+// moveToNewPrefix is what a bucket has in place of ship --anew. The standbys continue from there.
+func (s *site) moveToNewPrefix(m *siteHost) {
+	dir, err := os.MkdirTemp(s.dir, "other")
+	require.NoError(s.t, err)
+	other := newSite(s.t, dir, s.rng.Uint64(), "a")
+	defer other.close()
+	other.begin()
+	_, err = s.ship(m, nil, 0, func(o *transport.ShipOptions) { o.Repository, o.Anew = other.hosts[0].repo, true })
+	require.ErrorIs(s.t, err, errors.ErrUnsupported)
+	s.requirePromises()
+	s.newPrefix()
+	require.NoError(s.t, s.deliver(m))
+	s.requireRecovery(m)
+	for _, h := range s.hosts {
+		if h != m {
+			s.catchUp(m, h)
+			s.requireSameFile(m, h)
+		}
+	}
+	s.outcomes["a new prefix"]++
+}
+
+// requireRecovery: the target alone recovers the master's Data.fs and blobs.
+func (s *site) requireRecovery(m *siteHost) {
+	fresh := &siteHost{name: "a new host", data: filepath.Join(s.dir, s.shared.prefix+".fs"),
+		seen: map[string]remembered{}}
 	o := restore.RecoverOptions{Source: s.source(m), Output: fresh.data}
 	if m.blobs != "" {
-		fresh.blobs = filepath.Join(s.dir, "new.blobs")
+		fresh.blobs = fresh.data + "-blobs"
 		o.Blobs.Directory = fresh.blobs
 	}
 	_, err := restore.Recover(context.Background(), o)

@@ -13,7 +13,7 @@ seaweedfs) version=4.18 program=weed ;;
 	exit 2
 	;;
 esac
-cache=${XDG_CACHE_HOME:-$(echo ~)/.cache}/zodbrepl-tests
+cache=${XDG_CACHE_HOME:-~/.cache}/zodbrepl-tests
 installed=$cache/$1-$version
 
 if [ ! -x "$installed" ]; then
