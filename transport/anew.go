@@ -51,11 +51,7 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 //	in quarantine   behind each file: a log that ends as before, and is refused as before; the next run with Anew
 //	                continues, with another directory
 func (s *shipment) beginAnew(ctx context.Context) error {
-	if backend.AbilitiesOf(s.target).Has(backend.IsEncrypted) { // the files of the old history would stay authentic
-		return orNewTarget(fault.New(errors.ErrUnsupported, "an encrypted target cannot start a new history").
-			Keeping("its files are unchanged"))
-	}
-	if err := s.checkQuarantine(); err != nil {
+	if err := s.checkAnew(); err != nil {
 		return err
 	}
 	if err := repository.RefuseLater(ctx, s.target, history.Name{}); err != nil {
@@ -95,6 +91,15 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	s.Log.Warn("starting a new history in the target; its previous history is in quarantine", "target", s.where,
 		"directory", dir)
 	return nil
+}
+
+// checkAnew refuses a target that can hold only one history.
+func (s *shipment) checkAnew() error {
+	if backend.AbilitiesOf(s.target).Has(backend.IsEncrypted) { // the files of the old history would stay authentic
+		return orNewTarget(fault.New(errors.ErrUnsupported, "an encrypted target cannot start a new history").
+			Keeping("its files are unchanged"))
+	}
+	return s.checkQuarantine()
 }
 
 // checkQuarantine refuses a target that cannot rename. Nothing is removed instead: it may be the only copy.

@@ -164,3 +164,13 @@ func TestAStoreThatIgnoresTheConditionIsAnArchiveOnlyByChoice(t *testing.T) {
 		requireVerified(t, from)
 	})
 }
+
+func TestAnotherHistoryIsSentToANewPrefix(t *testing.T) {
+	m, other, to := newMaster(t), newMaster(t), s3test.Start(t).URL("site")
+	m.backup()
+	m.ship(to)
+	other.backup()
+	err := other.shipAsCommand(to)
+	require.Contains(t, fault.Next(err), "ship to a new prefix")
+	require.NotContains(t, fault.Next(err), "--anew")
+}

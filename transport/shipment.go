@@ -285,7 +285,12 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
 	}
-	err = explained(v)
+	if err = explained(v); err != nil && isOther(v) && v.Rule != history.Unreadable && s.checkAnew() != nil {
+		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+
+			"if that of the target is right, recover from the target or rejoin it\n"+
+			"if that of this repository is right, ship to a new prefix or directory: this target holds only one",
+			fault.Run("log", "-r", s.where))
+	}
 	if err == nil && v.Rule == history.HandedOver {
 		s.Log.Info(v.Text(), "target", s.where)
 	}

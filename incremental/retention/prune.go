@@ -199,7 +199,8 @@ func (o Options) check() error {
 			Remedy("give at least one of the options --keep-...")
 	case o.Orphans && o.Local == "":
 		return fault.New(fault.Usage, "orphans can only be removed on the host of the repository").
-			Keeping("nothing was removed").Remedy("run prune on that host\notherwise omit --orphans")
+			Keeping("nothing was removed").Remedy(
+			"if it is an unencrypted directory, run prune on that host\notherwise omit --orphans")
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ var allowed = []struct{ from, to string }{
 	{"incremental/scrub", "internal/... filestorage filestorage/objects incremental/backend incremental/codec " +
 		"incremental/finding incremental/history incremental/repository"},
 	{"incremental/retention", "internal/... incremental/backend incremental/repository incremental/hints " +
-		"incremental/verify incremental/history incremental/blob incremental/internal/..."},
+		"incremental/verify incremental/history incremental/blob incremental/journal incremental/internal/..."},
 	{"incremental/verify", "internal/... filestorage incremental/backend incremental/repository incremental/hints " +
 		"incremental/codec incremental/history incremental/blob incremental/finding incremental/internal/..."},
 	{"incremental/hints", "internal/... filestorage incremental/backend incremental/repository " +
