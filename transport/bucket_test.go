@@ -19,7 +19,8 @@ import (
 	"zodbrepl/transport/encrypted"
 )
 
-// inBuckets runs a test with a plain bucket and an encrypted one. to has the key of a master, and from that of a reader.
+// inBuckets runs a test with a plain bucket and an encrypted one. to has the key of a master, and from that of a
+// reader.
 func inBuckets(t *testing.T, test func(t *testing.T, s *s3test.Server, to, from string)) {
 	t.Run("plain", func(t *testing.T) {
 		s := s3test.Start(t)
@@ -64,7 +65,8 @@ func TestASteadyShipmentToABucketNeitherListsNorDeletes(t *testing.T) {
 	inBuckets(t, func(t *testing.T, s *s3test.Server, to, from string) {
 		m := standard(t) // the bucket gets only the second chain, after a hole
 		m.settle(to)
-		require.False(t, slices.ContainsFunc(s.Requests(), func(r s3test.Request) bool { return r.Method == "DELETE" }))
+		require.False(t, slices.ContainsFunc(s.Requests(),
+			func(r s3test.Request) bool { return r.Method == "DELETE" }))
 		for range 2 {
 			s.Reset()
 			require.NoError(t, m.shipAsCommand(to))

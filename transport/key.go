@@ -38,7 +38,8 @@ func WithoutKey(where string) string {
 	if !has || !strings.Contains(base, "://") {
 		return where
 	}
-	options := slices.DeleteFunc(strings.Split(query, "&"), func(o string) bool { return strings.HasPrefix(o, "key=") })
+	options := slices.DeleteFunc(strings.Split(query, "&"),
+		func(o string) bool { return strings.HasPrefix(o, "key=") })
 	return strings.TrimSuffix(base+"?"+strings.Join(options, "&"), "?")
 }
 

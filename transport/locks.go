@@ -25,9 +25,9 @@ const (
 	lockTurn       = 20 * time.Second // after which a pass that can wait yields to the next increment
 )
 
-// locks keeps the promise of lock=. A new object has a lock with some slack. Before the slack of the oldest one is used
-// up, a pass extends the locks of all files that are still needed. A crash leaves some longer locks, and a hint from
-// which the next run continues. Without the hint, the pass is repeated.
+// locks keeps the promise of lock=. A new object has a lock with some slack. Before the slack of the oldest one is
+// used up, a pass extends the locks of all files that are still needed. A crash leaves some longer locks, and a hint
+// from which the next run continues. Without the hint, the pass is repeated.
 type locks struct {
 	*shipment
 	bucket *s3.Bucket
@@ -39,7 +39,8 @@ type locks struct {
 // openLocks sets s.locks if the storage under the target has lock=. It refuses a view of the past.
 func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id string) error {
 	if backend.AbilitiesOf(storage).Has(backend.IsPast) {
-		return fault.New(fault.Usage, "as-of= is a read-only view, and cannot be a target").Keeping("nothing was sent").
+		return fault.New(fault.Usage, "as-of= is a read-only view, and cannot be a target").
+			Keeping("nothing was sent").
 			Remedy("remove as-of= from the URL; after a break-in, ship to a new prefix")
 	}
 	if bucket, ok := storage.(*s3.Bucket); ok && bucket.Lock() != 0 {
@@ -85,8 +86,9 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 		s.damage = fault.New(nil, "not all object locks in %s were extended", s.where).Because(err).
 			Keeping("all increments were shipped")
 	default:
-		s.hint.Warn(s.Log, "locks", at.Now.Format(time.DateOnly), "not all object locks were extended; all increments "+
-			"were shipped", "target", s.where, "err", err, "next", fault.Next(err))
+		s.hint.Warn(s.Log, "locks", at.Now.Format(time.DateOnly),
+			"not all object locks were extended; all increments were shipped",
+			"target", s.where, "err", err, "next", fault.Next(err))
 	}
 	return ctx.Err()
 }

@@ -61,7 +61,8 @@ func (s *offsite) destroy(a s3test.Account) (removed int) {
 	ctx, c, bucket := s.t.Context(), s.bucket.ClientOf(a), &s.bucket.Bucket
 	before, err := s.bucket.Client.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: bucket})
 	require.NoError(s.t, err)
-	for _, key := range append(s.stored(""), "site/pruned/00001-0000000001_00001-0000000099", "site/log/00002-0000000000") {
+	for _, key := range append(s.stored(""), "site/pruned/00001-0000000001_00001-0000000099",
+		"site/log/00002-0000000000") {
 		_, err := c.PutObject(ctx, &s3.PutObjectInput{Bucket: bucket, Key: &key, Body: strings.NewReader("garbage")})
 		require.NoError(s.t, err)
 		_, err = c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: bucket, Key: &key})
@@ -139,7 +140,8 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 			s.commitLive()
 			s.backup()
 			s.upload(2, "second")
-			for _, line := range []string{"backup --full A -r repo --ship WRITE", "watch --once B --from SPARE --node-name b",
+			for _, line := range []string{"backup --full A -r repo --ship WRITE",
+				"watch --once B --from SPARE --node-name b",
 				"ship -r repo --to WRITE&keep-last=1 --prune-targets", "verify -r READ", "drill -r READ --scratch out",
 				"check A -r repo --target WRITE"} {
 				s.run(0, line)

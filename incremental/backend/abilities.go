@@ -22,9 +22,9 @@ const (
 
 // The traits of a place that is no plain directory. They are in the same set, so that every wrapper passes them on.
 const (
-	// StoresObjects: there are no temporary files. Put keeps a small file in memory until Publish or Replace, and sends
-	// a large one as an unfinished upload, which only its [FinalName] can be given. Each request may cost money, and
-	// the account may have no right to remove anything.
+	// StoresObjects: there are no temporary files. Put keeps a small file in memory until Publish or Replace, and
+	// sends a large one as an unfinished upload, which only its [FinalName] can be given. Each request may cost money,
+	// and the account may have no right to remove anything.
 	StoresObjects Abilities = 1 << (iota + 8)
 	// SegmentsJournals: Extend works for journals, although CanAppend is missing. Each call stores a file.
 	SegmentsJournals

@@ -12,8 +12,8 @@ import (
 // ErrSealed matches every [SealedError].
 var ErrSealed = errors.New("writer.key cannot decrypt transactions and blobs")
 
-// SealedError is the error of Open and Tail for a file that exists, and that the key of the place cannot decrypt. It is
-// no damage. It carries what that key can learn.
+// SealedError is the error of Open and Tail for a file that exists, and that the key of the place cannot decrypt. It
+// is no damage. It carries what that key can learn.
 type SealedError struct {
 	// Is reports whether a data file was put with that sum in its [TransitName], or a blob with that hash. It is nil
 	// for a journal.

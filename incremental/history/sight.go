@@ -193,7 +193,8 @@ func (l *Log) follows(before, r Record) error {
 	if r.Previous.SHA256 == before.SHA256 {
 		return nil
 	}
-	return fault.New(fault.Corrupt, "entry %s does not follow entry %s of this log", fault.Path(l.place, r.Name.Path()),
+	return fault.New(fault.Corrupt, "entry %s does not follow entry %s of this log",
+		fault.Path(l.place, r.Name.Path()),
 		before.Name).
 		Remedy("to list the entries that do not belong together: %s", fault.Run("verify", "-r", l.place))
 }

@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/history"
 )
 
-// MaxSegment is the most bytes in a segment: a file with whole frames of a journal, in a repository that cannot append.
-// The largest frame fits, also after the header.
+// MaxSegment is the most bytes in a segment: a file with whole frames of a journal, in a repository that cannot
+// append. The largest frame fits, also after the header.
 const MaxSegment = 4 << 20
 
 // offsetDigits is the length of a segment's own name.
@@ -61,8 +61,8 @@ func FirstSegment(b []byte, at int64) (n int, last filestorage.TID) {
 	return n, last
 }
 
-// LastInSegment returns the last transaction of a segment. ok is false unless the hashes of all its frames continue the
-// segment before.
+// LastInSegment returns the last transaction of a segment. ok is false unless the hashes of all its frames continue
+// the segment before.
 func LastInSegment(before, segment []byte) (last filestorage.TID, ok bool) {
 	if len(before) < hashSize || len(segment) < headSize {
 		return 0, false

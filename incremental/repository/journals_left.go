@@ -98,7 +98,8 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 			if err != nil {
 				return err
 			}
-			l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was set aside", "repository", p,
+			l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was set aside", "repository",
+				p,
 				"file", journal.Name(of), "tid", last, "next", "to recover them, copy the repository; in the copy, "+
 					"remove "+mark+", and the entries after "+of.String()+" with their data")
 			continue

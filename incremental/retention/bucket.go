@@ -35,7 +35,8 @@ func (p *prune) requireDeletion(ctx context.Context, place backend.Place) error 
 	if !errors.Is(err, fs.ErrPermission) || backend.AbilitiesOf(place).Has(backend.IsPast) {
 		return err
 	}
-	return fault.New(errors.Join(ErrMayNotDelete, fs.ErrPermission), "cannot prune %s: s3:DeleteObject is denied", place).
+	return fault.New(errors.Join(ErrMayNotDelete, fs.ErrPermission), "cannot prune %s: s3:DeleteObject is denied",
+		place).
 		Keeping("nothing was changed").
 		Remedy("run prune on another host than the master, with an account that has s3:DeleteObject")
 }

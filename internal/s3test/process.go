@@ -176,7 +176,8 @@ func (p *process) setEnv(t testing.TB) {
 	}
 	keys := filepath.Join(p.dir, "credentials")
 	require.NoError(t, os.WriteFile(keys, profiles, 0o600))
-	p.env = append(Owner.Env(), "AWS_REGION="+Region, "AWS_EC2_METADATA_DISABLED=true", "AWS_ENDPOINT_URL="+refuser.URL,
+	p.env = append(Owner.Env(), "AWS_REGION="+Region, "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_ENDPOINT_URL="+refuser.URL,
 		"AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+keys)
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {

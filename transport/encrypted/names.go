@@ -93,8 +93,8 @@ func randomDigits(n int) string {
 }
 
 // mask returns the name in the inner place. That of a file in transit would show the hashes of its plain text and of
-// its sender's host and path, which confirm guesses. With the ending .tmp the name is from a listing: its sum is masked
-// already, and mask is its own inverse, so that a sender recognises its files.
+// its sender's host and path, which confirm guesses. With the ending .tmp the name is from a listing: its sum is
+// masked already, and mask is its own inverse, so that a sender recognises its files.
 func (k *Key) mask(name string) string {
 	transit, listed := strings.CutSuffix(name, durable.TempSuffix)
 	final, sum := backend.FinalName(transit)

@@ -33,7 +33,8 @@ func TestEveryChangeOfAFileIsDamage(t *testing.T) {
 	small := s.stored(t)[dataName]
 	write(t, p, dataName, testkit.Noise(2*chunkSize))
 	large := s.stored(t)[dataName]
-	changed := [][]byte{large[:storedSize(chunkSize)], slices.Concat(large, []byte{0}), slices.Concat(small, []byte{0}),
+	changed := [][]byte{large[:storedSize(chunkSize)], slices.Concat(large, []byte{0}),
+		slices.Concat(small, []byte{0}),
 		slices.Concat(large[:headerSize], small[headerSize:])}
 	for i := range small {
 		flipped := bytes.Clone(small)

@@ -111,8 +111,9 @@ func TestTwoHostsThatShareOnlyABucketAreAPair(t *testing.T) {
 // becomeMaster makes the backups those of a promoted node.
 func (s *site) becomeMaster() {
 	s.o.Backup = func(ctx context.Context, had history.Boundary) error {
-		_, err := node.Backup(ctx, incremental.BackupOptions{Data: s.o.Data, Repository: s.o.Repository, Delivered: had,
-			Blobs: s.o.Blobs})
+		_, err := node.Backup(ctx,
+			incremental.BackupOptions{Data: s.o.Data, Repository: s.o.Repository, Delivered: had,
+				Blobs: s.o.Blobs})
 		return err
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"zodbrepl/incremental/repository"
 )
 
-// sweeper removes the replaced journals of a target that stores them in segments. That takes many requests, so it works
-// beside the sender. It lists the journals at first and after a failure, and otherwise remembers them.
+// sweeper removes the replaced journals of a target that stores them in segments. That takes many requests, so it
+// works beside the sender. It lists the journals at first and after a failure, and otherwise remembers them.
 type sweeper struct {
 	master *master
 	place  backend.Place
@@ -29,7 +29,8 @@ type sweeper struct {
 }
 
 func newSweeper(m *master, p backend.Place) *sweeper {
-	return &sweeper{master: m, place: p, asked: make(chan history.Name, 1), written: map[history.Name]filestorage.TID{}}
+	return &sweeper{master: m, place: p, asked: make(chan history.Name, 1),
+		written: map[history.Name]filestorage.TID{}}
 }
 
 // add notes that a journal may have transactions up to last.
@@ -99,7 +100,8 @@ func (w *sweeper) remove(ctx context.Context, shipped history.Name) error {
 	w.mu.Lock()
 	for _, of := range slices.SortedFunc(maps.Keys(w.written), history.Name.Compare) {
 		// A journal goes on while the next increment is made. Then it stays until the one after that.
-		if r.Data != nil && of.Epoch == shipped.Epoch && of.Number < shipped.Number && w.written[of] <= r.Data.LastTID {
+		if r.Data != nil && of.Epoch == shipped.Epoch && of.Number < shipped.Number &&
+			w.written[of] <= r.Data.LastTID {
 			old = append(old, journal.Name(of))
 			delete(w.written, of)
 		}

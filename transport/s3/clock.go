@@ -16,7 +16,8 @@ type reading struct{ there, here time.Time }
 
 func (c *storeClock) observe(answer *http.Response) {
 	there, err := http.ParseTime(answer.Header.Get("Date"))
-	if err == nil && (answer.StatusCode < 300 || answer.StatusCode == http.StatusNotFound) { // not a proxy's error page
+	// The date of a proxy's error page does not count.
+	if err == nil && (answer.StatusCode < 300 || answer.StatusCode == http.StatusNotFound) {
 		r := &reading{there, time.Now()}
 		c.first.CompareAndSwap(nil, r)
 		c.last.Store(r)

@@ -42,7 +42,8 @@ func (l Lock) Grace() time.Duration { return (l.Renewal() / 7).Truncate(time.Sec
 
 func parseLock(text string) (Lock, error) {
 	if units.SpellDuration(text) != "" {
-		return 0, fault.New(nil, "in lock=%s, m may mean minutes or months", text).Remedy("write days, or mo for months")
+		return 0, fault.New(nil, "in lock=%s, m may mean minutes or months", text).
+			Remedy("write days, or mo for months")
 	}
 	d, err := units.ParseDuration(text)
 	if err != nil || d < day || d > maxLock || d%day != 0 {
@@ -151,7 +152,7 @@ func (f *failure) hasNoLock() bool {
 
 func (b *Bucket) cannotLock(why string) error {
 	return fault.New(errors.ErrUnsupported, "%s cannot lock objects: %s", b, why).Keeping(unchanged).
-		Remedy("use a bucket with object lock\nor remove lock= from the URL, and rely on versions and the bucket policy")
+		Remedy("use a bucket with object lock\nor remove lock= from the URL, and rely on versions and the policy")
 }
 
 func (b *Bucket) probeLock(ctx context.Context) error {
@@ -192,7 +193,8 @@ func (b *Bucket) ExtendLock(ctx context.Context, name string) error {
 func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) error {
 	err := b.request(mayPutRetention, name).do(ctx, func(c *client) error {
 		_, err := c.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name)),
-			Retention: &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance, RetainUntilDate: &until}})
+			Retention: &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance,
+				RetainUntilDate: &until}})
 		return err
 	})
 	switch f := failureIn(err); {
@@ -209,7 +211,8 @@ func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) er
 // lockedUntil returns the end of a lock in compliance mode, or the zero time.
 func (b *Bucket) lockedUntil(ctx context.Context, name string) (until time.Time, err error) {
 	err = b.request(mayGetRetention, name).do(ctx, func(c *client) error {
-		out, err := c.GetObjectRetention(ctx, &s3.GetObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
+		out, err := c.GetObjectRetention(ctx,
+			&s3.GetObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
 		if err == nil && out.Retention != nil && out.Retention.Mode == types.ObjectLockRetentionModeCompliance {
 			until = aws.ToTime(out.Retention.RetainUntilDate)
 		}

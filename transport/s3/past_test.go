@@ -16,7 +16,8 @@ func TestLockAndAsOfAreResolvedOrRefused(t *testing.T) {
 	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
 	for _, c := range [][3]string{{"lock", "5w", "35d"}, {"lock", "2mo", "60d"}, {"lock", "1440m"}, {"lock", "35y"},
 		{"lock", "35"}, {"lock", "0"}, {"lock", "-1d"}, {"lock", "36h"}, {"as-of", "latest"}, {"as-of", "03/04/2026"},
-		{"as-of", "2026-03-01T10:30:00+01:00", "2026-03-01T09:30:00Z"}, {"as-of", "2026-02-01", "2026-02-01T23:59:59Z"},
+		{"as-of", "2026-03-01T10:30:00+01:00", "2026-03-01T09:30:00Z"},
+		{"as-of", "2026-02-01", "2026-02-01T23:59:59Z"},
 		{"as-of", "2 hours ago", "2026-03-01T10:00:00Z"}} {
 		at, err := parse("s3://b/p?" + c[0] + "=" + url.QueryEscape(c[1]))
 		if c[2] == "" {

@@ -94,7 +94,8 @@ func (b *Bucket) scan(ctx context.Context, dir, stem string, firstPage int32,
 		if more, err := yield(files, dirs); err != nil || !more || isLastPage {
 			return err
 		}
-		in.KeyMarker, in.VersionIdMarker, in.MaxKeys = page.NextKeyMarker, page.NextVersionIdMarker, new(int32(fullPage))
+		in.KeyMarker, in.VersionIdMarker, in.MaxKeys = page.NextKeyMarker, page.NextVersionIdMarker,
+			new(int32(fullPage))
 		if aws.ToString(in.VersionIdMarker) == "" {
 			in.VersionIdMarker = nil
 		}
@@ -114,7 +115,8 @@ func (b *Bucket) versionsPage(ctx context.Context, dir string, in *s3.ListObject
 		all = nil
 		add := func(key, id *string, size *int64, written *time.Time, latest *bool, deleted bool) {
 			valid = valid && written != nil && aws.ToString(id) != ""
-			all = append(all, version{entry{name: aws.ToString(key), size: aws.ToInt64(size), written: aws.ToTime(written)},
+			all = append(all, version{entry{name: aws.ToString(key), size: aws.ToInt64(size),
+				written: aws.ToTime(written)},
 				aws.ToString(id), aws.ToBool(latest), deleted})
 		}
 		for _, v := range page.Versions {

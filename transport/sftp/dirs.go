@@ -98,8 +98,8 @@ func (s *session) dir(path string) *handle {
 	return h.(*handle)
 }
 
-// forgetDir closes the handle of a directory that was removed. An encrypted target has a directory for each journal, so
-// a live backup would use up the server's descriptors.
+// forgetDir closes the handle of a directory that was removed. An encrypted target has a directory for each journal,
+// so a live backup would use up the server's descriptors.
 func (s *session) forgetDir(name, path string) {
 	s.making.Delete(name)
 	known, ok := s.dirs.LoadAndDelete(path)

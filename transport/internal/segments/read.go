@@ -160,8 +160,8 @@ func (r *reader) missing() error {
 	return r.place.notExist(r.of)
 }
 
-// Tail implements backend.Place. Where the last call has ended, it takes one request to find nothing new. That does not
-// show whether the journal was removed since: the caller has to look for the next entry of the log, too.
+// Tail implements backend.Place. Where the last call has ended, it takes one request to find nothing new. That does
+// not show whether the journal was removed since: the caller has to look for the next entry of the log, too.
 func (p *place) Tail(ctx context.Context, name string, at int64) (b []byte, err error) {
 	of, ok := entryOf(name)
 	switch {

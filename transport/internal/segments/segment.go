@@ -71,7 +71,8 @@ func (p *place) fetch(ctx context.Context, of history.Name, at int64) (segment, 
 		s.sum, s.payload = [sha256.Size]byte(b[24:]), b[headerSize:]
 	default:
 		var format int
-		if _, err := fmt.Sscanf(string(b[:min(len(b), 16)]), anyMagic, &format); err == nil && format > journal.Format {
+		if _, err := fmt.Sscanf(string(b[:min(len(b), 16)]), anyMagic, &format); err == nil &&
+			format > journal.Format {
 			return s, fault.Later(nil, backend.PathOf(p, s.name), format, journal.Format)
 		}
 		return s, p.damaged(s.name, "has no header")
