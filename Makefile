@@ -175,10 +175,10 @@ demo: ## show everything in a minute, without Python and root
 	@CGO_ENABLED=0 $(GO) run ./scripts/demo
 
 .PHONY: bench
-bench: ## compare with the real repozo, ZODB and cp; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 35 minutes
+bench: ## compare with the real repozo, ZODB, cp and rclone; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 50 minutes
 	scripts/venv.sh .venv
 	$(MAKE) --no-print-directory build
-	$(BUILD) -o bin/ ./scripts/bench/limit ./scripts/bench/increments ./scripts/bench/loads
+	$(BUILD) -o bin/ ./scripts/bench/limit ./scripts/bench/increments ./scripts/bench/loads ./scripts/bench/delay
 	.venv/bin/python scripts/bench/bench.py --size $(BENCH_SIZE) --sizes '$(BENCH_SIZES)' --long '$(BENCH_LONG)' \
 		--runs $(BENCH_RUNS) --dir $(BENCH_DIR) $(BENCHFLAGS)
 
@@ -190,6 +190,11 @@ bench-latency: ## only the tables of commits beside a backup, and of cached page
 bench-live: ## only the tables of a live backup: from a commit to the standby; needs sshd and rsync; 5 minutes
 	scripts/debian.sh sshd:openssh-server rsync:rsync
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables live $(BENCHFLAGS)'
+
+.PHONY: bench-s3
+bench-s3: ## only the table of a bucket and of encryption; needs rclone; 7 minutes with BENCH_RUNS=1
+	scripts/debian.sh rclone
+	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables s3 $(BENCHFLAGS)'
 
 .PHONY: bench-zeo
 bench-zeo: ## only the table of clients that read from zodbrepl's ZEO server, and from the real one

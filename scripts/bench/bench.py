@@ -1,7 +1,7 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,latency,cache,blobs,soundness,export,live,zeo,start]
+             [--tables commands,growth,history,latency,cache,blobs,s3,soundness,export,live,zeo,start] [--baseline FILE]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes
@@ -9,6 +9,7 @@ history    every command on repositories with many small increments
 latency    commits on a ZEO server, alone and beside a backup
 cache      how many pages of a server a backup leaves in the page cache
 blobs      the first backup and the recovery of 20,000 blobs, and a backup of 100 new ones
+s3         shipping to a bucket against rclone, encryption, recovery, a live backup, and what S3 adds to the start
 soundness  finding and repairing damage in Data.fs, against fsrefs, SHA-256 and fsrecover
 export     exporting a deleted folder, against a recovery
 live       how long a commit takes to the standby of a live backup, and what it costs the client
@@ -39,6 +40,7 @@ import export
 import history
 import latency
 import live
+import s3
 import soundness
 import start
 import zeo
@@ -47,7 +49,8 @@ from measure import Failed, Table, end_children, show
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "soundness", "export", "live", "zeo", "start")
+TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "s3", "soundness", "export", "live", "zeo",
+          "start")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -62,6 +65,7 @@ class Tools:
         self.work = os.path.join(self.data, "work")
         self.zodbrepl = os.path.join(binaries, "zodbrepl")
         self.limit = os.path.join(binaries, "limit")
+        self.delay = os.path.join(binaries, "delay")
         self.loads = os.path.join(binaries, "loads")
         self.increments = os.path.join(binaries, "increments")
         self.python = sys.executable
@@ -172,6 +176,8 @@ def estimate(options, sizes):
         minutes += 0.5
     if "blobs" in options.tables:
         minutes += blobs.estimate(options.runs) / 60
+    if "s3" in options.tables:
+        minutes += s3.estimate(options.size, options.runs) / 60
     if "soundness" in options.tables:
         minutes += options.size * (GENERATING + 50 + 80 * options.runs) / 1024 / 60
     if "export" in options.tables:
@@ -210,6 +216,10 @@ def measure(tools, options):
         print()
         table.head()
         blobs.table(tools, table, options.runs)
+    if "s3" in options.tables:
+        check_room(tools, options.size)
+        print()
+        table.missed += s3.table(tools, options.size, options.runs, options.baseline)
     for name, module in (("soundness", soundness), ("export", export)):
         if name in options.tables:
             check_room(tools, options.size)
@@ -251,6 +261,7 @@ def main():
     parser.add_argument("--bin", default=os.path.join(TOP, "bin"), help="where zodbrepl, limit and increments are")
     parser.add_argument("--keep", action="store_true", help="leave the generated files for the next time")
     parser.add_argument("--tables", type=lambda s: s.split(","), default=list(TABLES))
+    parser.add_argument("--baseline", help="a zodbrepl without S3; by default one is built from the git history")
     options = parser.parse_args()
     if unknown := set(options.tables) - set(TABLES):
         parser.error("no table %s; there are %s" % (", ".join(sorted(unknown)), ", ".join(TABLES)))

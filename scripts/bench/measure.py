@@ -135,7 +135,7 @@ class Table:
         """limit is a name and seconds: what the machine or the format leaves no way around."""
         met, ratio = "", ""
         if theirs:
-            ratio = number(theirs.median / ours.median)
+            ratio = self.ratio(ours.median, theirs.median)
         if goal:
             met = self.judge(what, goal, ours.median, theirs.median if theirs else 0)
         if memory_goal and ours.memory > memory_goal:
@@ -145,6 +145,9 @@ class Table:
             spread(theirs.seconds) if theirs else "", ratio, goal.text if goal else "", met,
             "%s %s" % (limit[0], show(limit[1])) if limit[1] else "",
             cpu(ours), cpu(theirs) if theirs else "", memory(ours), memory(theirs) if theirs else ""))
+
+    def ratio(self, ours, theirs):
+        return number(theirs / ours)
 
     def size(self, what, ours, theirs, goal):
         """A row of stored sizes, in bytes; its ratio is ours of theirs."""

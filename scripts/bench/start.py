@@ -38,11 +38,8 @@ def build_release(tools: Tools, commit: str) -> str | None:
     return os.path.join(source, "bin", "zodbrepl")
 
 
-def nothing_new(tools: Tools, data: str, runs: int) -> None:
-    release = build_release(tools, RELEASE)
-    if release is None:
-        print(f"not measured: this checkout does not have the commit {RELEASE}")
-        return
+def idle_backups(tools: Tools, data: str, release: str) -> list[Contender]:
+    """Returns a backup with nothing new by this build, and one by a release."""
     backups = []
     for name, binary in (("ours", tools.zodbrepl), ("theirs", release)):
         os.makedirs(tools.path(name))
@@ -50,6 +47,15 @@ def nothing_new(tools: Tools, data: str, runs: int) -> None:
         copy = shutil.copy(binary, tools.path(name + ".bin"))
         backups.append(Contender([copy, "backup", "-f", data, "-r", tools.path(name)]))
         timed(backups[-1].argv, tools.scratch())
+    return backups
+
+
+def nothing_new(tools: Tools, data: str, runs: int) -> None:
+    release = build_release(tools, RELEASE)
+    if release is None:
+        print(f"not measured: this checkout does not have the commit {RELEASE}")
+        return
+    backups = idle_backups(tools, data, release)
     version = Contender([backups[0].argv[0], "version"])
     in_turns(OFTEN * runs, [*backups, version], tools.scratch())
     ours, theirs, start = (statistics.median(c.cpu) for c in (*backups, version))

@@ -23,7 +23,7 @@ func bench(t *testing.T, arguments ...string) (cmd *exec.Cmd, dir string, out *b
 	bin := t.TempDir()
 	require.NoError(t, os.Symlink(binary, filepath.Join(bin, "zodbrepl")))
 	build := exec.Command("go", "build", "-o", bin, "./scripts/bench/limit", "./scripts/bench/increments",
-		"./scripts/bench/loads")
+		"./scripts/bench/loads", "./scripts/bench/delay")
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	said, err := build.CombinedOutput()
 	require.NoError(t, err, string(said))

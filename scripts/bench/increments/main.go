@@ -2,6 +2,7 @@
 // backup of about 5 KB every five minutes until now. See: make bench
 //
 //	increments DATA.FS                      commits one more transaction
+//	increments DATA.FS MIB                  makes only a Data.fs, of that size
 //	increments DATA.FS REPOSITORY COUNT     makes both, with so many increments
 //
 // It writes the repository itself: a backup takes tens of times as long, with an fsync for every file.
@@ -52,6 +53,12 @@ func run(args []string) error {
 		}
 		_, err = g.CommitRandom(rand.New(rand.NewPCG(rand.Uint64(), 1)), objects, size)
 		return errors.Join(err, g.Close())
+	case 2:
+		mib, err := strconv.ParseInt(args[1], 10, 32)
+		if err != nil {
+			return err
+		}
+		return fill(args[0], mib<<20)
 	case 3:
 		count, err := strconv.Atoi(args[2])
 		if err != nil {
@@ -59,7 +66,20 @@ func run(args []string) error {
 		}
 		return write(args[0], args[1], count)
 	}
-	return errors.New("usage: increments DATA.FS [REPOSITORY COUNT]")
+	return errors.New("usage: increments DATA.FS [MIB | REPOSITORY COUNT]")
+}
+
+// fill makes a large file in seconds, for measurements in which its content does not matter.
+func fill(data string, total int64) error {
+	g, err := fixtures.Create(data, fixtures.Options{NoSync: true})
+	if err != nil {
+		return err
+	}
+	rng := rand.New(rand.NewPCG(1, 1))
+	for err == nil && g.Size() < total {
+		_, err = g.CommitRandom(rng, objects, 64*size)
+	}
+	return errors.Join(err, g.Close())
 }
 
 // writer has the repository that is being written.
