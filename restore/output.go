@@ -31,7 +31,8 @@ func (r *recovery) copyTo(
 	fetch := func(ctx context.Context, inc repository.Increment) func(context.Context, io.Writer) error {
 		return inc.Fetch(ctx, r.Source, r.Jobs)
 	}
-	for inc, raw := range streams.Ahead(ctx, slices.Values(r.increments), repository.FetchAhead, fetch) {
+	ahead := repository.FetchAheadOf(r.Source, r.increments)
+	for inc, raw := range streams.Ahead(ctx, slices.Values(r.increments), ahead, fetch) {
 		check := filestorage.NewChecker(r.Source.String(), inc.Start)
 		check.StopAfter = r.At.TID
 		check.OnRecord = func(rec filestorage.Record, head []byte) error {

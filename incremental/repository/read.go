@@ -71,6 +71,21 @@ const small = 1 << 20
 // FetchAhead is how many increments callers should fetch at the same time: it bounds their memory.
 const FetchAhead = 8
 
+// FetchAheadOf returns how many of these increments to fetch at the same time. Each costs a round trip to a bucket, so
+// more of them are under way if they fit in the memory of FetchAhead small ones.
+func FetchAheadOf(src backend.Source, incs []Increment) int {
+	if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
+		return FetchAhead
+	}
+	largest := int64(small / 4) // each needs a connection and a decoder, too
+	for _, i := range incs {
+		if size := i.End - i.Start; size <= small {
+			largest = max(largest, size)
+		}
+	}
+	return int(FetchAhead * small / largest)
+}
+
 var fetched = streams.Pool[*bytes.Buffer]{Make: func() *bytes.Buffer { return new(bytes.Buffer) }}
 
 // Fetch returns Copy for later. It reads and verifies a small increment at once, so that several can be read at the

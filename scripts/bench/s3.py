@@ -126,7 +126,7 @@ class Rows:
     def check_stored(self) -> None:
         for pattern in ("log", "blobs", "*.*fs*"):
             for name in glob.glob(pattern, root_dir=self.repository):
-                self.run("diff", "-rq", "-x", ".*", f"{self.repository}/{name}", f"{self.store.objects}/{name}")
+                self.run("diff", "-rq", "-x", "tmp", f"{self.repository}/{name}", f"{self.store.objects}/{name}")
 
     def check_recovered(self) -> None:
         self.run("cmp", self.data, f"{self.out}/Data.fs")
@@ -155,7 +155,7 @@ class Rows:
     def full(self, size: int) -> None:
         self.begin()
         self.run(self.tools.increments, self.data, str(size))
-        self.first_copy(f"{size} MiB", "--compress", "none")
+        self.first_copy(f"{size} MiB", "--codec", "none")
 
     def many_blobs(self, count: int) -> None:
         self.begin()
