@@ -139,8 +139,11 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 			return s.target.Remove(ctx, f.temp)
 		}
 	}
-	if err := f.check(ctx, s.Repository); err != nil {
-		return fault.New(errUnsendable, "").Because(err)
+	during := s.checksDuringUpload(ctx, f)
+	if !during {
+		if err := f.check(ctx, s.Repository); err != nil {
+			return fault.New(errUnsendable, "").Because(err)
+		}
 	}
 	content, err := s.Repository.OpenAt(ctx, f.name)
 	if err != nil {
@@ -155,7 +158,12 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 	if alone && f.size > 0 {
 		progress = func(done, total int64) { s.report(f.name, done, total) }
 	}
-	sent, err := s.target.Put(ctx, f.temp, content, fi.Size(), progress)
+	var sent int64
+	if during {
+		sent, err = s.putChecking(ctx, f, content, fi.Size(), progress)
+	} else {
+		sent, err = s.target.Put(ctx, f.temp, content, fi.Size(), progress)
+	}
 	if f.size > 0 {
 		f.sent = sent
 		if err == nil {

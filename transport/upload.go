@@ -1,0 +1,56 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+)
+
+// checksDuringUpload reports whether a file is verified while it is sent, and not before. A bucket shows nothing
+// before Publish. A crash may leave parts of a corrupt file, but only parts that match the content are resumed.
+func (s *shipment) checksDuringUpload(ctx context.Context, f *file) bool {
+	if f.size <= batchBytes || !backend.AbilitiesOf(s.target).Has(backend.StoresObjects) {
+		return false
+	}
+	facts, err := s.Repository.Facts(ctx, f.name)
+	return err == nil && facts.Size == f.size // otherwise the check reports what is wrong
+}
+
+// putChecking is Put of the target, and fails with errUnsendable if the content is not that of the file.
+func (s *shipment) putChecking(ctx context.Context, f *file, content io.ReaderAt, size int64,
+	progress backend.Progress) (sent int64, err error) {
+	sending, cancel := context.WithCancel(ctx)
+	defer cancel()
+	checked := make(chan error, 1)
+	go func() {
+		err := f.check(sending, openedFile{s.Repository, io.NewSectionReader(content, 0, size)})
+		if err != nil && sending.Err() == nil {
+			err = fault.New(errUnsendable, "").Because(err)
+			cancel()
+		}
+		checked <- err
+	}()
+	if sent, err = s.target.Put(sending, f.temp, content, size, progress); err != nil {
+		cancel()
+	}
+	problem := <-checked
+	if errors.Is(problem, errUnsendable) {
+		_ = s.target.Remove(ctx, f.temp) // at worst, an unfinished upload remains
+		return sent, problem
+	}
+	return sent, cmp.Or(err, problem)
+}
+
+// openedFile makes a check read the file that is being sent, even if a repair has given its name to another one.
+type openedFile struct {
+	backend.Dir
+	content io.Reader
+}
+
+func (o openedFile) Open(context.Context, string) (io.ReadCloser, error) {
+	return io.NopCloser(o.content), nil
+}
