@@ -24,7 +24,8 @@ const startPercent = 800
 
 // roomyLimit is the soft limit of the runtime's memory without stacks, in bytes, while GOGC is above gcPercent. On a
 // busy host GOGC may be set a whole collection late, and the percentage for a small heap then applies to a larger one.
-const roomyLimit = 80 << 20
+// The pages of the program come in addition: over 20 MiB with a bucket.
+const roomyLimit = 64 << 20
 
 // collectLater sets startPercent, and after each collection the GOGC that follows from what is in use.
 func collectLater() {
@@ -39,9 +40,10 @@ func collectLater() {
 	}
 	set(startPercent, 0)
 	afterCollection(func() {
-		now := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+		now := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
+			{Name: "/gc/scan/stack:bytes"}} // GOGC applies to these too, and a request to a bucket has a deep stack
 		metrics.Read(now)
-		set(percentFor(int(now[0].Value.Uint64())), int64(now[1].Value.Uint64()))
+		set(percentFor(int(now[0].Value.Uint64()+now[2].Value.Uint64())), int64(now[1].Value.Uint64()))
 	})
 }
 

@@ -37,7 +37,7 @@ func (b *Bucket) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error]
 		defer connections.Release(share)
 		return b.putBlob(ctx, one, from, progress)
 	}
-	for _, err := range blob.Parallel(ctx, blobs, 4*blobsAtOnce, put) {
+	for _, err := range blob.Parallel(ctx, blobs, 2*blobsAtOnce, put) {
 		if err != nil {
 			return err
 		}
