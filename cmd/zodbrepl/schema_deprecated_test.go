@@ -103,10 +103,10 @@ func TestTheDeprecatedKeysOfTheSchemasAreThoseOfTheFirstRelease(t *testing.T) {
 			if d.root = files[command+".json"].(object); len(results) > 1 {
 				d.root = d.root["oneOf"].([]any)[i].(object)
 			}
-			d.compare(d.root, d.root, legacy.ResultKeys[name], name)
+			d.compare(d.root, d.root, legacy.ResultKeys()[name], name)
 			compared = append(compared, name)
 		}
 	}
-	require.ElementsMatch(t, slices.Collect(maps.Keys(legacy.ResultKeys)), compared)
+	require.ElementsMatch(t, slices.Collect(maps.Keys(legacy.ResultKeys())), compared)
 	d.requireSeen(d.defs, shared)
 }

@@ -12,7 +12,7 @@ import (
 // The added keys of an object precede its last key. So each of today's lines stays as it is when the document is
 // indented, comma included: shell scripts read them with sed.
 func AddResultKeys(document string, encoded []byte) []byte {
-	keys := ResultKeys[document]
+	keys := ResultKeys()[document]
 	if keys == nil {
 		return encoded
 	}
