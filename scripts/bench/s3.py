@@ -14,7 +14,7 @@ from typing import Protocol
 import blobs
 import live
 import start
-from measure import Contender, Failed, Goal, Table, in_turns, show, timed
+from measure import Contender, Failed, Goal, Table, in_turns, timed
 from store import BUCKET, FAR, NEAR, PREFIX, Store, running
 
 BEFORE_S3 = "780f9a3d"
@@ -208,9 +208,8 @@ def start_up(tools: Tools, table: Table, runs: int, baseline: str | None) -> Non
     subprocess.run([tools.increments, data, tools.path("first"), "10"], check=True)
     ours, theirs = start.idle_backups(tools, data, baseline)
     in_turns(5 * start.OFTEN * runs, [ours, theirs], tools.scratch())
-    more = statistics.median(ours.cpu) - statistics.median(theirs.cpu)
     table.row("backup, nothing new; a build without S3", ours, theirs,
-              Goal(f"<= +{show(0.001)}", lambda a, b: a - b <= 0.001), ("CPU time, ours - theirs", more))
+              Goal("<= +1 ms", lambda a, b: a - b <= 0.001))
 
 
 def table(tools: Tools, size: int, runs: int, baseline: str | None) -> list[str]:
