@@ -31,7 +31,6 @@ type Place interface {
 type Listing struct {
 	Entries []Name
 	Pruned  []Range // removed by retention; those of Log.Listing are in their order and do not touch each other
-	Marks   []Range // Pruned as it is stored, in an encrypted target
 }
 
 // joined sorts ranges and joins those that overlap or follow each other.

@@ -89,23 +89,25 @@ func (p logPlace) List(ctx context.Context) (l history.Listing, err error) {
 		}
 	}
 	slices.SortFunc(l.Entries, history.Name.Compare)
-	pruned, err := p.names(ctx, layout.PrunedDir)
-	if err != nil {
+	if l.Pruned, err = p.pruned(ctx); err != nil {
 		return l, err
 	}
-	for _, n := range pruned {
+	l.Entries, err = legacy.List(ctx, refusingEncrypted{p.Source}, l, names) // lists the root if the log is empty
+	return l, err
+}
+
+// pruned returns the marks in pruned/, in their order.
+func (p logPlace) pruned(ctx context.Context) (marks []history.Range, err error) {
+	names, err := p.names(ctx, layout.PrunedDir)
+	for _, n := range names {
 		first, last, _ := strings.Cut(n, "_")
 		a, err1 := history.ParseName(first)
 		b, err2 := history.ParseName(last)
 		if err1 == nil && err2 == nil {
-			l.Pruned = append(l.Pruned, history.Range{First: a, Last: b})
+			marks = append(marks, history.Range{First: a, Last: b})
 		}
 	}
-	if backend.AbilitiesOf(p.Source).Has(backend.IsEncrypted) {
-		l.Marks = slices.Clone(l.Pruned)
-	}
-	l.Entries, err = legacy.List(ctx, refusingEncrypted{p.Source}, l, names) // lists the root if the log is empty
-	return l, err
+	return marks, err
 }
 
 func (p logPlace) names(ctx context.Context, dir string) ([]string, error) {

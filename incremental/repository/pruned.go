@@ -32,8 +32,24 @@ func (p *Past) prunedMark(src backend.Source) []byte {
 // checkPruned verifies the marks in pruned/ of an encrypted target.
 func (r *Repository) checkPruned(ctx context.Context, p *Past) error {
 	want := p.prunedMark(r.src)
-	if want == nil {
+	if want == nil || len(p.Listing.Pruned) == 0 {
 		return nil
+	}
+	marks, err := logPlace{Source: r.src}.pruned(ctx) // the listing has joined them
+	if err != nil {
+		return err
+	}
+	for _, joined := range p.Listing.Pruned {
+		next := joined.First
+		for _, m := range marks {
+			if m.Has(next) {
+				next = m.Last.Next()
+			}
+		}
+		if joined.Has(next) { // what is used must be what is verified
+			return fault.New(fault.Busy, "%s changed while it was read", backend.PathOf(r.src, layout.PrunedDir)).
+				Remedy("run the command again")
+		}
 	}
 	check := func(ctx context.Context, entries history.Range) error {
 		name := layout.PrunedDir + "/" + entries.String()
@@ -44,7 +60,7 @@ func (r *Repository) checkPruned(ctx context.Context, p *Past) error {
 		}
 		return err
 	}
-	for _, err := range streams.Ahead(ctx, slices.Values(p.Listing.Marks), nameJobs, check) {
+	for _, err := range streams.Ahead(ctx, slices.Values(marks), nameJobs, check) {
 		if err != nil {
 			return err
 		}
