@@ -43,9 +43,18 @@ func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id stri
 			Keeping("nothing was sent").
 			Remedy("remove as-of= from the URL; after a break-in, ship to a new prefix")
 	}
-	if bucket, ok := storage.(*s3.Bucket); ok && bucket.Lock() != 0 {
-		stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
-		s.locks = &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks}
+	bucket, ok := storage.(*s3.Bucket)
+	if !ok {
+		return nil
+	}
+	stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
+	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks}
+	if bucket.Lock() != 0 {
+		s.locks = l
+	} else if l.Days != 0 {
+		s.Log.Warn("the URL no longer has lock=: new files are not locked, and no lock is extended", "target", s.where)
+		l.Locks = hints.Locks{}
+		l.save(ctx)
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		for _, key := range keys {
 			for _, line := range []string{"ship -r repo --to TARGET", "ship --anew -r repo --to TARGET",
 				"list -r TARGET", "log -r TARGET", "verify -r TARGET", "drill -r TARGET --scratch out",
-				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1"} {
+				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1",
+				"export -r TARGET --oid 0 -o out/x", "rejoin A --from TARGET"} {
 				require.Regexp(t, "is (not an )?encrypted", s.run(2, line+" --key "+key), line)
 			}
 		}

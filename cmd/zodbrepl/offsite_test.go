@@ -42,6 +42,9 @@ func newOffsite(t *testing.T, kind string) *offsite {
 	case "versioned bucket":
 		s.bucket = s3test.StartVersioned(t)
 		target = s.bucket.URL("site")
+	case "locked bucket":
+		s.bucket = s3test.StartLocked(t)
+		target = s.bucket.URL("site")
 	case "directory":
 		s.dir = t.TempDir()
 		target = s.dir
@@ -272,4 +275,15 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 		require.NoError(t, os.Remove("keys/recovery.key")) // a master does not need the key with which it followed
 		s.run(0, "check A -r repo --target WRITE")
 	}, bucketKinds()...)
+}
+
+func TestOffsiteLockIsNotForgottenSilently(t *testing.T) {
+	s := newOffsite(t, "locked bucket")
+	require.Contains(t, s.run(2, "backup A -r repo --ship "+strings.Replace(s.words["WRITE"], "?", "&lock=1d?", 1)),
+		"write ? before the first option")
+	s.run(0, "backup A -r repo --ship WRITE&lock=1d")
+	s.damage(`\.fsz$`, flipLast)
+	require.Contains(t, s.run(0, "repair -r READ --from repo"), "without object lock")
+	require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "no longer has lock=")
+	require.Empty(t, s.run(0, "ship -r repo --to WRITE"))
 }

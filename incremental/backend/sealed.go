@@ -32,7 +32,7 @@ func (*SealedError) Unwrap() error { return ErrSealed }
 // Of returns the error with its subject, a place or a file, and the next step.
 func (e *SealedError) Of(subject string) error {
 	return fault.New(fault.Usage, "cannot read %s", subject).Because(e).Keeping("its files are unchanged").
-		Remedy("run this command with recovery.key, preferably on another host than the master")
+		Remedy("give the path of recovery.key with --key; do not leave that file on a master")
 }
 
 // RequireUnsealed refuses a place whose transactions and blobs cannot be read. Call it before work that needs them.

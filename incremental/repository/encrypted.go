@@ -25,8 +25,8 @@ const EncryptedMeta = layout.EncryptedMeta
 
 func needsKey(src backend.Source) error {
 	return fault.New(fault.Usage, "%s is encrypted, and no key was given", src).Keeping("its files are unchanged").
-		Remedy("add the key to its URL, as in file:///DIR?key=FILE\n" +
-			"for the repository of backup, give a plain directory: only targets are encrypted")
+		Remedy("give the key with --key FILE, or with key=FILE among the options of a quoted URL\n" +
+			"for the repository of backup and ship, give a plain directory: only targets are encrypted")
 }
 
 // refusingEncrypted fails to list an encrypted target that was opened without a key. That takes no further request.

@@ -43,6 +43,7 @@ type Bucket struct {
 
 	clock      storeClock
 	lockProven atomic.Bool
+	lockAsked  atomic.Bool // see warnIfUnlocked
 	reused     atomic.Bool // see Activity
 	past       past
 

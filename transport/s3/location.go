@@ -44,6 +44,12 @@ func ParseURL(u *url.URL, options url.Values) (Location, error) {
 	case !utf8.ValidString(l.prefix) || strings.ContainsFunc(l.prefix, unicode.IsControl):
 		return Location{}, errors.New("the prefix must be UTF-8 without control characters")
 	}
+	for _, name := range slices.Concat(URLOptions, []string{"key"}) {
+		if strings.Contains(u.EscapedPath(), "&"+name+"=") { // it would be a new prefix, without lock or encryption
+			return Location{}, fault.New(nil, "the prefix contains the option %s", name).
+				Remedy("write ? before the first option, and & only before the others")
+		}
+	}
 	for _, name := range URLOptions {
 		switch values := options[name]; {
 		case len(values) == 0:

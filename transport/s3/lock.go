@@ -90,6 +90,18 @@ func (b *Bucket) addLock(in *s3.PutObjectInput, name string) {
 	}
 }
 
+// warnIfUnlocked warns, once, if a repair without lock= has stored a file in a repository that has locks.
+func (b *Bucket) warnIfUnlocked(ctx context.Context, name string) {
+	if b.at.lock != 0 || !needsLock(name) || b.lockAsked.Swap(true) {
+		return
+	}
+	if _, err := b.Facts(ctx, lockProbeName); err == nil {
+		b.options.Log.Warn("a file was stored without object lock, because the URL has no lock=", "target", b,
+			"file", name, "next", "to lock the needed files now, remove hints/locks-* from the master's repository, "+
+				"and ship")
+	}
+}
+
 // noteReuse records that the store has a blob, which is then not sent. A recent one is that of a live backup.
 func (b *Bucket) noteReuse(name string, written time.Time) {
 	if now, err := b.now(); strings.HasPrefix(name, "blobs/") && (err != nil || now.Sub(written) > time.Hour) {

@@ -99,7 +99,8 @@ func (b *Bucket) check(ctx context.Context) (*knowledge, error) {
 		case !b.options.MayBegin:
 			return nil, fault.New(nil, "%s does not exist: the bucket has no repository under the prefix %q", b,
 				b.at.prefix).Keeping("nothing was created").
-				Remedy("check the prefix\nif the repository is new, ship to it from the master first")
+				Remedy("check the prefix\nif the repository is new, ship to it from the master first\n" +
+					"if its objects were deleted from a versioned bucket, add as-of=TIME to the URL")
 		}
 		return k, nil
 	})

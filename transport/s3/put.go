@@ -102,7 +102,11 @@ func (b *Bucket) Publish(ctx context.Context, name, to string) error {
 
 // Replace implements backend.Place.
 func (b *Bucket) Replace(ctx context.Context, name string) error {
-	return b.publish(ctx, name, name, false)
+	err := b.publish(ctx, name, name, false)
+	if err == nil {
+		b.warnIfUnlocked(ctx, name)
+	}
+	return err
 }
 
 func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) error {
