@@ -192,7 +192,7 @@ bench-live: ## only the tables of a live backup: from a commit to the standby; n
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables live $(BENCHFLAGS)'
 
 .PHONY: bench-s3
-bench-s3: ## only the table of a bucket and of encryption; needs rclone; 7 minutes with BENCH_RUNS=1
+bench-s3: ## only the table of a bucket and of encryption; needs rclone; 11 minutes with BENCH_RUNS=1
 	scripts/debian.sh rclone
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables s3 $(BENCHFLAGS)'
 
