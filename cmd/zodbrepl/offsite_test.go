@@ -74,7 +74,12 @@ func newOffsite(t *testing.T, kind string) *offsite {
 
 func eachOffsite(t *testing.T, test func(*testing.T, *offsite), kinds ...string) {
 	for _, kind := range kinds {
-		t.Run(kind, func(t *testing.T) { test(t, newOffsite(t, kind)) })
+		t.Run(kind, func(t *testing.T) {
+			s := newOffsite(t, kind)
+			if test(t, s); isEncrypted(s.words["WRITE"]) {
+				s.requireNoPlainText()
+			}
+		})
 	}
 }
 
@@ -158,6 +163,20 @@ func (s *offsite) requireNoSecret() {
 	require.NotRegexp(s.t, secret, s.printed.String())
 	for _, path := range filesBelow(s.t, ".") {
 		require.Equal(s.t, filepath.Ext(path) == ".key", secret.Match(s.read(path)), path)
+	}
+}
+
+// requireNoPlainText searches everything that the commands have stored, compressed files too.
+func (s *offsite) requireNoPlainText() {
+	markers := regexp.MustCompile(`/(zodbrepl\.(bucket|encrypted|fence|probe)|hints|log/99999-0+)$`)
+	read := s.read
+	if s.bucket != nil {
+		read = s.bucket.Get
+	}
+	for _, name := range s.stored("") {
+		content := string(read(name))
+		require.NotRegexp(s.t, `lineage|Data\.fs|ZODB\.blob|zrjrnl|second|AGE-SECRET-KEY`, content, name)
+		require.True(s.t, markers.MatchString(name) || strings.HasPrefix(content, "age-encryption.org/v1\n"), name)
 	}
 }
 
