@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"io/fs"
 	"os"
 	"regexp"
 	"slices"
@@ -121,29 +122,36 @@ func (c *common) allDatabases() ([]config.Storage, error) {
 	return append([]config.Storage{env}, file.Storages...), err
 }
 
-// shippedDatabase returns the database whose backups the command ships. Paths on the command line turn the
-// configuration off, but not its encryption: what was once sent in plain text cannot be taken back.
-func (c *common) shippedDatabase(targets []string) (config.Storage, error) {
+// shippedDatabase returns the database whose backups the command ships to a target. Paths on the command line turn
+// the configuration off, but not its encryption: what was once sent in plain text cannot be taken back.
+func (c *common) shippedDatabase(target string) (db config.Storage, err error) {
 	if c.file != nil {
 		return c.database(), nil
 	}
 	all, err := c.allDatabases()
 	if err != nil && c.key == "" {
-		text, _ := durable.ReadFile(cmp.Or(c.config, defaultConfig), maxConfigBytes)
-		if len(text) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ {,?&])?key *[:=]`).Match(text) {
-			return config.Storage{}, fault.New(fault.Usage, "it is not known whether the targets are to be encrypted").
-				Because(err).Remedy("correct the configuration, or give --key FILE or --key none")
+		// Scripts of the releases ship without being able to read the file, but never to a bucket.
+		text, unread := durable.ReadFile(cmp.Or(c.config, defaultConfig), maxConfigBytes)
+		if unread != nil && !errors.Is(unread, fs.ErrNotExist) && isBucket(target) ||
+			len(text) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ {,?&"'])?key["']? *[:=]`).Match(text) {
+			return db, unknownKey(err)
 		}
 	}
-	for _, s := range slices.Backward(all) {
-		has := func(where string) bool { return slices.ContainsFunc(placesOf(s), samePlaceAs(where)) }
-		isKeyed := isKey(first(s, "key")) || slices.ContainsFunc(placesOf(s), isEncrypted)
-		if isKeyed && (slices.ContainsFunc(targets, has) || isSamePath(first(s, "data"), c.data) ||
-			hasRepository(s, c.repository)) {
+	for _, s := range all {
+		switch {
+		case !isKey(first(s, "key")) && !slices.ContainsFunc(placesOf(s), isEncrypted):
+		case slices.ContainsFunc(placesOf(s), samePlaceAs(target)):
 			return s, nil
+		case isSamePath(first(s, "data"), c.data) || hasRepository(s, c.repository):
+			db = s
 		}
 	}
-	return config.Storage{}, nil
+	return db, nil
+}
+
+func unknownKey(why error) error {
+	return fault.New(fault.Usage, "it is not known whether the targets are to be encrypted").Because(why).
+		Keeping("nothing was sent").Remedy("give --key FILE or --key none, or change the configuration")
 }
 
 func samePlaceAs(a string) func(string) bool { return func(b string) bool { return isSamePlace(a, b) } }
@@ -191,16 +199,23 @@ func (v *values) applyKey() error {
 
 // keyTargets gives their keys to targets, in place.
 func (c *common) keyTargets(targets []string) error {
-	if len(targets) == 0 {
-		return nil
-	}
-	db, err := c.shippedDatabase(targets)
 	for i, where := range targets {
-		if !c.areTargetsTyped || !isEncrypted(where) {
-			targets[i] = c.rekeyed(withKeyOf(db, where, cmp.Or(c.key, first(db, "key"))))
+		if c.areTargetsTyped && (c.isKeyTyped && isKey(c.key) || transport.WithoutKey(where) != where) {
+			targets[i] = withKey(where, c.key)
+			continue
 		}
+		db, err := c.shippedDatabase(where)
+		if err != nil {
+			return err
+		}
+		key, known := cmp.Or(c.key, first(db, "key")), placesOf(db)
+		if c.areTargetsTyped && key == "" && slices.ContainsFunc(known, isEncrypted) &&
+			!slices.ContainsFunc(known, samePlaceAs(where)) {
+			return unknownKey(errors.New("the database has keys only in the URLs of other targets"))
+		}
+		targets[i] = c.rekeyed(withKeyOf(db, where, key))
 	}
-	return err
+	return nil
 }
 
 // ownByUse returns the repository that the command line itself shows to be the master's own, or "".

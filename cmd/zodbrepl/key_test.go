@@ -132,3 +132,23 @@ func TestKeyOnTheCommandLineOpensASealedCopy(t *testing.T) {
 	s.requireRecovered("--if-missing --key keys/recovery.key")
 	s.requireRecovered("--at name:second --key keys/recovery.key")
 }
+
+func TestKeyIsNotLostOnTheWayToANewTarget(t *testing.T) {
+	s := newOffsite(t, "encrypted bucket")
+	s.words["PLAIN"] = t.TempDir()
+	s.run(0, "backup A -r repo")
+	s.configure("targets: ['WRITE', 'file://PLAIN?key=none']")
+	for _, line := range []string{"ship --to out", "ship -r repo --to out"} {
+		require.Contains(t, s.run(2, line), "--key none", "only another target's URL has a key")
+	}
+	require.Empty(t, filesBelow(t, "out"))
+	s.run(0, "ship --to out --key none")
+	s.run(0, "ship --to PLAIN --key keys/writer.key")
+	s.requireRecovered("-r file://PLAIN?key=keys/recovery.key")
+
+	t.Setenv("ZODBREPL_CONFIG", absolute("b")) // nobody can read a directory as a file
+	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "--key none")
+	require.Empty(t, s.stored(""))
+	s.run(0, "ship -r repo --to WRITE")
+	s.run(0, "ship -r repo --to out") // as in the releases
+}
