@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"zodbrepl/internal/fault"
 )
 
 // noKey is the value of key for a plain target, where a setting names a key for all others.
@@ -81,4 +83,16 @@ func (q query) keyFile() string {
 		return ""
 	}
 	return q.key
+}
+
+// refuseForgottenKey refuses a target without a key if an earlier shipment had one. The target's own marker is not
+// enough: whoever empties the target would get plain text.
+func refuseForgottenKey(where, earlier string) error {
+	if q, _ := parseQuery(where); q.key != "" || KeyOf(earlier) == "" {
+		return nil
+	}
+	return fault.New(fault.Usage, "%s is encrypted, and no key was given", where).Keeping("nothing was sent").
+		Remedy("give the key of the earlier shipments: --key %s\n"+
+			"if you have emptied the target, and want it unencrypted, ship to %s", fault.Quote(KeyOf(earlier)),
+			fault.Quote(addKey(WithoutKey(earlier), noKey)))
 }

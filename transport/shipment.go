@@ -86,6 +86,9 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	s.log = repository.OpenLog(s.target)
 	recalled := hints.Read(ctx, s.Repository, hints.TargetPrefix+id)
+	if err := refuseForgottenKey(s.where, recalled.Exclusive); err != nil {
+		return err
+	}
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.

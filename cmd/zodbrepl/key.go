@@ -14,6 +14,7 @@ import (
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -97,7 +98,33 @@ func (c *common) keyed(where string) string {
 	if where == "" || isKey(c.key) && c.isOwn(where) {
 		return where
 	}
+	if c.file == nil && c.key == "" {
+		return c.withConfiguredKey(where)
+	}
 	return c.rekeyed(withKeyOf(c.database(), where, c.key))
+}
+
+// withConfiguredKey gives a path on the command line the key that the configuration has for it. Without a key, a
+// plain forgery in place of an encrypted target would be read.
+func (c *common) withConfiguredKey(where string) string {
+	all, _ := c.allDatabases()
+	for _, s := range all {
+		keyed := withKeyOf(s, where, first(s, "key"))
+		if keyed != where && slices.ContainsFunc(placesOf(s), samePlaceAs(where)) && !c.isOwn(where) {
+			return keyed
+		}
+	}
+	return where
+}
+
+// keepFollowedKey gives --from the key with which this node has followed that repository, for the same reason.
+func (c *common) keepFollowedKey() {
+	if c.key != "" || c.from == "" || c.data == "" || !hasWord("watch promote rejoin", c.command) {
+		return
+	}
+	if st, _, _ := node.ReadState(c.data); isSamePlace(st.Source, c.from) { // the command reports an error
+		c.from = withKey(c.from, transport.KeyOf(st.Source))
+	}
 }
 
 // isOwn reports whether the configuration or the environment has a directory as the repository of a master. Its
@@ -194,6 +221,7 @@ func (v *values) applyKey() error {
 			*where = c.keyed(*where)
 		}
 	}
+	c.keepFollowedKey()
 	return nil
 }
 
@@ -225,7 +253,8 @@ func (c *common) ownByUse(hasTargets bool) string {
 		return c.repository
 	case hasWord("status check serve", c.command) && (c.data != "" || hasTargets):
 		return transport.LocalDir(c.repository)
-	case c.command == "repair" && c.from != "" && c.file == nil && isKey(c.key) && !c.isOwn(c.from):
+	case c.command == "repair" && isKey(c.key) && (isEncrypted(c.repository) || isEncrypted(c.from)):
+		// The key is for the one whose URL has a key.
 		return cmp.Or(transport.LocalDir(c.repository), transport.LocalDir(c.from))
 	}
 	return ""

@@ -152,3 +152,22 @@ func TestKeyIsNotLostOnTheWayToANewTarget(t *testing.T) {
 	s.run(0, "ship -r repo --to WRITE")
 	s.run(0, "ship -r repo --to out") // as in the releases
 }
+
+func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.backup()
+	s.run(0, "watch --once B --from READ")
+	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
+	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "?key=none")
+	require.Empty(t, s.stored(""))
+
+	s.run(0, "ship -r repo --to file://TARGET?key=none") // a plain repository, which anyone can make
+	refused := func(line string) { require.Contains(t, s.run(2, line), "is not an encrypted target", line) }
+	refused("watch --once B --from TARGET")
+	refused("repair -r TARGET --from file://" + absolute("repo") + "?key=none --key keys/recovery.key")
+	s.configure("key: " + absolute("keys/recovery.key") + "\ntargets: ['TARGET']")
+	refused("recover -r TARGET -o out/Data.fs")
+	refused("drill -r TARGET --scratch out")
+	s.requireRecovered("-r repo")
+	s.requireRecovered("-r TARGET --key none")
+}

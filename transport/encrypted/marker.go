@@ -115,7 +115,8 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 	}
 	return "", refusal("a key was given, but %s is not an encrypted target: it has %.80q and no %s", p.inner,
 		entries[i].Name(), markerName).
-		Remedy("to use the target as it is, give no key\nto encrypt, ship to a new, empty target")
+		Remedy("if the target was encrypted, somebody has replaced it: do not use it\n" +
+			"if it never was, give no key, or key=none in its URL\nto encrypt, ship to a new, empty target")
 }
 
 // isContent reports whether a name shows that a target without a marker is not empty. Running processes may store a
