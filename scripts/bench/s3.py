@@ -36,7 +36,7 @@ class Tools(start.Tools, Protocol):
 
 
 def estimate(size: int, runs: int) -> float:
-    return 60 + (40 + 280 * runs) * size / SIZE
+    return 60 + (80 + 520 * runs) * size / SIZE
 
 
 def empty(directory: str) -> None:
