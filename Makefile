@@ -93,7 +93,7 @@ s3-server:
 
 .PHONY: test
 test: s3-server ## every package, in small scopes and with fixed seeds; needs only Go
-	CGO_ENABLED=0 $(GO) test $(SHORT) -p 4 -timeout 20m $(GOTESTFLAGS) ./...
+	CGO_ENABLED=0 $(GO) test $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) ./...
 
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
