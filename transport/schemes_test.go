@@ -66,7 +66,7 @@ func TestOneRowIsEnoughToShipToANewKindOfPlace(t *testing.T) {
 	require.Len(t, v.opened, 1)
 	require.NotNil(t, v.opened[0].Log)
 	require.Equal(t, Options{LimitRate: 2 << 20, Timeout: time.Hour, WriteTimeout: 5 * time.Minute,
-		Log: v.opened[0].Log}, v.opened[0])
+		Log: v.opened[0].Log, MayBegin: true}, v.opened[0])
 	require.Equal(t, "far north", v.region)
 
 	continued, err := Continue(t.Context(), ContinueOptions{Repository: backend.Dir(t.TempDir()),

@@ -1,8 +1,8 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,latency,cache,blobs,s3,soundness,export,live,zeo,start] [--baseline
-FILE]
+             [--tables commands,growth,history,latency,cache,blobs,s3,soundness,export,live,zeo,start]
+             [--baseline FILE]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -123,7 +124,7 @@ func TestOnlyDataAndBlobsHaveTheStorageClass(t *testing.T) {
 	for name, class := range map[string]string{aFull: "STANDARD_IA", "a.deltafszst": "STANDARD_IA",
 		"blobs/00/a": "STANDARD_IA", "a.blobs": "", anEntry: "", "standby/a.fs": "", "journal/a/0": ""} {
 		require.NoError(t, backend.WriteFile(t.Context(), b, name, []byte("x")))
-		all := s.Requests()
+		all := slices.DeleteFunc(s.Requests(), func(r s3test.Request) bool { return r.Method != "PUT" })
 		require.Equal(t, class, all[len(all)-1].Header.Get("X-Amz-Storage-Class"), name)
 		require.EqualValues(t, class, b.newUpload(name).StorageClass)
 	}
