@@ -2,18 +2,21 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
@@ -137,8 +140,18 @@ func (c *common) isOwn(where string) bool {
 	all, _ := c.allDatabases() // without them the key applies, and a plain repository refuses it
 	return slices.ContainsFunc(all, func(s config.Storage) bool {
 		return cmp.Or(first(s, "data"), first(s, "targets")) != "" &&
-			isSamePath(transport.LocalDir(first(s, "repository")), dir)
+			isSameDirectory(transport.LocalDir(first(s, "repository")), dir)
 	})
+}
+
+// isSameDirectory is isSamePath for directories on mounts that may hang. Those are the same only by their spelling.
+func isSameDirectory(a, b string) bool {
+	if a == b || a == "" || b == "" {
+		return a == b && a != ""
+	}
+	limit := timeout.Limit{Where: timeout.Path(a), After: 2 * time.Second}
+	same, _ := timeout.Get(context.Background(), limit, func() (bool, error) { return isSamePath(a, b), nil }, nil)
+	return same
 }
 
 // allDatabases returns those of the environment and of the file, also if the command line has turned that off.
@@ -169,7 +182,9 @@ func (c *common) shippedDatabase(target string) (db config.Storage, err error) {
 		case !isKey(first(s, "key")) && !slices.ContainsFunc(placesOf(s), isEncrypted):
 		case slices.ContainsFunc(placesOf(s), samePlaceAs(target)):
 			return s, nil
-		case isSamePath(first(s, "data"), c.data) || hasRepository(s, c.repository):
+		case isSamePath(first(s, "data"), c.data) || slices.ContainsFunc(placesOf(s), func(where string) bool {
+			return isSameDirectory(directoryOf(where), directoryOf(c.repository))
+		}):
 			db = s
 		}
 	}

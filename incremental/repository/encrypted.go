@@ -7,10 +7,12 @@ import (
 	"os"
 	"path"
 	"slices"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
 )
 
 // What shows that a target is encrypted. A place that was opened with a key shows none of them.
@@ -43,12 +45,15 @@ func (s refusingEncrypted) List(ctx context.Context, dir string) ([]fs.DirEntry,
 	return entries, err
 }
 
-// RefuseEncrypted returns fault.Usage if a directory is an encrypted target.
-func RefuseEncrypted(dir backend.Dir) error {
-	if _, err := os.Lstat(dir.Path(EncryptedMarker)); err == nil {
-		return needsKey(dir)
-	}
-	return nil
+// refuseEncrypted returns fault.Usage if a directory is an encrypted target. It gives up on a hung mount as a lock
+// does.
+func refuseEncrypted(dir backend.Dir) error {
+	return timeout.Do(context.Background(), timeout.Limit{Where: dir, After: 40 * time.Second}, func() error {
+		if _, err := os.Lstat(dir.Path(EncryptedMarker)); err == nil {
+			return needsKey(dir)
+		}
+		return nil
+	})
 }
 
 // dropForged verifies the data files of an encrypted target that no entry vouches for, since they count by their

@@ -319,7 +319,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 // Lock takes the lock that every change of the repository in dir needs. Until it is announced nothing is
 // written, so that a run that finds nothing to do changes nothing.
 func Lock(dir backend.Dir) (*backend.Lock, error) {
-	if err := RefuseEncrypted(dir); err != nil {
+	if err := refuseEncrypted(dir); err != nil {
 		return nil, err
 	}
 	return dir.Lock(layout.LockName)
