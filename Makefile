@@ -102,7 +102,7 @@ test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; 
 .PHONY: race
 race: s3-server ## the packages with concurrency (FULL=1: all) under the race detector, which needs a C compiler
 	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
-	CGO_ENABLED=1 $(GO) test -race $(SHORT) -p 3 -timeout 40m $(GOTESTFLAGS) \
+	CGO_ENABLED=1 $(GO) test -race $(SHORT) -p 3 -timeout $(if $(FULL),80m,40m) $(GOTESTFLAGS) \
 		$(if $(FULL),./...,$$(scripts/concurrent.sh))
 
 .PHONY: interop
