@@ -50,7 +50,7 @@ func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id stri
 	stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
 	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks}
 	if bucket.Lock() != 0 {
-		s.locks = l
+		s.locks, l.Target = l, TargetName(s.where)
 	} else if l.Days != 0 {
 		s.Log.Warn("the URL no longer has lock=: new files are not locked, and no lock is extended", "target", s.where)
 		l.Locks = hints.Locks{}
@@ -71,7 +71,7 @@ func (s *shipment) proveLocks(ctx context.Context, isNew bool) error {
 	if isNew || l.Days == 0 {
 		l.Chain = s.there.Chain
 	}
-	l.Locks = hints.Locks{Days: l.bucket.Lock().Days(), Chain: l.Chain}
+	l.Locks = hints.Locks{Target: l.Target, Days: l.bucket.Lock().Days(), Chain: l.Chain}
 	l.save(ctx)
 	return nil
 }
@@ -87,6 +87,11 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 	at, err := l.bucket.Activity()
 	if err == nil {
 		err = l.extend(ctx, at)
+	}
+	if err == nil {
+		l.Failure = ""
+	} else if ctx.Err() == nil {
+		l.Failure = err.Error()
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:

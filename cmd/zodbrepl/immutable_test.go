@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -121,10 +123,7 @@ func TestImmutableNewestChainOutlastsTheUnlockedOnes(t *testing.T) {
 	s.upload(2, "second")
 	s.run(0, "backup --full A -r repo --ship WRITE")
 	s.run(0, "ship -r repo --to WRITE&lock=1d")
-	s.words["PAST"] = s.words["READ"] + "&as-of=" + time.Now().Format(time.RFC3339)
-	s.run(0, "log -r PAST")
-	s.destroy(s3test.Owner)
-	s.requireRecovered("-r PAST")
+	s.requireLocked()
 	require.Equal(t, 1, strings.Count(s.run(0, "log --json -r PAST"), ".fsz"), "the first chain had no lock")
 }
 
@@ -172,4 +171,63 @@ func TestImmutableLocksAreExtendedByAnIdleLiveBackup(t *testing.T) {
 		require.NoError(t, os.Remove(hint[0]))
 	}
 	s.stop(live)
+}
+
+func TestImmutableCheckWarnsOfLocksThatAreNotExtended(t *testing.T) {
+	const ship, check = "backup A -r repo --ship WRITE&lock=35d", "check A -r repo --target READ"
+	for _, kind := range offsiteKinds[:2] {
+		t.Run(kind, func(t *testing.T) {
+			s := newImmutable(t, kind)
+			s.backup()
+			s.bucket.Intercept(func(r *s3test.Request) s3test.Fault {
+				if r.Query.Has("retention") && strings.Contains(r.Key, "/blobs/") {
+					return s3test.Fault{Status: 403, Code: "AccessDenied"}
+				}
+				return s3test.Fault{}
+			})
+			s.run(0, ship)
+			require.Regexp(t, "not all object locks were extended.*s3:PutObjectRetention", s.run(1, check))
+			s.bucket.Intercept(nil)
+			s.run(0, ship)
+			s.run(0, check)
+
+			// Nothing is committed, so only the locks show that the shipments have stopped.
+			t.Setenv("ZODBREPL_NOW", time.Now().AddDate(0, 0, 34).Format(time.RFC3339))
+			s.run(0, check)
+			t.Setenv("ZODBREPL_NOW", time.Now().AddDate(0, 0, 36).Format(time.RFC3339))
+			require.Contains(t, s.run(1, check), "the object locks were last extended at")
+			require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "no longer has lock=")
+			s.run(0, check)
+		})
+	}
+}
+
+func TestImmutableExtensionThatIsKilledIsFinishedByTheNextShipment(t *testing.T) {
+	s := newImmutable(t, "bucket")
+	s.backup()
+	var reached atomic.Bool
+	s.bucket.Intercept(func(r *s3test.Request) s3test.Fault {
+		if r.Query.Has("retention") && strings.Contains(r.Key, "/blobs/") {
+			reached.Store(true)
+			return s3test.Fault{Status: 503, Code: "SlowDown"}
+		}
+		return s3test.Fault{}
+	})
+	ship := s.start("ship -r repo --to WRITE&lock=1d")
+	until(t, "the lock of a blob", reached.Load)
+	ship.stop(t, syscall.SIGKILL)
+	s.bucket.Drain()
+	s.bucket.Intercept(nil)
+	require.Contains(t, s.run(1, "check A -r repo --target WRITE"), "not all object locks")
+	s.run(0, "ship -r repo --to WRITE&lock=1d")
+	s.run(0, "check A -r repo --target WRITE")
+	s.requireLocked()
+}
+
+// requireLocked recovers after the owner has removed all that has no lock.
+func (s *offsite) requireLocked() {
+	s.words["PAST"] = s.words["READ"] + "&as-of=" + time.Now().Format(time.RFC3339)
+	s.run(0, "log -r PAST") // waits for the end of the second
+	s.destroy(s3test.Owner)
+	s.requireRecovered("-r PAST")
 }

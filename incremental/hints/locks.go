@@ -1,8 +1,11 @@
 package hints
 
 import (
+	"context"
+	"net/url"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 )
 
@@ -11,7 +14,9 @@ const LocksPrefix = "locks-"
 
 // Locks is how far the object locks of a target are extended. Its times are those of the store.
 type Locks struct {
-	Days int `json:"days"` // of lock=
+	Target  string `json:"target"`            // its URL
+	Days    int    `json:"days"`              // of lock=
+	Failure string `json:"failure,omitempty"` // of the last extension
 	// Chain is the oldest chain that may have got an increment after Done.
 	Chain history.Name `json:"full,omitzero"`
 	Done  LockPass     `json:"done,omitzero"`
@@ -24,4 +29,25 @@ type Locks struct {
 type LockPass struct {
 	Since time.Time   `json:"since"`
 	Head  history.Ref `json:"head"`
+}
+
+// LocksOf returns how far this host has extended the locks of a target, the zero value if it sets none there.
+func LocksOf(ctx context.Context, repo, target backend.Source) Locks {
+	if !backend.AbilitiesOf(target).Has(backend.StoresObjects) {
+		return Locks{}
+	}
+	for _, h := range withPrefix(ctx, repo, LocksPrefix) {
+		if isSameBucket(h.Locks.Target, target.String()) {
+			return h.Locks
+		}
+	}
+	return Locks{}
+}
+
+// isSameBucket reports whether two canonical URLs name the same prefix, with whichever account, key and lock.
+func isSameBucket(a, b string) bool {
+	x, errA := url.Parse(a)
+	y, errB := url.Parse(b)
+	return errA == nil && errB == nil && x.Host == y.Host && x.Path == y.Path &&
+		x.Query().Get("endpoint") == y.Query().Get("endpoint")
 }

@@ -2,6 +2,7 @@ package hints
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"zodbrepl/incremental/backend"
@@ -29,14 +30,15 @@ func OfTarget(ctx context.Context, repo backend.Source, name string) Hint {
 	return Hint{}
 }
 
-func ofTargets(ctx context.Context, repo backend.Source) (all []Hint) {
+func ofTargets(ctx context.Context, repo backend.Source) []Hint {
+	return slices.DeleteFunc(withPrefix(ctx, repo, TargetPrefix), func(h Hint) bool { return h.Exclusive == "" })
+}
+
+func withPrefix(ctx context.Context, repo backend.Source, prefix string) (all []Hint) {
 	entries, _ := repo.List(ctx, layout.HintsDir) // hints may be missing at any time
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), TargetPrefix) {
-			continue
-		}
-		if h := Read(ctx, repo, e.Name()); h.Exclusive != "" {
-			all = append(all, h)
+		if strings.HasPrefix(e.Name(), prefix) && !strings.Contains(e.Name(), ".") { // no temporary file
+			all = append(all, Read(ctx, repo, e.Name()))
 		}
 	}
 	return all

@@ -365,4 +365,5 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 			fault.Count(c.Missing, "transaction")))
 	}
 	v.room(c, l, now)
+	v.checkLocks(c, now)
 }

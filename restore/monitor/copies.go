@@ -67,6 +67,7 @@ type Copy struct {
 	follows   string              // the repository that a standby follows
 	over      string              // what to do if a standby is no more
 	newest    repository.Boundary // that it has
+	locks     hints.Locks         // that this host sets there
 	step      fault.Step          // Next with its commands
 	shownAs   string              // the name of the Status.Condition that reports the Problem; "": none does
 	unlogged  unlogged            // the Problem, if it is that the repository has no logged increment
@@ -186,6 +187,9 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			if c.unlogged == noBackupYet {
 				s.explainEmpty(ctx, &c, places, i)
 			}
+		}
+		if dir := places[0].Local; dir != "" && repository.Known && c.Problem == "" {
+			c.locks = hints.LocksOf(ctx, backend.Dir(dir), p.Source)
 		}
 		if s.Copies = append(s.Copies, c); !c.Unknown {
 			s.readEvidence(ctx, p, i == 0)
