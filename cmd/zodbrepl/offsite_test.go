@@ -306,3 +306,21 @@ func TestOffsiteLockIsNotForgottenSilently(t *testing.T) {
 	require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "no longer has lock=")
 	require.Empty(t, s.run(0, "ship -r repo --to WRITE"))
 }
+
+func TestOffsiteCheckAdvisesNoQuarantineThatShipRefuses(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		s.backup()
+		before := s.read(s.data)
+		require.NoError(t, os.CopyFS("snapshot", os.DirFS("repo")))
+		s.upload(2, "second")
+		s.backup()
+		require.NoError(t, errors.Join(os.RemoveAll("repo"), os.Rename("snapshot", "repo"),
+			os.WriteFile(s.data, before, 0o640)))
+		out := s.run(2, "check A -r repo --target WRITE")
+		require.Contains(t, out, "holds another history")
+		require.Regexp(t, "refill it from the target: .*--anew", out)
+		canQuarantine := s.bucket == nil && !isEncrypted(s.words["WRITE"])
+		require.Equal(t, canQuarantine, strings.Contains(out, "quarantine the target's"), out)
+		require.Equal(t, !canQuarantine, strings.Contains(out, "ship to a new prefix or directory"), out)
+	}, "bucket", "encrypted directory", "directory")
+}

@@ -300,8 +300,21 @@ func (v Verdict) Text() string {
 func (v Verdict) Next() string { return v.NextStep().String() }
 
 // NextStep returns Next with its commands as values, so that the command line can complete them.
-func (v Verdict) NextStep() fault.Step {
+func (v Verdict) NextStep() fault.Step { return v.step(sentences[v.Rule].next) }
+
+// NextStepWithoutQuarantine is NextStep for a place where ship refuses --anew: a bucket, or an encrypted target.
+func (v Verdict) NextStepWithoutQuarantine() fault.Step {
 	next := sentences[v.Rule].next
+	switch v.Rule {
+	case TwoHistories, WentBack, Outdated, Incomparable: // their last alternative is the quarantine
+		kept := next.format[:strings.LastIndex(next.format, "\n")]
+		next = advise(kept+"\nto keep this host's history, ship to a new prefix or directory: a bucket or an "+
+			"encrypted target holds only one", next.commands[:strings.Count(kept, "%s")]...)
+	}
+	return v.step(next)
+}
+
+func (v Verdict) step(next advice) fault.Step {
 	commands := make([]any, len(next.commands))
 	for i, template := range next.commands {
 		command := fault.Run(template.Name)

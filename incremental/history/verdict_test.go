@@ -67,3 +67,11 @@ func TestAnotherWriterIsComparedWithWhatIsKnownOfThisNode(t *testing.T) {
 		requireNoEmptyField(t, d)
 	}
 }
+
+func TestNoAdviceQuarantinesAPlaceThatCannotDoSo(t *testing.T) {
+	for rule := range sentences {
+		next := Verdict{Rule: rule, Place: "s3://bucket/site"}.NextStepWithoutQuarantine().String()
+		require.Equal(t, strings.Count(next, "--anew --to REPOSITORY"), strings.Count(next, "--anew"), next)
+		require.NotContains(t, next, "%!")
+	}
+}

@@ -226,7 +226,7 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 			return v.Log
 		}
 	}
-	s.explain(ctx, log, d, st)
+	s.explain(ctx, target, log, d, st)
 	return v.Log
 }
 

@@ -57,14 +57,17 @@ func (s *Status) findOthers(ctx context.Context, src backend.Source, st node.Sta
 	if err != nil {
 		sight.Err = err
 	}
-	s.explain(ctx, log, history.Judge(history.Backup, history.View{Node: self, Log: sight, Adopt: adopt}), st)
+	s.explain(ctx, src, log, history.Judge(history.Backup, history.View{Node: self, Log: sight, Adopt: adopt}), st)
 	return st, sight
 }
 
 // explain makes a verdict on what this master may write to a log its condition, unless it may. It adds the host that
 // has taken its place to the others.
-func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdict, st node.State) {
-	relation := ""
+func (s *Status) explain(ctx context.Context, src backend.Source, log *history.Log, v history.Verdict, st node.State) {
+	relation, next := "", v.NextStep()
+	if can := backend.AbilitiesOf(src); can.Has(backend.IsEncrypted) || !can.Has(backend.CanRename) {
+		next = v.NextStepWithoutQuarantine()
+	}
 	switch v.Rule {
 	case history.Superseded:
 		relation = node.ConditionSuperseded
@@ -88,6 +91,8 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 				c = newCondition(c.Name, c.Message, fault.Stepf(
 					"%s\nif that repository is lost, give the repository that this host backs up to: %s", c.step,
 					fault.Run("status", "--from", "DIR")))
+			} else if next != v.NextStep() {
+				c = newCondition(c.Name, c.Message, next)
 			}
 			s.set(c)
 		}
@@ -111,7 +116,7 @@ func (s *Status) explain(ctx context.Context, log *history.Log, v history.Verdic
 	if o.CommonTID != 0 {
 		text += fmt.Sprintf("; both hosts have the same history up to transaction %s", o.CommonTID)
 	}
-	rival := newCondition(relation, text, v.NextStep())
+	rival := newCondition(relation, text, next)
 	s.set(rival)
 	s.rival = cmp.Or(s.rival, rival)
 }
