@@ -104,6 +104,14 @@ func TestAnUploadThatNobodyCanResumeIsAborted(t *testing.T) {
 	require.Empty(t, s.Uploads())
 }
 
+func TestAFailedUploadThatNobodyCanResumeIsAborted(t *testing.T) {
+	s, b := begun(t)
+	inject(s, always, isPut, s3test.Fault{Status: 403, Code: "AccessDenied"})
+	_, err := b.Put(t.Context(), inTransit(aFull), stream{bytes.NewReader(noise(1, twoParts))}, twoParts, nil)
+	require.ErrorContains(t, err, "s3:PutObject")
+	require.Empty(t, s.Uploads())
+}
+
 // stream is sequential content.
 type stream struct{ *bytes.Reader }
 
