@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -107,35 +107,32 @@ func (b *backup) droppedSinceChain(ctx context.Context) (filestorage.TID, error)
 	var index *filestorage.Index
 	var packable bool
 	var failed error // of reading Data.fs
-	for _, inc := range chain {
-		check := filestorage.NewChecker(inc.File, inc.Start)
-		check.OnTransaction = func(_ int64, t filestorage.TxnHeader) error {
+	firstLost := func(scan *filestorage.Checker) func() filestorage.TID {
+		scan.OnTransaction = func(_ int64, t filestorage.TxnHeader) error {
 			b.Moved()
 			if packable, failed = l.add(t); packable && index == nil {
 				index, failed = b.index(ctx)
 			}
 			return failed
 		}
-		check.OnRecord = func(r filestorage.Record, _ []byte) error {
+		scan.OnRecord = func(r filestorage.Record, _ []byte) error {
 			if packable && l.IsOutdated(r.OID, index) {
 				l.lost = r.TID
 				return streams.ErrEnough
 			}
 			return nil
 		}
-		err := inc.Copy(ctx, b.Repository, check, b.Jobs)
-		if l.lost != 0 { // the bytes so far are not verified
-			if err = inc.Copy(ctx, b.Repository, io.Discard, b.Jobs); err == nil {
-				return l.lost, nil
-			}
-		} else if failed != nil {
+		return func() filestorage.TID { return l.lost }
+	}
+	for _, inc := range chain {
+		switch lost, err := catalog.Fold(ctx, catalog.From(b.Repository, b.Jobs), inc, firstLost); {
+		case failed != nil && !errors.Is(failed, streams.ErrEnough):
 			return 0, b.unreadable(failed)
-		}
-		if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
+		case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Gap):
 			b.warnUncompared(err)
 			return 0, nil
-		} else if err != nil {
-			return 0, err
+		case err != nil, lost != 0:
+			return lost, err
 		}
 	}
 	if anew, err := l.isMarkedAnew(); anew || l.newer || err != nil {

@@ -3,13 +3,14 @@ package incremental
 import (
 	"context"
 	"errors"
-	"io"
 	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // mustKeepHistory refuses a Data.fs that was replaced or went back: it lacks a transaction that is backed up, and no
@@ -107,20 +108,15 @@ func (b *backup) firstLost(ctx context.Context) (filestorage.TID, error) {
 	if lost(inc.Entry.Data.FirstTID) {
 		return inc.Entry.Data.FirstTID, nil
 	}
-	if err := b.list(ctx); err != nil {
-		return 0, err
-	}
 	first := inc.Entry.Data.LastTID // of an increment that cannot be read
-	check := filestorage.NewChecker(b.Repository.Path(inc.File), inc.Start)
-	check.OnRecord = func(r filestorage.Record, _ []byte) error {
-		if !lost(r.TID) {
-			return nil
+	_ = catalog.Peek(ctx, catalog.From(b.Repository, b.Jobs), inc, func(scan *filestorage.Checker) {
+		scan.OnRecord = func(r filestorage.Record, _ []byte) error {
+			if !lost(r.TID) {
+				return nil
+			}
+			first = r.TID
+			return streams.ErrEnough
 		}
-		first = r.TID
-		return io.EOF // enough
-	}
-	if err := b.repo.Copy(ctx, inc, check); ctx.Err() != nil {
-		return 0, err
-	}
-	return first, nil
+	})
+	return first, ctx.Err()
 }

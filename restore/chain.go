@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -332,11 +333,11 @@ func (r *recovery) spanOf(ctx context.Context, inc repository.Increment) (span, 
 	if s, ok := r.spans[inc.Stamp]; ok {
 		return s, nil
 	}
-	check := filestorage.NewChecker(inc.File, inc.Start)
-	if err := r.repo.Copy(ctx, inc, check); err != nil {
+	read, err := catalog.Fold(ctx, r.repo, inc, catalog.SpanUpTo(0))
+	if err != nil {
 		return span{}, err
 	}
-	s := span{first: check.Extent().First, last: check.Extent().Last, packed: check.LastPacked()}
+	s := span{first: read.First, last: read.Last, packed: read.Packed}
 	if r.spans == nil {
 		r.spans = make(map[repository.Stamp]span)
 	}

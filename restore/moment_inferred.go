@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 )
 
 // isInferred returns Location.Inferred for the chosen chain.
@@ -61,10 +62,8 @@ func (r *recovery) lastTransaction(ctx context.Context) (filestorage.TID, error)
 		case s.last <= r.At.TID:
 			return s.last, nil
 		default:
-			check := filestorage.NewChecker(inc.File, inc.Start)
-			check.StopAfter = r.At.TID
-			err := r.repo.Copy(ctx, inc, check)
-			return check.Extent().Last, err
+			upTo, err := catalog.Fold(ctx, r.repo, inc, catalog.SpanUpTo(r.At.TID))
+			return upTo.Last, err
 		}
 	}
 	return 0, nil

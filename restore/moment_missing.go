@@ -8,6 +8,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -119,15 +120,14 @@ func (r *recovery) findExact(ctx context.Context) error {
 			r.unproven = true
 			return nil
 		}
-		check := filestorage.NewChecker(inc.File, inc.Start)
-		check.StopAfter = r.At.TID
-		if err := r.repo.Copy(ctx, inc, check); err != nil {
+		upTo, err := catalog.Fold(ctx, r.repo, inc, catalog.SpanUpTo(r.At.TID))
+		if err != nil {
 			r.unproven = true
 			return ctx.Err() // the recovery reports the damage, if it needs those bytes
 		}
-		if last := check.Extent().Last; last == r.At.TID {
+		if upTo.Last == r.At.TID {
 			return nil
-		} else if last != 0 {
+		} else if upTo.Last != 0 {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
 
@@ -81,7 +82,7 @@ func FindMoments(ctx context.Context, src backend.Source, n int) (m Moments, err
 		var last []NewestTransaction
 		if size := max(inc.End-inc.Start, atLeast); size <= left {
 			left -= size
-			last, err = lastOf(ctx, r.repo, inc, n)
+			last, err = catalog.Fold(ctx, r.repo, inc, lastOf(n))
 			if err != nil && !errors.Is(err, fault.Corrupt) && !errors.Is(err, fault.Gap) {
 				return m, err
 			}
@@ -107,27 +108,18 @@ func (m *Moments) add(more []NewestTransaction) {
 	m.Newest = slices.CompactFunc(m.Newest, func(a, b NewestTransaction) bool { return a.TID == b.TID })
 }
 
-// lastOf returns the last n transactions of an increment. It returns none and the error if the increment is damaged.
-func lastOf(ctx context.Context, repo *repository.Repository, inc repository.Increment, n int) (
-	last []NewestTransaction, err error) {
-	check := filestorage.NewChecker(inc.File, inc.Start)
-	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {
-		if len(last) == n {
-			last = slices.Delete(last, 0, 1)
+// lastOf is the visitor of the last n transactions.
+func lastOf(n int) catalog.Visitor[[]NewestTransaction] {
+	return func(scan *filestorage.Checker) func() []NewestTransaction {
+		var last []NewestTransaction
+		scan.OnMeta = func(user, description, _ []byte) error {
+			if len(last) == n {
+				last = slices.Delete(last, 0, 1)
+			}
+			last = append(last,
+				NewestTransaction{TID: scan.Extent().Last, User: string(user), Description: string(description)})
+			return nil
 		}
-		last = append(last, NewestTransaction{TID: h.TID})
-		return nil
+		return func() []NewestTransaction { return last }
 	}
-	check.OnMeta = func(user, description, _ []byte) error {
-		t := &last[len(last)-1]
-		t.User, t.Description = string(user), string(description)
-		return nil
-	}
-	if err = repo.Copy(ctx, inc, check); err == nil {
-		err = check.Close()
-	}
-	if err != nil {
-		return nil, err
-	}
-	return last, nil
 }

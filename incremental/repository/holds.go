@@ -2,12 +2,12 @@ package repository
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/streams"
 )
 
 // Held is the place of a transaction in the history of a repository.
@@ -52,19 +52,17 @@ func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TI
 	return held, false, nil
 }
 
-// Has reads the increment to see whether it has a transaction.
+// Has reads the whole increment to see whether it has a transaction. A damaged increment is an error, also if the
+// damage is after that transaction.
 func (i Increment) Has(ctx context.Context, src backend.Source, tid filestorage.TID) (bool, error) {
-	found := errors.New("found")
+	found := false
 	check := filestorage.NewChecker(i.File, i.Start)
 	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {
-		if h.TID == tid {
-			return found
+		if found = h.TID == tid; found {
+			return streams.ErrEnough
 		}
 		return nil
 	}
-	err := i.Copy(ctx, src, check, 0)
-	if errors.Is(err, found) {
-		return true, nil
-	}
-	return false, err
+	err := i.Copy(ctx, src, streams.ToEnd(check), 0)
+	return found && err == nil, err
 }

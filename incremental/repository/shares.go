@@ -2,19 +2,22 @@ package repository
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
 )
 
 // Shares reports whether a Data.fs and the newest chain have a transaction in common, or the repository has none. The
-// error is one of reading Data.fs, or that of Chains.
+// error is one of reading Data.fs or the repository.
 //
 // A pack keeps the tids of what it keeps, so one tid is enough. The first and the last of each increment are compared
-// first. If no pack has changed Data.fs, it has the first one, or ends before it. Otherwise the chain is read; what
-// cannot be read holds none.
+// first. If no pack has changed Data.fs, it has the first one, or ends before it. Otherwise the chain is read, up to the
+// first common tid; a missing or damaged increment is passed over. The answer identifies the database, and is no
+// evidence that a transaction is backed up.
 func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *slog.Logger) (bool, error) {
 	chains, _, err := r.Chains(ctx)
 	if err != nil || len(chains) == 0 || chains[len(chains)-1].End() <= filestorage.MagicSize {
@@ -56,8 +59,11 @@ func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *sl
 		}
 		if err := r.Copy(ctx, inc, check); found || ctx.Err() != nil {
 			return found, ctx.Err()
-		} else if err != nil {
+		} else if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) ||
+			errors.Is(err, filestorage.ErrNotFileStorage) {
 			log.Warn("an increment cannot be read", "increment", inc.File, "err", err)
+		} else if err != nil {
+			return false, err
 		}
 	}
 	return false, nil

@@ -7,6 +7,7 @@ import (
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/catalog"
 )
 
 // AlwaysMissing returns a test for those of some missing objects that the oldest full backup of a repository refers
@@ -17,11 +18,18 @@ func AlwaysMissing(ctx context.Context, src backend.Source, missing *filestorage
 	if err != nil {
 		return nil, err
 	}
-	var referred, exists filestorage.Index // sets
-	var parser objects.Parser
-	for _, chain := range chains[:min(1, len(chains))] {
-		check := filestorage.NewChecker(chain[0].File, chain[0].Start)
-		objects.Gather(check, func(filestorage.Record) bool { return true },
+	if len(chains) == 0 {
+		return func(filestorage.OID) bool { return false }, nil
+	}
+	return catalog.Fold(ctx, catalog.From(src, 0), chains[0][0], dangling(missing))
+}
+
+// dangling is the visitor of those of some objects that are referred to and do not exist.
+func dangling(missing *filestorage.Index) catalog.Visitor[func(filestorage.OID) bool] {
+	return func(scan *filestorage.Checker) func() func(filestorage.OID) bool {
+		var referred, exists filestorage.Index // sets
+		var parser objects.Parser
+		objects.Gather(scan, func(filestorage.Record) bool { return true },
 			func(r filestorage.Record, data []byte, _ error) error {
 				if _, ok := missing.Get(r.OID); ok {
 					exists.Set(r.OID, int64(r.DataLen+r.Back))
@@ -33,13 +41,11 @@ func AlwaysMissing(ctx context.Context, src backend.Source, missing *filestorage
 				})
 				return nil
 			})
-		if err := chain[0].Copy(ctx, src, check, 0); err != nil {
-			return nil, err
+		isDangling := func(oid filestorage.OID) bool {
+			_, isReferred := referred.Get(oid)
+			size, _ := exists.Get(oid)
+			return isReferred && size == 0
 		}
+		return func() func(filestorage.OID) bool { return isDangling }
 	}
-	return func(oid filestorage.OID) bool {
-		_, isReferred := referred.Get(oid)
-		size, _ := exists.Get(oid)
-		return isReferred && size == 0
-	}, nil
 }

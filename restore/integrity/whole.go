@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/catalog"
 )
 
 // FindWhole sets in each problem the newest recovery point of a repository at which the object exists, can be
@@ -73,13 +74,11 @@ func (s *search) read(ctx context.Context, src backend.Source, chain []repositor
 		}
 	}
 	for _, inc := range chain {
-		check := filestorage.NewChecker(inc.File, inc.Start)
-		objects.Gather(check, func(r filestorage.Record) bool { return s.wanted[r.OID] != nil }, s.record)
-		check.OnEnd = func(int64) error { s.last = check.Extent().Last; return nil }
-		if err := inc.Copy(ctx, src, check, 0); err != nil {
+		packed, err := catalog.Fold(ctx, catalog.From(src, 0), inc, s.visit)
+		if err != nil {
 			return err
 		}
-		s.packedTo = max(s.packedTo, check.LastPacked())
+		s.packedTo = max(s.packedTo, packed)
 	}
 	for oid, is := range s.is {
 		if is {
@@ -87,6 +86,13 @@ func (s *search) read(ctx context.Context, src backend.Source, chain []repositor
 		}
 	}
 	return nil
+}
+
+// visit continues the search, which is void after an error. Its result is the last packed transaction.
+func (s *search) visit(scan *filestorage.Checker) func() filestorage.TID {
+	objects.Gather(scan, func(r filestorage.Record) bool { return s.wanted[r.OID] != nil }, s.record)
+	scan.OnEnd = func(int64) error { s.last = scan.Extent().Last; return nil }
+	return scan.LastPacked
 }
 
 func (s *search) record(r filestorage.Record, data []byte, skipped error) error {

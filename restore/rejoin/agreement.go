@@ -12,6 +12,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
@@ -56,6 +57,9 @@ func (r *rejoin) agree(ctx context.Context) (repository.Agreement, error) {
 			inc, err := r.increment(ctx, i)
 			if err != nil {
 				return err
+			}
+			if inc.Kind == history.Delta { // Data.fs is cut back to its start, and gets the common bytes from it again
+				w = streams.ToEnd(w)
 			}
 			return r.copy(ctx, inc, w)
 		}})
@@ -157,6 +161,10 @@ func (r *rejoin) merge(ctx context.Context) error {
 		}
 		return nil
 	}
+	lastShared := func(scan *filestorage.Checker) func() history.Boundary {
+		scan.OnTransaction = meet
+		return func() history.Boundary { return common }
+	}
 	for i := range len(r.chain) + 1 {
 		inc := r.journal
 		if i < len(r.chain) {
@@ -170,17 +178,17 @@ func (r *rejoin) merge(ctx context.Context) error {
 		} else if inc.Empty() {
 			break
 		}
-		check := filestorage.NewChecker(inc.File, inc.Start)
-		check.OnTransaction = meet
-		if cerr := r.copy(ctx, inc, check); errors.Is(cerr, streams.ErrEnough) {
+		shared, ferr := catalog.Fold(ctx, catalog.ReaderFunc(r.copy), inc, lastShared)
+		if ferr != nil {
+			return ferr
+		}
+		r.res.Common.Boundary, r.res.Only.Packed = shared, packed > shared.LastTID
+		if !more || err != nil {
 			break
-		} else if cerr != nil {
-			return cerr
 		}
 	}
 	if err != nil && !errors.As(err, new(*filestorage.CorruptError)) {
 		return err
 	}
-	r.res.Common.Boundary, r.res.Only.Packed = common, packed > common.LastTID
 	return nil
 }

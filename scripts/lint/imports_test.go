@@ -34,6 +34,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/web", "internal/fault internal/timeout"},
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
+	{"internal/catalog", "internal/streams filestorage incremental/backend incremental/repository"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
 	{"internal/...", ""},
@@ -83,7 +84,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
 		"filestorage/objects " + onlyForCompat},
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
-		"incremental/repository incremental/scrub"},
+		"incremental/repository incremental/scrub internal/catalog"},
 	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
 		"restore restore/internal/graph"},
 	{"restore/internal/graph", "internal/... filestorage filestorage/objects"},

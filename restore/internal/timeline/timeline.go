@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
 
@@ -225,14 +226,13 @@ func (t *Timeline) Unexamined(from filestorage.TID) (parts []*Part) {
 // Examine reads a part for its bounds, and also writes its bytes to w. A part that is damaged or missing ends its
 // chain, and the error is returned.
 func (t *Timeline) Examine(ctx context.Context, p *Part, w io.Writer) error {
-	check := filestorage.NewChecker(p.File, p.Start)
-	err := t.repo.Copy(ctx, p.Increment, io.MultiWriter(check, w))
-	if err == nil {
-		err = check.Close()
+	both := func(ctx context.Context, inc repository.Increment, scan io.Writer) error {
+		return t.repo.Copy(ctx, inc, io.MultiWriter(scan, w))
 	}
+	s, err := catalog.Fold(ctx, catalog.ReaderFunc(both), p.Increment, catalog.SpanUpTo(0))
 	switch {
 	case err == nil:
-		p.First, p.Last, p.packed, p.isKnown = check.Extent().First, check.Extent().Last, check.LastPacked(), true
+		p.First, p.Last, p.packed, p.isKnown = s.First, s.Last, s.Packed, true
 	case IsDamage(err):
 		for i, c := range t.chains {
 			if at := slices.Index(c, p); at >= 0 {
