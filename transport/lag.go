@@ -80,6 +80,10 @@ func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
 	level := func(reason string) slog.Level { return warnIf(s.reported().IsNewReason(file, reason)) }
 	switch {
+	case a.Role == "promoted" && !a.IsOlder() && a.Lineage == s.from.Lineage && a.Epoch > s.from.Line().At.Epoch:
+		s.Log.Warn("another host was promoted after the master of this repository: on the old master, stop ZEO and "+
+			"the backups, and run zodbrepl rejoin after the first backup of the new master", "target", s.where,
+			"host", a.Host, "epoch", a.Epoch)
 	case a.Role == "promoted" && !a.IsOlder():
 		s.Log.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there (after a "+
 			"failover, run zodbrepl rejoin first)", "target", s.where, "host", a.Host)

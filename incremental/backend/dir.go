@@ -68,7 +68,7 @@ func (d Dir) explain(err error) error {
 	case errors.As(err, new(*fault.Error)):
 		return err
 	case errors.Is(err, fs.ErrNotExist):
-		return fault.New(nil, "repository %s does not exist", d).Keeping("nothing was created").
+		return fault.New(fault.Absent, "repository %s does not exist", d).Keeping("nothing was created").
 			Remedy("if the repository should exist, check the path and whether its file system is mounted\n"+
 				"if this is a new repository: mkdir -p %s", fault.Quote(string(d)))
 	case errors.Is(err, unix.ENOTDIR):

@@ -26,6 +26,7 @@ var (
 	Busy     = errors.New("another run holds the lock") // 75: try again later
 
 	Unreachable = errors.New("unreachable") // 1: another host, or the line to it, failed; it may come back by itself
+	Absent      = errors.New("absent")      // 1: the storage answers, and has no repository of that name
 )
 
 // Error is a failure as an operator reads it.

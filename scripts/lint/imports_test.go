@@ -95,7 +95,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/repository"},
 	{"restore/stage", "internal/... filestorage incremental/finding"},
 	{"restore/standby", "internal/... filestorage incremental incremental/backend incremental/blob " +
-		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage"},
+		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage " +
+		"incremental/finding"},
 	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository restore/node"},
 	{"restore/diff", "internal/... filestorage incremental/backend incremental/history " +

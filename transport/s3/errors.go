@@ -134,7 +134,7 @@ func (r *request) explain(f *failure) error {
 			Remedy("for a private certificate authority, set AWS_CA_BUNDLE to its certificate\n" +
 				"for a store without TLS, begin the endpoint with http://")
 	case f.is("NoSuchBucket"):
-		e = fault.New(nil, "%s: the bucket %q does not exist", b, b.at.bucket).
+		e = fault.New(fault.Absent, "%s: the bucket %q does not exist", b, b.at.bucket).
 			Remedy("check the name of the bucket and the endpoint\nif the bucket is new, create it first")
 	case f.region != "":
 		e = fault.New(nil, "%s: the bucket is in the region %s", b, f.region).

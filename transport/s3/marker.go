@@ -93,12 +93,12 @@ func (b *Bucket) check(ctx context.Context) (*knowledge, error) {
 		case b.isPast():
 			return nil, b.notYet()
 		case before != nil && before.exists && (before.checked || !before.fresh()):
-			return nil, fault.New(nil, "%s does not exist any more: its marker and its log have vanished", b).
+			return nil, fault.New(fault.Absent, "%s does not exist any more: its marker and its log have vanished", b).
 				Keeping("nothing was created").Remedy("find out who removed the objects, and restore them\n" +
 				"to begin a new repository there, start this command again")
 		case !b.options.MayBegin:
-			return nil, fault.New(nil, "%s does not exist: the bucket has no repository under the prefix %q", b,
-				b.at.prefix).Keeping("nothing was created").
+			return nil, fault.New(fault.Absent, "%s does not exist: the bucket has no repository under the prefix %q",
+				b, b.at.prefix).Keeping("nothing was created").
 				Remedy("check the prefix\nif the repository is new, ship to it from the master first\n" +
 					"if its objects were deleted from a versioned bucket, add as-of=TIME to the URL")
 		}

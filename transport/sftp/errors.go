@@ -41,7 +41,7 @@ func (t *Target) explainDir(err error) error {
 	case errors.As(err, new(*fault.Error)):
 		return err
 	case errors.Is(err, fs.ErrNotExist):
-		return fault.New(nil, "%s does not exist", t).Keeping("nothing was created").
+		return fault.New(fault.Absent, "%s does not exist", t).Keeping("nothing was created").
 			Remedy("if the directory should exist: check the path (an account in a chroot sees its own /)\n"+
 				"if it is new: create it on that host: mkdir -p %s", t.remote.Path)
 	case errors.Is(err, fs.ErrPermission):
