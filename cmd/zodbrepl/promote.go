@@ -5,16 +5,20 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
+	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
+	"zodbrepl/transport"
 )
 
 func promoteCommand() *command {
@@ -28,11 +32,14 @@ runs the --exec command. A running watch exits by itself, and from then on
 watch refuses to run on this node. A second run changes nothing, but runs the
 --exec command again.
 
-A damaged increment, an unreachable repository or a missing blob does not
-prevent the promotion. The output lists the transactions that are known to be
-missing. If the old master cannot be notified, the next backup or ship from
-this node notifies it. A file of a later format does prevent it: upgrade
-zodbrepl, or give --ignore-later-formats.
+A damaged increment, a lost repository or a missing blob does not prevent the
+promotion. An unreachable repository is tried until --drain-limit. The output
+lists the transactions that are known to be missing, and check reports those
+that were left in the repository. If the old master cannot be notified, the
+next backup or ship from this node notifies it.
+
+A repository that denies access does prevent the promotion. So does a file of
+a later format: upgrade zodbrepl, or give --ignore-later-formats.
 
 Afterwards, start the backups on this host: until then, new commits have no
 copy.
@@ -52,6 +59,7 @@ type promoteOptions struct {
 	noDrain, mostAdvanced bool
 	ignoreLater           bool
 	drainLimit, wait      time.Duration
+	outageLimit           time.Duration
 	exec                  string
 }
 
@@ -69,23 +77,26 @@ func (o *promoteOptions) flags() []cli.Flag {
 			"promote without the entries and journals that a newer zodbrepl has written in a later format"),
 		timeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
 			"read the repository for at most `TIME`, then promote without the rest of it"),
+		timeFlag(&o.outageLimit, "outage-limit", 0,
+			"wait at most `TIME` for an unreachable repository; by default until --drain-limit"),
 		textFlag(&o.repository, "repository r", "",
 			"on a master whose successor was lost during a handover: the `DIR` of its own repository"),
 		textFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
 		timeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to exit"),
-		o.jsonFlag(), o.verboseFlag(),
+		o.dryRunFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
 }
 
 func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, error) {
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
-		IgnoreLaterFormats: o.ignoreLater, Blobs: o.blobs, Version: version, Log: out.logger()}
+		IgnoreLaterFormats: o.ignoreLater, Blobs: o.blobs, Version: version, Log: out.logger(),
+		OutageLimit: o.outageLimit, DryRun: o.dryRun}
 	from, err := o.followed()
 	if err != nil {
 		return nil, err
 	}
 	if from != "" {
-		place, err := o.openBriefly(ctx, from, nil, p.Log)
+		place, err := o.openSource(from, p.Log)
 		if err != nil {
 			return nil, err
 		}
@@ -108,19 +119,59 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 		defer place.Close()
 		p.Backups = place
 	}
-	res, err := standby.Promote(ctx, p)
+	res, err := promote(ctx, p, from)
 	if res.Epoch == 0 {
 		return nil, err
 	}
+	known := "this host is promoted with a known fault"
+	if o.dryRun {
+		known = "this host has a known fault"
+	}
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
 		if !f.Kind.IsWarning() {
-			p.Log.Warn("this host is promoted with a known fault", "err", f.Err(), "next", fault.Next(f.Err()))
+			p.Log.Warn(known, "err", f.Err(), "next", fault.Next(f.Err()))
 		}
 	}
 	return res, cmp.Or(err, out.report(res, func(w io.Writer) {
+		if res.DryRun {
+			printPromotionPlan(w, res)
+			return
+		}
 		printPromotion(w, res)
 		printNext(w, "", o.startBackups())
 	}))
+}
+
+// openSource opens the followed repository. Only a promotion that needs its transactions waits long for a response.
+func (o *promoteOptions) openSource(from string, log *slog.Logger) (backend.Place, error) {
+	to, err := o.connect(log)
+	if err != nil {
+		return nil, err
+	}
+	to.Timeout = shortPatience
+	if st, _, _ := node.ReadState(o.data); st.Role == node.Standby && !o.noDrain && !o.dryRun {
+		to.Timeout = cmp.Or(o.drainLimit, standby.DefaultDrainLimit)
+	}
+	to.Timeout = cmp.Or(o.outageLimit, to.Timeout)
+	return transport.OpenWith(from, to)
+}
+
+func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
+	if r.Already {
+		plain.Fprintf(w, "%s was promoted before: master of lineage %s in epoch %d\n", r.Data, r.Lineage, r.Epoch)
+		return
+	}
+	plain.Fprintf(w, "%s would become the master in epoch %d, after transaction %s (%s); %s to apply\n", r.Data,
+		r.Epoch, r.LastTID, timeText(r.LastTime), fault.Count(r.Applied, "increment"))
+	if r.Blobs == nil {
+		printBlobs(w, r)
+	}
+	if len(r.Missing) > 0 {
+		printMissing(w, r)
+	}
+	if r.Undelivered != "" {
+		plain.Fprintf(w, "cannot determine whether transactions would be missing: %s\n", r.Undelivered)
+	}
 }
 
 // startBackups returns the next step on a node that has become the master.

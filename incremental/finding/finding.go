@@ -27,11 +27,15 @@ const (
 	LostTransactions  Kind = "lost-transactions" // that the repository has, and Data.fs had
 	DamagedBlobs      Kind = "damaged-blobs"     // in the blob directory; the repository has them
 	UnsavedBlobs      Kind = "unsaved-blobs"     // neither the blob directory nor the repository has them
-	BlobsLeftOut      Kind = "blobs-left-out"    // the backup was not given the blob directory
+	BlobsLeftOut      Kind = "blobs-left-out"    // backup, or watch, was not given the blob directory
 
 	// ReplacedUnderServer: a server commits, or has committed, into a file that is no longer Data.fs.
 	ReplacedUnderServer Kind = "replaced-under-server"
 )
+
+// AbandonedTransactions is the kind for transactions that a promotion has left in the repository that the node
+// followed. It is stored beside Data.fs, and only a person clears it.
+const AbandonedTransactions Kind = "abandoned-transactions"
 
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
 func (k Kind) IsOfData() bool {

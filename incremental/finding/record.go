@@ -154,7 +154,8 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 // not do: a later run may examine another repository.
 func (r *Record) write(ctx context.Context, found Finding) (file, error) {
 	dirs := []directory{r.repo}
-	if found.Kind.IsOfData() || found.Kind == DamagedBlobs && r.repo.place == nil { // a standby has no repository
+	isOfStandby := found.Kind == DamagedBlobs || found.Kind == BlobsLeftOut || found.Kind == AbandonedTransactions
+	if found.Kind.IsOfData() || isOfStandby && r.repo.place == nil { // a standby has no repository
 		dirs = []directory{r.data, r.repo}
 	}
 	var first error

@@ -254,7 +254,9 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 	}
 	for _, a := range statuses {
 		isUnnoticed := a.IsOlder() && a.Epoch > s.Epoch // the next shipment finds its promotion
-		if a.Role != string(node.Standby) && !isUnnoticed || a.Host == host && a.Data == s.Data {
+		// The log does not have the promotion of that host yet.
+		isSuccessor := !a.IsStandby() && !a.IsOlder() && a.Lineage == s.Lineage && a.Epoch > s.Epoch && s.Others == nil
+		if a.Role != string(node.Standby) && !isUnnoticed && !isSuccessor || a.Host == host && a.Data == s.Data {
 			continue // it was promoted, or is this node as it was
 		}
 		c := Copy{Where: a.Host + ":" + a.Data, Standby: true, LastTID: a.LastTID, updated: a.Updated,
@@ -262,6 +264,11 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 			over: fmt.Sprintf("\nif this standby no longer exists, remove standby/%s from %s", a.Node, place)}
 		if a.Condition != "" && a.Condition != node.ConditionCurrent {
 			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status on the standby"+c.over))
+		}
+		if isSuccessor {
+			c.setProblem(fmt.Sprintf("it was promoted after this host, and is the master in epoch %d", a.Epoch),
+				fault.Stepf("stop ZEO and the backups here; after the first backup of that host, run %s",
+					fault.Run("rejoin")))
 		}
 		// A standby that has followed another place before has left its status there.
 		i := slices.IndexFunc(s.Copies, func(o Copy) bool { return o.Standby && o.Where == c.Where })

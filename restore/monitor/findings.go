@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
 
@@ -61,8 +62,9 @@ func (s Status) master() finding.Master {
 
 // KeepFindings records in the master's own repository what the next reading may not see although it is not repaired: a
 // server that commits into another file than Data.fs leaves no trace when it stops, and a pack hides a rollback. It
-// clears a rollback that is repaired.
+// clears a rollback that is repaired. It also records the transactions that a promotion has left behind.
 func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend.Dir) {
+	s.left.Keep(ctx, log)
 	var own Copy
 	if i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.Where == repo.String() }); i >= 0 {
 		own = s.Copies[i]
@@ -89,6 +91,23 @@ func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend
 	case own.regained != 0 && recorded.TID == own.regained:
 		record.Settle(ctx, log, finding.LostTransactions, finding.Recent, data, nil)
 	}
+}
+
+// findAbandoned adds the transactions that the promotion of this master has left in the repository that it followed.
+// It skips a repository that is reported as unreadable: a second read would wait as long.
+func (s *Status) findAbandoned(ctx context.Context, src backend.Source, st node.State) {
+	isUnreadable := func(c Copy) bool { return c.Unknown && c.Where == src.String() }
+	if src == nil || s.Condition.Name == node.ConditionNoSource || slices.ContainsFunc(s.Copies, isUnreadable) {
+		return
+	}
+	data, err := filepath.Abs(s.Data)
+	if err == nil {
+		s.left, err = abandoned.Examine(ctx, data, st, src)
+	}
+	if f := s.left.Finding; f != nil {
+		s.Findings = append(s.Findings, RecordedFinding{Finding: *f})
+	}
+	s.addUnread(src.String(), err)
 }
 
 // readDataFindings adds the findings that are stored beside Data.fs.

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
@@ -81,6 +82,7 @@ type Status struct {
 	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations
 	growth  growth
+	left    abandoned.Result
 	disks   disks
 	server  filestorage.Server
 	blobs   string    // StatusOptions.Blobs
@@ -201,6 +203,7 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 			return err
 		}
 	}
+	own := st
 	known := func(p Place) bool { return p.Source.String() == o.Source.String() }
 	if o.Source != nil && !slices.ContainsFunc(o.Places, known) {
 		recorded := s.condition()
@@ -213,6 +216,7 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 	if err := s.readCopies(ctx, o.Places, st); err != nil {
 		return err
 	}
+	s.findAbandoned(ctx, o.Source, own)
 	if astray, err := s.findAstray(ctx); astray || err != nil || f == nil {
 		return err
 	}

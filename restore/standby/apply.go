@@ -112,7 +112,8 @@ func (s *follower) tell(ctx context.Context, v history.Verdict, sight history.Si
 func (s *follower) step(ctx context.Context, v history.Verdict, sight history.Sight) error {
 	switch v.Step {
 	case history.ApplyNext:
-		err := s.applyNext(ctx, v.Entry.Name, sight)
+		last, _, _ := sight.End(v.Entry.Epoch)
+		err := s.applyNext(ctx, v.Entry.Name, last.Name)
 		_, unusable := errors.AsType[*unusableError](err)
 		if unusable && node.ConditionOf(err).Name != node.ConditionNoSource && s.applyPast(ctx, sight) {
 			return nil
@@ -156,10 +157,9 @@ func unreadable(ctx context.Context, err error) error {
 // mostAtOnce bounds the entries of one applyNext: the numbers before a migrated full are millions.
 const mostAtOnce = 1 << 16
 
-// applyNext applies the entry of a name, and those behind it up to the end of the epoch as the log was seen: they need
+// applyNext applies the entry of a name, and those behind it up to last, in the same epoch: they need
 // no further judgement, as each names the hash of the one before.
-func (s *follower) applyNext(ctx context.Context, name history.Name, sight history.Sight) error {
-	last, _, _ := sight.End(name.Epoch)
+func (s *follower) applyNext(ctx context.Context, name, last history.Name) error {
 	names := []history.Name{name}
 	for ; name.Number < last.Number && len(names) < mostAtOnce; name = names[len(names)-1] {
 		names = append(names, name.Next())

@@ -174,7 +174,7 @@ func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t
 			return err
 		}
 		defer closer.Close()
-		list := repository.AllBlobs(ctx, s.src, incs)
+		list := ofSource(repository.AllBlobs(ctx, s.src, incs))
 		first := slices.MinFunc(incs, func(a, b repository.Increment) int { return cmp.Compare(a.Start, b.Start) })
 		if first.Entry != nil { // the blobs of a journal are all stored, and those of its transactions
 			list = t.stored(list, first.Entry.Data.Begins())
@@ -210,8 +210,13 @@ func (s *follower) tryBlobs(ctx context.Context, incs []repository.Increment, t 
 			limited, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		}
 		err = s.copyBlobs(limited, incs, t)
+		_, isOfSource := errors.AsType[*unusableError](err)
+		if isOfSource { // one failed read does not show that a blob is lost
+			*t = tally{}
+			err = s.copyBlobs(limited, incs, t)
+		}
 		cancel()
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || isOfSource && errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 		if _, unusable := errors.AsType[*unusableError](err); !unusable {
@@ -273,6 +278,20 @@ func (r readBlobs) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser, err
 		return file, err
 	}
 	return blobReader{in}, nil
+}
+
+// ofSource marks the errors of a blob list in the same way.
+func ofSource(list iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
+	return func(yield func(blob.Blob, error) bool) {
+		for b, err := range list {
+			if err != nil {
+				err = &readError{err}
+			}
+			if !yield(b, err) {
+				return
+			}
+		}
+	}
 }
 
 type blobReader struct{ io.ReadCloser }

@@ -9,6 +9,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/restore/node"
 )
 
@@ -72,16 +74,23 @@ func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 	return at, c.foreignTail(ctx, size)
 }
 
-// transactionsOf calls each with the tid of every transaction of a stored increment, until that fails.
-func transactionsOf(ctx context.Context, src backend.Source, r history.Record,
-	each func(filestorage.TID) error) error {
-	seg, err := segmentOf(ctx, src, r)
+// transactionsOf returns the tids after a given one in a stored increment, at most most, once it is verified.
+func transactionsOf(ctx context.Context, src backend.Source, r history.Record, after filestorage.TID,
+	most int) ([]filestorage.TID, error) {
+	inc, err := repository.IncrementOf(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	check := filestorage.NewChecker(seg.inc.File, seg.inc.Start)
-	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error { return each(h.TID) }
-	return seg.Raw(ctx, check)
+	return catalog.Fold(ctx, catalog.From(src, 0), inc, func(scan *filestorage.Checker) func() []filestorage.TID {
+		var tids []filestorage.TID
+		scan.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {
+			if h.TID > after && len(tids) < most {
+				tids = append(tids, h.TID)
+			}
+			return nil
+		}
+		return func() []filestorage.TID { return tids }
+	})
 }
 
 func (c comparison) diverged(how string) error { return node.Diverged(c.data, c.state, how) }

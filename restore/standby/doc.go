@@ -14,7 +14,7 @@
 //     follows. ZODB's lock is held as long as a watch runs.
 //   - A full never replaces transactions that it lacks, unless a pack explains it.
 //   - A promotion that says that it drained has applied everything that its repository had, and nothing can be added
-//     there. Nothing that the repository has, lacks or keeps from being read prevents a promotion.
+//     there. Neither damage nor the loss of the repository prevents a promotion; a denied read does.
 //   - Of all nodes that want one epoch, one becomes its master. Of "taken" and "withdrawn" one answers an offer.
 //   - No call waits for a file system that hangs longer than its context, and Promote not longer than DrainLimit.
 //

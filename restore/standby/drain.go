@@ -5,20 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 )
 
-// promotion is one run of Promote. It asks the judge and does each step, as a watch does, but nothing that the source
-// has or lacks prevents it: what cannot be read, applied or written in time is recorded, and done without.
+// promotion is one run of Promote. It asks the judge and does each step, as a watch does, but what cannot be
+// applied or written in time is recorded, and done without. drain_failures.go decides on what cannot be read.
 type promotion struct {
 	PromoteOptions
 	s        *follower
@@ -27,14 +24,18 @@ type promotion struct {
 
 	limited context.Context // of all that needs the source
 	cancel  context.CancelFunc
-	late    bool          // the source has used up DrainLimit
-	spent   time.Duration // of DrainLimit, before run
+	late    bool                 // the source has used up DrainLimit
+	spent   time.Duration        // of DrainLimit, before run
+	attempt time.Time            // when the last look began
+	waited  time.Duration        // of OutageLimit
+	reread  *repository.Boundary // where a failed read was repeated last
 
-	compared bool          // with the other standbys
-	failures int           // of writing to the log
-	stopped  history.Rule  // the verdict that ended it
-	blind    error         // why the log is taken for one that cannot be read; nil: it is asked
-	seen     history.Sight // the last that was read
+	compared    bool // with the other standbys
+	drainedOpen bool
+	failures    int           // of writing to the log
+	stopped     history.Rule  // the verdict that ended it
+	blind       error         // why the log is taken for one that cannot be read; nil: it is asked
+	seen        history.Sight // the last that was read
 
 	missing []node.Missing // why something may be missing
 }
@@ -55,27 +56,16 @@ func (p *promotion) run(ctx context.Context) error {
 			p.without(fmt.Errorf("%s could not be read completely within %s", p.s.src, p.DrainLimit))
 			p.limit(ctx, min(p.DrainLimit, answerLimit))
 		}
-		view := p.look()
+		view, err := p.look()
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if p.limited.Err() != nil && !p.late {
 			continue
 		}
-		if err := p.s.refuseLater(view.Log.Err); err != nil { // it has arrived since refuseLaterFiles
-			return err
-		}
-		if err := p.s.refuseKey(view.Log.Err); err != nil {
-			return err
-		}
 		v := p.judge(view)
-		if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
-			return p.barred
-		}
-		if p.MostAdvanced && !p.compared && v.Rule == history.Blind {
-			return fault.New(fault.Refused, "cannot read the positions of the other standbys").
-				Because(cmp.Or(v.Err, errors.New("no repository can be read"))).Keeping("nothing was promoted").
-				Remedy("if no other standby has later transactions, promote without --most-advanced")
+		if err := cmp.Or(err, p.refuse(view, v)); err != nil {
+			return err
 		}
 		if v.Step == history.CreateClosed { // before the state has the promotion
 			if why := p.s.cannotDecide(p.limited, !p.compared); why != nil {
@@ -90,8 +80,7 @@ func (p *promotion) run(ctx context.Context) error {
 			}
 			p.without(v.Error())
 		case history.RecordPromoted:
-			report := func() node.PromotionReport { return p.report(p.limited, v) }
-			if err := p.s.recordPromoted(ctx, v, report); err != nil || p.s.state.Promoting == nil {
+			if done, err := p.record(ctx, v); done || err != nil {
 				return err
 			}
 		case history.RecordStandby:
@@ -128,24 +117,56 @@ func (p *promotion) limit(ctx context.Context, d time.Duration) {
 	p.limited, p.cancel = context.WithTimeout(ctx, d)
 }
 
-// look returns what the judge is asked with.
-func (p *promotion) look() history.View {
+// refuse returns the refusals that a verdict does not have by itself.
+func (p *promotion) refuse(view history.View, v history.Verdict) error {
+	// A file of a later format may have arrived since refuseLaterFiles.
+	if err := cmp.Or(p.s.refuseLater(view.Log.Err), p.s.refuseKey(view.Log.Err)); err != nil {
+		return err
+	}
+	if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
+		return p.barred
+	}
+	if p.MostAdvanced && !p.compared && v.Rule == history.Blind {
+		return fault.New(fault.Refused, "cannot read the positions of the other standbys").
+			Because(cmp.Or(v.Err, errors.New("no repository can be read"))).Keeping("nothing was promoted").
+			Remedy("if no other standby has later transactions, promote without --most-advanced")
+	}
+	return nil
+}
+
+// look returns what the judge is asked with, and the refusal for a log that cannot be read.
+func (p *promotion) look() (_ history.View, err error) {
 	sight := history.Sight{Place: "(none was given)", Err: p.blind}
 	if p.s.src != nil {
 		sight.Place = p.s.src.String()
-		if p.blind == nil {
-			sight = p.s.look(p.limited)
+	}
+	for again := p.s.src != nil && p.blind == nil; again; {
+		p.attempt = time.Now()
+		if sight = p.s.look(p.limited); sight.Err == nil {
+			p.seen = sight
+			break
 		}
-		if errors.Is(sight.Err, fault.Unreachable) {
+		again, err = p.retries(p.limited, sight.Err)
+		if !again && failureOf(sight.Err) == outage {
 			p.blind = sight.Err // every further look would wait as long
 		}
 	}
-	if sight.Known {
-		p.seen = sight
-	}
 	view := p.s.view(sight)
 	view.Node.Offering = p.offering
-	return view
+	return view, err
+}
+
+// record does the next step towards the state of a master. It reports whether that was the last one.
+func (p *promotion) record(ctx context.Context, v history.Verdict) (done bool, err error) {
+	isReadable := errors.Is(v.Err, fault.Corrupt) || p.failures > 1 && !errors.Is(v.Err, fault.Unreachable)
+	if v.Rule == history.Blind && isReadable && p.isDraining() && !p.drainedOpen {
+		if err := p.s.drainOpen(p.limited); err != nil {
+			return false, cmp.Or(ctx.Err(), p.bear(v, err))
+		}
+		p.drainedOpen = true
+	}
+	err = p.s.recordPromoted(ctx, v, func() node.PromotionReport { return p.report(p.limited, v) })
+	return p.s.state.Promoting == nil, err
 }
 
 // judge asks the judge.
@@ -190,7 +211,7 @@ func (p *promotion) mustStop(v history.Verdict, view history.View) bool {
 // more. With MostAdvanced it refuses.
 func (p *promotion) compareOthers() error {
 	s := p.s
-	if !s.noDrain {
+	if !s.noDrain && !p.DryRun {
 		if _, err := s.applyJournal(p.limited); err != nil {
 			s.logger.Info("the journal cannot be read", "data", s.data, "err", err)
 		}
@@ -251,7 +272,15 @@ func (p *promotion) bear(v history.Verdict, err error) error {
 		return nil // run says so
 	case p.limited.Err() == nil && !errors.As(err, &unusable):
 		return err
-	case v.Step == history.ApplyNext, v.Step == history.ApplyFull:
+	}
+	isWrite := v.Step == history.CreateClosed || v.Step == history.CreateTaken ||
+		v.Step == history.CreatePromoted && !p.isDraining()
+	if !isWrite || errors.Is(err, fault.Unreachable) {
+		if again, refusal := p.retries(p.limited, err); again || refusal != nil {
+			return refusal
+		}
+	}
+	if !isWrite {
 		p.without(err)
 		return nil
 	}
@@ -267,111 +296,4 @@ func (p *promotion) without(err error) {
 	p.s.logger.Warn("the promotion continues without the data that could not be applied", "data", p.s.data, "err", err)
 	p.missing = append(p.missing, node.Missing{Why: err.Error()})
 	p.s.noDrain = true
-}
-
-// report returns what the source tells of the promotion. Nothing more is applied.
-func (p *promotion) report(ctx context.Context, v history.Verdict) node.PromotionReport {
-	r := node.PromotionReport{Missing: p.missing, LackingBlobs: p.s.lacking}
-	if v.Rule == history.Blind {
-		why := errors.New("no repository was given")
-		switch {
-		case v.Err != nil:
-			why = v.Err
-		case p.s.src != nil:
-			why = fault.New(nil, "%s has no entry, but this node already has a history: is the repository mounted?",
-				p.s.src)
-		}
-		r.Undelivered = why.Error()
-		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.Next())
-	}
-	if p.seen.Known && p.s.state.Role == node.Standby {
-		if err := cmp.Or(p.s.lostInJournal(p.limited), p.s.undrained); err != nil {
-			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
-		}
-		st := p.s.state
-		if err := legacy.Unlogged(ctx, p.s.src, st.Epoch(), string(st.Applied.Stamp)); err != nil {
-			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
-		}
-		p.lookBack(ctx, &r)
-	}
-	return r
-}
-
-// end returns the last entry of the master that is replaced by a promotion of that id.
-func end(log history.Sight, id string) history.Ref {
-	for _, e := range slices.Backward(log.Epochs) {
-		switch {
-		case e.Promotion == id:
-			continue
-		case e.Kind.Closes():
-			return e.Before
-		}
-		return e.Head
-	}
-	return history.Ref{}
-}
-
-// lookBack records the master's last increment, and those that are not applied.
-func (p *promotion) lookBack(ctx context.Context, record *node.PromotionReport) {
-	last, own := end(p.seen, p.s.state.Promoting.ID), p.s.state.Applied.Entry
-	if r, err := p.s.log.Read(ctx, last.Name); err == nil {
-		record.Replaced = r.Host
-	}
-	if r, ok, err := p.s.log.NewestIncrement(ctx, last); ok && err == nil && r.Epoch == last.Epoch {
-		record.Newest = &node.Newest{Increment: r.Data.File, Boundary: boundaryOf(r), Created: r.Created,
-			Age: p.Now().Sub(r.Created).Round(time.Second).Seconds()}
-	}
-	var missing []node.Missing
-	tids := maxMissing
-	for at := last.Name; at.Compare(own.Name) > 0 && len(missing) < maxMissing && ctx.Err() == nil; {
-		r, err := p.s.log.Read(ctx, at)
-		switch {
-		case err != nil:
-			missing = append(missing, node.Missing{Increment: at.Path(), Why: err.Error()})
-		case r.Data != nil:
-			m := node.Missing{Increment: r.Data.File, Boundary: boundaryOf(r), Transactions: r.Data.Transactions,
-				Why: "not applied"}
-			if !p.NoDrain {
-				m.TIDs = p.tidsOf(ctx, r, tids)
-				tids -= len(m.TIDs)
-			}
-			missing = append(missing, m)
-		}
-		switch {
-		case err != nil && at.Number > 0:
-			at.Number--
-		case err != nil, r.Kind == history.Full, r.Previous == nil: // a full has everything before
-			at = own.Name
-		default:
-			at = r.Previous.Name
-		}
-	}
-	slices.Reverse(missing)
-	record.Missing = append(record.Missing, missing...)
-	record.Unapplied = len(missing)
-}
-
-func boundaryOf(r history.Record) repository.Boundary {
-	return repository.Boundary{Entry: r.Ref(), Boundary: r.Data.Boundary}
-}
-
-// tidsOf returns the tids of an increment that are not here, as far as it can be read, at most most.
-func (p *promotion) tidsOf(ctx context.Context, r history.Record, most int) (tids []filestorage.TID) {
-	at := p.s.state.Applied.LastTID
-	if most <= 0 || r.Data.LastTID <= at {
-		return nil
-	}
-	err := transactionsOf(ctx, p.s.src, r, func(tid filestorage.TID) error {
-		if tid > at {
-			tids = append(tids, tid)
-		}
-		if len(tids) >= most {
-			return streams.ErrEnough
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, streams.ErrEnough) {
-		p.s.logger.Info("not all transactions of an increment are known", "increment", r.Data.File, "err", err)
-	}
-	return tids
 }

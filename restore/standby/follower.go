@@ -46,6 +46,7 @@ type follower struct {
 	// acceptance is the id that an offer of the master must name, "" when none is accepted.
 	acceptance   string
 	noDrain      bool // a promotion does without what is not applied
+	givesUp      bool // the operator has asked for that
 	ignoresLater bool // a promotion does without files of a later format
 	proven       bool // src was proven to create names exclusively
 	ownTail      bool // what Data.fs has behind the position was committed here, as by a master, and stays
@@ -162,6 +163,8 @@ func (s *follower) hasBegun(ctx context.Context) bool {
 	if s.src == nil || p == nil || p.Entry == nil {
 		return false
 	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.patience, 24*time.Hour))
+	defer cancel()
 	r, err := repository.ReadLog(s.src).Read(ctx, p.Entry.Name)
 	return err == nil && r.Ref() == p.Entry.Ref()
 }

@@ -53,9 +53,11 @@ func (s *follower) applyJournal(ctx context.Context) (there bool, err error) {
 
 // applyJournalTo is applyJournal up to a position of Data.fs, for an epoch that was closed.
 func (s *follower) applyJournalTo(ctx context.Context, limit int64) (there bool, err error) {
-	return s.applyFrom(ctx, &s.tail, s.state.Applied.Entry, limit,
-		func(context.Context) (bool, error) { return true, nil })
+	return s.applyFrom(ctx, &s.tail, s.state.Applied.Entry, limit, always)
 }
+
+// always lets all bytes of a journal count.
+func always(context.Context) (bool, error) { return true, nil }
 
 // applyLateJournal applies what a promoted host had of the journal before its promotion, if that reaches the source
 // after the promotion was applied here. The host may be lost before its first backup has copied those commits.
@@ -77,18 +79,9 @@ func (s *follower) applyLateJournal(ctx context.Context) error {
 
 // isRecoverable reports whether a recovery would use the journal. A promoted host may have had other transactions.
 func (s *follower) isRecoverable(ctx context.Context) (bool, error) {
-	head := s.state.Applied.Entry
-	r, ok, err := s.log.NewestIncrement(ctx, head)
-	if err != nil || !ok {
-		return false, unreadable(ctx, err)
-	}
-	last, err := repository.IncrementOf(r)
-	if err != nil {
-		return false, unreadable(ctx, err)
-	}
-	inc, err := repository.JournalAfter(ctx, s.log, s.src, head, last)
+	inc, err := s.journalAfter(ctx, s.state.Applied.Entry)
 	if err != nil && !errors.Is(err, fault.Diverged) {
-		return false, unreadable(ctx, err)
+		return false, err
 	}
 	if err != nil && ctx.Err() == nil {
 		s.leaveJournal(&s.late, err)

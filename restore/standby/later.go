@@ -19,9 +19,16 @@ func (p *promotion) refuseLaterFiles(ctx context.Context, reached history.Name) 
 	ctx, cancel := context.WithTimeout(ctx, p.DrainLimit)
 	defer cancel()
 	defer func(begun time.Time) { p.spent = time.Since(begun) }(time.Now())
-	if _, err := repository.ReadLog(p.s.src).Read(ctx, reached); errors.Is(err, fault.Unreachable) {
-		p.blind = err // every further read would wait as long
-		return nil
+	for {
+		p.attempt = time.Now()
+		_, err := repository.ReadLog(p.s.src).Read(ctx, reached)
+		if !errors.Is(err, fault.Unreachable) {
+			break
+		}
+		if again, _ := p.retries(ctx, err); !again {
+			p.blind = err // every further read would wait as long
+			return nil
+		}
 	}
 	return p.s.refuseLater(repository.RefuseLater(ctx, p.s.src, reached))
 }

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
 
@@ -42,6 +43,10 @@ type PromoteOptions struct {
 	// DrainLimit bounds the time that Source has. After it the promotion goes on without what was not read; 0 is
 	// DefaultDrainLimit. A Data.fs without a state is compared first, which it does not bound.
 	DrainLimit time.Duration
+	// OutageLimit bounds the part of DrainLimit in which a Source that cannot be reached is tried again; 0: all of it.
+	OutageLimit time.Duration
+	// DryRun returns the expected result or refusal, and changes nothing. A running watch continues.
+	DryRun bool
 	// MostAdvanced refuses when another standby has transactions that this one cannot get. Otherwise it is a warning.
 	MostAdvanced bool
 	// Exec, unless "", is run by the shell at the end, to start ZEO. A second Promote runs it again.
@@ -71,6 +76,7 @@ type PromoteResult struct {
 	// Applied counts the increments that this run applied first.
 	Applied int  `json:"applied_count"`
 	Already bool `json:"already_promoted"` // it had been promoted before
+	DryRun  bool `json:"dry_run,omitempty"`
 	// Blobs is the blob directory that the standby had; nil: it followed without blobs.
 	Blobs *node.Blobs `json:"blob_directory,omitempty"`
 	// BlobCheck tells what that directory has; nil without one.
@@ -85,12 +91,15 @@ type PromoteResult struct {
 // Promote makes a node the master: it ends the epoch in the log of the source, so that the old master can add nothing,
 // applies everything that is there, begins the next epoch, records the role and runs Exec. A running watch ends.
 //
-// Promote is idempotent. A source that cannot be read or written does not prevent it: Undelivered then says that the
-// old master cannot be notified yet. Neither do increments that cannot be applied, which are among Missing, nor a
-// source that hangs. A blob directory that is full, hangs or is not mounted does not either: BlobCheck tells what is
+// Promote is idempotent. A source that is gone or cannot be written does not prevent it: Undelivered then says that
+// the old master cannot be notified yet. Neither do increments that cannot be applied, which are among Missing, nor
+// a source that hangs. A blob directory that is full, hangs or is not mounted does not either: BlobCheck tells what is
 // missing there. When another host was promoted first, the node stays a standby, and the error is of the kind
 // Refused. So it is for an entry or a journal of a later format, unless IgnoreLaterFormats is set, and for a source
 // in which no promotion can be decided. A wrong or missing key, and writer.key on a standby, are of the kind Usage.
+//
+// A source that rejects a read, as for a permission, is refused unless NoDrain is set. Transactions that stay in the
+// source become a finding.AbandonedTransactions when it can be read.
 //
 // A master is promoted as well when its epoch was closed by a promotion that never ended, and when the place to which
 // it has offered its role is gone. Its server may go on running.
@@ -110,6 +119,11 @@ func Promote(ctx context.Context, o PromoteOptions) (PromoteResult, error) {
 	}
 	if err := durable.MustBeMounted(o.Data); err != nil {
 		return PromoteResult{}, err
+	}
+	if o.DryRun {
+		res, err := o.plan(ctx)
+		res.DryRun = true
+		return res, err
 	}
 	res, err := o.promote(ctx)
 	if err != nil {
@@ -134,39 +148,13 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		_ = durable.Remove(o.Data + node.PromoteExt) // after a crash the file means nothing, only its lock does
 		intent.Close()
 	}()
-	s := newFollower(o.Data, o.Source, unobserved{})
-	s.promoting, s.noDrain, s.logger, s.now, s.version = true, o.NoDrain, o.Log, o.Now, o.Version
-	s.patience, s.ignoresLater = o.DrainLimit, o.IgnoreLaterFormats
-	p := &promotion{PromoteOptions: o, s: s}
-	before, there, err := node.ReadState(o.Data)
+	p := o.newPromotion()
+	s := p.s
+	before, there, master, err := p.begin(ctx)
 	if err != nil {
 		return res, err
 	}
-	if before.Blobs == nil {
-		s.blobs.Directory = o.Blobs
-	}
-	master, err := p.findMaster(ctx, before, there)
-	if err != nil {
-		return res, err
-	}
-	if !master && o.Source != nil { // a master applies nothing, and usually has nothing to decide
-		if err := s.refuseKey(backend.RequireUnsealed(o.Source)); err != nil {
-			return res, err
-		}
-		if why := s.cannotDecide(ctx, false); why != nil {
-			return res, s.refuseDeciding(why)
-		}
-	}
-	reached := before.Applied.Entry
-	if master {
-		reached = s.state.Applied.Entry
-	}
-	if err := p.refuseLaterFiles(ctx, reached.Name); err != nil {
-		return res, err
-	}
-	if master {
-		p.barred = p.askOwnLog(ctx)
-	} else {
+	if !master {
 		defer func() { err = errors.Join(err, s.close()) }()
 		err := retry(ctx, deadline, func() error { return s.open(ctx) })
 		if err == nil {
@@ -192,16 +180,61 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		}
 		if there && p.stopped == history.IsMaster {
 			s.announce(ctx) // a run that died may not have done it
+			p.findAbandoned(ctx)
 			return already(o.Data, before), nil
 		}
 		return res, err
 	}
 	if s.state.Promotion.Undelivered == "" {
 		s.announce(ctx)
+		p.findAbandoned(ctx)
 	}
 	res = promoted(o.Data, s.state)
 	res.Applied = s.applied
 	return res, nil
+}
+
+func (o PromoteOptions) newPromotion() *promotion {
+	s := newFollower(o.Data, o.Source, unobserved{})
+	s.promoting, s.noDrain, s.logger, s.now, s.version = true, o.NoDrain, o.Log, o.Now, o.Version
+	s.patience, s.ignoresLater, s.givesUp = o.DrainLimit, o.IgnoreLaterFormats, o.NoDrain
+	return &promotion{PromoteOptions: o, s: s}
+}
+
+// begin reads the state, and returns the refusals that need no lock. there: the node has a state file.
+func (p *promotion) begin(ctx context.Context) (before node.State, there, master bool, err error) {
+	s := p.s
+	if before, there, err = node.ReadState(p.Data); err != nil {
+		return
+	}
+	if s.state = before; before.Blobs == nil {
+		s.blobs.Directory = p.Blobs
+	}
+	if master, err = p.findMaster(ctx, before, there); err != nil {
+		return
+	}
+	if !master && p.Source != nil { // a master applies nothing, and usually has nothing to decide
+		err = cmp.Or(s.refuseKey(backend.RequireUnsealed(p.Source)), s.refuseDeciding(s.cannotDecide(ctx, false)))
+	}
+	if err == nil {
+		err = p.refuseLaterFiles(ctx, s.state.Applied.Entry.Name)
+	}
+	if err == nil && master {
+		p.barred = p.askOwnLog(ctx)
+	}
+	s.patience = max(p.DrainLimit-p.spent, min(p.DrainLimit, answerLimit))
+	return before, there, master, err
+}
+
+// findAbandoned records the transactions that the promotion has left in the source, if that could be read.
+func (p *promotion) findAbandoned(ctx context.Context) {
+	if !p.seen.Known || p.blind != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(p.DrainLimit, answerLimit))
+	defer cancel()
+	result, _ := abandoned.Examine(ctx, p.Data, p.s.state, p.s.src) // check repeats it, and reports a failure
+	result.Keep(ctx, p.Log)
 }
 
 // findMaster reports whether this node is a master, by its state or by the log of its repository, and then makes its
@@ -210,7 +243,6 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	if there && st.Role == node.Standby {
 		return false, nil
 	}
-	p.s.state = st
 	repo := p.Repository
 	if repo == nil && p.Source != nil {
 		repo = p.s.src

@@ -2,7 +2,6 @@ package standby
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
 
@@ -97,10 +97,9 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 				return err
 			}
 		}
-		if !s.noDrain { // nothing follows in the log, and the journal may have more
-			if _, s.undrained = s.applyJournalTo(ctx, math.MaxInt64); s.undrained != nil {
-				s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err",
-					s.undrained)
+		if !s.noDrain && !s.state.Promoting.Taking { // nothing follows in the log, and the journal may have more
+			if err := s.drainJournal(ctx); err != nil {
+				return err
 			}
 		}
 		view := s.view(sight)
@@ -188,6 +187,13 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 	st, p := s.state, report()
 	p.Time, p.Host, p.Boundary = s.now().UTC(), st.Host, st.Applied.Boundary
 	p.Handover, p.Drained = st.Promoting.Taking && p.Undelivered == "", e.Promotion.Drained
+	isGivenUp := s.givesUp && p.Undelivered == "" // by a person, who gets the list
+	isComplete := p.Drained && len(p.Missing) == 0 && s.undrained == nil && !s.tail.bad
+	if st.Role == node.Standby && !isGivenUp && !isComplete && !p.Handover {
+		if err := abandoned.Suspect(s.data); err != nil {
+			return s.unwritable(err)
+		}
+	}
 	st.Zeros = append(slices.Clip(st.Led()), e)
 	st.Role, st.Applied.Entry, st.Promoting, st.Promotion = node.Promoted, e.Ref(), nil, &p
 	st.Condition, st.Unserved = node.Condition{Name: string(node.Promoted), Since: p.Time}, s.accepts

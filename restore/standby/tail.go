@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -84,13 +85,13 @@ func (c comparison) tidsOfStep(ctx context.Context) map[filestorage.TID]bool {
 	if len(tids) > 0 {
 		return tids
 	}
-	add := func(tid filestorage.TID) error {
-		tids[tid] = true
-		return nil
-	}
 	for _, inc := range c.deltasOfStep(ctx) {
-		if transactionsOf(ctx, c.src, *inc.Entry, add) != nil {
+		found, err := transactionsOf(ctx, c.src, *inc.Entry, 0, math.MaxInt)
+		if err != nil {
 			return nil
+		}
+		for _, tid := range found {
+			tids[tid] = true
 		}
 	}
 	if len(tids) == 0 {

@@ -2,7 +2,8 @@
 # For keepalived's vrrp_script: check.sh DATABASE, a name in /etc/zodbrepl/zodbrepl.yaml. The exit code is 0 if this
 # node may have the address:
 #
-#   a standby                      if its watch reports that it is current: GET /healthz, at the setting "http"
+#   a standby                      if its watch reports that it is current: GET /healthz, at the setting "http";
+#                                  or while notify.sh promotes it
 #   a master on which ZEO runs     if ZEO answers, and no other node is known to have been promoted since
 #   a master without ZEO           if it may become the master again: no other node was promoted since, and keepalived
 #                                  has not made it the master already, for then ZEO is dead
@@ -54,6 +55,12 @@ configure() {
 	healthz=$scheme://${host:-127.0.0.1}:${http##*:}/healthz
 }
 
+# as_owner COMMAND... runs a command as the owner of Data.fs: root cannot read a share with root_squash.
+as_owner() {
+	owner=$(stat -L -c %U "$data") && [ "$owner" != root ] &&
+		setpriv --reuid "$owner" --regid "$(id -g "$owner")" --init-groups -- "$@"
+}
+
 mkdir -p "$run"
 if [ -n "$database" ]; then
 	configure
@@ -70,6 +77,8 @@ status=$("$ZODBREPL_BINARY" status --json --offline --data "$data") || exit 1
 field() { echo "$status" | sed -n "s/^  \"$1\": \"\\{0,1\\}\\([^\",]*\\)\"\\{0,1\\},\$/\\1/p"; }
 
 if [ "$(field role)" = standby ]; then
+	# watch has exited for the promotion, which may wait for the repository.
+	[ "$(cat "$run/wish" 2>/dev/null)" != MASTER ] || flock -n "$run/lock" true || exit 0
 	# -k: the certificate is for the names that other hosts use.
 	exec curl -fksS -o /dev/null -m 2 "$healthz"
 fi
@@ -83,8 +92,10 @@ if [ "$(field locked_by_pid)" != 0 ]; then
 	fi
 	# A repository that is silent is no reason to stop. Its reader may hang, and keeps the lock.
 	exec 9>"$run/look" && flock -n 9 || exit 0
-	! timeout 2 "$ZODBREPL_BINARY" status --json --data "$data" --from "$from" 2>/dev/null |
-		grep -Eq '^    "name": "(superseded|split-brain)"'
+	set -- timeout 2 "$ZODBREPL_BINARY" status --json --data "$data" --from "$from"
+	status=$("$@" 2>/dev/null)
+	case $status in *'"name": "source-unreadable"'*) status=$(as_owner "$@" 2>/dev/null) ;; esac
+	! echo "$status" | grep -Eq '^    "name": "(superseded|split-brain)"'
 	exit
 fi
 
@@ -92,7 +103,12 @@ if [ "$(cat "$run/wish" 2>/dev/null)" = MASTER ] && flock -n "$run/lock" true; t
 	exit 1
 fi
 "$ZODBREPL_BINARY" rejoin --dry-run "$@" >/dev/null 2>&1
-case $? in
+code=$?
+if [ $code = 1 ]; then
+	as_owner "$ZODBREPL_BINARY" rejoin --dry-run "$@" >/dev/null 2>&1
+	code=$?
+fi
+case $code in
 3) exit 0 ;; # otherwise another node was promoted, or it is unknown
 *) exit 1 ;;
 esac

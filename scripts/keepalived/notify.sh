@@ -95,6 +95,13 @@ is() {
 	esac
 }
 
+# as_owner COMMAND... runs a command as the owner of Data.fs: root cannot read a share with root_squash.
+as_owner() {
+	data=$("$ZODBREPL_BINARY" status --json --offline "$selected" | sed -n 's/^  "data": "\(.*\)",$/\1/p')
+	owner=$(stat -L -c %U "$data") && [ "$owner" != root ] &&
+		setpriv --reuid "$owner" --regid "$(id -g "$owner")" --init-groups -- "$@"
+}
+
 master() {
 	case $(is) in
 	standby)
@@ -107,8 +114,14 @@ master() {
 	promoted | master)
 		# Another node may have been promoted meanwhile. If a server runs here already, rejoin refuses too, because of
 		# the lock; then this was checked when the server was started.
-		told=$("$ZODBREPL_BINARY" rejoin --dry-run "$selected" ${from:+--from "$from"} 2>&1 9>&-)
-		case $? in
+		set -- "$ZODBREPL_BINARY" rejoin --dry-run "$selected" ${from:+--from "$from"}
+		told=$("$@" 2>&1 9>&-)
+		code=$?
+		if [ $code = 1 ]; then
+			as_owner "$@" >/dev/null 2>&1 9>&-
+			code=$?
+		fi
+		case $code in
 		3) ;; # no newer master is known
 		0)
 			say "ZEO is not started: another node was promoted since this one. Give the address to that node." \

@@ -96,7 +96,9 @@ var allowed = []struct{ from, to string }{
 	{"restore/stage", "internal/... filestorage incremental/finding"},
 	{"restore/standby", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage " +
-		"incremental/finding"},
+		"incremental/finding restore/internal/abandoned"},
+	{"restore/internal/abandoned", "internal/... filestorage incremental/backend incremental/finding " +
+		"incremental/history incremental/journal incremental/repository restore/node"},
 	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository restore/node"},
 	{"restore/diff", "internal/... filestorage incremental/backend incremental/history " +
@@ -105,6 +107,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
+		"restore/internal/abandoned " +
 		"restore/standby incremental/blob incremental/journal restore/internal/search restore/internal/timeline"},
 	{"restore/internal/timeline", "internal/... filestorage incremental/backend incremental/history " +
 		"incremental/repository"},

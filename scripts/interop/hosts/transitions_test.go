@@ -264,7 +264,8 @@ func TestTheLineBreaksDuringAPromotion(t *testing.T) {
 	before := b.bytes()
 
 	// It is reading the increment when the line goes.
-	p := b.start(binary, "promote", "--data", b.data, "--json", "--verbose", "--limit-rate", "200K")
+	p := b.start(binary, "promote", "--data", b.data, "--json", "--verbose", "--limit-rate", "200K",
+		"--outage-limit", "10s")
 	until(t, "it has the lock", func() bool {
 		holder, _ := b.status()["locked_by_pid"].(float64)
 		return holder != 0

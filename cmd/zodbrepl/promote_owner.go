@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
+	"zodbrepl/restore/standby"
+)
+
+// promote is standby.Promote for a repository at from. If root may not read it, as on NFS with root_squash, a process
+// of the owner of Data.fs promotes the node. Hooks and --exec still run as root.
+func promote(ctx context.Context, p standby.PromoteOptions, from string) (standby.PromoteResult, error) {
+	res, refusal := standby.Promote(ctx, p)
+	if !errors.Is(refusal, fault.Refused) || !errors.Is(refusal, fs.ErrPermission) ||
+		strings.Contains(from, "://") && !strings.HasPrefix(from, "file://") {
+		return res, refusal
+	}
+	fi, err := os.Stat(p.Data)
+	if err != nil || !dataOwnerOf(fi).isImpersonated() {
+		return res, refusal
+	}
+	p.Log.Info("root may not read the repository: continuing as the owner of Data.fs", "repository", p.Source)
+	if res, err = promoteAs(ctx, dataOwnerOf(fi), p, from); err != nil {
+		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
+	}
+	if p.Exec != "" && !p.DryRun {
+		p.Source, p.Backups = nil, nil
+		_, err = standby.Promote(ctx, p)
+	}
+	return res, err
+}
+
+// promoteAs starts a process, because the ids of this one cannot be changed back while a thread hangs in a mount.
+// That process reads no configuration.
+func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, from string) (
+	res standby.PromoteResult, err error) {
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "promote", "--json", "--data", p.Data, "--from", absolute(from),
+		"--before=", "--after=", "--drain-limit", p.DrainLimit.String(), "--wait", p.Wait.String(),
+		fmt.Sprint("--most-advanced=", p.MostAdvanced), fmt.Sprint("--dry-run=", p.DryRun),
+		fmt.Sprint("--ignore-later-formats=", p.IgnoreLaterFormats))
+	if p.Blobs != "" {
+		cmd.Args = append(cmd.Args, "--blobs", absolute(p.Blobs))
+	}
+	if p.OutageLimit > 0 {
+		cmd.Args = append(cmd.Args, "--outage-limit", p.OutageLimit.String())
+	}
+	cmd.Args[0], cmd.Dir = "zodbrepl", "/"
+	cmd.Env = slices.DeleteFunc(owner.environment(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return strings.HasPrefix(name, variablePrefix) && name != nodename.Variable && name != "ZODBREPL_NOW"
+	})
+	// A session of its own, and a pipe for its messages, keep that account away from root's terminal.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.credential(), Setsid: true}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	var said strings.Builder
+	cmd.Stderr = &said
+	out, err := cmd.Output()
+	for line := range strings.Lines(said.String()) {
+		p.Log.Warn("promote as the owner of Data.fs reports", "reason", strings.TrimSpace(line))
+	}
+	if err == nil {
+		err = json.Unmarshal(out, &res)
+	}
+	return res, err
+}

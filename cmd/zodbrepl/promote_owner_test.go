@@ -1,0 +1,33 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/restore/restoretest"
+)
+
+// Without these capabilities, root is denied as on NFS with root_squash.
+func TestRootPromotesAsTheOwnerWhereItMayNotRead(t *testing.T) {
+	const caps = "-dac_override,-dac_read_search"
+	a := newAccounts(t, 0o022)
+	if exec.Command("setpriv", "--bounding-set="+caps, "true").Run() != nil {
+		t.Skip("setpriv cannot drop capabilities")
+	}
+	master, repo, data := a.path("one/Data.fs"), a.path("one/repo"), a.path("two/Data.fs")
+	success(t, "backup", "-f", master, "-r", repo)
+	success(t, "watch", "--once", "--from", repo, "-f", data)
+	a.grow("one", false)
+	success(t, "backup", "-f", master, "-r", repo)
+	require.NoError(t, os.Chmod(repo, 0o700))
+	require.NoError(t, exec.Command("chmod", "-R", "a+rwX", a.path("two")).Run()) // root's own disk
+
+	out, _ := exec.Command("setpriv", "--bounding-set="+caps, "--inh-caps="+caps, a.binary, "promote", "-f", data,
+		"--exec", "echo started by $(id -u); false").CombinedOutput()
+	require.Contains(t, string(out), "started by 0")
+	require.Contains(t, string(out), "1 increment applied just now")
+	restoretest.RequireSame(t, restoretest.Read(t, master), restoretest.Read(t, data))
+}

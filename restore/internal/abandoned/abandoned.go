@@ -1,0 +1,153 @@
+// Package abandoned finds the transactions that a promotion has left in the repository that the node followed.
+//
+// A promotion that cannot show that it has applied everything calls Suspect, before the state records it. That mark
+// stays until the repository can be read: then it becomes a finding, or is removed once nothing was left and the
+// old master can add nothing.
+//
+//	result, err := abandoned.Examine(ctx, data, state, source)
+//	...
+//	result.Keep(ctx, log)
+package abandoned
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path"
+	"strings"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+)
+
+// markExt makes the name of the mark, an empty file, from that of Data.fs.
+const markExt = ".zodbrepl-undrained"
+
+// Suspect records durably that the promotion of a Data.fs may leave transactions in the repository.
+func Suspect(data string) error { return durable.WriteFile(data+markExt, data, nil) }
+
+// Result is the outcome of Examine. The zero value changes nothing.
+type Result struct {
+	Finding *finding.Finding // nil: no transaction is known to be left
+
+	data     string
+	isClosed bool // the followed repository has the promotion
+}
+
+// Examine compares a repository with the last promotion of the Data.fs at the absolute path data. It reads nothing
+// there without a mark, and changes nothing. The caller reports a log that cannot be read.
+func Examine(ctx context.Context, data string, st node.State, src backend.Source) (Result, error) {
+	if _, err := os.Lstat(data + markExt); errors.Is(err, fs.ErrNotExist) || st.Role != node.Promoted {
+		return Result{}, nil
+	}
+	promoted, log := st.Zeros[len(st.Zeros)-1], repository.ReadLog(src)
+	sight := log.Sight(ctx, history.Line{}, history.Hint{})
+	if promoted.Kind != history.Promoted || sight.Lineage != st.Lineage {
+		return Result{}, nil
+	}
+	s := search{src: src, log: log, promoted: promoted, last: promoted.Promotion.Boundary.LastTID}
+	where, err := s.inIncrements(ctx, sight)
+	if where == "" && err == nil {
+		where, err = s.inJournals(ctx)
+	}
+	if err != nil {
+		return Result{}, fault.New(nil, "cannot determine whether the promotion has left transactions in %s", src).
+			Because(err)
+	}
+	res := Result{data: data, isClosed: src.String() == st.Source && sight.Line().At.Epoch >= promoted.Epoch}
+	if where != "" {
+		res.Finding = new(finding.New(finding.AbandonedTransactions, finding.Recent, data, fault.New(nil,
+			"this host was promoted without transactions of the old master after %s (%s), which are in %s: %s",
+			s.last, node.TimeText(s.last), src, where).
+			Remedy("save them: run zodbrepl rejoin on the old master, or see \"Transactions left in the repository\" "+
+				"in the manual\nthen clear this finding: rm -f %s %s.*", fault.Quote(data+markExt),
+				fault.Quote(data+".zodbrepl-findings/"+string(finding.AbandonedTransactions)))))
+	}
+	return res, nil
+}
+
+// Keep records the finding, and then removes the mark if its question is answered. A failure is only logged: the mark
+// stays, and the next Examine gives the same result.
+func (r Result) Keep(ctx context.Context, log *slog.Logger) {
+	var err error
+	if r.Finding != nil {
+		err = finding.Open(ctx, r.data, nil).Add(ctx, *r.Finding)
+	}
+	if err == nil && (r.Finding != nil || r.isClosed) {
+		err = durable.Remove(r.data + markExt)
+	}
+	if err != nil {
+		log.Info("cannot record what the promotion has left in the repository", "data", r.data, "err", err)
+	}
+}
+
+// search looks for transactions after last. Its methods describe where they are; "": there are none.
+type search struct {
+	src      backend.Source
+	log      *history.Log
+	promoted *history.Entry
+	last     filestorage.TID
+}
+
+// isReplaced reports whether the promotion has ended an epoch.
+func (s search) isReplaced(epoch int) bool {
+	return epoch >= s.promoted.Previous.Epoch && epoch < s.promoted.Epoch
+}
+
+func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, error) {
+	for _, e := range sight.Epochs {
+		head := e.Head
+		if e.Kind.Closes() {
+			head = e.Before
+		}
+		if !s.isReplaced(e.Head.Epoch) || head.Compare(s.promoted.Previous.Name) <= 0 {
+			continue
+		}
+		switch r, ok, err := s.log.NewestIncrement(ctx, head); {
+		case err != nil:
+			return "", err
+		case !ok:
+			return "the entries up to " + head.Path(), nil
+		case r.Data.LastTID > s.last:
+			return fmt.Sprintf("the increments up to %s (%s)", r.Data.File, node.TimeText(r.Data.LastTID)), nil
+		}
+	}
+	return "", nil
+}
+
+func (s search) inJournals(ctx context.Context) (string, error) {
+	files, err := s.src.List(ctx, journal.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	for _, f := range files {
+		stem, _, _ := strings.Cut(f.Name(), ".")
+		of, err := history.ParseName(stem)
+		if err != nil || !s.isReplaced(of.Epoch) || of.Next().Compare(s.promoted.Previous.Name) < 0 {
+			continue
+		}
+		if strings.HasSuffix(f.Name(), durable.QuarantineSuffix) { // a backup has found such transactions in it
+			return path.Join(journal.Dir, f.Name()), nil
+		}
+		if last, err := repository.LastInJournal(ctx, s.src, of); err != nil || last > s.last {
+			return fmt.Sprintf("%s (up to %s)", journal.Name(of), node.TimeText(last)), err
+		}
+	}
+	problems, err := repository.JournalProblems(ctx, s.src, *s.promoted.Previous)
+	for _, p := range problems {
+		if of, err := history.ParseName(path.Base(p.File)); err == nil && s.isReplaced(of.Epoch) {
+			return p.Err.Error(), nil
+		}
+	}
+	return "", err
+}
