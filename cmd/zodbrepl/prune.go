@@ -34,6 +34,10 @@ anything is removed. Increments that a standby has not applied yet are kept,
 too, and chains that are being read. --dry-run shows the chains to be
 removed, and why the others are kept.
 
+While a finding or a failed drill shows that the database is damaged, expired
+chains are kept, because they may have the last good copy. Repair the damage,
+or give up the damaged data with --ignore-damage.
+
 The chain of a recovery point with a name (backup --name) is kept until
 --drop-name ends that name. The next shipment drops it on the targets, too.
 Without a retention policy, --drop-name removes nothing.
@@ -59,6 +63,8 @@ type pruneOptions struct {
 	keep                               retention.Keep // without Within
 	keepWithin, quarantineAge          optional
 	cutChains, orphans, ignoreStandbys bool
+	ignoreDamage                       bool
+	origin                             backend.Dir // the repository of the command that the prune follows; no flag sets it
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
@@ -85,6 +91,8 @@ func (o *pruneOptions) flags() []cli.Flag {
 			"also remove files that have been in quarantine for `AGE`: 90d"+inMonths+". By default they are kept"),
 		boolFlag(&o.ignoreStandbys, "ignore-standbys",
 			"also remove increments that a standby has not applied yet; it then applies the newest full backup"),
+		boolFlag(&o.ignoreDamage, "ignore-damage",
+			"also remove backups that may have the last good copy of data that is known to be damaged"),
 		listFlag(&o.dropNames, "drop-name", "first drop the `NAME` of a recovery point, so that it is no longer kept"),
 		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
@@ -119,6 +127,8 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
 		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(transport.LocalDir(o.repository))}
+	p.IgnoreDamage, p.Data = o.ignoreDamage, o.configured("data")
+	p.Origin = cmp.Or(o.origin, backend.Dir(transport.LocalDir(o.configured("repository"))))
 	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (retention.Keep{}) {
 		if p.Keep = o.keep; o.keepWithin.given {
 			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)

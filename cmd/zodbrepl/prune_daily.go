@@ -85,6 +85,6 @@ func (d dailyPrune) prune(ctx context.Context, where string, brief bool) error {
 		return err
 	}
 	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
-	o.brief, out.stdout, out.json = brief, io.Discard, false
+	o.brief, o.origin, out.stdout, out.json = brief, d.repo, io.Discard, false
 	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
 }

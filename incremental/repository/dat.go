@@ -58,12 +58,18 @@ func (l DatLine) String() string { return fmt.Sprintf("%s %d %d %s\n", l.File, l
 // extent returns the positions and the md5, for messages.
 func (l DatLine) extent() string { return fmt.Sprintf("%d to %d, md5 %s", l.Start, l.End, l.MD5) }
 
-// Bounds of what is read of .dat files, far beyond those of a site.
+// MaxDat is the size up to which a .dat is read without regard to the length of its chain, in bytes.
+const MaxDat = 24 << 20
+
+var errLongDat = errors.New("the .dat is too long")
+
+// Bounds of what is read of .dat files. None depends on the length of the history.
 const (
-	MaxDat      = 24 << 20 // bytes of one that is read as a whole
-	maxDatLines = 250_000  // of all in a repository; zodbrepl keeps about 300 bytes for each
-	maxDatLine  = 8 << 10  // bytes, with the longest path
-	maxDatName  = 64       // bytes; a stored increment has 30
+	// maxSurplus is the number of lines in all of them beyond those that the stored increments of each chain explain.
+	// zodbrepl keeps about 300 bytes for each line.
+	maxSurplus = 250_000
+	maxDatLine = 8 << 10 // bytes, with the longest path
+	maxDatName = 64      // bytes; a stored increment has 30
 )
 
 // parseDat parses at most limit lines. bad reports that repozo cannot read them: a path has white space, or a crash
@@ -81,8 +87,9 @@ func parseDat(r io.Reader, limit int) (lines Dat, bad bool, err error) {
 		case err != nil && !cut:
 			return lines, bad, err
 		case n > limit:
-			return lines, bad, fault.New(fault.Corrupt, "more than %d lines in the .dat files of one repository",
-				maxDatLines).Remedy("move chains that are no longer needed, with their .dat, to another directory")
+			return lines, bad, fault.New(errors.Join(fault.Corrupt, errLongDat), "more than %d lines in the .dat files "+
+				"of one repository have no increment", maxSurplus).
+				Remedy("move the .dat files of removed chains to another directory")
 		}
 		line := strings.TrimSuffix(string(text), "\n")
 		l, err := parseDatLine(line)
@@ -123,7 +130,14 @@ func parseDatLine(s string) (DatLine, error) {
 // ReadDat reads the .dat of the chain that begins with full. It returns no lines and no error when the file is
 // missing.
 func ReadDat(ctx context.Context, src backend.Source, full Stamp) (Dat, error) {
-	lines, _, err := readDat(ctx, src, full, maxDatLines)
+	lines, _, err := readDat(ctx, src, full, maxSurplus)
+	if !errors.Is(err, errLongDat) {
+		return lines, err
+	}
+	r, err := Open(ctx, src) // only a listing shows whether the chain is that long
+	if err == nil {
+		lines, _, err = r.Dat(ctx, full)
+	}
 	return lines, err
 }
 

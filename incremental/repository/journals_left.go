@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
 
@@ -176,20 +175,14 @@ func putAside(ctx context.Context, p backend.Place, name string) (string, error)
 	if err := backend.Require(p, backend.CanRename, "quarantine"); err != nil {
 		return "", err
 	}
-	for n := 1; ; n++ {
-		aside := durable.QuarantineName(name, n)
-		f, err := p.Open(ctx, aside)
-		if err == nil {
-			f.Close()
-			continue
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			if err = p.Rename(ctx, name, aside); errors.Is(err, fs.ErrNotExist) {
-				err = nil // somebody was faster
-			}
-		}
-		return aside, err
+	aside, err := freeQuarantineName(ctx, p, name, func(string) bool { return false })
+	if err != nil {
+		return "", err
 	}
+	if err = p.Rename(ctx, name, aside); errors.Is(err, fs.ErrNotExist) {
+		err = nil // somebody was faster
+	}
+	return aside, err
 }
 
 // Journals returns the entries behind which a place has a journal.

@@ -141,9 +141,9 @@ func QuarantineFiles(ctx context.Context, p backend.Place, files []string) (rena
 			names = append(names, string(inc.Stamp)+layout.DatExt)
 		}
 		for _, name := range names {
-			to := durable.QuarantineName(name, 1)
-			for n := 2; repo.Has(to); n++ { // it has one from before
-				to = durable.QuarantineName(name, n)
+			to, err := freeQuarantineName(ctx, p, name, repo.Has)
+			if err != nil {
+				return renamed, err
 			}
 			if err := p.Rename(ctx, name, to); errors.Is(err, fs.ErrNotExist) {
 				continue
@@ -157,28 +157,70 @@ func QuarantineFiles(ctx context.Context, p backend.Place, files []string) (rena
 	return renamed, nil
 }
 
+// freeQuarantineName returns a name in quarantine that no file has. A rename replaces a file, so the absence of a name
+// from a listing is not enough.
+func freeQuarantineName(ctx context.Context, src backend.Source, name string, isListed func(string) bool) (string,
+	error) {
+	for n := 1; ; n++ {
+		to := durable.QuarantineName(name, n)
+		if isListed(to) {
+			continue
+		}
+		f, err := src.Open(ctx, to)
+		if errors.Is(err, fs.ErrNotExist) {
+			return to, nil
+		}
+		if err != nil {
+			return "", err
+		}
+		f.Close()
+	}
+}
+
+// confirmedDat returns the lines of a .dat that is to be rewritten. It may be the only record of repozo's increments,
+// and has no hash, so two reads must agree. A damaged one has no lines.
+func (r *Repository) confirmedDat(ctx context.Context, full Stamp) (Dat, error) {
+	r.ForgetDat(full)
+	first, _, _ := r.Dat(ctx, full) // without lines after an error
+	r.ForgetDat(full)
+	lines, _, err := r.Dat(ctx, full)
+	if err != nil && !errors.Is(err, fault.Corrupt) {
+		return nil, err
+	}
+	if !slices.Equal(first, lines) {
+		return nil, fault.New(fault.Busy, "%s changed while it was read", fault.Path(r.src, DatName(full))).
+			Keeping("the file is unchanged").Remedy("run the command again")
+	}
+	return lines, ctx.Err()
+}
+
 // RemoveDatLines removes the lines of deltas from the .dat of their chains, in p, the place of r.
 func (r *Repository) RemoveDatLines(ctx context.Context, p backend.Place, files []string) error {
 	gone := make(map[string]bool, len(files))
 	for _, file := range files {
 		gone[file] = true
 	}
+	done := map[Stamp]bool{"": true}
 	for _, file := range files {
 		full := r.fullOf(StampOf(file))
-		lines, _, err := r.Dat(ctx, full)
-		if ctx.Err() != nil {
-			return ctx.Err()
+		if done[full] {
+			continue
+		}
+		done[full] = true
+		lines, err := r.confirmedDat(ctx, full)
+		if err != nil {
+			return err
 		}
 		rest := slices.DeleteFunc(slices.Clone(lines), func(l DatLine) bool {
 			return l.Start > 0 && gone[l.File]
 		})
-		if err != nil || len(rest) == len(lines) { // what is no .dat lists nothing
+		if len(rest) == len(lines) {
 			continue
 		}
 		if err := backend.WriteFile(ctx, p, string(full)+layout.DatExt, rest.Bytes()); err != nil {
 			return err
 		}
-		r.dats[full] = datFile{lines: rest}
+		r.ForgetDat(full)
 		crashpoint.At(ctx, "dat mended")
 	}
 	return nil

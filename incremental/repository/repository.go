@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"sort"
 	"strings"
 
 	"zodbrepl/incremental/backend"
@@ -24,20 +25,22 @@ type Repository struct {
 	log   *history.Log
 	names []string        // of all files, sorted
 	files []Increment     // the stored increments as their names tell them, by stamp
+	fulls []int           // indexes in files
 	odd   map[string]bool // those that are directories, links or the like
 
 	quarantined []string // directories: see QuarantineDir
 	past        *Past    // nil until the log was read
 
-	dats     map[Stamp]datFile
-	datLines int // in dats
+	dats    map[Stamp]datFile
+	surplus int // the sum of those in dats
 }
 
 // datFile is the cached result of readDat.
 type datFile struct {
-	lines Dat
-	size  int64
-	err   error
+	lines   Dat
+	size    int64
+	surplus int // lines for which the chain has no file: see maxSurplus
+	err     error
 }
 
 // Problem is a fault of one file in a repository. Err has a kind of package fault.
@@ -75,8 +78,12 @@ func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 	for _, e := range entries {
 		r.names = append(r.names, e.Name())
 		if inc, ok := ParseFileName(e.Name()); ok {
-			r.files = append(r.files, inc)
-			r.odd[inc.File] = !e.Type().IsRegular()
+			if inc.Kind == history.Full {
+				r.fulls = append(r.fulls, len(r.files))
+			}
+			if r.files = append(r.files, inc); !e.Type().IsRegular() {
+				r.odd[inc.File] = true
+			}
 		}
 		if strings.HasPrefix(e.Name(), layout.QuarantinePrefix) && e.IsDir() {
 			r.quarantined = append(r.quarantined, e.Name())
@@ -110,12 +117,27 @@ func (r *Repository) Has(name string) bool {
 // fullOf returns the stamp of the newest full up to a stamp, "" when there is none: so repozo finds the chain of a
 // file.
 func (r *Repository) fullOf(s Stamp) Stamp {
-	for _, f := range slices.Backward(r.files) {
-		if f.Kind == history.Full && f.Stamp <= s {
-			return f.Stamp
-		}
+	if i := r.fullsUpTo(s); i > 0 {
+		return r.files[r.fulls[i-1]].Stamp
 	}
 	return ""
+}
+
+// fullsUpTo returns the number of stored fulls up to a stamp.
+func (r *Repository) fullsUpTo(s Stamp) int {
+	return sort.Search(len(r.fulls), func(i int) bool { return r.files[r.fulls[i]].Stamp > s })
+}
+
+// storedIn returns the number of stored increments from a full up to the next one.
+func (r *Repository) storedIn(full Stamp) int {
+	switch i := r.fullsUpTo(full); {
+	case i == 0 || r.fullOf(full) != full:
+		return 0
+	case i == len(r.fulls):
+		return len(r.files) - r.fulls[i-1]
+	default:
+		return r.fulls[i] - r.fulls[i-1]
+	}
 }
 
 // NewestFull returns the stamp of the newest stored full, "" when there is none.
@@ -145,17 +167,21 @@ func (r *Repository) LastStamp() (last Stamp) {
 func (r *Repository) Dat(ctx context.Context, full Stamp) (lines Dat, size int64, err error) {
 	d, ok := r.dats[full]
 	if !ok {
-		d.lines, d.size, d.err = readDat(ctx, r.src, full, maxDatLines-r.datLines)
-		if ctx.Err() == nil {
+		own := 2 * r.storedIn(full) // backups may have added lines since the listing
+		d.lines, d.size, d.err = readDat(ctx, r.src, full, own+maxSurplus-r.surplus)
+		if d.surplus = max(len(d.lines)-own, 0); ctx.Err() == nil {
 			r.dats[full] = d
-			r.datLines += len(d.lines)
+			r.surplus += d.surplus
 		}
 	}
 	return d.lines, d.size, d.err
 }
 
 // ForgetDat makes Dat read the .dat of a chain again. Whoever changes the file calls it.
-func (r *Repository) ForgetDat(full Stamp) { delete(r.dats, full) }
+func (r *Repository) ForgetDat(full Stamp) {
+	r.surplus -= r.dats[full].surplus
+	delete(r.dats, full)
+}
 
 // Past is what the log of a repository holds.
 type Past struct {

@@ -8,32 +8,91 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 )
 
 // RemoveBefore removes every chain before the full backup keep, which has an entry, and every other file of zodbrepl
 // or repozo with an earlier stamp, as repozo --kill-old-on-full does. Unlike Prune it verifies nothing and does not
 // wait for standbys. A chain that is being read stays, with those after it, and so does the chain of a named
-// moment. The caller holds the lock of the repository.
+// moment. Nothing is removed while the database is known to be damaged. The caller holds the lock of the repository.
 func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
-	repo, err := repository.Open(ctx, place)
-	if err != nil {
+	var before extent
+	var r removal
+	for n := range maxPlans {
+		if r = (removal{place: place, log: log}); n > 0 { // the first plan has logged what stays
+			r.log = slog.New(slog.DiscardHandler)
+		}
+		if err := r.findBefore(ctx, keep); err != nil || r.empty() {
+			return err
+		}
+		planned := r.extent()
+		if r.log = log; before.confirms(planned) {
+			return r.run(ctx)
+		}
+		before = planned
+	}
+	return r.unconfirmed()
+}
+
+// open reads the repository, which must show the full backup keep. A damaged entry before it goes with its chain.
+func (r *removal) open(ctx context.Context, keep repository.Increment) (err error) {
+	if r.repo, err = repository.Open(ctx, r.place); err != nil {
 		return err
 	}
+	if r.past, err = r.repo.Past(ctx); err != nil {
+		return err
+	}
+	if err := repository.FirstLater(r.past.Problems); err != nil {
+		return err
+	}
+	if !r.past.Mentions(keep.File) || !r.repo.Has(keep.File) {
+		return fault.New(fault.Gap, "cannot find %s or its entry", fault.Path(r.place, keep.File)).
+			Remedy("see %s", fault.Run("verify", "-r", r.place))
+	}
+	return nil
+}
+
+// allChains returns the chains, or an error if a chain that must stay may be missing or incomplete among them.
+func allChains(ctx context.Context, repo *repository.Repository) ([]repository.Chain, error) {
 	past, err := repo.Past(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if len(past.Problems) > 0 {
+		return nil, past.Problems[0]
+	}
+	chains, _, err := repo.Chains(ctx)
+	if err != nil {
+		return nil, err
+	}
+	damaged, err := checkDats(ctx, repo)
+	if err == nil && len(repo.Unpublished(ctx, chains)) > 0 {
+		err = damaged
+	}
+	return chains, err
+}
+
+// findBefore finds what RemoveBefore removes.
+func (r *removal) findBefore(ctx context.Context, keep repository.Increment) error {
+	if err := r.open(ctx, keep); err != nil {
 		return err
 	}
-	if err := repository.FirstLater(past.Problems); err != nil {
+	place, repo, log := r.place, r.repo, r.log
+	known, err := findDamage(ctx, place, r.past, nil, Options{})
+	if err != nil {
 		return err
+	}
+	if len(known.ofDatabase) > 0 {
+		warnOfDamage(log, place, known.ofDatabase[0])
+		return nil
 	}
 	reading, err := findReaders(ctx, place, "")
 	if err != nil {
 		return err
 	}
-	r := removal{place: place, repo: repo, past: past, log: log}
 	stamp, entry := keep.Stamp, keep.Entry.Name // of the first that stay
 	if len(reading.running) > 0 {
-		chains, _, err := repo.Chains(ctx)
+		chains, err := allChains(ctx, repo)
 		if err != nil {
 			return err
 		}
@@ -66,10 +125,7 @@ func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Incr
 		isNamed := slices.ContainsFunc(named.entries, func(r history.Range) bool { return r.Has(n) })
 		return n.Compare(entry) < 0 && !isNamed
 	}
-	if err := r.find(ctx, goes, older); err != nil {
-		return err
-	}
-	return r.run(ctx)
+	return r.find(ctx, goes, older)
 }
 
 // spared are whole chains that RemoveBefore keeps.
@@ -86,7 +142,7 @@ func namedChains(ctx context.Context, repo *repository.Repository, before reposi
 	if err != nil || len(names) == 0 {
 		return s, err
 	}
-	chains, _, err := repo.Chains(ctx)
+	chains, err := allChains(ctx, repo)
 	if err != nil {
 		return s, err
 	}

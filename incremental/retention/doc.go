@@ -5,6 +5,8 @@
 // Promises of [Prune]:
 //
 //   - The newest chain stays, and it is verified before anything is removed.
+//   - No chain goes that may have the last good copy of data that is known to be damaged.
+//   - A read that fails removes nothing more, and two plans from separate reads must agree.
 //   - A delta that stays keeps its full backup and the deltas before it.
 //   - What a standby has not applied stays, unless the options say otherwise.
 //   - A chain stays while a reader has a [repository.Lease] on it.

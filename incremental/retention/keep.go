@@ -248,6 +248,12 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		if first := firstEntry(c.Increments); first != nil && good != (history.Name{}) && first.Compare(good) >= 0 {
 			because("good records of a damaged chain", len(c.Increments))
 		}
+		if file := p.unlisted[c.Stamp]; file != "" && p.cuts(i) {
+			because("unlisted "+file, len(c.Increments))
+		}
+		if f, ok := p.damage.needing(d.First); ok && p.cuts(i) {
+			because(p.keptFor(f), len(c.Increments))
+		}
 		older, isDamaged := c.Increments[0].GoodChain()
 		if isDamaged && p.keep[i] > 0 && (good == history.Name{} || older.Compare(good) < 0) {
 			good = older
@@ -262,6 +268,11 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 	for _, o := range p.orphans {
 		p.res.Chains = append(p.res.Chains, o.result(p.now))
 	}
+}
+
+// cuts reports whether a chain loses an increment, unless a further reason retains it.
+func (p *prune) cuts(i int) bool {
+	return p.keep[i] == 0 || p.CutChains && p.keep[i] < len(p.chains[i].Increments)
 }
 
 // standbys returns the standbys that follow the repository and have applied something.
@@ -362,5 +373,5 @@ func (p *prune) keepsUnlisted() bool {
 			return true
 		}
 	}
-	return false
+	return p.hidesIncrements
 }

@@ -92,6 +92,9 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end
 	if !p.Orphans {
 		return "incomplete: see --orphans", nil
 	}
+	if f, ok := p.damage.needing(incs[0].Made(p.now)); ok {
+		return p.keptFor(f), nil
+	}
 	for _, s := range standbys { // it may have the part that is missing here
 		if s.Entry.Name.Compare(incs[len(incs)-1].Entry.Name) < 0 {
 			return "standby " + s.Host, nil
@@ -142,7 +145,7 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 	n := 0
 	for _, err := range lists {
 		if err != nil {
-			return err
+			return r.unlessDamagedList(err)
 		}
 		n++
 	}

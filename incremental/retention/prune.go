@@ -30,6 +30,12 @@ type Options struct {
 	Quarantine Age
 	// IgnoreStandbys removes also what standbys have not applied yet. Those apply the newest full.
 	IgnoreStandbys bool
+	// IgnoreDamage removes also the chains that may have the last good copy of data that is known to be damaged.
+	IgnoreDamage bool
+	// Data and Origin are this host's Data.fs and its own repository, or "". Their findings retain chains, as do those
+	// of the pruned repository and of the Data.fs that its log names.
+	Data   string
+	Origin backend.Dir
 	// DropNames are names of moments to drop first, or their ids. Without anything else to do, nothing is removed.
 	DropNames []string
 	DryRun    bool
@@ -92,22 +98,16 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, err
 	}
 	defer p.unlock()
-	for proven := []repository.Stamp(nil); ; proven = p.newest() {
-		if err = p.plan(ctx); err != nil || o.DryRun || p.removal.empty() || slices.Equal(proven, p.newest()) {
-			break
-		}
-		p.unlock() // it takes long, and backups may continue the chain meanwhile
-		if err = p.proveNewest(ctx); err != nil || o.Local == "" {
-			break
-		}
-	}
-	if err != nil {
+	if err = p.confirmedPlan(ctx); err != nil {
 		kept := "nothing was removed"
 		if len(p.dropped) > 0 && !o.DryRun {
 			kept = "the names were dropped, and " + kept
 		}
 		return res, fault.New(nil, "prune").Because(err).Keeping("%s", kept).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf("see %s", fault.Run("verify"))))
+	}
+	if f := p.damage.retains; f != nil {
+		warnOfDamage(o.Log, place, *f)
 	}
 	if o.DryRun {
 		return res, nil
@@ -134,12 +134,42 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 	return res, err
 }
 
+// confirmedPlan plans until the chains that stay are verified, and the plan before confirms the last one. So the last
+// plan also has the leases, names and findings that were added during the verification.
+func (p *prune) confirmedPlan(ctx context.Context) error {
+	var before extent
+	var proven []repository.Stamp
+	var provenRetained bool
+	for range maxPlans {
+		if err := p.plan(ctx); err != nil || p.DryRun || p.removal.empty() {
+			return err
+		}
+		planned := p.removal.extent()
+		isProven := slices.Equal(proven, p.newest()) && (provenRetained || !p.doubtsRetained())
+		if isProven && before.confirms(planned) {
+			return nil
+		}
+		if before = planned; isProven {
+			continue
+		}
+		p.unlock() // it takes long, and backups may continue the chain meanwhile
+		err := p.proveNewest(ctx)
+		if proven, provenRetained = p.newest(), p.doubtsRetained(); err == nil && provenRetained {
+			err = p.proveRetained(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return p.removal.unconfirmed()
+}
+
 // patience is how long a prune waits for a backup that is at work.
 const patience = 30 * time.Second
 
 // lock takes the lock of the repository if it is on this host.
 func (p *prune) lock(ctx context.Context) (err error) {
-	if p.Local == "" || p.DryRun {
+	if p.Local == "" || p.DryRun || p.held != nil {
 		return nil
 	}
 	stopped := clock.Poll(ctx, patience, 50*time.Millisecond, func() bool {
@@ -240,6 +270,12 @@ func Outlook(ctx context.Context, r *repository.Repository, chains []repository.
 func (p *prune) judge(ctx context.Context) error {
 	standbys, err := p.standbys(ctx)
 	if err == nil {
+		p.damage, err = findDamage(ctx, p.repo.Source(), p.past, standbys, p.Options)
+	}
+	if err == nil {
+		err = p.findUnlisted(ctx)
+	}
+	if err == nil {
 		err = p.findOrphans(ctx, standbys)
 	}
 	if err == nil {
@@ -272,6 +308,7 @@ func (p *prune) choose(ctx context.Context, r *removal) error {
 		}
 	}
 	if p.Quarantine != (Age{}) {
+		defer p.spareLeftovers(r, *r)
 		return p.expired(ctx, r)
 	}
 	return nil
@@ -292,6 +329,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 		}
 	}
 	if p.Orphans {
+		defer p.spareLeftovers(r, *r)
 		return p.unlistedBlobs(ctx, r)
 	}
 	return nil
@@ -315,7 +353,10 @@ type prune struct {
 	res     *Result
 	now     time.Time
 
-	quarantined map[history.Name]bool // see findStale
+	quarantined     map[history.Name]bool // see findStale
+	damage          damage
+	unlisted        map[repository.Stamp]string // by chain, a retained delta that neither an entry nor the .dat lists
+	hidesIncrements bool                        // a damaged .dat may list increments that are in no chain
 }
 
 // understand returns an error when the log cannot be read whole, or when its newest chain cannot be used: the older

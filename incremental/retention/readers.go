@@ -44,7 +44,13 @@ func (rs readers) reasons(c repository.Chain) (reasons []string) {
 
 // forgetDead removes the expired leases as far as this account may. One that stays retains nothing.
 func (rs readers) forgetDead(ctx context.Context, place backend.Place) {
-	for _, file := range rs.dead {
-		_ = place.Remove(ctx, file)
+	if len(rs.dead) == 0 {
+		return
+	}
+	again, _ := findReaders(ctx, place, "") // one wrong digit makes a lease look expired
+	for _, file := range again.dead {
+		if slices.Contains(rs.dead, file) {
+			_ = place.Remove(ctx, file)
+		}
 	}
 }

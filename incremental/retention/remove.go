@@ -36,6 +36,8 @@ type removal struct {
 	keepBlobs bool // it is not known which blobs the increments name that stay
 	// unreadable are the increments whose lists of blobs cannot be read.
 	unreadable map[history.Name]bool
+	// unnamed are the blob lists without an entry, and how many blobs were read of each.
+	unnamed map[string]int
 
 	names  []history.Name
 	listed []repository.Increment // of them
@@ -77,13 +79,25 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 	if err := r.refuseMarkedNewest(); err != nil {
 		return err
 	}
+	var blobs, size int64
 	for b, err := range r.onlyTheirs(ctx) {
 		if err != nil {
-			return err
+			return r.unlessDamagedList(err)
 		}
-		r.blobs++
-		r.bytes += b.Size
+		blobs, size = blobs+1, size+b.Size
 	}
+	r.blobs, r.bytes = r.blobs+blobs, r.bytes+size
+	return nil
+}
+
+// unlessDamagedList returns err, unless it is about a damaged list without an entry. Then all blobs stay.
+func (r *removal) unlessDamagedList(err error) error {
+	if !errors.Is(err, errDamagedList) {
+		return err
+	}
+	r.keepBlobs = true
+	r.log.Warn("a blob list cannot be read: keeping all blobs that it may refer to", "err", err, "next",
+		"after that list is restored or removed: zodbrepl prune --orphans")
 	return nil
 }
 
@@ -151,56 +165,6 @@ func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 		return func(yield func(blob.Blob, error) bool) { yield(blob.Blob{}, err) }
 	}
 	return blob.InStore(blob.Without(repository.AllBlobs(ctx, r.repo.Source(), theirs), kept))
-}
-
-// allLists yields the blobs that increments list, and those of lists without an entry, as far as these are good: they
-// are of increments that are on their way here or in quarantine, or a run has left them that died or failed.
-func (r *removal) allLists(ctx context.Context, incs []repository.Increment) (iter.Seq2[blob.Blob, error], error) {
-	entries, err := r.repo.Source().List(ctx, layout.HintsDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	var names []string
-	for _, e := range entries {
-		if strings.Contains(e.Name(), layout.BlobsExt+".") {
-			names = append(names, layout.HintsDir+"/"+e.Name())
-		}
-	}
-	for _, dir := range r.repo.QuarantineDirs() {
-		entries, err := r.repo.Source().List(ctx, dir)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
-		for _, e := range entries {
-			if strings.HasSuffix(e.Name(), layout.BlobsExt) {
-				names = append(names, dir+"/"+e.Name())
-			}
-		}
-	}
-	for _, name := range r.repo.Names() {
-		if strings.HasSuffix(name, layout.BlobsExt) && !r.past.Mentions(name) && !slices.Contains(r.loose, name) {
-			names = append(names, name)
-		}
-	}
-	lists := []iter.Seq2[blob.Blob, error]{repository.AllBlobs(ctx, r.repo.Source(), incs)}
-	for _, name := range names {
-		lists = append(lists, func(yield func(blob.Blob, error) bool) {
-			f, err := r.repo.Source().Open(ctx, name)
-			if err != nil {
-				if errors.Is(err, fault.Unreachable) {
-					yield(blob.Blob{}, err)
-				}
-				return
-			}
-			defer f.Close()
-			for b, err := range blob.Read(f) {
-				if err != nil && !errors.Is(err, fault.Unreachable) || !yield(b, err) {
-					return
-				}
-			}
-		})
-	}
-	return blob.Merge(lists...), nil
 }
 
 // run removes what find has found.

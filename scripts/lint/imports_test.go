@@ -25,6 +25,9 @@ var allowed = []struct{ from, to string }{
 	{"internal/space", "internal/fault internal/units"},
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
+	{"internal/unrepaired", "internal/nodename incremental/backend incremental/finding incremental/hints " +
+		"incremental/history incremental/repository"},
+	{"internal/readtest", "internal/fault incremental/backend"},
 	{"internal/zconfig", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
 	{"internal/problem", "internal/fault"},
@@ -47,7 +50,8 @@ var allowed = []struct{ from, to string }{
 	{"incremental/scrub", "internal/... filestorage filestorage/objects incremental/backend incremental/codec " +
 		"incremental/finding incremental/history incremental/repository"},
 	{"incremental/retention", "internal/... incremental/backend incremental/repository incremental/hints " +
-		"incremental/verify incremental/history incremental/blob incremental/journal incremental/internal/..."},
+		"incremental/verify incremental/history incremental/blob incremental/journal incremental/finding " +
+		"incremental/internal/..."},
 	{"incremental/verify", "internal/... filestorage incremental/backend incremental/repository incremental/hints " +
 		"incremental/codec incremental/history incremental/blob incremental/finding incremental/internal/..."},
 	{"incremental/hints", "internal/... filestorage incremental/backend incremental/repository " +

@@ -1,0 +1,53 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// checkDats returns the error of a .dat that could not be read: it may list recovery points that no entry has.
+// damaged is the error of one that was read, and cannot be used.
+func checkDats(ctx context.Context, repo *repository.Repository) (damaged, err error) {
+	for _, f := range repo.Files() {
+		if f.Kind != history.Full || !repo.Has(repository.DatName(f.Stamp)) {
+			continue
+		}
+		if _, _, err := repo.Dat(ctx, f.Stamp); errors.Is(err, fault.Corrupt) {
+			damaged = err
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return damaged, nil
+}
+
+// findUnlisted sets unlisted. A delta of repozo that is missing from a damaged or truncated .dat is in no chain, but
+// can still be recovered. So its chain stays as long as the policy would retain that delta.
+func (p *prune) findUnlisted(ctx context.Context) error {
+	p.unlisted = make(map[repository.Stamp]string)
+	damaged, err := checkDats(ctx, p.repo)
+	names := p.repo.Unpublished(ctx, p.chains)
+	if p.hidesIncrements = damaged != nil && len(names) > 0; err != nil || len(names) == 0 {
+		return err
+	}
+	files := p.repo.Files()
+	moments := make([]time.Time, 0, len(files))
+	for _, f := range slices.Backward(files) {
+		moments = append(moments, f.Stamp.Time())
+	}
+	kept, full := p.Keep.keeps(moments), repository.Stamp("")
+	for i, f := range files {
+		if _, isUnlisted := slices.BinarySearch(names, f.File); f.Kind == history.Full {
+			full = f.Stamp
+		} else if isUnlisted && len(kept[len(files)-1-i]) > 0 && !isBucket(p.repo.Source()) {
+			p.unlisted[full] = f.File
+		}
+	}
+	return nil
+}
