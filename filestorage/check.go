@@ -1,6 +1,7 @@
 package filestorage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 )
@@ -19,8 +20,7 @@ const HeadSize = 256
 //		err = c.Close()
 //	}
 //
-// A Checker keeps no data: its memory does not depend on the lengths in the stream. An error of a callback ends the
-// run.
+// The memory of a Checker does not depend on the lengths in the stream. An error of a callback ends the run.
 type Checker struct {
 	// OnTransaction is called after the header of every transaction. Optional.
 	OnTransaction func(pos int64, h TxnHeader) error
@@ -34,6 +34,11 @@ type Checker struct {
 	OnData func(piece []byte) error
 	// OnEnd is called after every whole transaction, with the commit boundary after it. Optional.
 	OnEnd func(end int64) error
+	// OnDamage is called at a header that breaks the format. If it returns nil, the run continues with the next
+	// transaction that can be found, and the bytes up to there count as one transaction. Of these, OnRecord gets the
+	// records that can be recognised, whose lengths may be wrong; OnData gets nothing more, and OnTransaction may not
+	// have been called. The last callbacks may come from Close. Optional: without it, damage ends the run.
+	OnDamage func(*CorruptError) error
 	// NoHeads makes head nil, which saves copying it.
 	NoHeads bool
 	// StopAfter ends the run before the first transaction with a greater tid. Of the bytes after it only LeftOut is
@@ -59,6 +64,7 @@ type Checker struct {
 	rec      Record
 	packed   TID // last transaction with status 'p'
 	reversed int64
+	search
 }
 
 type checkState int
@@ -71,12 +77,13 @@ const (
 	checkBack
 	checkHead
 	checkTrailer
+	checkSearch
 )
 
 // NewChecker returns a Checker of bytes that begin at the position start: 0, where it expects the magic, or a commit
 // boundary. The name stands in errors.
 func NewChecker(name string, start int64) *Checker {
-	c := &Checker{name: name, pos: start, ext: Extent{Start: start, End: start}}
+	c := &Checker{name: name, pos: start, ext: Extent{Start: start, End: start}, search: search{fed: start}}
 	if start == 0 {
 		c.expect(checkMagic, MagicSize)
 	} else {
@@ -94,7 +101,16 @@ func (c *Checker) expect(s checkState, n int) {
 // Write checks the next bytes. It fails with a *CorruptError, with ErrNotFileStorage, or with the error of a callback.
 // Every later call returns the same error.
 func (c *Checker) Write(p []byte) (int, error) {
-	total := len(p)
+	if c.OnDamage == nil {
+		c.check(p)
+	} else {
+		c.checkPastDamage(p, false)
+	}
+	return len(p), c.err
+}
+
+// check checks the next bytes up to the first error.
+func (c *Checker) check(p []byte) {
 	for len(p) > 0 && c.err == nil && c.behind == nil {
 		if c.skip > 0 {
 			n := min(c.skip, int64(len(p)))
@@ -129,7 +145,6 @@ func (c *Checker) Write(p []byte) (int, error) {
 	if c.behind != nil {
 		c.behind.Write(p) // damage there is no matter of this run
 	}
-	return total, c.err
 }
 
 // step checks the need bytes of the current state, which begin at c.pos.
@@ -161,7 +176,7 @@ func (c *Checker) step(b []byte) error {
 		if be64(b) != c.txn.Length {
 			return c.corrupt(c.txnPos, differentLengths, be64(b), c.txn.Length)
 		}
-		c.ext.End = c.pos + trailerSize
+		c.ext.End, c.known, c.sound = c.pos+trailerSize, c.pos+trailerSize, c.txn.TID
 		c.ext.Transactions++
 		c.expect(checkTxn, TxnHeaderSize)
 		if c.OnEnd != nil {
@@ -173,12 +188,17 @@ func (c *Checker) step(b []byte) error {
 
 func (c *Checker) transaction(b []byte) error {
 	c.txn.Decode(b)
-	c.txnPos, c.inData = c.pos, false
-	if c.StopAfter != 0 && c.txn.TID > c.StopAfter {
+	c.txnPos, c.known, c.inData = c.pos, c.pos, false
+	err := c.txn.validate()
+	isAfter := c.txn.TID > c.StopAfter
+	if err != nil && c.OnDamage != nil { // the tid may be damaged too
+		isAfter = c.ext.Last == c.StopAfter
+	}
+	if c.StopAfter != 0 && isAfter {
 		c.lookBehind(b)
 		return nil
 	}
-	if err := c.txn.validate(); err != nil {
+	if err != nil {
 		return c.corrupt(c.pos, "%v", err)
 	}
 	if c.ext.First == 0 {
@@ -274,7 +294,7 @@ func (c *Checker) record(b []byte) error {
 }
 
 func (c *Checker) recordDone(head []byte, end int64) error {
-	if c.OnRecord != nil {
+	if c.known = c.rec.Pos; c.OnRecord != nil {
 		if err := c.OnRecord(c.rec, head); err != nil {
 			return err
 		}
@@ -288,7 +308,16 @@ func (c *Checker) recordDone(head []byte, end int64) error {
 }
 
 func (c *Checker) corrupt(pos int64, format string, args ...any) error {
-	return &CorruptError{File: c.name, Pos: pos, TID: c.txn.TID, Cause: fmt.Sprintf(format, args...)}
+	err := &CorruptError{File: c.name, Pos: pos, TID: c.txn.TID, Cause: fmt.Sprintf(format, args...)}
+	if c.OnDamage == nil {
+		return err
+	}
+	c.damaged = pos
+	return cmp.Or(c.OnDamage(err), errSearch)
+}
+
+func (c *Checker) unfinished() error {
+	return c.corrupt(c.ext.End, "%d bytes after the last commit boundary are not a whole transaction", c.pos-c.ext.End)
 }
 
 // Accepted returns the position up to which the bytes are checked and part of the run. It is before the transaction at
@@ -297,7 +326,7 @@ func (c *Checker) Accepted() int64 {
 	if c.behind != nil {
 		return c.txnPos
 	}
-	if c.state == checkTxn || c.state == checkMagic {
+	if c.state == checkTxn || c.state == checkMagic || c.OnDamage != nil {
 		return c.pos - int64(c.have)
 	}
 	return c.pos
@@ -311,15 +340,17 @@ func (c *Checker) Stopped() bool { return c.behind != nil }
 func (c *Checker) LeftOut() (n int64, reach TID) { return c.leftOut, c.reach }
 
 // Close returns the first error of Write. It fails with a *CorruptError when the bytes did not end on a commit
-// boundary, unless StopAfter ended the run.
+// boundary, unless StopAfter ended the run or OnDamage accepts that.
 func (c *Checker) Close() error {
+	if c.OnDamage != nil {
+		c.closePastDamage()
+	}
 	switch {
 	case c.err != nil || c.behind != nil:
 	case c.state == checkMagic:
 		c.err = magicError(c.name, c.buf[:c.have])
 	case c.state != checkTxn || c.have != 0:
-		c.err = &CorruptError{File: c.name, Pos: c.ext.End, TID: c.txn.TID,
-			Cause: fmt.Sprintf("%d bytes after the last commit boundary are not a whole transaction", c.pos-c.ext.End)}
+		c.err = c.unfinished()
 	}
 	if c.err != nil {
 		return c.err

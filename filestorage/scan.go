@@ -261,6 +261,10 @@ func (s *scanner) next() (Transaction, error) {
 			return t, s.file.corrupt(s.pos, t.TID, "%s, yet a committed transaction follows at %d (%s)",
 				why, after.Pos, after.TID)
 		}
+		if t.Status == StatusVoted && t.Length > maxLength {
+			s.tail, s.reason = TailInFlight, reasonVoted
+			return t, errTail
+		}
 		if s.length, err = s.trueLength(t); err != nil {
 			return t, err
 		}
@@ -333,7 +337,7 @@ func (s *scanner) look() (t Transaction, state TailState, why string, err error)
 		}
 	}
 	if t.Status == StatusVoted {
-		if t.Length <= maxLength && end < s.size {
+		if end < s.size { // commits may follow, also if the length is impossible
 			return t, TailTorn, "a transaction that was voted for but never committed (status 'c')", nil
 		}
 		return t, TailInFlight, reasonVoted, nil
