@@ -100,14 +100,18 @@ func (r *repositoryRepair) missingEntry(ctx context.Context, listing history.Lis
 // hasData reports whether the repository has the increment that an entry names, with its hashes.
 func (r *repositoryRepair) hasData(ctx context.Context, entry history.Record) bool {
 	inc, err := repository.IncrementOf(entry)
-	return err == nil && !inc.Empty() && inc.Verify(ctx, r.Place, io.Discard, r.Jobs) == nil
+	if err != nil || inc.Empty() {
+		return false
+	}
+	return r.confirmed(func() error { return inc.Verify(ctx, r.Place, io.Discard, r.Jobs) }) == nil
 }
 
 // lastEntry repairs an entry of which no later one has the hash. The other copy may have another history there, and
 // the damaged entry may be a promotion. So its entry counts only if this host has recorded that hash, or if the data
 // that it names is here. It returns the entry, or the zero Record.
 func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (history.Record, error) {
-	own, damage := readEntry(ctx, r.Place, name)
+	var own history.Record
+	damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.Place, name); return err })
 	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
 		return own, nil
 	}

@@ -41,6 +41,8 @@ type repositoryRepair struct {
 	res *Result
 	// view is the repository. In a dry run it gives the files of From in place of those that would be replaced.
 	view *view
+	// unread is the first failure of a read that confirmed has made, and that shows no damage. It ends the repair.
+	unread error
 }
 
 // Repository replaces the damaged or missing entries, increments, blob lists, blobs and names of a repository by those
@@ -64,8 +66,8 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	for _, step := range []func(context.Context) error{r.entries, r.files, r.names} {
-		if err := step(ctx); err != nil {
-			return Result{}, err
+		if err := step(ctx); err != nil || r.unread != nil {
+			return Result{}, cmp.Or(err, r.unread)
 		}
 	}
 	if !o.DryRun {
@@ -86,6 +88,19 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 func isDamage(err error) bool {
 	return !errors.Is(err, fault.LaterFormat) && (errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO))
+}
+
+// confirmed returns the error of a read, which it repeats if that shows damage. It is for the evidence against a file
+// whose replacement no hash vouches for: one wrong read must not destroy it.
+func (r *repositoryRepair) confirmed(read func() error) error {
+	err := read()
+	if isDamage(err) {
+		err = read()
+	}
+	if !isDamage(err) {
+		r.unread = cmp.Or(r.unread, err)
+	}
+	return err
 }
 
 // files repairs all that the entries and the .dat files name.
@@ -176,7 +191,13 @@ func (r *repositoryRepair) dats(ctx context.Context, repo *repository.Repository
 				want = append(want, incs[0].DatLine())
 			}
 		}
-		lines, _, err := repo.Dat(ctx, full.Stamp)
+		var lines repository.Dat
+		err := r.confirmed(func() (err error) {
+			if lines, _, err = repo.Dat(ctx, full.Stamp); err != nil {
+				repo.ForgetDat(full.Stamp)
+			}
+			return err
+		})
 		if err != nil && !isDamage(err) {
 			return err
 		}
@@ -184,6 +205,11 @@ func (r *repositoryRepair) dats(ctx context.Context, repo *repository.Repository
 		if full.Start != 0 || n > 0 && slices.Equal(lines[:n], want[:n]) ||
 			err == nil && n == 0 && full.Family() != codec.RepozoFamily {
 			continue
+		}
+		for _, l := range lines { // only they have the hashes of what repozo has added
+			if last := want[len(want)-1]; l.Start == last.End && l.File > last.File {
+				want = append(want, l)
+			}
 		}
 		name := repository.DatName(full.Stamp)
 		if err := r.write(ctx, name, want.Bytes()); err != nil {
@@ -227,6 +253,9 @@ func (r *repositoryRepair) replaced(ctx context.Context, name string) {
 
 // write replaces a small file.
 func (r *repositoryRepair) write(ctx context.Context, name string, content []byte) error {
+	if r.unread != nil {
+		return r.unread
+	}
 	if !r.DryRun {
 		if err := r.locked(ctx, func() error { return backend.WriteFile(ctx, r.Place, name, content) }); err != nil {
 			return err
