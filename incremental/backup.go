@@ -19,8 +19,8 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 )
 
 // backup is one run.
@@ -67,6 +67,10 @@ type backup struct {
 	oldLists []string
 
 	scrubbing
+	inherited    history.Name // see readMark
+	header       error        // the first damaged header of Data.fs that is backed up as it is
+	keepsDamage  bool         // the increment that is being written may have damaged headers
+	isUncompared bool         // a backup could not be read that Data.fs had to be compared with
 
 	announce func() // of the lock, before the first change
 }
@@ -119,7 +123,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	res, err := b.run(ctx)
 	b.recordDamage(ctx, err)
 	if res.Damage = b.damage; err == nil {
-		res.Damage = cmp.Or(b.alteredError(), b.damage)
+		res.Damage = cmp.Or(b.headerError(), b.alteredError(), b.damage)
 	} else if b.report != nil && !errors.Is(err, fault.Diverged) && ctx.Err() == nil {
 		err = fault.New(nil, "the backup has failed (%s)", err).Because(b.report.Err()).Keeping("%s", fault.Kept(err))
 	}
@@ -151,13 +155,16 @@ func (b *backup) save(ctx context.Context) (BackupResult, error) {
 		return BackupResult{}, err
 	}
 	b.found(ctx, finding.LostTransactions, finding.Recent, b.live, nil)
+	if err := b.recheckHeaders(ctx); err != nil {
+		return BackupResult{}, err
+	}
 	b.settleAstray(ctx)
 	b.warnOfServer()
 	start := int64(0)
 	if b.prev != nil {
 		start = b.prev.End
 	}
-	ext, err := b.data.Committed(ctx, max(start, filestorage.MagicSize))
+	ext, err := salvage.Committed(ctx, b.data, max(start, filestorage.MagicSize))
 	if err != nil {
 		return BackupResult{}, b.unreadable(err)
 	}
@@ -198,7 +205,7 @@ func (b *backup) save(ctx context.Context) (BackupResult, error) {
 		return res, nil
 	}
 	ext.Start = start
-	inc, err := b.write(ctx, ext)
+	inc, err := b.writeAll(ctx, ext)
 	if err != nil {
 		return BackupResult{}, err
 	}
@@ -208,14 +215,13 @@ func (b *backup) save(ctx context.Context) (BackupResult, error) {
 	b.lookAtStore(ctx)
 	b.remember(ctx)
 	d := inc.Entry.Data
-	if b.KillOld && inc.Kind == history.Full && b.likeness != altered {
-		if err := retention.RemoveBefore(ctx, b.Repository, inc, b.Log); err != nil {
-			return BackupResult{}, fmt.Errorf("the full backup %s was made, but the earlier chains could not be "+
-				"removed: %w", inc.File, err)
+	if b.KillOld && inc.Kind == history.Full {
+		if err := b.killOld(ctx, inc); err != nil {
+			return BackupResult{}, err
 		}
 	}
 	res.Action, res.Reason, res.File, res.OldFile, res.Unasked = string(inc.Kind), d.Reason, d.File, b.old, b.unasked
-	res.Start, res.Boundary, res.Transactions, res.StoredSize = start, inc.Boundary(), d.Transactions, d.StoredSize
+	res.Start, res.Boundary, res.Transactions, res.StoredSize = d.Start, inc.Boundary(), d.Transactions, d.StoredSize
 	if d.Blobs != nil {
 		res.Blobs, res.BlobBytes = d.Blobs.Count, d.Blobs.Bytes
 	}

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 )
 
@@ -123,8 +124,6 @@ func (b *backup) adoptFrom(ctx context.Context, c repository.Chain, first int) (
 		e := b.entry(incs[first+i].Kind, b.head)
 		if d.Chain = e.Name; first+i > 0 {
 			d.Chain = b.last.Entry.Data.Chain
-		} else {
-			d.Reason = "found without a log entry: made by repozo or by an interrupted run"
 		}
 		e.Data = d
 		if d.Blobs != nil {
@@ -165,6 +164,25 @@ func (b *backup) before(ctx context.Context, incs []repository.Increment) (*repo
 	return tail, judge, nil
 }
 
+// adoptDamage accepts a damaged header in an increment if Data.fs has the same bytes. Otherwise the increment may be
+// a part of another file, which repozo -Q stores when it misses a pack.
+func (b *backup) adoptDamage(ctx context.Context, inc repository.Increment, d *history.Data, damage error) error {
+	different, err := repository.FirstDifferent(ctx, b.data, []repository.Increment{inc}, nil)
+	if err != nil {
+		return err
+	}
+	own := b.data.Feed(ctx, filestorage.NewChecker(b.Data, 0), inc.End)
+	if _, isBoundary, _ := b.data.LastBefore(inc.End); different >= 0 || !isBoundary || !salvage.IsDamage(own, b.Data) {
+		return inc.CorruptError(b.Repository.String(), damage)
+	}
+	if b.last != nil {
+		if err := b.readMark(ctx); err != nil {
+			return err
+		}
+	}
+	return b.acceptDamage(ctx, d, own)
+}
+
 // describeStored reads an increment whole and describes it, except for its chain. What file it was read from is not
 // known, so the next backup compares all of Data.fs with the chain.
 func (b *backup) describeStored(ctx context.Context, inc repository.Increment, tail *repository.EndHasher,
@@ -180,6 +198,7 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 	// findUnlisted looks for the other blobs of transformed records.
 	blobs := repository.BlobNames{Judge: judge, Evidence: blob.InLayout(string(b.Repository), blob.Store)}
 	check.OnRecord = blobs.Add
+	damage := salvage.Continue(check)
 	var tree streams.Tree
 	if err := inc.Decode(ctx, where, in, io.MultiWriter(check, tail, &tree), b.Jobs); err != nil {
 		return nil, err
@@ -193,6 +212,14 @@ func (b *backup) describeStored(ctx context.Context, inc repository.Increment, t
 		Transactions: ext.Transactions, PackedTo: check.LastPacked(), MD5: inc.MD5, RawTreeSHA256: tree.Sum(),
 		StoredSize: in.N,
 		Boundary:   history.Boundary{Position: inc.End, LastTID: ext.Last, EndHash: tail.EndHash()},
+	}
+	if inc.Kind == history.Full {
+		d.Reason = "found without a log entry: made by repozo or by an interrupted run"
+	}
+	if damage.Err != nil {
+		if err := b.adoptDamage(ctx, inc, d, damage.Err); err != nil {
+			return nil, err
+		}
 	}
 	in.Sum.Sum(d.StoredSHA256[:0])
 	if b.transformed = b.transformed || blobs.Transformed(); blobs.Len() > 0 { // the next increment copies them

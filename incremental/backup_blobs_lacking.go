@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 )
 
 // blobDirectory is the blob directory of a live Data.fs.
@@ -25,6 +26,8 @@ type blobDirectory struct {
 	*blob.Tree
 	// packed returns the directories to which a pack may have moved what it removed: see packedBlobs.
 	packed func() []string
+	// onUnread gets the error of such a directory, which may have the last copy of a blob. Optional.
+	onUnread func(error)
 }
 
 func openBlobs(dir, data string) (d blobDirectory, err error) {
@@ -86,13 +89,15 @@ func (d blobDirectory) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser,
 	}
 	for _, dir := range d.packed() {
 		old, oerr := blob.OpenDirectory(dir)
-		if oerr != nil {
-			continue
+		if oerr == nil {
+			f, oerr = old.OpenBlob(ctx, id)
+			old.Close()
 		}
-		f, oerr := old.OpenBlob(ctx, id)
-		old.Close()
 		if oerr == nil {
 			return f, nil
+		}
+		if !errors.Is(oerr, fs.ErrNotExist) && d.onUnread != nil { // a failure would cost the transactions too
+			d.onUnread(oerr)
 		}
 	}
 	return nil, err
@@ -220,7 +225,7 @@ func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
 		tids = append(tids, ids.At(i).TID)
 	}
 	slices.Sort(tids)
-	for t, err := range live.Transactions(filestorage.MagicSize) {
+	for t, err := range salvage.Transactions(live, filestorage.MagicSize) {
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return b.unreadable(err)
 		}
@@ -228,7 +233,9 @@ func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
 			continue
 		}
 		for r, err := range t.Records() {
-			if err != nil {
+			if salvage.IsDamage(err, b.live) {
+				break
+			} else if err != nil {
 				return b.unreadable(err)
 			}
 			id := blob.ID{OID: r.OID, TID: t.TID}

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 )
 
 // FindBlobs returns the blobs that the transactions of a Data.fs between two positions name, by oid and tid, without
@@ -117,8 +118,13 @@ func (b *backup) findUnlisted(ctx context.Context, chain []repository.Increment)
 	if from >= b.prev.End {
 		return nil
 	}
-	named := repository.BlobNames{Evidence: b.Blobs.evidence(b.Repository, b.live)}
-	if err := named.Read(ctx, b.data, from, b.prev.End, b.Moved); err != nil {
+	named := repository.BlobNames{Judge: b.data.BlobJudge(), Evidence: b.Blobs.evidence(b.Repository, b.live)}
+	check := filestorage.NewChecker(b.Data, from)
+	check.OnRecord = named.Add
+	if !b.maySuspect() { // else damage makes the run compare Data.fs with its backups, and come here again
+		salvage.Continue(check)
+	}
+	if err := b.data.Feed(ctx, check, b.prev.End); err != nil {
 		return b.unreadable(err)
 	}
 	for bl, err := range blob.Without(named.All(), repository.AllBlobs(ctx, b.Repository, chain)) {

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"sort"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"zodbrepl/incremental/blob"
@@ -65,6 +66,13 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, named *
 		return nil, err
 	}
 	defer from.Close()
+	var once sync.Once
+	from.onUnread = func(err error) {
+		once.Do(func() {
+			b.Log.Warn("the blobs that a pack has moved cannot be read, and are not backed up", "data", b.Data,
+				"err", err)
+		})
+	}
 	known, err := b.unpublishedLists(ctx, store)
 	if err != nil {
 		return nil, err

@@ -112,8 +112,10 @@ func (b *backup) unreadable(err error) error {
 	switch {
 	case errors.As(err, &corrupt):
 		return e.Remedy("inspect Data.fs: %s; every backup so far can still be recovered\n"+
-			"if the damaged bytes are backed up, stop the ZEO server and restore them: %s",
-			fault.Run("check-fs", "-f", b.Data), fault.Run("repair", "-f", b.Data, "-r", b.Repository))
+			"if the damaged bytes are backed up, stop the ZEO server and restore them: %s\n"+
+			"to back it up as it is, in a new chain: %s",
+			fault.Run("check-fs", "-f", b.Data), fault.Run("repair", "-f", b.Data, "-r", b.Repository),
+			fault.Run("backup", "--replaced"))
 	case errors.As(err, &shrunk):
 		return e.Remedy("find out which program truncated Data.fs during the backup; the next backup reads the file " +
 			"again")

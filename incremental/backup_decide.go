@@ -30,12 +30,12 @@ func (b *backup) choose(ctx context.Context) (err error) {
 	}
 	newest = max(newest, b.journaled.LastJournalTID())
 	if b.prev != nil {
-		return b.mustKeepHistory(ctx, newest)
+		return b.mustContinue(ctx, newest)
 	}
 	if b.broken == "" {
 		b.old = b.saveOld(ctx)
 	}
-	if err := b.mustKeepHistory(ctx, max(newest, b.last.Entry.Data.LastTID)); err != nil || b.likeness != unlike {
+	if err := b.mustContinue(ctx, max(newest, b.last.Entry.Data.LastTID)); err != nil || b.likeness != unlike {
 		return err
 	}
 	defer b.recordAltered(ctx)
@@ -51,7 +51,10 @@ func (b *backup) decide(ctx context.Context) error {
 		}
 		return b.mustHaveMagic()
 	}
-	_, isInherited := b.goodChain(ctx)
+	if err := b.readMark(ctx); err != nil {
+		return err
+	}
+	isInherited := b.inherited != history.Name{}
 	isDue := b.Due.Reason != "" && b.last.Kind == history.Delta
 	// The hashes of such a chain vouch for its damage. If no finding says that it is still there, it was repaired.
 	b.suspect = b.suspect || isInherited && (b.Full || isDue || b.broken != "" || !b.isKnownAltered())

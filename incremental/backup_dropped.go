@@ -152,5 +152,6 @@ func (b *backup) index(ctx context.Context) (*filestorage.Index, error) {
 }
 
 func (b *backup) warnUncompared(err error) {
+	b.isUncompared = true
 	b.Log.Warn("cannot determine whether Data.fs still has every backed-up transaction", "data", b.Data, "err", err)
 }

@@ -28,7 +28,7 @@ func (b *backup) found(ctx context.Context, kind finding.Kind, depth finding.Dep
 }
 
 // depth returns how much of Data.fs the run examines. A deep comparison counts as much as a full backup: the bytes
-// whose hashes it compares had their structure checked when they were backed up.
+// whose hashes it compares had their structure checked when they were backed up, or by recheckHeaders.
 func (b *backup) depth() finding.Depth {
 	if (b.prev == nil || b.Deep) && b.likeness != altered {
 		return finding.Broad
@@ -48,6 +48,8 @@ func (b *backup) recordDamage(ctx context.Context, err error) {
 		b.found(ctx, finding.DamagedData, depth, b.live, err)
 	case b.damage != nil:
 		b.found(ctx, finding.DamagedData, finding.Recent, b.live, b.damage)
+	case err == nil && b.header != nil: // it may have been in the last transaction before
+		b.found(ctx, finding.DamagedData, finding.Recent, b.live, nil)
 	case err == nil:
 		b.found(ctx, finding.DamagedData, b.depth(), b.live, nil)
 	}

@@ -69,7 +69,7 @@ func (b *backup) tidy(ctx context.Context) error {
 	damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
 	b.recordLostFile(ctx)
 	switch {
-	case damaged && b.Full:
+	case b.Full && (damaged || errors.Is(err, errDatUnread)):
 		b.Log.Warn("the newest chain is damaged and is left unchanged", "repository", b.Repository, "err", err)
 		b.broken = err.Error()
 		return nil
@@ -260,6 +260,8 @@ func (b *backup) quarantine(ctx context.Context, why string, files ...string) er
 	return errors.Join(err, b.list(ctx))
 }
 
+var errDatUnread = errors.New("the .dat of the newest chain cannot be read")
+
 // mendDat makes the .dat of the newest chain list what the log has of it. Lines of repozo's own increments stay where
 // the log has nothing.
 func (b *backup) mendDat(ctx context.Context) error {
@@ -283,6 +285,9 @@ func (b *backup) mendDat(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case err != nil && !errors.Is(err, fault.Corrupt): // it may have the only hashes of increments of repozo
+		return fault.New(nil, "").Because(fmt.Errorf("%w: %w", errDatUnread, err)).Keeping("nothing new was written").
+			Remedy("fix the cause, or begin a new chain: %s", fault.Run("backup", "--full"))
 	case len(want) == 0 && size >= 0:
 		return nil
 	}

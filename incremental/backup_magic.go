@@ -20,8 +20,7 @@ func (b *backup) sameMagic(ctx context.Context) (same bool, why string, err erro
 		} else if err != nil {
 			return false, "", err
 		}
-		good, _ := b.goodChain(ctx)
-		b.hint.Magic = hints.ChainMagic{Chain: chain, Magic: magic, Good: good}
+		b.hint.Magic = hints.ChainMagic{Chain: chain, Magic: magic, Good: b.inherited}
 	}
 	if stored := b.hint.Magic.Magic; stored != b.magic {
 		why = fmt.Sprintf("Data.fs begins with %s, and the chain with %s: it was converted", b.magic, stored)

@@ -1,12 +1,17 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"time"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/salvage"
 )
 
 // saveOld makes one more delta before the full that follows a pack: of the transactions that were committed after the
@@ -19,7 +24,7 @@ import (
 // A crash leaves the delta as write does, and the journal. The next run publishes the delta or makes it again, and
 // then the full. A live backup removes the journal when the full is published.
 func (b *backup) saveOld(ctx context.Context) (file string) {
-	if has, err := b.holdsEnd(); has || err != nil {
+	if has, _ := b.holdsEnd(); has {
 		return "" // Data.fs has what follows
 	}
 	live := *b
@@ -31,9 +36,12 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 		b.scrubbing = live.scrubbing
 	}()
 	b.scrubbing = scrubbing{}
-	if b.Data = live.Data + ".old"; b.openData(ctx) == nil {
+	b.Data = live.Data + ".old"
+	err := b.openData(ctx)
+	if err == nil {
 		defer b.file.Close()
-		why, err := b.changed(ctx)
+		var why string
+		why, err = b.changed(ctx)
 		same := why == ""
 		if same && err == nil { // no standby may get other transactions than the journal has brought
 			same, err = b.continuesJournal()
@@ -41,6 +49,9 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 		if same && err == nil {
 			file = b.writeOld(ctx)
 		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
+		b.warnOld(err)
 	}
 	if file == "" && !b.journaled.Empty() {
 		b.file, b.src = live.file, hints.SourceFile{}
@@ -56,7 +67,7 @@ func (b *backup) saveOld(ctx context.Context) (file string) {
 // writeOld makes a delta of what b.data has behind the last increment, unless the journal has more.
 func (b *backup) writeOld(ctx context.Context) (file string) {
 	b.prev, b.reason = b.last, ""
-	ext, err := b.data.Committed(ctx, b.last.End)
+	ext, err := salvage.Committed(ctx, b.data, b.last.End)
 	if err == nil && ext.End < b.journaled.End {
 		return ""
 	}
@@ -73,8 +84,14 @@ func (b *backup) writeOld(ctx context.Context) (file string) {
 			return inc.File
 		}
 	}
+	// The damage is left out: a recovery would prefer this chain to the full backup, which may have the rest intact.
+	if sound, isDamaged := errors.AsType[soundUpTo](err); isDamaged && sound.End > max(b.last.End, b.journaled.End) {
+		if inc, err := b.write(ctx, sound.Extent); err == nil {
+			file = inc.File
+		}
+	}
 	b.warnOld(err)
-	return ""
+	return file
 }
 
 func (b *backup) warnOld(err error) {
@@ -88,7 +105,7 @@ func (b *backup) openJournal(ctx context.Context) error {
 	b.Data = b.Repository.Path(b.journaled.File)
 	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
 	if err != nil || missing != "" {
-		return err
+		return cmp.Or(err, errors.New(missing))
 	}
 	tail, judge, err := b.before(ctx, chain)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 )
 
 // Damage in Data.fs must neither replace its backup nor keep new transactions from being saved. So a run that finds
@@ -44,23 +45,43 @@ type scrubbing struct {
 // errDiffers ends a full backup that has found a difference on the way.
 var errDiffers = errors.New("the file differs from its backup")
 
+// maySuspect reports whether the attempt only presumes Data.fs intact, so that another one can compare it.
+func (b *backup) maySuspect() bool { return b.likeness == presumed && !b.Replaced && !b.suspect }
+
 // maybeDamaged reports whether the error of an attempt that presumed Data.fs intact may show that it is not.
 func (b *backup) maybeDamaged(err error) bool {
 	corrupt, isCorrupt := errors.AsType[*filestorage.CorruptError](err)
-	return b.likeness == presumed && !b.Replaced && !b.suspect &&
+	return b.maySuspect() &&
 		(errors.Is(err, errDiffers) || errors.Is(err, syscall.EIO) && b.prev == nil ||
 			isCorrupt && corrupt.File == b.Data && corrupt.Pos < b.last.End)
 }
 
-// goodChain returns the chain that has good records of the newest one, if that was made of a damaged file.
-func (b *backup) goodChain(ctx context.Context) (good history.Name, isDamaged bool) {
+// readMark sets inherited to the chain that has good records of the newest one, if that was made of a damaged file.
+func (b *backup) readMark(ctx context.Context) error {
 	if known := b.hint.Magic; known.Chain == b.last.Entry.Data.Chain {
-		return known.Good, known.Good != history.Name{}
+		b.inherited = known.Good
+		return nil
 	}
-	if full, ok, _ := b.log.FullOf(ctx, *b.last.Entry); ok { // else the chain is broken, which sameMagic finds
-		return full.Data.GoodChain()
+	b.inherited = history.Name{}
+	full, ok, err := b.log.FullOf(ctx, *b.last.Entry)
+	if ok {
+		if good, isDamaged := full.Data.GoodChain(); isDamaged {
+			b.inherited = good
+		}
 	}
-	return good, false
+	if b.mayIgnore(err) { // the chain is broken, which sameMagic finds
+		return nil
+	}
+	return err
+}
+
+// mayIgnore reports whether a run may go on without a file of the repository that it failed to read with err: the file
+// is damaged or missing, or on a failing disk when a full backup was asked for. After any other failure the next run
+// may read it.
+func (b *backup) mayIgnore(err error) bool {
+	isLost := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, fs.ErrNotExist)
+	b.isUncompared = b.isUncompared || err != nil
+	return isLost || b.Full && errors.Is(err, syscall.EIO)
 }
 
 func (b *backup) isKnownAltered() bool {
@@ -105,25 +126,22 @@ func (b *backup) scrub(ctx context.Context) (why string, err error) {
 	case b.Replaced:
 		why = "Data.fs differs from the backup, and was accepted as it is"
 	default:
-		b.mend(ctx, report)
+		b.mend(report)
 		return "", nil
 	}
 	return why, report.Close()
 }
 
 // mend makes the run read good bytes in place of the damaged ones of a report.
-func (b *backup) mend(ctx context.Context, report *scrub.Report) {
+func (b *backup) mend(report *scrub.Report) {
 	b.likeness, b.report = altered, report
 	b.data = filestorage.NewPart(report.Mended(), b.Data, filestorage.MagicSize)
 	if !report.IsMendable() {
-		b.keepGoodChain(ctx)
+		b.keepGoodChain()
 	}
 }
 
-func (b *backup) keepGoodChain(ctx context.Context) {
-	good, _ := b.goodChain(ctx)
-	b.good = cmp.Or(good, b.last.Entry.Data.Chain)
-}
+func (b *backup) keepGoodChain() { b.good = cmp.Or(b.inherited, b.last.Entry.Data.Chain) }
 
 // guard returns what compares the stream of a full backup with the chain before it, unless that was done.
 func (b *backup) guard(ctx context.Context) (*scrub.Guard, error) {
@@ -145,7 +163,7 @@ func (b *backup) scrubPacked(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, isInherited := b.goodChain(ctx)
+	isInherited := b.inherited != history.Name{}
 	var before error // the damage that is known
 	if isInherited || b.isKnownAltered() {
 		before = fault.New(fault.Corrupt, "%s was damaged before it was packed or replaced", b.Data)
@@ -165,14 +183,16 @@ func (b *backup) scrubPacked(ctx context.Context) error {
 	switch {
 	case err == nil && report.IsDamaged():
 		b.gone = nil
-		b.mend(ctx, report)
+		b.mend(report)
 	case err == nil:
 		b.likeness = intact
 		return report.Close()
+	case salvage.IsDamage(err, b.Data): // the full backup reports it
+		b.keepGoodChain()
 	case missing == "" && !scrub.IsUnread(err):
 		return b.unreadable(err)
 	case before != nil:
-		b.keepGoodChain(ctx)
+		b.keepGoodChain()
 		b.likeness, b.gone, b.report = altered, nil, scrub.Unlocated(b.Data, b.Repository,
 			fault.New(nil, "%s, and the good records cannot be read", before).Because(err))
 	default:
@@ -201,6 +221,7 @@ func (b *backup) scrubOld(ctx context.Context, chain []repository.Increment) (co
 }
 
 func (b *backup) warnUnscrubbed(err error) {
+	b.isUncompared = true
 	b.Log.Warn("Data.fs cannot be compared with its earlier backups, so damage in it would go unnoticed", "data",
 		b.Data, "err", err)
 }

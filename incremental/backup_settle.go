@@ -156,7 +156,7 @@ func (b *backup) entry(k history.Kind, previous history.Ref) *history.Entry {
 func (b *backup) findLast(ctx context.Context) error {
 	b.last, b.journaled = nil, repository.Increment{}
 	r, ok, err := b.log.NewestIncrement(ctx, b.head)
-	if err != nil && b.Full && ctx.Err() == nil {
+	if err != nil && b.Full && b.mayIgnore(err) {
 		b.Log.Warn("the newest increment cannot be used", "repository", b.Repository, "err", err)
 		return nil
 	}
@@ -169,6 +169,9 @@ func (b *backup) findLast(ctx context.Context) error {
 	}
 	b.held = inc.Entry.Data.LastTID
 	if b.journaled, err = repository.JournalAfter(ctx, b.log, b.Repository, b.head, inc); err != nil {
+		if !errors.Is(err, fault.Diverged) && !b.mayIgnore(err) { // it may have the only copy of some commits
+			return err
+		}
 		b.Log.Info("a journal is not part of the history", "repository", b.Repository, "err", err)
 	}
 	return ctx.Err()

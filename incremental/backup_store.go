@@ -52,7 +52,7 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	defer storedSum.Close()
 	out := &streams.Sink{W: into, Sum: storedSum}
 	enc := b.codec.NewWriter(out, codec.Effort{Level: b.Level, Jobs: b.Jobs})
-	check := filestorage.NewChecker(b.Data, d.Start)
+	check, damage := b.newChecker(d.Start)
 	blobs := repository.BlobNames{Judge: cmp.Or(b.judge, b.data.BlobJudge()),
 		Evidence: b.Blobs.evidence(b.Repository, b.live)}
 	check.OnRecord = blobs.Add
@@ -79,7 +79,10 @@ func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.D
 	if err := into.Sync(); err != nil {
 		return b.unwritable(err)
 	}
-	if err := b.describe(ctx, d, check); err != nil {
+	if err = b.describe(ctx, d, check); err == nil && damage.Err != nil {
+		err = b.acceptDamage(ctx, d, damage.Err)
+	}
+	if err != nil {
 		return err
 	}
 	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum.Sum(nil)), guard.Tree.Sum()
@@ -108,7 +111,7 @@ func (b *backup) describe(ctx context.Context, d *history.Data, check *filestora
 	if ext.Last != 0 {
 		d.LastTID = ext.Last
 	}
-	if b.prev != nil && ext.Last == 0 {
+	if b.prev != nil && ext.Transactions == 0 {
 		return fmt.Errorf("%s: no transaction between %d and %d", b.Data, d.Start, d.Position)
 	}
 	if n := check.Reversed(); n > 0 {

@@ -141,16 +141,23 @@ func TestDamageInTheMiddleOfDataFs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := backend.Dir(t.TempDir())
 			data := fixturetest.Copy(t, name) // the finding is stored beside it
-			_, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
+			res, err := Backup(t.Context(), BackupOptions{Data: data, Repository: dir})
+			require.NoError(t, err)
+			err = res.Damage
 			require.ErrorIs(t, err, fault.Corrupt)
 			var corrupt *filestorage.CorruptError
 			require.ErrorAs(t, err, &corrupt)
 			require.Equal(t, data, corrupt.File)
 			require.Positive(t, corrupt.Pos)
 			require.NotZero(t, corrupt.TID)
-			require.Equal(t, "the repository is unchanged", fault.Kept(err))
+			require.Contains(t, fault.Kept(err), "before and after the damage are backed up")
 			require.Contains(t, fault.Next(err), "zodbrepl check-fs -f "+data)
-			require.Empty(t, contents(t, dir))
+			full := incrementsOf(t, dir)[0]
+			_, isMarked := full.GoodChain()
+			require.True(t, isMarked)
+			fi, err := os.Stat(data)
+			require.NoError(t, err)
+			require.Equal(t, fi.Size(), full.End)
 		})
 	}
 }

@@ -333,7 +333,7 @@ func (r *recovery) spanOf(ctx context.Context, inc repository.Increment) (span, 
 	if s, ok := r.spans[inc.Stamp]; ok {
 		return s, nil
 	}
-	read, err := catalog.Fold(ctx, r.repo, inc, catalog.SpanUpTo(0))
+	read, err := catalog.Fold(ctx, r.repo, inc, catalog.PastDamage(catalog.SpanUpTo(0)))
 	if err != nil {
 		return span{}, err
 	}

@@ -39,7 +39,7 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	ext, err := r.copyTo(ctx, &streams.Sink{W: there}, index)
 	r.common = ext.End
 	switch {
-	case there.Differs || there.Err != nil || err == nil && ext.End < old:
+	case there.Differs || there.Err != nil || err == nil && (ext.End < old || r.header != nil):
 		return false, nil
 	case err != nil:
 		return true, err

@@ -62,7 +62,7 @@ func (r *recovery) lastTransaction(ctx context.Context) (filestorage.TID, error)
 		case s.last <= r.At.TID:
 			return s.last, nil
 		default:
-			upTo, err := catalog.Fold(ctx, r.repo, inc, catalog.SpanUpTo(r.At.TID))
+			upTo, err := catalog.Fold(ctx, r.repo, inc, catalog.PastDamage(catalog.SpanUpTo(r.At.TID)))
 			return upTo.Last, err
 		}
 	}

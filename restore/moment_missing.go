@@ -120,7 +120,7 @@ func (r *recovery) findExact(ctx context.Context) error {
 			r.unproven = true
 			return nil
 		}
-		upTo, err := catalog.Fold(ctx, r.repo, inc, catalog.SpanUpTo(r.At.TID))
+		upTo, err := catalog.Fold(ctx, r.repo, inc, catalog.PastDamage(catalog.SpanUpTo(r.At.TID)))
 		if err != nil {
 			r.unproven = true
 			return ctx.Err() // the recovery reports the damage, if it needs those bytes

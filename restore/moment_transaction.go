@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 )
 
 // transaction returns the tid by which the moment was given: its own, or the one that it is before. It is 0 for a
@@ -77,9 +78,18 @@ func (r *recovery) has(ctx context.Context, incs []repository.Increment, tid fil
 		case s.first == tid || s.last == tid:
 			return true
 		case s.last > tid:
-			has, _ := inc.Has(ctx, r.Source, tid)
+			has, _ := catalog.Fold(ctx, r.repo, inc, catalog.PastDamage(hasTID(tid)))
 			return has
 		}
 	}
 	return false
+}
+
+// hasTID is the visitor that looks for a transaction.
+func hasTID(tid filestorage.TID) catalog.Visitor[bool] {
+	return func(scan *filestorage.Checker) func() bool {
+		found := false
+		scan.OnTransaction = func(_ int64, h filestorage.TxnHeader) error { found = found || h.TID == tid; return nil }
+		return func() bool { return found }
+	}
 }

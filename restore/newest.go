@@ -82,7 +82,7 @@ func FindMoments(ctx context.Context, src backend.Source, n int) (m Moments, err
 		var last []NewestTransaction
 		if size := max(inc.End-inc.Start, atLeast); size <= left {
 			left -= size
-			last, err = catalog.Fold(ctx, r.repo, inc, lastOf(n))
+			last, err = catalog.Fold(ctx, r.repo, inc, catalog.PastDamage(lastOf(n)))
 			if err != nil && !errors.Is(err, fault.Corrupt) && !errors.Is(err, fault.Gap) {
 				return m, err
 			}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/stage"
@@ -26,7 +28,7 @@ import (
 func (r *recovery) copyTo(
 	ctx context.Context, out *streams.Sink, index *filestorage.Index,
 ) (ext filestorage.Extent, err error) {
-	r.named = repository.BlobNames{Evidence: r.evidence(ctx)}
+	r.named, r.header = repository.BlobNames{Evidence: r.evidence(ctx)}, nil
 	cut := &cutter{out: out, tell: r.Progress, total: r.increments[len(r.increments)-1].End}
 	fetch := func(ctx context.Context, inc repository.Increment) func(context.Context, io.Writer) error {
 		return inc.Fetch(ctx, r.Source, r.Jobs)
@@ -42,19 +44,34 @@ func (r *recovery) copyTo(
 			}
 			return r.named.Add(rec, head)
 		}
+		damage := salvage.Continue(check)
+		if note := check.OnDamage; ext.Last == r.At.TID && ext.Last != 0 {
+			check.OnDamage = func(e *filestorage.CorruptError) error {
+				if check.Extent().First == 0 { // the moment ends with the increment before
+					return streams.ErrEnough
+				}
+				return note(e)
+			}
+		}
 		cut.check = check
 		err := raw(ctx, cut)
+		if errors.Is(err, streams.ErrEnough) {
+			break
+		}
+		if err == nil {
+			err = cut.end()
+		}
 		if out.Err != nil {
 			return ext, out.Err
 		}
-		if err == nil {
-			err = check.Close()
-		}
-		if err == nil && !check.Stopped() {
+		if err == nil && !check.Stopped() && damage.Err == nil {
 			err = r.describes(inc, check)
 		}
 		if err != nil {
 			return ext, r.blame(inc, err)
+		}
+		if damage.Err != nil && r.header == nil {
+			r.header = r.damagedHeader(inc, damage.Err, cmp.Or(damage.Before, ext.Last))
 		}
 		read := check.Extent()
 		ext.End, ext.Transactions = read.End, ext.Transactions+read.Transactions
@@ -144,20 +161,33 @@ func (c *cutter) Write(p []byte) (int, error) {
 	}
 	c.read += int64(len(p))
 	c.tell(c.read, c.total)
+	return len(p), c.pass(p)
+}
+
+// end ends an increment. After damage, the Checker decides on its last bytes only then.
+func (c *cutter) end() error {
+	if err := c.check.Close(); err != nil || len(c.held) == 0 {
+		return err
+	}
+	return c.pass(nil)
+}
+
+// pass passes on what the Checker has accepted of the held bytes and p.
+func (c *cutter) pass(p []byte) error {
 	known := p
 	if len(c.held) > 0 {
 		known = append(c.held, p...)
 	}
 	n := max(0, min(int64(len(known)), c.check.Accepted()-c.pos))
 	if _, err := c.out.Write(known[:n]); err != nil {
-		return 0, err
+		return err
 	}
 	c.pos += n
 	c.held = nil
 	if !c.check.Stopped() {
 		c.held = append(c.held, known[n:]...)
 	}
-	return len(p), nil
+	return nil
 }
 
 func (r *recovery) took(ext filestorage.Extent) {
@@ -279,7 +309,6 @@ func (r *recovery) build(ctx context.Context) (err error) {
 		return r.unwritable(err)
 	}
 	defer out.End(&err)
-	out.Damage = r.inherited()
 	index, into := &filestorage.Index{}, &streams.Sink{W: out}
 	ext, err := r.copyTo(ctx, into, index)
 	if into.Err != nil {
@@ -288,6 +317,10 @@ func (r *recovery) build(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := r.mayWriteDamage(); err != nil {
+		return err
+	}
+	out.Damage = r.inherited()
 	if err := out.Finish(index, ext.End); err != nil {
 		return r.unwritable(err)
 	}

@@ -76,7 +76,7 @@ type RecoverResult struct {
 // The error is of kind Gap when the repository does not hold the moment, Corrupt when an increment is damaged, Busy
 // when a server holds the lock of the output, Refused when the output is a standby, and Diverged when it has committed
 // transactions that the repository does not have. In these cases the output is unchanged. The error is also Corrupt,
-// after the output was written, if the chain is known to have been made of a damaged Data.fs.
+// after the output was written, if the backup was made of a damaged Data.fs.
 //
 // The blobs that the moment names are in the blob directory before the output names them. Only then those that the
 // output does not name any more are moved out. So the output has all its blobs at any time.
@@ -162,28 +162,6 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	return cmp.Or(err, r.reportInherited())
 }
 
-// inherited returns the damage that the chain is known to have, or nil.
-func (r *recovery) inherited() error {
-	data := r.Output
-	if data == "" || r.scratch != "" {
-		data = "DATA.FS"
-	}
-	return r.chain[0].Inherited(r.Source.String(), data)
-}
-
-// reportInherited returns the error of a recovery that has written damage.
-func (r *recovery) reportInherited() error {
-	switch err := r.inherited(); {
-	case err == nil, r.Output == "" && r.Stdout == nil && !r.DryRun:
-		return nil
-	case r.DryRun:
-		r.Log.Warn("the recovered Data.fs would be damaged", "err", err, "next", fault.Next(err))
-		return nil
-	default:
-		return fault.New(nil, "").Because(err).Keeping("the recovery is complete, with that damage")
-	}
-}
-
 type recovery struct {
 	RecoverOptions
 	repo       *repository.Repository
@@ -204,6 +182,7 @@ type recovery struct {
 
 	common int64                // position up to which the old output has the bytes of the moment
 	named  repository.BlobNames // by what was recovered
+	header error                // the first damaged one in what was recovered
 	res    RecoverResult
 
 	lackTID  filestorage.TID             // of the oldest blob that the repository lacks

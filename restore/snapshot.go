@@ -122,7 +122,7 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 		return fault.New(nil, "the scratch directory %s", o.Scratch).Because(err).Keeping("nothing was written").
 			Remedy("give a directory that has free space and that this user may write to: --scratch DIR")
 	}
-	s := &Snapshot{Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, Damage: r.inherited(), r: r}
+	s := &Snapshot{Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r}
 	size := r.increments[len(r.increments)-1].End
 	if err := space.Require(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
 		return unusable(err)
@@ -141,7 +141,7 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 	if failed := cmp.Or(into.Err, buffered.Flush()); failed != nil {
 		return unusable(failed)
 	}
-	if s.End = ext.End; err == nil {
+	if s.End, s.Damage = ext.End, r.inherited(); err == nil {
 		s.File, err = filestorage.NewFile(filestorage.OSFile{File: f}, fmt.Sprintf("the chain %s of %s", s.Chain,
 			r.Source))
 	}

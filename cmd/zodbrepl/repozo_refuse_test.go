@@ -43,7 +43,7 @@ func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
 			"cannot be read"},
 		"a Data.fs that is a text": {[]string{"-B", "-r", at("empty"), "-f", at("text")},
 			"not a FileStorage file"},
-		"a Data.fs that is damaged": {[]string{"-B", "-r", at("empty"), "-f",
+		"a Data.fs that is damaged, and is saved elsewhere": {[]string{"-B", "-r", t.TempDir(), "-f",
 			fixturetest.Copy(t, "bad-tloc.fs")}, "corrupt at offset"},
 		"nothing to recover": {[]string{"-R", "-r", at("empty"), "-o", at("Data.fs")},
 			"holds nothing"},

@@ -11,7 +11,7 @@ const (
 )
 
 // MarkDamaged records in the reason of a full backup that it has damaged records. The chains from good on have the
-// good ones.
+// good ones. The begin of the log stands for all earlier chains, also those of repozo.
 func (d *Data) MarkDamaged(good Name) {
 	d.Reason = damagedBefore + good.String() + damagedAfter + d.Reason
 }

@@ -85,8 +85,13 @@ func (i Increment) Inherited(where, data string) error {
 	if !isDamaged {
 		return nil
 	}
-	return fault.New(fault.Corrupt, "%s has damaged records: the full backup %s was made of a damaged Data.fs", data,
-		i.File).Remedy("restore them from the chain %s; if that is damaged here, add --from with another copy: %s",
+	e := fault.New(fault.Corrupt, "%s has damaged records: the full backup %s was made of a damaged Data.fs", data,
+		i.File)
+	if good.Number == 0 {
+		return e.Remedy("the log has no earlier chain; find the damage: %s",
+			fault.Run("check-fs", "-f", data, "--objects"))
+	}
+	return e.Remedy("restore them from the chain %s; if that is damaged here, add --from with another copy: %s",
 		good, fault.Run("repair", "-f", data, "-r", where))
 }
 

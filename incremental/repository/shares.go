@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 )
 
 // Shares reports whether a Data.fs and the newest chain have a transaction in common, or the repository has none. The
@@ -34,7 +35,7 @@ func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *sl
 		}
 	}
 	var tids []filestorage.TID
-	for t, err := range data.Transactions(filestorage.MagicSize) {
+	for t, err := range salvage.Transactions(data, filestorage.MagicSize) {
 		if err != nil {
 			return false, err
 		}
@@ -51,6 +52,7 @@ func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *sl
 	found := false
 	for _, inc := range chain.Increments {
 		check := filestorage.NewChecker(inc.File, inc.Start)
+		salvage.Continue(check)
 		check.OnRecord = func(rec filestorage.Record, _ []byte) error {
 			if _, found = slices.BinarySearch(tids, rec.TID); found {
 				return io.EOF // enough

@@ -245,7 +245,8 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		for _, reader := range p.readers.reasons(c) {
 			because(reader, len(c.Increments))
 		}
-		if first := firstEntry(c.Increments); first != nil && good != (history.Name{}) && first.Compare(good) >= 0 {
+		first := firstEntry(c.Increments)
+		if good != (history.Name{}) && (good.Number == 0 || first != nil && first.Compare(good) >= 0) {
 			because("good records of a damaged chain", len(c.Increments))
 		}
 		if file := p.unlisted[c.Stamp]; file != "" && p.cuts(i) {

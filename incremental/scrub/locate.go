@@ -17,6 +17,10 @@ func (c *comparison) locate(ctx context.Context, inc repository.Increment) ([]Ra
 			check: filestorage.NewChecker(inc.File, inc.Start)}
 		l.check.NoHeads = true
 		l.check.OnTransaction, l.check.OnRecord, l.check.OnEnd = l.begin, l.record, l.end
+		l.check.OnDamage = func(*filestorage.CorruptError) error {
+			l.txnPos, l.isDamaged = l.check.Extent().End, true
+			return nil
+		}
 		return l
 	})
 	if err = cmp.Or(err, l.foreign); err != nil {
@@ -36,9 +40,10 @@ type locator struct {
 	foreign error // see ErrOther
 	shared  bool  // a transaction is intact
 
-	txnPos  int64
-	txn     filestorage.TxnHeader
-	records []filestorage.Record
+	isDamaged bool // the stored transaction has a damaged header
+	txnPos    int64
+	txn       filestorage.TxnHeader
+	records   []filestorage.Record
 }
 
 func (l *locator) failure() error { return l.err }
@@ -81,7 +86,10 @@ func (l *locator) record(r filestorage.Record, _ []byte) error {
 // end names the transaction and its records in the ranges that they lie in.
 func (l *locator) end(end int64) error {
 	ranges := within(l.ranges, l.txnPos, end)
-	if len(ranges) == 0 || l.foreign != nil {
+	if l.isDamaged && len(ranges) > 0 && l.foreign == nil { // the stored bytes must not replace better ones
+		l.foreign = l.other("it differs from the damaged transaction that was backed up at position %d", l.txnPos)
+	}
+	if l.isDamaged = false; len(ranges) == 0 || l.foreign != nil {
 		l.shared = l.shared || end <= l.End
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 )
 
 // CompareRecords compares a Data.fs that was packed since with a chain of the file before the pack: each record with
@@ -39,6 +40,9 @@ func (c *comparison) goodChains(ctx context.Context) ([][]repository.Increment, 
 	good, isDamaged := c.Chain[0].GoodChain()
 	if !isDamaged {
 		return nil, nil
+	}
+	if good.Number == 0 {
+		return nil, unreadError{fault.New(fault.Gap, "the log has no earlier chain")}
 	}
 	for _, src := range c.Sources {
 		chains, _, _ := Chains(ctx, src) // another source may have them
@@ -71,14 +75,17 @@ func (c *comparison) inherited(ctx context.Context) error {
 	case isUnread:
 		r.Problem = fmt.Sprintf("its backup, the chain %s, was made of a damaged file, and the good records cannot "+
 			"be read: %s", r.Chain, unread)
-		for i := range r.all {
-			r.all[i].Problem = r.Problem
-		}
-		return nil
 	case errors.Is(err, fault.Corrupt) && r.Count > 0 && r.good == nil: // the headers are among the damage
 		return nil
+	case salvage.IsDamage(err, c.Name):
+		r.Problem = fmt.Sprintf("its backup, the chain %s, was made of a damaged file: %s", r.Chain, err)
+	default:
+		return err
 	}
-	return err
+	for i := range r.all {
+		r.all[i].Problem = r.Problem
+	}
+	return nil
 }
 
 // without returns what is left of sorted ranges without the others.

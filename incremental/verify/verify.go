@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 )
 
@@ -268,9 +269,10 @@ func (v *verifier) problems(ps []repository.Problem) {
 // visit is an increment that was read.
 type visit struct {
 	repository.Increment
-	check *filestorage.Checker
-	tail  *repository.EndHasher
-	err   error
+	check  *filestorage.Checker
+	tail   *repository.EndHasher
+	err    error
+	header error // the first damaged one, in bytes that have their hashes
 }
 
 // tails are those of visits.
@@ -298,7 +300,8 @@ func (v *verifier) chain(ctx context.Context, c repository.Chain) error {
 	}
 	cr := ChainResult{Chain: c.Stamp, Increments: []IncrementResult{}}
 	incs := v.turn.left(c.Increments)
-	judge := judge{verifier: v, tail: &repository.EndHasher{}, behind: incs}
+	judge := judge{verifier: v, tail: &repository.EndHasher{}, behind: incs,
+		isReplaced: c.Stamp < v.repo.NewestFull()}
 	if len(incs) > 0 {
 		judge.from = incs[0].Start
 	}
@@ -328,6 +331,7 @@ func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 	}
 	r.check, r.tail = filestorage.NewChecker(r.File, r.Start), tails.Get()
 	r.tail.Reset()
+	damage := salvage.Continue(r.check)
 	out := io.MultiWriter(r.check, r.tail)
 	if v.Progress != nil {
 		out = io.MultiWriter(out, v)
@@ -339,6 +343,8 @@ func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 	switch {
 	case errors.As(r.err, &corrupt), errors.Is(r.err, filestorage.ErrNotFileStorage):
 		r.err = r.CorruptError(v.repo.Source().String(), r.err)
+	case r.err == nil && damage.Err != nil:
+		r.header = damage.Err
 	case r.err == nil:
 		if err := r.Describes(r.check); err != nil {
 			r.err = r.CorruptError(v.repo.Source().String(), err)
@@ -367,6 +373,8 @@ type judge struct {
 	tail *repository.EndHasher // of the bytes before it, from the position from on: those before that are not known
 	from int64
 
+	isReplaced bool // a later chain exists
+
 	behind []repository.Increment // the increments after it
 	proven int64                  // position of the last end hash that was computed
 }
@@ -378,11 +386,27 @@ func (j *judge) increment(r *visit) IncrementResult {
 	if !j.Quick {
 		err = j.continues(r)
 	}
+	if err == nil && r.header != nil {
+		err = j.madeOfDamage(r)
+	}
 	if err != nil {
 		j.fail(err)
 		ir.Problem = err.Error()
 	}
 	return ir
+}
+
+// madeOfDamage returns the fault of an increment that is an exact copy of a damaged header. No repair changes that,
+// so it is only a warning once a later chain exists.
+func (j *judge) madeOfDamage(r *visit) error {
+	err := fault.New(fault.Corrupt, "%s was made of a damaged Data.fs", r.File).Because(r.header).
+		Keeping("recover writes it with that damage")
+	if j.isReplaced {
+		j.res.Warnings = append(j.res.Warnings, err.Error())
+		return nil
+	}
+	return err.Remedy("on the master, see how to repair Data.fs: %s\nwhen Data.fs is sound, begin a new chain: %s",
+		fault.Run("repair", "--dry-run"), fault.Run("backup", "--full"))
 }
 
 // continues returns nil when an increment that was read is whole and continues those before it. It adds a warning when

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 )
 
@@ -68,6 +69,15 @@ func Peek(ctx context.Context, from Reader, inc repository.Increment, visit func
 		return err
 	}
 	return nil
+}
+
+// PastDamage makes a visitor, which must not set OnEnd, continue after the damaged headers of a backed-up Data.fs. Its
+// result shows what a recovery would write, and is no evidence that a transaction is intact.
+func PastDamage[T any](visit Visitor[T]) Visitor[T] {
+	return func(scan *filestorage.Checker) func() T {
+		salvage.Continue(scan)
+		return visit(scan)
+	}
 }
 
 // Span is a run of transactions. The zero Span is empty.

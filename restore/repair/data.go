@@ -19,6 +19,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/restore/node"
 )
 
@@ -101,9 +102,6 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 		}
 		r.res.leave(fault.New(nil, "%s, %s", r.Path, damage).Remedy("%s", r.fromElsewhere()))
 	}
-	if found.Problem != "" && found.Count == 0 {
-		r.res.leave(fault.New(nil, "%s: %s", r.Path, found.Problem).Remedy("%s", r.fromElsewhere()))
-	}
 	if found.Gap != nil {
 		r.res.leave(found.Gap)
 	}
@@ -113,6 +111,9 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 	structure, flaw := mended.CheckFile(ctx, r.Progress)
 	if err := r.checkRest(ctx, mended, found.End, structure, flaw); err != nil {
 		return err
+	}
+	if found.Problem != "" && found.Count == 0 {
+		r.res.leave(fault.New(nil, "%s: %s", r.Path, found.Problem).Remedy("%s", r.fromElsewhere()))
 	}
 	if !r.DryRun {
 		found.Settle(ctx, r.Log, r.findings, r.Path)
@@ -149,11 +150,12 @@ func (r *dataRepair) checkRest(ctx context.Context, f *filestorage.File, end int
 		return flaw
 	}
 	if corrupt, ok := errors.AsType[*filestorage.CorruptError](flaw); ok && structure.IsDamaged() {
-		lost := fault.Stepf("do not start the ZEO server: it may cut Data.fs off there. Keep a copy of the file\n"+
-			"to keep the whole transactions after the damage, run ZODB's fsrecover, and back up its result\n"+
-			"to return to the last backup: %s\nafter either, clear the finding: %s",
-			repository.RecoverCommand(r.Sources[0].String(), r.Path, r.Blobs).With("--discard"),
-			fault.Run("check-fs", "-f", r.Path))
+		back := repository.RecoverCommand(r.Sources[0].String(), r.Path, r.Blobs).With("--discard")
+		if corrupt.Pos < end { // the last backup has the damage too
+			back = back.With("--at", "MOMENT")
+		}
+		lost := fault.Stepf("%s\nto give up the later transactions instead, recover a state before the damage: %s",
+			salvage.Step(r.Path), back)
 		if corrupt.Pos >= end || r.res.left == 0 {
 			r.res.leave(fault.New(nil, "no backup has these bytes intact").Because(flaw).
 				Remedy("%s", cmp.Or(fault.NextStep(flaw), lost)))

@@ -12,6 +12,7 @@ package stage
 import (
 	"bufio"
 	"context"
+	"errors"
 	"os"
 
 	"zodbrepl/filestorage"
@@ -84,6 +85,9 @@ func (s *File) stageIndex(index *filestorage.Index, end int64) error {
 func (s *File) Swap(ctx context.Context) error {
 	if s.Damage != nil {
 		found := finding.New(finding.AlteredData, finding.Broad, s.data, s.Damage)
+		if errors.As(s.Damage, new(*filestorage.CorruptError)) { // no comparison with the backup may clear it
+			found.Kind = finding.DamagedData
+		}
 		if err := finding.Open(ctx, s.data, nil).Add(ctx, found); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/stage"
@@ -51,10 +52,17 @@ const defaultSpool = 32 << 20
 // receives the bytes; the caller reports its errors.
 func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *repository.EndHasher,
 	out io.Writer) error {
+	damage := salvage.Continue(check) // only the hashes show whether the master has the damage too
 	if err := seg.Raw(ctx, io.MultiWriter(check, hash, out)); err != nil {
 		return seg.blame(ctx, err)
 	}
 	err := cmp.Or(check.Close(), seg.inc.Describes(check))
+	if damage.Err != nil {
+		return unusable(fault.New(fault.Corrupt, "increment %s was made of a damaged Data.fs", seg.inc.File).
+			Because(damage.Err).Keeping("Data.fs is unchanged").
+			Remedy("repair the master's Data.fs, and ship a full backup of it: zodbrepl backup --full\n" +
+				"if the master is lost, the repository has its later transactions: zodbrepl recover"))
+	}
 	if err == nil && check.Extent().End != seg.Position {
 		err = fmt.Errorf("ends at %d, not at %d", check.Extent().End, seg.Position)
 	}

@@ -37,7 +37,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/web", "internal/fault internal/timeout"},
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
-	{"internal/catalog", "internal/streams filestorage incremental/backend incremental/repository"},
+	{"internal/salvage", "internal/fault filestorage"},
+	{"internal/catalog", "internal/salvage internal/streams filestorage incremental/backend incremental/repository"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
 	{"internal/...", ""},

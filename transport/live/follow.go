@@ -158,22 +158,24 @@ func same(f *os.File, path string) bool {
 // take puts what was committed since the last look into the journal. why is set for what needs an increment. idle is
 // the size of a Data.fs whose end is no transaction: there is nothing to look at until it has another one.
 func (m *master) take(ctx context.Context, f *os.File, data *filestorage.File) (idle int64, why error) {
+	size, err := data.Size()
+	if err != nil {
+		return 0, err
+	}
 	var head [filestorage.TxnHeaderSize]byte
 	if _, err := f.ReadAt(head[:], m.at.Position); err != nil {
 		return 0, nil // it is being written
 	}
 	var h filestorage.TxnHeader
-	if h.Decode(head[:]); h.Status == filestorage.StatusVoted {
-		return 0, nil // no commit: it may be aborted
-	}
-	size, err := data.Size()
-	if err != nil {
-		return 0, err
+	if h.Decode(head[:]); h.Status == filestorage.StatusVoted && h.RecordLen() >= size-m.at.Position {
+		return 0, nil // no commit: it may be aborted. With bytes after it, the status may be damaged
 	}
 	ext, err := data.Committed(ctx, m.at.Position)
 	switch {
 	case err != nil:
 		return 0, err
+	case ext.Transactions == 0 && ext.Tail == filestorage.TailInFlight:
+		return 0, nil
 	case ext.Transactions == 0:
 		return size, nil
 	}
@@ -205,7 +207,11 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	if _, err := io.ReadFull(data.Section(m.at.Position, end.Position), raw); err != nil {
 		return err
 	}
-	if err := m.mustHaveMagic(data); err != nil {
+	check := filestorage.NewChecker(m.Data, m.at.Position) // a damaged header needs an increment, which reports it
+	if _, err := check.Write(raw); err != nil {
+		return err
+	}
+	if err := errors.Join(check.Close(), m.mustHaveMagic(data)); err != nil {
 		return err
 	}
 	to, err := repository.BoundaryOf(data, end.Position, end.LastTID)

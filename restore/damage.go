@@ -1,0 +1,64 @@
+package restore
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
+)
+
+// A backup whose hashes are right may have been made of a damaged Data.fs. It is recovered as it is, and reported.
+
+// inherited returns the damage that the result is known to have, or nil. Damaged headers are known after copyTo.
+func (r *recovery) inherited() error {
+	return cmp.Or(r.header, r.chain[0].Inherited(r.Source.String(), r.outputName()))
+}
+
+func (r *recovery) outputName() string {
+	if r.Output == "" || r.scratch != "" {
+		return "DATA.FS"
+	}
+	return r.Output
+}
+
+// damagedHeader returns the error about a damaged header in a verified increment, after the transaction before.
+func (r *recovery) damagedHeader(inc repository.Increment, damage error, before filestorage.TID) error {
+	earlier := fault.Stepf("for the earlier chains: %s", fault.Run("list", "-r", r.Source))
+	if _, isMarked := r.chain[0].GoodChain(); before != 0 && !isMarked {
+		earlier = fault.Stepf("for the state before the damage, without the later transactions, recover with --at %s",
+			before)
+	}
+	return fault.New(fault.Corrupt, "the backup %s was made of a damaged Data.fs", inc.File).Because(damage).
+		Remedy("%s\n%s", salvage.Step(r.outputName()), earlier)
+}
+
+// mayWriteDamage refuses to put a result with a damaged header in the place of a file that may have those bytes intact.
+func (r *recovery) mayWriteDamage() error {
+	if r.header == nil || r.Discard {
+		return nil
+	}
+	if fi, err := os.Stat(r.Output); errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0 {
+		return nil
+	}
+	return fault.New(nil, "%s is not replaced by a damaged file", r.Output).Because(r.header).
+		Keeping("the output is unchanged").
+		Remedy("to get the backup with its damage, recover to a path that does not exist")
+}
+
+// reportInherited returns the error of a recovery that has written damage.
+func (r *recovery) reportInherited() error {
+	switch err := r.inherited(); {
+	case err == nil, r.Output == "" && r.Stdout == nil && !r.DryRun:
+		return nil
+	case r.DryRun:
+		r.Log.Warn("the recovered Data.fs would be damaged", "err", err, "next", fault.Next(err))
+		return nil
+	default:
+		return fault.New(nil, "").Because(err).Keeping("the recovery is complete, with that damage")
+	}
+}

@@ -1,0 +1,193 @@
+package repair_test
+
+import (
+	"bytes"
+	"crypto/md5"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
+	"zodbrepl/restore/restoretest"
+)
+
+// Positions in a transaction without texts.
+const (
+	statusByte = 16
+	recordByte = filestorage.TxnHeaderSize + 27 // in the position of the first record's transaction
+)
+
+// spoiledSite is a master with a damaged byte that no backup has, between commits that none has either.
+type spoiledSite struct {
+	site
+	pos    int64           // of the damaged transaction
+	before filestorage.TID // the one before it
+	good   []byte
+}
+
+func newSpoiledSite(t *testing.T, offset int64, backUp func(site)) spoiledSite {
+	s := spoiledSite{site: site{restoretest.NewPair(t), t}}
+	s.Codec = "none"
+	s.store(1, record("first"))
+	backUp(s.site)
+	s.before = s.store(2, record("before"))
+	s.pos = s.G.Size()
+	s.store(precious, record(preciousText))
+	s.store(3, record("after"))
+	s.good = s.bytes()
+	restoretest.Overwrite(t, s.G.Path(), s.pos+offset, []byte{s.good[s.pos+offset] ^ 0xd0})
+	return s
+}
+
+func backedUp(s site) { s.Step(0) }
+
+// byRepozo stores Data.fs as repozo does in a full backup.
+func (s site) byRepozo(repo backend.Dir, stamp string) {
+	b := s.bytes()
+	require.NoError(s.t, os.WriteFile(repo.Path(stamp+".fs"), b, 0o640))
+	line := fmt.Appendf(nil, "%s.fs 0 %d %x\n", stamp, len(b), md5.Sum(b))
+	require.NoError(s.t, os.WriteFile(repo.Path(stamp+".dat"), line, 0o640))
+}
+
+func (s site) requireAt(repo backend.Dir, tid filestorage.TID, want []byte, kind error) {
+	s.t.Helper()
+	var out bytes.Buffer
+	o := restore.RecoverOptions{Source: repo, Stdout: &out}
+	if tid != 0 {
+		o.At = restore.MomentAt(tid)
+	}
+	_, err := restore.Recover(s.t.Context(), o)
+	require.ErrorIs(s.t, err, kind)
+	restoretest.RequireSame(s.t, want, out.Bytes())
+}
+
+func (s site) isDamaged(data string) bool {
+	_, ok := finding.Open(s.t.Context(), data, nil).Get(finding.DamagedData)
+	return ok
+}
+
+func TestNoHeaderByteStopsABackupOrItsRecovery(t *testing.T) {
+	for offset := range int64(filestorage.TxnHeaderSize + filestorage.DataHeaderSize) {
+		t.Run(fmt.Sprint("byte ", offset), func(t *testing.T) {
+			s := newSpoiledSite(t, offset, backedUp)
+			check := filestorage.NewChecker("", 0)
+			check.Write(s.bytes())
+			var kind error // any tid and oid is valid
+			if check.Close() != nil {
+				kind = fault.Corrupt
+			}
+			require.ErrorIs(t, s.Backup().Damage, kind)
+			next, upToNext := s.store(4, record("next")), s.bytes()
+			s.store(5, record("last"))
+			require.Equal(t, "delta", s.Backup().Action)
+			require.Equal(t, kind != nil, s.isDamaged(s.G.Path()))
+			repozo := backend.Dir(t.TempDir())
+			s.byRepozo(repozo, "2001-01-01-00-00-00")
+			for _, repo := range []backend.Dir{s.Repo, repozo} {
+				if s.requireAt(repo, 0, s.bytes(), kind); kind != nil {
+					s.requireAt(repo, next, upToNext, kind)
+					s.requireAt(repo, s.before, s.good[:s.pos], nil)
+				}
+			}
+		})
+	}
+}
+
+func TestADamagedHeaderCostsNoGoodChain(t *testing.T) {
+	ofRepozo := func(s site) { s.byRepozo(s.Repo, "2001-01-01-00-00-00") }
+	for name, prepare := range map[string]func(*testing.T) site{
+		"in a record":      func(t *testing.T) site { return newSpoiledSite(t, recordByte, backedUp).site },
+		"in a transaction": func(t *testing.T) site { return newSpoiledSite(t, statusByte, backedUp).site },
+		"after repozo":     func(t *testing.T) site { return newSpoiledSite(t, statusByte, ofRepozo).site },
+		"that repozo has backed up": func(t *testing.T) site {
+			s := newSpoiledSite(t, statusByte, ofRepozo).site
+			s.byRepozo(s.Repo, "2001-01-02-00-00-00")
+			require.ErrorIs(t, s.Backup().Damage, fault.Corrupt)
+			return s
+		},
+		"after a pack": func(t *testing.T) site {
+			s := newSite(t)
+			require.NoError(t, s.G.Pack(s.G.LastTID()))
+			s.Grow(3)
+			s.zero(1)
+			return s
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := prepare(t)
+			good := s.files(s.Repo, "*.fs*")[0]
+			for range 2 {
+				res := s.Backup(func(o *incremental.BackupOptions) { o.Full, o.KillOld = true, true })
+				require.ErrorIs(t, res.Damage, fault.Corrupt)
+				s.store(4, record("next"))
+				require.Equal(t, "delta", s.Backup().Action)
+				s.prune(s.Repo)
+				require.FileExists(t, good)
+				require.True(t, s.isDamaged(s.G.Path()))
+				s.requireAt(s.Repo, 0, s.bytes(), fault.Corrupt)
+			}
+			_, err := s.repair(dry)
+			require.Contains(t, fault.Next(err), "fsrecover")
+		})
+	}
+}
+
+func TestABackedUpHeaderIsReportedUntilANewChainAndOverwritesNothing(t *testing.T) {
+	s := newSpoiledSite(t, recordByte, backedUp)
+	s.Step(0)
+	require.ErrorIs(t, s.Backup(deep).Damage, fault.Corrupt)
+	require.True(t, s.isDamaged(s.G.Path()))
+	_, err := verify.Repository(t.Context(), s.Repo, verify.Options{})
+	require.ErrorContains(t, err, "made of a damaged Data.fs")
+	_, err = s.Watch()
+	require.ErrorContains(t, err, "made of a damaged Data.fs")
+	restoretest.RequireSame(t, s.good[:s.pos], s.StandbyBytes())
+
+	out := filepath.Join(t.TempDir(), "Data.fs")
+	for _, old := range [][]byte{s.good, s.good[:s.pos]} {
+		require.NoError(t, os.WriteFile(out, old, 0o640))
+		_, err = restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Repo, Output: out})
+		require.ErrorIs(t, err, fault.Corrupt)
+		restoretest.RequireSame(t, old, restoretest.Read(t, out))
+	}
+
+	restoretest.Overwrite(t, s.G.Path(), 0, s.good) // only the page cache had the damage
+	start := s.stop()
+	_, _ = s.repair()
+	restoretest.RequireSame(t, s.good, s.bytes())
+	start()
+	require.NoError(t, s.Step(0, restoretest.AsFull).Damage)
+	require.False(t, s.isDamaged(s.G.Path()))
+	_, err = verify.Repository(t.Context(), s.Repo, verify.Options{})
+	require.NoError(t, err)
+	_, err = s.Watch()
+	require.NoError(t, err)
+	restoretest.RequireSame(t, s.good, s.StandbyBytes())
+}
+
+func TestTheBlobsInAndAfterADamagedTransactionAreRecovered(t *testing.T) {
+	s := site{restoretest.NewPair(t), t}
+	s.StepBlobs(901)
+	pos := s.G.Size()
+	s.CommitBlobs(902, 903)
+	s.CommitBlobs(904)
+	s.blank(pos, filestorage.TxnHeaderSize)
+	require.ErrorIs(t, s.Backup(s.BackingUpBlobs).Damage, fault.Corrupt)
+	s.Backup(s.BackingUpBlobs, func(o *incremental.BackupOptions) { o.Blobs.Deep = true })
+	out := filepath.Join(t.TempDir(), "Data.fs")
+	res, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Repo, Output: out,
+		Blobs: restore.BlobOptions{Directory: out + ".blobs"}})
+	require.ErrorIs(t, err, fault.Corrupt)
+	require.EqualValues(t, 4, res.Blobs)
+	require.True(t, s.isDamaged(out))
+	restoretest.RequireSame(t, s.bytes(), restoretest.Read(t, out))
+}
