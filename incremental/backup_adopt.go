@@ -172,7 +172,8 @@ func (b *backup) adoptDamage(ctx context.Context, inc repository.Increment, d *h
 		return err
 	}
 	own := b.data.Feed(ctx, filestorage.NewChecker(b.Data, 0), inc.End)
-	if _, isBoundary, _ := b.data.LastBefore(inc.End); different >= 0 || !isBoundary || !salvage.IsDamage(own, b.Data) {
+	_, isBoundary, _ := b.data.LastBefore(inc.End)
+	if different >= 0 || !isBoundary || !salvage.IsDamage(own, b.Data) {
 		return inc.CorruptError(b.Repository.String(), damage)
 	}
 	if b.last != nil {

@@ -58,7 +58,7 @@ func TestAFileThatCannotBeReadDoesNotCountAsEmpty(t *testing.T) {
 		require.ErrorIs(t, b.findLast(t.Context()), fs.ErrPermission)
 	})
 	t.Run("the journal", func(t *testing.T) {
-		require.NoError(t, os.Symlink("journal", w.repo.Path("journal")))
+		require.NoError(t, os.WriteFile(w.repo.Path("journal"), nil, 0o640))
 		require.Error(t, run().findLast(t.Context()))
 	})
 }

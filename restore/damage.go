@@ -37,7 +37,7 @@ func (r *recovery) damagedHeader(inc repository.Increment, damage error, before 
 		Remedy("%s\n%s", salvage.Step(r.outputName()), earlier)
 }
 
-// mayWriteDamage refuses to put a result with a damaged header in the place of a file that may have those bytes intact.
+// mayWriteDamage keeps a result with a damaged header from replacing a file, which may have those bytes intact.
 func (r *recovery) mayWriteDamage() error {
 	if r.header == nil || r.Discard {
 		return nil

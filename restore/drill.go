@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/space"
 	"zodbrepl/restore/node"
 )
@@ -131,6 +132,12 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 	}
 	for at := (Moment{}); ; {
 		m, err := d.recover(ctx, at)
+		if at.TID != 0 && salvage.IsDamage(err, d.Source.String()) { // reported when its chain was the newest
+			if at = d.earlier(at.TID); at.TID == 0 {
+				return nil
+			}
+			continue
+		}
 		if err != nil {
 			return fault.New(nil, "trial recovery of %s", at).Because(err).Keeping("the repository is unchanged")
 		}

@@ -400,7 +400,7 @@ func (j *judge) increment(r *visit) IncrementResult {
 // so it is only a warning once a later chain exists.
 func (j *judge) madeOfDamage(r *visit) error {
 	err := fault.New(fault.Corrupt, "%s was made of a damaged Data.fs", r.File).Because(r.header).
-		Keeping("recover writes it with that damage")
+		Keeping("the backup is recoverable, with that damage")
 	if j.isReplaced {
 		j.res.Warnings = append(j.res.Warnings, err.Error())
 		return nil

@@ -191,3 +191,20 @@ func TestTheBlobsInAndAfterADamagedTransactionAreRecovered(t *testing.T) {
 	require.True(t, s.isDamaged(out))
 	restoretest.RequireSame(t, s.bytes(), restoretest.Read(t, out))
 }
+
+func TestADrillPassesOnceASoundChainFollowsADamagedHeader(t *testing.T) {
+	s := newSpoiledSite(t, recordByte, func(s site) { s.store(0, record("root")); s.Step(0) })
+	drill := func() error {
+		_, err := restore.Drill(t.Context(), restore.DrillOptions{Place: s.Repo, Scratch: t.TempDir()})
+		return err
+	}
+	for range 12 { // nearly every earlier recovery point has the damage
+		s.Backup()
+		s.store(4, record("next"))
+	}
+	require.ErrorContains(t, drill(), "made of a damaged Data.fs")
+	restoretest.Overwrite(t, s.G.Path(), 0, s.good)
+	s.Backup(restoretest.Replaced)
+	require.NoError(t, drill())
+	require.NoError(t, drill())
+}

@@ -54,7 +54,8 @@ func TestAnUnreadableBlobOfAPackIsNotGivenUpSilently(t *testing.T) {
 
 func (s site) logOfBackup(change ...func(*incremental.BackupOptions)) string {
 	var log bytes.Buffer
-	s.Backup(append(change, func(o *incremental.BackupOptions) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) })...)
+	logging := func(o *incremental.BackupOptions) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) }
+	s.Backup(append(change, logging)...)
 	return log.String()
 }
 
