@@ -5,8 +5,8 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -58,7 +58,8 @@ func TestAFileThatCannotBeReadDoesNotCountAsEmpty(t *testing.T) {
 		require.ErrorIs(t, b.findLast(t.Context()), fs.ErrPermission)
 	})
 	t.Run("the journal", func(t *testing.T) {
-		require.NoError(t, os.WriteFile(w.repo.Path("journal"), nil, 0o640))
-		require.Error(t, run().findLast(t.Context()))
+		b := run()
+		b.Repository = backend.Dir(w.repo.Path(strings.Repeat("x", 300))) // fails for root too
+		require.ErrorIs(t, b.findLast(t.Context()), syscall.ENAMETOOLONG)
 	})
 }
