@@ -23,6 +23,9 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	if r.inherited() != nil { // the file must get its finding before its bytes
 		return false, nil
 	}
+	if r.IfMissing { // the next start would accept the part that a crash leaves
+		return false, nil
+	}
 	f, err := durable.Open(r.Output, os.O_RDWR|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return false, nil //nolint:nilerr // no output that can be extended: it is built anew

@@ -211,7 +211,8 @@ func (r *recovery) stream(ctx context.Context) error {
 
 // file creates or extends the output. A crash leaves, at each point:
 //
-//	built       <output>.tmp, complete (partial before this point), and the old output; with blobs, those of both
+//	built       <output>.tmp, complete (partial before this point), and the old output; with blobs, those of both.
+//	            An old output that is to be kept has its second name
 //	unindexed   the same, the old output without its index
 //	renamed     the new output; its index perhaps as <output>.index.tmp only: FileStorage scans then
 //	extended    the extended output, with its older index
@@ -244,7 +245,7 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, release()) }()
 	if r.IfMissing { // a server or another recovery may have had the lock meanwhile
-		if missing, err := IsMissing(r.Output); !missing {
+		if missing, err := IsMissing(r.Output); err != nil || !missing && !isEmpty(r.Output) {
 			r.res = RecoverResult{Output: r.Output, Skipped: SkippedExists}
 			return err
 		}
@@ -324,7 +325,8 @@ func (r *recovery) build(ctx context.Context) (err error) {
 	if err := out.Finish(index, ext.End); err != nil {
 		return r.unwritable(err)
 	}
-	if err := r.mayReplace(ctx, r.Output+durable.TempSuffix); err != nil {
+	doubt, err := r.mayReplace(ctx, r.Output+durable.TempSuffix)
+	if err != nil {
 		return err
 	}
 	if err := r.bringBlobs(ctx); err != nil {
@@ -332,6 +334,11 @@ func (r *recovery) build(ctx context.Context) (err error) {
 	}
 	if err := r.listReplaced(ctx); err != nil {
 		return err
+	}
+	if doubt != "" {
+		if err := r.keepOld(doubt); err != nil {
+			return err
+		}
 	}
 	crashpoint.At(ctx, "built")
 	if err := out.Swap(ctx); err != nil {

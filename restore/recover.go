@@ -29,7 +29,7 @@ type RecoverOptions struct {
 	Until repository.Stamp
 	// Discard replaces an output that has committed transactions which the repository does not have.
 	Discard bool
-	// IfMissing leaves an output that exists as it is, and creates the directories of one that does not.
+	// IfMissing leaves an output as it is unless it is missing or empty, and creates missing directories.
 	IfMissing bool
 	Blobs     BlobOptions
 	DryRun    bool

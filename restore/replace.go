@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"iter"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -14,38 +14,69 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
 
-// mayReplace refuses to replace an output that has committed transactions of its own: neither the result nor another
-// increment of the repository has them. Such an output is the Data.fs of a site whose server committed after the last
-// backup. The result is complete under the name built.
-func (r *recovery) mayReplace(ctx context.Context, built string) error {
-	if r.Discard {
-		return nil
+// mayReplace refuses to replace an output that has committed transactions of its own: neither the result nor a
+// verified increment of the repository has them. The result is complete under the name built. If damage leaves that
+// open, mayReplace returns why, and the old file is to be kept.
+func (r *recovery) mayReplace(ctx context.Context, built string) (doubt string, err error) {
+	if r.Discard || r.IfMissing && isEmpty(r.Output) {
+		return "", nil
 	}
 	if fi, err := os.Stat(r.Output); errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0 {
-		return nil
+		return "", nil
 	}
 	old, closer, err := filestorage.Open(r.Output)
 	if err != nil {
-		return fault.New(nil, "output %s", r.Output).Because(err).Keeping("the output is unchanged").
-			Remedy("to keep this file, recover to another path\nto overwrite it and lose its content, add --discard")
+		return "", r.uncompared(err)
 	}
 	defer closer.Close()
 	result, closer, err := filestorage.Open(built)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer closer.Close()
-	own, err := lacking(ctx, old, result)
-	if err == nil && len(own) > 0 {
-		own, err = r.notBackedUp(ctx, own)
+	switch s, err := r.surplusOf(ctx, old, result); {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case err != nil:
+		return "", r.uncompared(err)
+	case len(s.tids) > 0:
+		return "", r.refuseSurplus(ctx, old, s)
+	default:
+		return s.doubt, nil
 	}
-	if err != nil || len(own) == 0 {
-		return err
+}
+
+func (r *recovery) uncompared(err error) error {
+	return fault.New(nil, "output %s", r.Output).Because(err).Keeping("the output is unchanged").
+		Remedy("to keep this file, recover to another path\nto overwrite it and lose its content, add --discard")
+}
+
+// keepOld gives the output a second name, under which it outlasts its replacement. That needs no space, and no read
+// of a disk that may be failing. The next run finds the name that a crash has left.
+func (r *recovery) keepOld(doubt string) error {
+	for n := 1; ; n++ {
+		kept := replacedName(r.Output, n)
+		switch err := durable.Link(r.Output, filepath.Base(kept)); {
+		case err == nil:
+			r.Log.Warn("the old Data.fs is kept under another name", "file", kept, "reason", doubt,
+				"next", "remove that file when you are sure that the site is missing nothing")
+			return nil
+		case !errors.Is(err, fs.ErrExist):
+			return fault.New(nil, "%s must be kept: %s", r.Output, doubt).Because(err).
+				Keeping("the output is unchanged").Remedy("rename it before you recover again: mv %s %s",
+				fault.Quote(r.Output), fault.Quote(unusedName(r.Output)))
+		}
 	}
+}
+
+// refuseSurplus returns the error about the transactions that only the old output has.
+func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s surplus) error {
+	own := s.tids
 	first, last := own[0], own[len(own)-1]
 	if r.isAnother(ctx, old) {
 		return repository.AnotherDatabase(r.Output, r.Source.String()).Keeping("the output is unchanged").
@@ -56,6 +87,14 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 		"%s has committed transactions that no increment of %s has: %d, from %s (%s) to %s (%s)",
 		r.Output, r.Source, len(own), first, node.TimeText(first), last, node.TimeText(last)).
 		Keeping("the output is unchanged")
+	if s.unread != nil { // as text: the exit code is that of the refusal
+		e.What += fmt.Sprintf("; an increment that they may need cannot be verified: %v", s.unread)
+	}
+	if s.unread != nil || s.doubt != "" { // the next backup may not save them
+		return e.Remedy("to keep this Data.fs, rename it before you recover again: mv %s %s\n"+
+			"to lose these transactions: %s", fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
+			r.again(ctx, "--discard"))
+	}
 	if !r.continues(ctx, old) { // backup refuses such a file
 		return e.Remedy("to keep this Data.fs, rename it before you recover again: mv %s %s\n"+
 			"if the backed-up transactions that this Data.fs does not have came from a clone of this host, stop the "+
@@ -72,13 +111,19 @@ func (r *recovery) mayReplace(ctx context.Context, built string) error {
 
 // unusedName returns a name to which an output can be moved without replacing a file that was moved before.
 func unusedName(output string) string {
-	name := output + replacedExt
-	for n := 2; ; n++ {
-		if _, err := os.Lstat(name); err != nil {
-			return name
+	for n := 1; ; n++ {
+		if _, err := os.Lstat(replacedName(output, n)); err != nil {
+			return replacedName(output, n)
 		}
-		name = fmt.Sprintf("%s.%d%s", output, n, replacedExt)
 	}
+}
+
+// replacedName returns the nth name, from 1 on, for an output that is kept.
+func replacedName(output string, n int) string {
+	if n == 1 {
+		return output + replacedExt
+	}
+	return fmt.Sprintf("%s.%d%s", output, n, replacedExt)
 }
 
 // again returns the command that repeats the recovery with one more option. The command line adds the others, but
@@ -122,98 +167,4 @@ func (r *recovery) continues(ctx context.Context, f *filestorage.File) bool {
 	}
 	has, packed, err := repository.Keeps(ctx, f, newest.last)
 	return err != nil || has || packed
-}
-
-// lacking returns the committed transactions of old that result does not have, in the order of their tids. Both files
-// are read at the same time, headers only.
-func lacking(ctx context.Context, old, result *filestorage.File) (tids []filestorage.TID, err error) {
-	next, stop := iter.Pull2(result.Transactions(filestorage.MagicSize))
-	defer stop()
-	at, err, more := next()
-	for tid, oerr := range readable(ctx, old) {
-		for more && err == nil && at.TID < tid {
-			at, err, more = next()
-		}
-		if err = errors.Join(err, oerr, ctx.Err()); err != nil {
-			return nil, err
-		}
-		if !more || at.TID != tid {
-			tids = append(tids, tid)
-		}
-	}
-	slices.Sort(tids) // damage may have changed one
-	return tids, nil
-}
-
-// readable iterates over the committed transactions of a file that may be damaged: those before the first damage, and
-// those after the last.
-func readable(ctx context.Context, f *filestorage.File) iter.Seq2[filestorage.TID, error] {
-	return func(yield func(filestorage.TID, error) bool) {
-		end := int64(filestorage.MagicSize)
-		var corrupt *filestorage.CorruptError
-		for t, err := range f.Transactions(end) {
-			if errors.As(err, &corrupt) {
-				break
-			}
-			if end = t.End(); !yield(t.TID, err) {
-				return
-			}
-		}
-		if corrupt == nil {
-			return
-		}
-		last, err := f.LastCommit(ctx)
-		if err != nil {
-			return // nothing after the damage can be found
-		}
-		var after []filestorage.TID
-		for t, err := range f.Backwards(last.End) {
-			if err != nil || t.Pos < end {
-				break
-			}
-			after = append(after, t.TID)
-		}
-		for _, tid := range slices.Backward(after) {
-			if !yield(tid, nil) {
-				return
-			}
-		}
-	}
-}
-
-// notBackedUp returns those of the sorted tids that no increment has. It reads the increments that may have one. Those
-// that cannot be read have none.
-func (r *recovery) notBackedUp(ctx context.Context, tids []filestorage.TID) ([]filestorage.TID, error) {
-	chains, _, err := r.repo.Chains(ctx)
-	if err != nil {
-		return nil, err
-	}
-	found := make(map[filestorage.TID]bool)
-	for _, c := range slices.Backward(chains) {
-		for _, inc := range slices.Backward(c.Increments) {
-			if len(found) == len(tids) || !mayHave(inc, tids) {
-				continue
-			}
-			check := filestorage.NewChecker(r.Source.String(), inc.Start)
-			check.OnRecord = func(rec filestorage.Record, _ []byte) error {
-				if _, ok := slices.BinarySearch(tids, rec.TID); ok {
-					found[rec.TID] = true
-				}
-				return nil
-			}
-			if err := r.repo.Copy(ctx, inc, check); ctx.Err() != nil {
-				return nil, err
-			}
-		}
-	}
-	return slices.DeleteFunc(tids, func(tid filestorage.TID) bool { return found[tid] }), nil
-}
-
-// mayHave reports whether one of the sorted tids lies between the first and the last transaction of an increment.
-func mayHave(inc repository.Increment, tids []filestorage.TID) bool {
-	if inc.Entry == nil {
-		return true
-	}
-	i, _ := slices.BinarySearch(tids, inc.Entry.Data.FirstTID)
-	return i < len(tids) && tids[i] <= inc.Entry.Data.LastTID
 }

@@ -33,8 +33,9 @@ that target, and warns.
 Everything is verified while it is written. The output is renamed into place,
 with its Data.fs.index, only after everything was verified; until then an
 existing file is unchanged. If that file has committed transactions that are
-not in the repository, recover refuses and exits with code 5. Repositories of
-repozo can be recovered too.
+in no verified backup, recover refuses and exits with code 5. If damage leaves
+that open, the file is kept as DATA.FS.replaced. Repositories of repozo can be
+recovered too.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.
@@ -57,9 +58,10 @@ all are recovered to the same MOMENT, each into NAME/Data.fs and NAME/blobs
 there. If a reference between them leads to a missing object, recover exits
 with code 4. After replacing one configured Data.fs, it warns of those.
 
---if-missing is for every start of a server. It recovers a missing DATA.FS
-from the most recent of the repository and its targets. If one of them does
-not exist or cannot be read, recover fails, so no server starts empty.`,
+--if-missing is for every start of a server. It recovers a missing or empty
+DATA.FS from the most recent of the repository and its targets. If one of them
+does not exist or cannot be read, recover fails, so no server starts empty. It
+also fails if DATA.FS is truncated, or if its blob directory is lost.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},
@@ -75,7 +77,8 @@ type recoverOptions struct {
 	output, at            string
 	discard, deep, stdout bool
 	ifMissing             bool
-	isPresent             bool // with ifMissing: the output existed before any hook
+	isPresent             bool  // with ifMissing: the output existed before any hook
+	unusable              error // with ifMissing: why no server may start on that output
 }
 
 func (o *recoverOptions) flags() []cli.Flag {
@@ -84,8 +87,8 @@ func (o *recoverOptions) flags() []cli.Flag {
 		textFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
 			"verified; an earlier recovery is extended"),
 		atFlag(&o.at, "recover takes the latest, or asks at a terminal"),
-		boolFlag(&o.ifMissing, "if-missing", "do nothing if DATA.FS exists, or if the repository and its targets are "+
-			"new; DATA.FS is by default the configured one"),
+		boolFlag(&o.ifMissing, "if-missing", "recover only a missing or empty DATA.FS, unless the repository and its "+
+			"targets are new; DATA.FS is by default the configured one"),
 		boolFlag(&o.discard, "discard",
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
 		textFlag(&o.blobs, "blobs", "",

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
+	"log/slog"
 	"path/filepath"
 
 	"zodbrepl/incremental/backend"
@@ -23,7 +23,11 @@ func runRecoveriesIfMissing(ctx context.Context, r *request) error {
 	for _, j := range r.jobs {
 		o := j.options.(*recoverOptions)
 		missing, err := interruptible(ctx, func() (bool, error) { return restore.IsMissing(o.output) })
-		if o.isPresent = err == nil && !missing; o.isPresent { // the job reports the error
+		if missing || err != nil { // the job reports the error
+			continue
+		}
+		o.isPresent, o.unusable = interruptible(ctx, func() (bool, error) { return o.mayStart(ctx) })
+		if o.isPresent || o.unusable != nil {
 			o.before, o.after = "", ""
 		}
 	}
@@ -38,37 +42,29 @@ func runRecoverIfMissing(ctx context.Context, o *recoverOptions, out *console) (
 	if err != nil {
 		return nil, err
 	}
-	if fi, err := os.Stat(o.output); err == nil && fi.Size() == 0 {
-		out.logger().Warn("Data.fs is an empty file: a server will begin a new database in it", "data", o.output,
-			"next", "to recover instead, remove that file")
-	}
 	return res, out.report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
 func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (restore.RecoverResult, error) {
 	skipped := restore.RecoverResult{Output: o.output, DryRun: o.dryRun, Skipped: restore.SkippedExists}
-	if o.isPresent {
-		return skipped, nil
+	if o.isPresent || o.unusable != nil {
+		return skipped, o.unusable
 	}
-	if missing, err := restore.IsMissing(o.output); !missing { // a hook may have mounted it
+	if missing, err := restore.IsMissing(o.output); err != nil {
 		return skipped, err
+	} else if !missing { // it is empty, or a hook has mounted it
+		if isPresent, err := o.mayStart(ctx); isPresent || err != nil {
+			return skipped, err
+		}
 	}
 	r, err := o.recovery(out)
 	if err != nil {
 		return skipped, err
 	}
-	ship, err := resolve[*shipOptions](shipCommand(), &o.common)
+	all, closeAll, err := o.openCopies(r.Log)
+	defer closeAll()
 	if err != nil {
 		return skipped, err
-	}
-	var all []backend.Source
-	for _, where := range append([]string{o.repository}, ship.targets...) {
-		place, err := o.open(where, r.Log)
-		if err != nil {
-			return skipped, err
-		}
-		defer place.Close()
-		all = append(all, place)
 	}
 	if r.Source, err = restore.SourceFor(ctx, o.output, all, r.Log); r.Source == nil {
 		if errors.Is(err, fault.Diverged) && !o.dryRun { // the suggested recovery needs it, and an image has no mkdir
@@ -86,4 +82,39 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		o.warnOfMisfit(ctx, r.Log)
 	}
 	return res, err
+}
+
+// mayStart examines an output that exists.
+func (o *recoverOptions) mayStart(ctx context.Context) (bool, error) {
+	blobs, closeAll := o.blobs, func() {}
+	if o.noBlobs || o.skipMissingBlobs {
+		blobs = ""
+	}
+	defer func() { closeAll() }()
+	return restore.MayStart(ctx, o.output, blobs, func() (all []backend.Source, err error) {
+		all, closeAll, err = o.openCopies(slog.New(slog.DiscardHandler))
+		return all, err
+	})
+}
+
+// openCopies opens the repository and then its targets, up to the first that fails. Call closeAll in any case.
+func (o *recoverOptions) openCopies(log *slog.Logger) (all []backend.Source, closeAll func(), err error) {
+	var opened []io.Closer
+	closeAll = func() {
+		for _, place := range opened {
+			place.Close()
+		}
+	}
+	ship, err := resolve[*shipOptions](shipCommand(), &o.common)
+	if err != nil {
+		return nil, closeAll, err
+	}
+	for _, where := range append([]string{o.repository}, ship.targets...) {
+		place, err := o.open(where, log)
+		if err != nil {
+			return all, closeAll, err
+		}
+		all, opened = append(all, place), append(opened, place)
+	}
+	return all, closeAll, nil
 }

@@ -1,0 +1,157 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// MayStart reports whether a server may start on a Data.fs that exists, and on its blob directory, which may be "". It
+// returns false without an error for an empty file that is to be recovered as a missing one, and an error for the other
+// remains of a lost volume or a failed copy.
+//
+// A file that ends as a server leaves it is accepted as it is, since a person may have rolled it back. Only for the
+// others, copies is called to open the repository and its targets.
+func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.Source, error)) (bool, error) {
+	if isEmpty(data) {
+		newest, unread := newestOf(ctx, copies)
+		if newest != nil && newest.Upto != 0 || unread != nil {
+			return false, nil // the recovery reports a copy that cannot be read
+		}
+		err := refuseOld(ctx, data, 0)
+		return err == nil, err
+	}
+	f, closer, err := filestorage.Open(data)
+	if err != nil {
+		return false, unusable(data, err)
+	}
+	defer closer.Close()
+	ext, err := f.LastCommit(ctx)
+	if err != nil {
+		return false, unusable(data, err)
+	}
+	last, hasOne, err := f.LastBefore(ext.End)
+	if err != nil {
+		return false, unusable(data, err)
+	}
+	isNew := !hasOne || last.Pos == f.First() && last.Status != filestorage.StatusPacked // ZODB has begun a database
+	if isNew || ext.Tail != filestorage.TailClean && !isVote(f, ext.End, ext.End+ext.InFlight) {
+		err = refuseOlder(ctx, f, copies)
+	}
+	if err == nil && blobs != "" {
+		err = refuseLostBlobs(ctx, f, ext.End, blobs)
+	}
+	return err == nil, err
+}
+
+// isEmpty reports whether a Data.fs is known to have no byte of a transaction.
+func isEmpty(data string) bool {
+	fi, err := os.Stat(data)
+	return err == nil && fi.Mode().IsRegular() && fi.Size() <= filestorage.MagicSize
+}
+
+func unusable(data string, err error) error {
+	return fault.New(nil, "cannot determine whether %s is complete", data).Because(err).Keeping("nothing was written").
+		Remedy("examine it: %s\nto recover the database instead, rename the file and start again: mv %s %s",
+			fault.Run("check-fs", "-f", data), fault.Quote(data), fault.Quote(unusedName(data)))
+}
+
+// newestOf returns the most recent of the copies that can be read and are not new, or nil, and the first failure.
+func newestOf(ctx context.Context, copies func() ([]backend.Source, error)) (newest *candidate, unread error) {
+	all, unread := copies()
+	for _, src := range all {
+		switch c, err := examine(ctx, src); {
+		case err != nil:
+			unread = cmp.Or(unread, err)
+		case c == nil:
+		case c.unusable != nil:
+			unread = cmp.Or(unread, c.unusable)
+		case newest == nil || c.isAfter(newest):
+			newest = c
+		}
+	}
+	return newest, unread
+}
+
+// refuseOlder returns an error if a Data.fs is missing the newest backed-up transaction. One readable copy is enough:
+// a power cut may leave a torn end, and the server must then start also while a target is down.
+func refuseOlder(ctx context.Context, f *filestorage.File, copies func() ([]backend.Source, error)) error {
+	newest, unread := newestOf(ctx, copies)
+	if newest == nil && unread != nil {
+		return fault.New(nil, "%s may be incomplete, and no backup can be compared with it", f.Name()).Because(unread).
+			Keeping("nothing was written").Remedy("make the repository or a target readable, and start again")
+	}
+	if newest == nil || newest.Upto == 0 {
+		return nil
+	}
+	ext, err := f.Committed(ctx, f.First()) // now, since a server may have committed what was backed up meanwhile
+	if err != nil {
+		return unusable(f.Name(), err)
+	}
+	switch has, packed, err := repository.KeepsBefore(ctx, f, ext.End, newest.Upto); {
+	case err != nil:
+		return unusable(f.Name(), err)
+	case has, packed && ext.Last > newest.Upto: // a truncated file may end with a packed transaction, too
+		return nil
+	}
+	return fault.New(fault.Diverged, "%s is incomplete or a new database: it is missing transaction %s (%s), which "+
+		"%s has", f.Name(), newest.Upto, fault.Time(newest.Upto.Time()), newest.src).Keeping("nothing was written").
+		Remedy("to recover the database, rename the file and start again: mv %s %s\n"+
+			"to continue without the missing transactions: %s", fault.Quote(f.Name()),
+			fault.Quote(unusedName(f.Name())), fault.Run("backup", "--replaced"))
+}
+
+// refuseLostBlobs returns an error if no server has used the blob directory, although Data.fs refers to blobs before
+// the position end.
+func refuseLostBlobs(ctx context.Context, f *filestorage.File, end int64, blobs string) error {
+	if isUsed, err := isUsedForBlobs(blobs); isUsed {
+		return nil
+	} else if err != nil {
+		return fault.New(nil, "cannot read the blob directory %s", blobs).Because(err).Keeping("nothing was written")
+	}
+	named, err := incremental.NamedBlobs(ctx, f, f.First(), end)
+	if err != nil {
+		return unusable(f.Name(), err)
+	}
+	for range named {
+		return fault.New(fault.Corrupt, "%s refers to blobs, and the blob directory %s is missing or empty", f.Name(),
+			blobs).Keeping("nothing was written").
+			Remedy("if its volume is not mounted, mount it\nif the blobs are lost, restore them: %s\n"+
+				"to start without them, add --no-blobs", fault.Run("recover", "--blobs", blobs))
+	}
+	return nil
+}
+
+// isUsedForBlobs reports whether a directory has blobs, or the marker that ZODB writes when it opens one.
+func isUsedForBlobs(dir string) (bool, error) {
+	d, err := durable.OpenDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	defer d.Close()
+	for {
+		names, err := d.Readdirnames(64)
+		if slices.ContainsFunc(names, func(n string) bool { return n == ".layout" || strings.HasPrefix(n, "0x") }) {
+			return true, nil
+		}
+		if err == io.EOF {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+}
