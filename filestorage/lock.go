@@ -88,7 +88,10 @@ func AcquireLock(dataPath string) (*Lock, error) {
 		}
 		return nil, &fs.PathError{Op: "flock", Path: path, Err: err}
 	}
-	if !isAt(f, path) { // HoldLock removed it meanwhile
+	if isSame, err := isAt(f, path); err != nil {
+		f.Close()
+		return nil, err
+	} else if !isSame { // HoldLock removed it meanwhile
 		f.Close()
 		return AcquireLock(dataPath)
 	}
@@ -131,10 +134,13 @@ func isWritten(path string) bool {
 	return true
 }
 
-func isAt(f *os.File, path string) bool {
+func isAt(f *os.File, path string) (bool, error) {
 	own, err := f.Stat()
 	there, lerr := os.Lstat(path)
-	return err == nil && lerr == nil && os.SameFile(own, there)
+	if err = errors.Join(err, lerr); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESTALE) {
+		return false, nil
+	}
+	return err == nil && os.SameFile(own, there), err
 }
 
 // HoldLock is AcquireLock for the time of one command, on a Data.fs that no server may use at all. If there was no

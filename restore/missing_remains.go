@@ -128,7 +128,7 @@ func refuseLostBlobs(ctx context.Context, f *filestorage.File, end int64, blobs 
 	for range named {
 		return fault.New(fault.Corrupt, "%s refers to blobs, and the blob directory %s is missing or empty", f.Name(),
 			blobs).Keeping("nothing was written").
-			Remedy("if its volume is not mounted, mount it\nif the blobs are lost, restore them: %s\n"+
+			Remedy("mount its volume; if the blobs are lost, restore them: %s\n"+
 				"to start without them, add --no-blobs", fault.Run("recover", "--blobs", blobs))
 	}
 	return nil

@@ -1,0 +1,93 @@
+// Package lastcopy tests that no command gives up the last copy of a commit or of a blob. It runs each command that
+// destroys something, as the real binary, with each of its reads failing in turn.
+package lastcopy
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testkit"
+	"zodbrepl/scripts/interop/built"
+)
+
+var (
+	program string
+	every   = flag.Bool("lastcopy.all", false, "try each failure of each read, instead of a sample")
+)
+
+func TestMain(m *testing.M) { built.Main(m, "../..", &program) }
+
+// trial is a command on a prepared site.
+type trial struct {
+	line string
+	code int // when no read fails
+	// loss returns what the command has lost, given its exit code.
+	loss func(code int) error
+	// ifBroken replaces the trial for errors that last, if the command waits for their end.
+	ifBroken *trial
+}
+
+func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
+	for name, prepare := range trials {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t)
+			c := prepare(s)
+			reset := s.snapshot()
+			reset()
+			sound := &tracer{}
+			code, output := s.trace(sound, c.line)
+			require.Equal(t, c.code, code, output)
+			require.NoError(t, c.loss(code), output)
+
+			all := plan(sound, rand.New(rand.NewPCG(testkit.Seed(t), 0)))
+			want, failed := min(testkit.Size(3, 100), len(all)), 0
+			if *every {
+				want = len(all)
+			}
+			for i := 0; i < len(all) && failed < want; i++ {
+				tr := all[i]
+				reset()
+				c := c
+				if tr.how == broken && c.ifBroken != nil {
+					c = *c.ifBroken
+				}
+				code, output := s.trace(&tr, c.line)
+				err := c.loss(code)
+				if code < 0 || strings.Contains(output, "goroutine ") {
+					err = errors.New("the command hangs or panics")
+				}
+				if err != nil {
+					t.Errorf("%s at %s %d of %s: exit code %d: %v\n%.900s", tr.how.name, tr.at.op, tr.at.nth, tr.at.path,
+						code, err, output)
+				}
+				if tr.failed { // a temporary file has another name in each run
+					failed++
+				}
+			}
+			t.Logf("%d reads, %d of %d failures", len(sound.reads), failed, len(all))
+			require.Greater(t, failed, want/2)
+		})
+	}
+}
+
+// plan returns each failure of each read of a run, in random order.
+func plan(sound *tracer, rng *rand.Rand) (all []tracer) {
+	slices.SortFunc(sound.reads, func(a, b read) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	for _, r := range sound.reads {
+		for _, how := range failures {
+			if slices.Contains(strings.Fields(how.ops), r.op) {
+				all = append(all, tracer{at: r, how: how, bit: rng.Uint64()})
+			}
+		}
+	}
+	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}

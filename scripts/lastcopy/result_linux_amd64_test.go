@@ -1,0 +1,6 @@
+package lastcopy
+
+import "syscall"
+
+// resultIn returns the register that has the result of a system call.
+func resultIn(regs *syscall.PtraceRegs) *uint64 { return &regs.Rax }

@@ -1,0 +1,241 @@
+package lastcopy
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/restore/node"
+)
+
+// Without a codec, only our own hashes notice wrong bytes.
+const (
+	backup    = "backup -f a/Data.fs --blobs a/blobs -r repo --codec none"
+	ship      = "ship -r repo --to share"
+	watch     = "watch --once --from share --data b/Data.fs --blobs b/blobs"
+	promote   = "promote --data b/Data.fs --drain-limit 1m"
+	rejoin    = "rejoin --data a/Data.fs --blobs a/blobs --from share"
+	recoverA  = "recover -r repo -o a/Data.fs --blobs a/blobs"
+	ifMissing = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
+		"ZODBREPL_TARGETS=$SITE/share recover --if-missing"
+)
+
+// begin commits twice, the second time with a blob, and then runs commands.
+func (s *site) begin(lines ...string) commit {
+	s.commit("a")
+	c := s.store("a", 1)
+	s.run(lines...)
+	return c
+}
+
+// nextChain replaces the blob, packs, commits and backs up: only the older chains have the earlier commits.
+func (s *site) nextChain() commit {
+	s.store("a", 1)
+	s.pack("a")
+	c := s.commit("a")
+	s.run(backup)
+	return c
+}
+
+// failOver promotes b, and returns a commit that only a has.
+func (s *site) failOver(pack bool) commit {
+	s.begin(backup, ship, watch, promote)
+	own := s.store("a", 2)
+	if s.commit("b"); pack {
+		s.pack("b")
+	}
+	s.run("backup -f b/Data.fs --blobs b/blobs -r share --codec none")
+	return own
+}
+
+// ifOK returns err if a command has reported success.
+func ifOK(code int, err error) error {
+	if code != 0 {
+		return nil
+	}
+	return err
+}
+
+// trials has a row for each place that destroys something. Most sites have something that must stay for one reason
+// only, so that a command which overlooks that reason loses it.
+var trials = map[string]func(s *site) trial{
+	"recover over commits that no backup has": func(s *site) trial {
+		s.begin(backup)
+		own := s.store("a", 2)
+		return trial{line: recoverA, code: 5, loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"recover over commits between damage and a torn end": func(s *site) trial {
+		s.begin(backup)
+		own, torn := s.commit("a"), s.commit("a").file
+		clear(torn[4:40])
+		s.write("a/Data.fs", torn[:len(torn)-9])
+		return trial{line: recoverA, code: 5, loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"recover over a commit whose backup is damaged": func(s *site) trial {
+		back, own := s.begin(backup), s.commit("a")
+		s.run(backup)
+		s.damage("repo/*.deltafs")
+		return trial{line: recoverA + " --at " + back.tid.String(), code: 5,
+			loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"recover rolls back and moves blobs": func(s *site) trial {
+		back, later := s.begin(backup), s.store("a", 1)
+		s.run(backup)
+		return trial{line: recoverA + " --at " + back.tid.String(), loss: func(code int) error {
+			if code != 0 && s.isAt("a", later) == nil {
+				return nil
+			}
+			return errors.Join(s.isAt("a", back), s.keeps("a", commit{blob: later.blob}))
+		}}
+	},
+	"recover if missing replaces an empty file": func(s *site) trial {
+		s.begin(backup, ship)
+		last := s.commit("a")
+		s.journal("share")
+		s.write("a/Data.fs", nil)
+		return trial{line: ifMissing, loss: func(code int) error { return ifOK(code, s.isAt("a", last)) }}
+	},
+	"recover if missing meets a truncated file": func(s *site) trial {
+		s.begin()
+		last := s.commit("a")
+		s.run(backup)
+		s.write("a/Data.fs", last.file[:len(last.file)-9])
+		return trial{line: ifMissing, code: 5, loss: func(code int) error { return ifOK(code, s.isAt("a", last)) }}
+	},
+	"rejoin truncates Data.fs": func(s *site) trial {
+		own := s.failOver(false)
+		return trial{line: rejoin, loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"rejoin moves Data.fs away": func(s *site) trial {
+		own := s.failOver(true)
+		return trial{line: rejoin, loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"promote abandons the share": func(s *site) trial {
+		s.begin(backup, ship, watch)
+		s.store("a", 2)
+		s.run(backup, ship)
+		last := s.commit("a")
+		s.journal("share")
+		loss := func(code int) error {
+			state, _, err := node.ReadState(s.path("b/Data.fs"))
+			if err != nil || code != 0 && state.Role != node.Promoted {
+				return err
+			}
+			return s.isAt("b", last)
+		}
+		// A share that stays broken is gone. What it has stays there, and is reported when it is back.
+		gone := trial{line: promote + " --outage-limit 50ms", loss: func(code int) error {
+			err := loss(code)
+			if err == nil {
+				return nil
+			}
+			out, _ := s.command("status --json --data b/Data.fs").CombinedOutput()
+			if !bytes.Contains(out, []byte("abandoned-transactions")) {
+				return err
+			}
+			return s.keeps("share", last)
+		}}
+		return trial{line: promote, loss: loss, ifBroken: &gone}
+	},
+	"watch replaces Data.fs after a pack and removes blobs": func(s *site) trial {
+		s.store("a", 2)
+		before, after := s.begin(backup, ship, watch), s.nextChain()
+		s.run(ship)
+		return trial{line: watch + " --blob-grace 1ms", loss: func(code int) error {
+			if s.keeps("b", before) == nil && s.isAt("b", commit{file: s.read("b/Data.fs")}) == nil {
+				return nil
+			}
+			return s.isAt("b", after)
+		}}
+	},
+	"watch meets a master that was rolled back": func(s *site) trial {
+		back, own := s.begin(), s.commit("a")
+		s.run(backup, ship, watch)
+		s.write("a/Data.fs", back.file)
+		s.commit("a")
+		s.run(backup+" --replaced", ship)
+		return trial{line: watch, code: 5, loss: func(int) error { return s.keeps("b", own) }}
+	},
+	"watch meets the commit of a server": func(s *site) trial {
+		s.begin(backup, ship, watch)
+		own := s.commit("b")
+		s.commit("a")
+		s.run(backup, ship)
+		return trial{line: watch, code: 5, loss: func(int) error { return s.keeps("b", own) }}
+	},
+	"prune removes a chain beside a named one": func(s *site) trial {
+		named := s.begin(backup + " --name before-upgrade")
+		s.store("a", 2)
+		s.nextChain()
+		last := s.nextChain()
+		return trial{line: "prune -r repo --keep-last 1 --orphans",
+			loss: func(int) error { return s.recovers("repo", named, last) }}
+	},
+	"prune meets a damaged newest chain": func(s *site) trial {
+		good := s.begin(backup)
+		s.nextChain()
+		s.damage("repo/*.fs")
+		return trial{line: "prune -r repo --keep-last 1", code: 4,
+			loss: func(int) error { return s.recovers("repo", good) }}
+	},
+	"repozo removes the old chains": func(s *site) trial {
+		s.commit("a")
+		old := s.commit("a")
+		s.run("repozo -B -f a/Data.fs -r repo")
+		return trial{line: "repozo -B -F -k -f a/Data.fs -r repo",
+			loss: func(int) error { return s.recovers("repo", old) }}
+	},
+	"backup replaces a journal": func(s *site) trial {
+		first, last := s.begin(backup), s.commit("a")
+		s.journal("repo")
+		return trial{line: backup, loss: func(int) error {
+			return errors.Join(s.recovers("repo", first), s.keeps("repo", last))
+		}}
+	},
+	"backup meets a journal with a commit that Data.fs has lost": func(s *site) trial {
+		back, lost := s.begin(backup), s.commit("a")
+		s.journal("repo")
+		s.write("a/Data.fs", back.file)
+		s.commit("a")
+		return trial{line: backup, code: 5, loss: func(int) error { return s.keeps("repo", lost) }}
+	},
+	"ship replaces a journal": func(s *site) trial {
+		s.begin(backup, ship)
+		last := s.commit("a")
+		s.journal("share")
+		s.run(backup)
+		return trial{line: ship, loss: func(int) error { return s.recovers("share", last) }}
+	},
+	"ship anew replaces another history": func(s *site) trial {
+		back, other := s.begin(), s.store("a", 2)
+		s.run(backup, ship)
+		require.NoError(s.t, errors.Join(os.RemoveAll(s.path("repo")), os.Mkdir(s.path("repo"), 0o755)))
+		s.write("a/Data.fs", back.file)
+		s.run(backup)
+		return trial{line: ship + " --anew", loss: func(int) error { return s.keeps("share", other) }}
+	},
+	"repair overwrites damage in Data.fs": func(s *site) trial {
+		last, own := s.begin(backup), s.commit("a")
+		damaged := commit{file: slices.Clone(own.file)}
+		damaged.file[len(last.file)-12] ^= 1
+		s.write("a/Data.fs", damaged.file)
+		return trial{line: "repair -f a/Data.fs --blobs a/blobs -r repo", loss: func(code int) error {
+			if code != 0 && s.isAt("a", damaged) == nil {
+				return nil
+			}
+			return s.isAt("a", own)
+		}}
+	},
+	"repair replaces a file of the repository": func(s *site) trial {
+		first, last := s.begin(backup), s.commit("a")
+		s.run(backup, ship)
+		s.damage("repo/*.deltafs")
+		s.damage("share/*.fs")
+		return trial{line: "repair -r repo --from share", loss: func(code int) error {
+			return errors.Join(s.recovers("repo", first), ifOK(code, s.recovers("repo", last)))
+		}}
+	},
+}
