@@ -36,6 +36,9 @@ when it has applied exactly that backup. Then this node is a standby at the
 same position: backup refuses to run here, and watch follows the new master
 with deltas. No transaction is lost, and no full copy is needed.
 
+A standby with known damage, or without the blobs, does not accept. --dry-run
+reports whether a standby is ready, also while ZEO still runs.
+
 A live backup (backup --live) writes a last increment and pauses. Afterwards
 it exits, or resumes if this host is still the master.
 
@@ -174,12 +177,14 @@ func offeredAt(ctx context.Context, data string, own backend.Dir, places []strin
 	return ""
 }
 
-// accepting returns the first of several places with a standby that accepts the role; if there is none, the first one.
+// accepting returns the first of several places with a standby that accepts the role. If there is none, it returns
+// the first with any standby, whose reason the handover reports, or else the first.
 func accepting(ctx context.Context, places []string, to transport.Options) (string, error) {
 	if len(places) == 1 {
 		return places[0], nil
 	}
 	var unknown error
+	followed := ""
 	for _, where := range places {
 		place, err := transport.OpenWith(where, to)
 		if err == nil {
@@ -190,10 +195,14 @@ func accepting(ctx context.Context, places []string, to transport.Options) (stri
 				slices.ContainsFunc(standbys, func(a repository.StandbyStatus) bool { return a.Acceptance != "" }) {
 				return where, nil
 			}
+			if followed == "" && !backend.AbilitiesOf(place).Has(backend.IsArchive) &&
+				slices.ContainsFunc(standbys, repository.StandbyStatus.IsStandby) {
+				followed = where
+			}
 		}
 		unknown = errors.Join(unknown, err)
 	}
-	return places[0], unknown
+	return cmp.Or(followed, places[0]), unknown
 }
 
 func sameDir(repo, where string) bool {

@@ -126,8 +126,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 		return res, err
 	}
 	if busy != nil {
-		return Result{}, fault.New(nil, "").Because(node.LockRefusal(h.Data, busy)).
-			Remedy("stop the ZEO server of this host and keep it stopped, then run handover again")
+		return Result{}, h.refuseLocked(ctx, busy)
 	}
 	if h.DryRun {
 		return h.rehearse(ctx)

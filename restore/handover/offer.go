@@ -130,6 +130,12 @@ func (h *handover) await(ctx context.Context) error {
 		case err != nil && logged.IsNew("outcome", problem.Of(err)):
 			h.Log.Warn("cannot determine the outcome of the offer; retrying", "target", h.Place, "err", err)
 		}
+		if err == nil {
+			a, err := repository.ReadStandbyStatus(ctx, h.Place, h.offer.Offer.Successor)
+			if err == nil && declines(a) {
+				return h.withdraw(ctx, h.notTaken("the standby cannot take over: "+a.Message))
+			}
+		}
 		_ = clock.Sleep(ctx, min(h.Poll, time.Until(deadline)))
 	}
 }

@@ -40,6 +40,8 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			why = "is not a standby (role " + a.Role + ")"
 		case a.Condition != node.ConditionCurrent:
 			why = "is not current (condition " + a.Condition + ")"
+		case declines(a):
+			why = "cannot take over: " + a.Message
 		case a.Acceptance == "":
 			why = "does not accept a handover (its watch was not started with --accept-handover)"
 		case h.Standby != "" && a.Host != h.Standby && a.Host+":"+a.Data != h.Standby:
@@ -64,8 +66,27 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	}
 	return repository.StandbyStatus{}, e.Remedy("%s", fault.UnlessLater(repository.FirstLater(problems), fault.Stepf(
 		"if the standby does not accept a handover, start there: zodbrepl watch --accept-handover\n"+
-			"otherwise check that the standby is current: %s",
+			"otherwise check on the standby that it is current and has no finding: %s",
 		fault.Run("status"))))
+}
+
+// declines reports whether a standby would accept a handover, but for a fault. Its Message has that fault.
+func declines(a repository.StandbyStatus) bool {
+	return a.Acceptance == "" && a.Condition == node.ConditionCurrent && a.Message != ""
+}
+
+// refuseLocked returns the refusal while another process has the lock of Data.fs. That of a dry run also reports
+// whether a standby is ready, so that this is known before the server is stopped.
+func (h *handover) refuseLocked(ctx context.Context, busy error) error {
+	what, next := "", fault.Text("stop the ZEO server of this host and keep it stopped, then run handover again")
+	if h.DryRun {
+		res, err := h.rehearse(ctx)
+		if what = res.Successor + " would take over, but the server still runs"; err != nil {
+			what = fmt.Sprintf("the handover would FAIL: %v; also", err)
+			next = fault.Stepf("leave the ZEO server running until this is corrected\n%s", fault.Advice(err))
+		}
+	}
+	return fault.New(nil, "%s", what).Because(node.LockRefusal(h.Data, busy)).Remedy("%s", next)
 }
 
 // rehearse reports the plan of a handover.

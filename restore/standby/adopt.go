@@ -1,11 +1,9 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 
@@ -90,15 +88,19 @@ func (s *follower) adopt(ctx context.Context) error {
 		same.Pos = last.End
 	}
 	for _, inc := range next {
-		if err := repo.Copy(ctx, inc, same); err != nil && !errors.Is(err, streams.ErrEnough) {
+		if err := repo.Copy(ctx, inc, streams.ToEnd(same)); err != nil { // only an intact one can be applied again
 			return err
 		}
 		if same.Pos < ext.End {
-			// Data.fs differs only from a good increment; the error names one that is damaged.
-			return cmp.Or(repo.Copy(ctx, inc, io.Discard), s.differs(chain, inc))
+			return s.differs(chain, inc)
 		}
 	}
 	if same.Pos == ext.End {
+		if ext.InFlight > 0 { // damage can make a commit look unfinished
+			if err := s.keepTail(ext.End); err != nil {
+				return err
+			}
+		}
 		return s.adopted(st)
 	}
 	for _, p := range chain.Problems {

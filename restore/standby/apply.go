@@ -71,7 +71,15 @@ func (s *follower) catchUp(ctx context.Context) error {
 				return err
 			}
 			s.single = false
-			return s.completeBlobs(ctx)
+			return s.examineBlobs(ctx)
+		}
+		if v.Step == history.CreateTaken {
+			if err := s.examineBlobs(ctx); err != nil {
+				return err
+			}
+			if _, unfit := s.accepting(ctx); unfit != nil {
+				return nil // its status has the reason, and the master withdraws the offer
+			}
 		}
 		if err := s.step(ctx, v, sight); err != nil {
 			return err

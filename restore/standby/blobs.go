@@ -87,9 +87,8 @@ func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...repository.
 		count, size = count+n, size+bytes
 	}
 	if s.state.Blobs == nil {
-		if size > 0 && !s.blobs.None && s.problems.IsNewReason("blobs", "left-out") {
-			s.logger.Warn("the repository has blobs, and this standby gets none; specify its blob directory with "+
-				"--blobs, or use --no-blobs if another tool copies the blobs", "data", s.data)
+		if size > 0 && !s.blobs.None {
+			s.leaveOutBlobs(ctx)
 		}
 		return nil
 	}

@@ -211,14 +211,13 @@ func readList(path string) iter.Seq2[blob.Blob, error] {
 func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2[blob.Blob, error]) (
 	iter.Seq2[blob.Blob, error], error) {
 	f, _, closer, err := diff.OpenData(file)
-	if errors.Is(err, filestorage.ErrNotFileStorage) {
-		return blob.Each(nil), nil
-	}
 	var named iter.Seq2[blob.Blob, error]
 	if err == nil {
 		defer closer.Close()
 		var ext filestorage.Extent
-		if ext, err = f.LastCommit(ctx); err == nil {
+		if ext, err = f.LastCommit(ctx); err == nil && ext.InFlight > 0 {
+			err = fmt.Errorf("the bytes after position %d are no commit", ext.End)
+		} else if err == nil {
 			named, err = incremental.FindBlobs(ctx, f, f.First(), ext.End, repository.InList(list))
 		}
 	}

@@ -64,7 +64,11 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 	if st.Lineage == "" || st.Lineage != s.lineage {
 		return
 	}
-	a, now := node.StandbyStatusOf(st, s.acceptance), w.Now()
+	acceptance, unfit := s.accepting(ctx)
+	a, now := node.StandbyStatusOf(st, acceptance), w.Now()
+	if unfit != nil && a.Condition == node.ConditionCurrent {
+		a.Message = unfit.Error()
+	}
 	if w.twin {
 		a.Condition, a.Message, w.told = node.ConditionSameName, node.ErrSameName.Error(), time.Time{}
 	}

@@ -218,3 +218,18 @@ func TestADryRunOfAPromotionPredictsItAndChangesNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestAJournalThatWasLeftIsAFindingAlsoAfterTheFirstBackup(t *testing.T) {
+	for _, commits := range []int{0, 2} {
+		p := restoretest.Following(t)
+		p.Journal().Commit(commits)
+		_, err := p.Promote(func(o *standby.PromoteOptions) { o.Source = nil })
+		require.NoError(t, err)
+		p.Write(1)
+		p.MustBackupInto(p.Shipped)
+		_, err = p.Promote()
+		require.NoError(t, err)
+		require.Equal(t, commits > 0, hasAbandoned(p))
+		require.NoFileExists(t, p.Data+".zodbrepl-undrained")
+	}
+}

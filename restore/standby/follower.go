@@ -74,6 +74,10 @@ type follower struct {
 	single      bool        // a blob could not be brought: the increments before its own are applied one by one
 	retired     time.Time   // when removeRetired has looked
 
+	blobsLeftOut  bool // the repository has blobs, and this node has neither a directory nor BlobOptions.None
+	blobsExamined bool // by examineBlobs
+	searchesBlobs bool // that may read the entries of the whole chain: too much for each run from cron
+
 	problems problem.Tracker // that were logged
 
 	spool int    // at most so many bytes of a segment are kept in memory

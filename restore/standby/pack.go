@@ -27,7 +27,7 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 			return err // it begins with all that is here
 		}
 	}
-	lost, err := unexplained(ctx, s.file, end, full, index)
+	lost, err := unexplained(ctx, s.file, s.state.Applied.Position, end, full, index)
 	if err != nil {
 		return err
 	}
@@ -56,15 +56,15 @@ func (s *follower) warnOfLoss(ctx context.Context, seg segment, after *filestora
 }
 
 // unexplained returns the first transaction of own, up to end, that a full lacks though no pack explains it; 0 for
-// none. Both files are read once, headers only, in the order of their tids.
+// none. Both files are read once, headers only, in the order of their tids. Up to applied, own must have only commits.
 //
 // A full that shares no transaction with own is no pack of it: it may be a new database that was packed.
-func unexplained(ctx context.Context, own *filestorage.File, end int64, full *filestorage.File,
+func unexplained(ctx context.Context, own *filestorage.File, applied, end int64, full *filestorage.File,
 	index *filestorage.Index) (filestorage.TID, error) {
 	survey := repository.NewSurvey(full)
 	defer survey.Close()
 	var first filestorage.TID
-	shared := false
+	shared, read := false, int64(filestorage.MagicSize)
 	for t, err := range own.Transactions(filestorage.MagicSize) {
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return 0, err
@@ -72,6 +72,7 @@ func unexplained(ctx context.Context, own *filestorage.File, end int64, full *fi
 		if t.Pos >= end {
 			break
 		}
+		read = t.End()
 		switch fate, err := survey.Find(t.TxnHeader); {
 		case err != nil:
 			return 0, err
@@ -87,6 +88,11 @@ func unexplained(ctx context.Context, own *filestorage.File, end int64, full *fi
 				return t.TID, err
 			}
 		}
+	}
+	if read < applied {
+		return 0, fault.New(fault.Corrupt, "%s cannot be compared with the full backup: its transactions after "+
+			"position %d cannot be read", own.Name(), read).Keeping("Data.fs is unchanged").
+			Remedy("stop watch, then: %s", fault.Run("repair", "-f", own.Name(), "-r", "DIR"))
 	}
 	if shared {
 		return 0, nil

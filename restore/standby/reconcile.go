@@ -19,8 +19,10 @@ func (s *follower) reconcile(ctx context.Context) error {
 	if s.noDrain && errors.Is(err, fault.Diverged) {
 		return s.keepForeign(err)
 	}
-	if errors.Is(err, errUnproven) {
-		err = s.keepTail()
+	if errors.Is(err, errUnproven) || err == nil && s.mayBeLastCopy(ctx) {
+		if err = ctx.Err(); err == nil {
+			err = s.keepTail(s.state.Applied.Position)
+		}
 	}
 	if err != nil || s.state.Next == nil {
 		return err
@@ -38,14 +40,36 @@ func (s *follower) reconcile(ctx context.Context) error {
 	return s.cut()
 }
 
-// keepTail saves the bytes behind what is applied, before they are cut off. After a crash they are saved once more.
-func (s *follower) keepTail() error {
-	kept, err := durable.KeepTail(s.osf, s.data, s.state.Applied.Position)
+// mayBeLastCopy reports whether an interrupted append has left a whole transaction, and no verified increment or
+// journal of the source has the same bytes.
+func (s *follower) mayBeLastCopy(ctx context.Context) bool {
+	if s.state.Next == nil || s.state.Next.Whole {
+		return false
+	}
+	from := s.state.Applied.Position
+	size, err := s.file.Size()
+	if err != nil {
+		return true
+	}
+	if _, found, err := s.file.FindCommitted(from, size); err == nil && !found {
+		return false
+	}
+	if s.promoting { // to keep a copy is faster than to wait
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, min(s.patience, answerLimit))
+		defer cancel()
+	}
+	return s.comparison().compareBytes(ctx, from, size) != nil
+}
+
+// keepTail saves the bytes after a position, before they are cut off. After a crash they are saved once more.
+func (s *follower) keepTail(from int64) error {
+	kept, err := durable.KeepTail(s.osf, s.data, from)
 	if err != nil {
 		return s.unwritable(err)
 	}
-	s.logger.Warn("cannot compare an interrupted increment with the repository, so its bytes are saved: they matter "+
-		"only if a server has committed to this standby since", "data", s.data, "saved", kept)
+	s.logger.Warn("the end of Data.fs is saved before it is truncated: it may have transactions that are not in "+
+		"the repository", "data", s.data, "saved", kept)
 	return nil
 }
 
@@ -86,7 +110,10 @@ func (s *follower) unchanged() error {
 		if err == nil && onDisk.Size() > 0 {
 			return s.diverged("it was missing or empty, and another process has created it since")
 		}
-		return nil
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return s.diverged("it is gone")

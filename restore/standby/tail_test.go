@@ -90,11 +90,7 @@ func TestWhatMayBeACommitOfAServerIsKeptWhenTheSourceIsLost(t *testing.T) {
 			_, err := p.Promote()
 			require.NoError(t, err, from)
 			restoretest.RequireSame(t, old, p.StandbyBytes())
-			if isOwn {
-				require.NoFileExists(t, p.Data+".tr0", "the end hash proves whose it is")
-			} else {
-				restoretest.RequireSame(t, tail, restoretest.Read(t, p.Data+".tr0"))
-			}
+			restoretest.RequireSame(t, tail, restoretest.Read(t, p.Data+".tr0")) // also the master's: the last copy
 		}
 	}
 }

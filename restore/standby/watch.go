@@ -179,7 +179,7 @@ func (w *watcher) newFollower() *follower {
 	s := newFollower(w.Data, w.Source, w.Observer)
 	s.logger, s.now, s.allowed, s.before = w.Log, w.Now, w.notMaster, w.BeforeReplay
 	s.spool, s.version, s.accepts, s.blobs = cmp.Or(w.Spool, defaultSpool), w.Version, w.AcceptHandover, w.Blobs
-	s.readers = w.Readers
+	s.readers, s.searchesBlobs = w.Readers, !w.Once || w.AcceptHandover
 	return s
 }
 

@@ -87,6 +87,19 @@ func (n *notified) did() string {
 	return strings.Join(strings.Fields(string(b)), " ")
 }
 
+// The promotion has ended watch, and may wait minutes for the repository.
+func TestAStandbyKeepsTheAddressWhileItIsPromoted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	share, master, standby := mkdir(t, dir, "share"), filepath.Join(dir, "a.fs"), filepath.Join(dir, "b.fs")
+	commit(t, master, 1)
+	good(t, "backup", "-f", master, "-r", share)
+	good(t, "watch", "--once", "--from", share, "--data", standby)
+	n, run := newNotified(t, dir, standby, share), mkdir(t, dir, "run")
+	require.NoError(t, os.WriteFile(filepath.Join(run, "wish"), []byte("MASTER\n"), 0o644))
+	require.Zero(t, finish(t, exec.Command("flock", filepath.Join(run, "lock"), n.check, "main")).code)
+}
+
 func TestKeepalivedsScript(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
