@@ -3,6 +3,7 @@ package standby_test
 import (
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -68,19 +69,26 @@ func TestASavedFileWithADamagedMagicKeepsItsBlobs(t *testing.T) {
 }
 
 func TestAFullDoesNotReplaceACommitThatDamageHides(t *testing.T) {
-	p := restoretest.Following(t)
-	old := restoretest.Read(t, p.G.Path())
-	_, err := p.G.Commit("", "longer than the end hash covers", fixtures.Record{OID: 1, Data: make([]byte, 1<<17)})
-	require.NoError(t, err)
-	p.Step(0)
-	_, err = p.Watch()
-	require.NoError(t, err)
-	lookUnfinished(p, int64(len(old)))
-	own := p.StandbyBytes()
-	require.NoError(t, p.G.Close())
-	require.NoError(t, os.WriteFile(p.G.Path(), old, 0o644))
-	p.Step(0, restoretest.Replaced)
-	_, err = p.Watch()
-	require.ErrorContains(t, err, "cannot be compared with the full backup")
-	restoretest.RequireSame(t, own, p.StandbyBytes())
+	restoretest.Simulate(t, func(t *testing.T) {
+		p := restoretest.Following(t)
+		old := restoretest.Read(t, p.G.Path())
+		_, err := p.G.Commit("", "beyond the end hash", fixtures.Record{OID: 1, Data: make([]byte, 1<<17)})
+		require.NoError(t, err)
+		p.Step(1)
+		w := p.Start() // it has its index, and so does not read the file again
+		p.UntilApplied(p.Newest())
+		synctest.Wait()
+		lookUnfinished(p, int64(len(old)))
+		restoretest.Overwrite(t, p.Data, int64(len(old))+12, []byte{1}) // and its length leads past the end
+		own := p.StandbyBytes()
+		require.NoError(t, p.G.Close())
+		require.NoError(t, os.WriteFile(p.G.Path(), old, 0o644))
+		p.Step(0, restoretest.Replaced)
+		p.Until("it has read the full backup", func(st node.State) bool {
+			return st.Applied.Whole || st.Condition.Name != node.ConditionCurrent
+		})
+		require.NoError(t, w.Stop(t))
+		restoretest.RequireSame(t, own, p.StandbyBytes())
+		require.Contains(t, p.State().Condition.Message, "cannot be compared with the full backup")
+	})
 }
