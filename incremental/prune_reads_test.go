@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -93,11 +94,23 @@ func TestAFailedReadMakesAPruneRemoveNoMore(t *testing.T) {
 
 func TestAFailedReadMakesAQuarantineReplaceNothing(t *testing.T) {
 	w, incs := threeChains(t)
-	writeFile(t, w.repo.Path(incs[2].File+".quarantine"), "of an earlier failover")
-	losesNoMore(t, w.repo, func(p backend.Place) error {
-		_, err := repository.Quarantine(t.Context(), p, incs[2].File)
-		return err
-	})
+	for _, inc := range incs[1:3] {
+		writeFile(t, w.repo.Path(inc.File+".quarantine"), "of an earlier failover")
+	}
+	for _, inc := range incs[1:3] {
+		readtest.Each(1, func(f *readtest.Fault) {
+			dir := copyDir(t, w.repo)
+			_, _ = repository.Quarantine(t.Context(), f.In(dir), inc.File)
+			kept, err := os.ReadFile(dir.Path(inc.File + ".quarantine"))
+			require.NoError(t, err)
+			require.Equal(t, "of an earlier failover", string(kept), f.String())
+			lines, err := repository.ReadDat(t.Context(), dir, incs[0].Stamp)
+			require.NoError(t, err, f.String())
+			for _, other := range incs[:3] {
+				require.True(t, other.File == inc.File || slices.Contains(lines, other.DatLine()), f.String())
+			}
+		})
+	}
 }
 
 func TestADeltaThatATruncatedDatOmitsRetainsItsChain(t *testing.T) {

@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/unrepaired"
 )
 
 // knownDamage returns the damage that a command has found in the target. No shipment repairs it: a
@@ -22,4 +24,33 @@ func (s *shipment) knownDamage(ctx context.Context) error {
 		s.hint.Sound = s.storesObjects()
 	}
 	return nil
+}
+
+// forwardDamage records in the target whether the database is known to be damaged, for a prune on another host. Like a
+// name, that must arrive before the full backup that lets a chain expire. The target is asked only after a change, or
+// if the hint is lost. A failure does not hold back the increments.
+func (s *shipment) forwardDamage(ctx context.Context) {
+	const about = "forwarded damage"
+	if s.isForwarded {
+		return
+	}
+	s.isForwarded = true
+	head, err := s.own.Read(ctx, s.from.Line().At.Name)
+	if err != nil {
+		return // the shipment reports it
+	}
+	found, unread := unrepaired.Site{Repository: s.Repository, Newest: head.Entry}.Find(ctx)
+	summary := unrepaired.Summary(found)
+	isKnown := s.sent != (history.Ref{}) || summary == "" && (s.isNew || s.before.Number == 0)
+	switch {
+	case unread != nil && summary != finding.DamagedObjects:
+		err = unread
+	case !isKnown || s.hint.Told[about] != string(summary):
+		err = unrepaired.Forward(ctx, s.target, finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}, summary)
+	}
+	if err == nil {
+		s.hint.SetReason(about, string(summary))
+	}
+	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
+		"prune on another host may remove the last good copy", "target", s.where)
 }

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strconv"
 	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 )
 
 // The .dat of a chain is repozo's list of its increments. Nothing of ours is judged by it, so it is brought up to
@@ -87,6 +89,12 @@ func (s *shipment) completeDat(ctx context.Context) error {
 	if len(before) == 0 && records[0].Kind != history.Full {
 		return nil
 	}
+	if !endsAt(before, records[0].Data.Start) { // the target must not lose the lines that this file has lost
+		if before, err = s.linesBefore(ctx, records[0]); err != nil || before == nil {
+			return err
+		}
+		sent = true
+	}
 	var lines strings.Builder
 	for _, r := range records {
 		lines.WriteString(datLine(r.Data))
@@ -117,9 +125,53 @@ func (s *shipment) extendDat(ctx context.Context, name string, before []byte, li
 
 func (s *shipment) canAppend() bool { return backend.AbilitiesOf(s.target).Has(backend.CanAppend) }
 
-// readDat returns the content of a .dat of the repository, none when it has none.
+// endsAt reports whether the last line of a .dat ends at a position. A full backup, at 0, needs no line before it.
+func endsAt(dat []byte, position int64) bool {
+	last := bytes.Fields(dat[bytes.LastIndexByte(bytes.TrimSpace(dat), '\n')+1:])
+	return position == 0 || len(last) >= 4 && string(last[len(last)-2]) == strconv.FormatInt(position, 10)
+}
+
+// linesBefore returns the lines of a chain before a delta as the log has them, or nil if an entry is missing.
+func (s *shipment) linesBefore(ctx context.Context, delta history.Record) (lines []byte, err error) {
+	last, err := repository.IncrementOf(delta)
+	if err != nil {
+		return nil, err
+	}
+	chain, _, err := repository.ChainTo(ctx, s.own, last)
+	for _, inc := range chain {
+		if !inc.Empty() && inc.End <= last.Start {
+			lines = append(lines, datLine(inc.Entry.Data)...)
+		}
+	}
+	return lines, err
+}
+
+// readDat returns the content of a .dat of the repository, none when it has none. It may replace that of the target,
+// and has no hash, so a second read must confirm it. A backup may append meanwhile.
 func (s *shipment) readDat(ctx context.Context, name string) ([]byte, error) {
+	first, err := s.readDatOnce(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	second, err := s.readDatOnce(ctx, name)
+	if err == nil && !bytes.HasPrefix(second, first) {
+		err = fault.New(fault.Busy, "%s changed while it was read", s.Repository.Path(name)).
+			Keeping("the .dat in the target is unchanged").Remedy("ship again")
+	}
+	return second, err
+}
+
+// usualDatLine is more than the average length of a line, in bytes, also with the paths that repozo writes.
+const usualDatLine = 512
+
+func (s *shipment) readDatOnce(ctx context.Context, name string) ([]byte, error) {
 	b, err := backend.ReadSmall(ctx, s.Repository, name, repository.MaxDat)
+	if errors.Is(err, fault.Corrupt) { // it is larger, which a long chain explains
+		var lines repository.Dat
+		if lines, err = repository.ReadDat(ctx, s.Repository, repository.StampOf(name)); err == nil {
+			b, err = backend.ReadSmall(ctx, s.Repository, name, repository.MaxDat+int64(len(lines))*usualDatLine)
+		}
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 )
 
 // sendRepozo sends the older chains that repozo has made: no entry names them. They come before the log of a new
@@ -53,10 +54,19 @@ func (s *shipment) sendRepozo(ctx context.Context) error {
 // it gets its name, and a delta behind that: so it never lists one that is missing.
 func (s *shipment) sendChain(ctx context.Context, c repository.Chain, own, there map[string]int64) error {
 	var listed []byte
+	// Without a log, the .dat in the target is the only record there, and may have more lines than were read here.
+	had, err := repository.ReadDat(ctx, s.target, c.Stamp)
+	if err != nil && !errors.Is(err, fault.Corrupt) {
+		return err
+	}
+	isLonger := len(had) > 0 && had[len(had)-1].End > c.End()
 	for _, inc := range c.Increments {
 		line := []byte(datLine(&history.Data{File: inc.File, Start: inc.Start, MD5: inc.MD5,
 			Boundary: history.Boundary{Position: inc.End}}))
 		list := func() error {
+			if isLonger {
+				return nil
+			}
 			err := s.extendDat(ctx, string(c.Stamp)+".dat", listed, string(line))
 			listed = append(listed, line...)
 			return err

@@ -58,6 +58,8 @@ type shipment struct {
 	damage    error // see ShipOptions.Findings
 	namesSent bool  // by this run
 	namesErr  error // see sendNames
+
+	isForwarded bool // see forwardDamage
 }
 
 // ship locks the target against other runs of this host, and remembers what it learned.
@@ -225,6 +227,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	}
 	s.sendNames(ctx, s.dat.full)
 	s.fetchNames(ctx)
+	s.forwardDamage(ctx)
 	if err := s.extendLocks(ctx); err != nil {
 		return err
 	}

@@ -52,6 +52,7 @@ func (s *shipment) run(ctx context.Context) error {
 		case err != nil:
 		case v.Step == history.CopyNext && v.Entry.Number > 0:
 			s.sendNames(ctx, false)
+			s.forwardDamage(ctx)
 			done, err = s.send(ctx, v.Entry.Name)
 			if s.Anew && errors.Is(err, repository.ErrWentBack) {
 				err = s.beginAnew(ctx)

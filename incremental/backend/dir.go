@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
@@ -47,10 +48,15 @@ func (d Dir) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	}
 	defer f.close()
 	var entries []fs.DirEntry
-	for err == nil && len(entries) <= MaxNames {
+	for others := 0; err == nil && others <= MaxNames; {
 		var some []fs.DirEntry
 		some, err = f.dir.ReadDir(4096)
 		entries = append(entries, some...)
+		for _, e := range some {
+			if !dirlimit.IsOfHistory(e.Name()) {
+				others++
+			}
+		}
 	}
 	if err == nil {
 		return nil, TooManyNames(d, dir)

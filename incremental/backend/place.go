@@ -95,15 +95,15 @@ type Place interface {
 // MaxTail is the most bytes that Place.Tail returns.
 const MaxTail = 8 << 20
 
-// MaxNames is the most names that List returns, far beyond those of a site: each costs memory.
+// MaxNames is the most names that List returns beside those of backups and log entries: each costs memory.
 const MaxNames = 400_000
 
 // TooManyNames returns the error of List for a directory of more than MaxNames names; dir is "" for the repository.
 func TooManyNames(place fmt.Stringer, dir string) error {
-	return fault.New(fault.Corrupt, "%s: the directory has more than %d names",
+	return fault.New(fault.Corrupt, "%s: the directory has more than %d names that are not those of backups",
 		strings.TrimSuffix(fault.Path(place, dir), "/"), MaxNames).
 		Remedy("if another program writes to the directory, stop that program\n" +
-			"if the files are backups, move older chains to a separate directory")
+			"move the other files to a separate directory")
 }
 
 // WriteFile replaces a small file of a place, atomically.

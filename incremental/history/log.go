@@ -22,7 +22,7 @@ type Log struct {
 	located map[Ref]Ref // by Locate
 	lineage string
 	texts   map[string]string // of the entries so far
-	kept    int               // bytes of texts and zeros
+	kept    int               // see maxKept
 }
 
 // Record is an entry as a place holds it.
@@ -117,9 +117,14 @@ func (l *Log) accept(r Record, err error) (Record, error) {
 	return r, nil
 }
 
-// maxKept bounds, in bytes, the different texts and the promotions of a log. A site has some dozens of the one and
-// hundreds of the other, a few KiB each. A standby writes them all, in its state, at each promotion that it applies.
-const maxKept = 4 << 20
+// maxKept bounds, in bytes, the texts and the promotions of a log that are longer than usual. The usual ones do not
+// count, because they grow with the history: a container may have another host name in each run.
+const (
+	maxKept   = 4 << 20
+	usualText = 512
+	usualZero = 8 << 10
+	maxShared = 10_000 // usual texts that later entries can share
+)
 
 // keep lets the texts of an entry share their memory with those of the entries before: a history of thousands has the
 // same few in each.
@@ -129,7 +134,7 @@ func (l *Log) keep(r Record) error {
 			fault.Path(l.place, r.Name.Path()), maxKept>>20).
 			Remedy("use another copy of the repository: zodbrepl does not write such a log in normal operation")
 	}
-	if r.Number == 0 {
+	if _, isKept := l.zeros[r.Epoch]; r.Number == 0 && !isKept && len(r.Bytes) > usualZero {
 		l.kept += len(r.Bytes)
 	}
 	texts := []*string{&r.Lineage, &r.Host, &r.Entry.Path, &r.Node, &r.Version}
@@ -137,13 +142,15 @@ func (l *Log) keep(r Record) error {
 		texts = append(texts, &r.Data.Codec, &r.Data.Reason)
 	}
 	for _, s := range texts {
-		same, ok := l.texts[*s]
-		if !ok {
-			same = *s
-			l.texts[same] = same
-			l.kept += len(same)
+		switch same, ok := l.texts[*s]; {
+		case ok:
+			*s = same
+		case len(*s) > usualText:
+			l.texts[*s] = *s
+			l.kept += len(*s)
+		case len(l.texts) < maxShared:
+			l.texts[*s] = *s
 		}
-		*s = same
 	}
 	return nil
 }

@@ -167,19 +167,8 @@ func (i Increment) LastJournalTID() filestorage.TID {
 // LastInJournal returns the last transaction in the journal behind an entry, 0 when there is none. It refuses a
 // journal of a later format, which may have any. It works with writer.key, too.
 func LastInJournal(ctx context.Context, src backend.Source, behind history.Name) (last filestorage.TID, err error) {
-	if hasSegments(src) {
-		if last, err := lastInSegments(ctx, src, behind); !errors.Is(err, errReadAll) {
-			return last, err
-		}
-	}
-	j, err := readFrames(ctx, src, behind)
-	if errors.Is(j.damage, fault.LaterFormat) {
-		return 0, laterJournal(fault.Path(src, journal.Name(behind)), j.damage).Keeping("the journal is unchanged")
-	}
-	if len(j.frames) > 0 {
-		last = j.frames[len(j.frames)-1].Last
-	}
-	return last, err
+	end, err := readJournalEnd(ctx, src, behind)
+	return end.last, err
 }
 
 // readable is what can be read of a journal.

@@ -31,38 +31,38 @@ func segmentsOf(ctx context.Context, src backend.Source, of history.Name) ([]int
 var errReadAll = errors.New("the journal is short or damaged")
 
 // lastInSegments is LastInJournal by the header and the last two segments.
-func lastInSegments(ctx context.Context, src backend.Source, of history.Name) (filestorage.TID, error) {
+func lastInSegments(ctx context.Context, src backend.Source, of history.Name) (end journalEnd, _ error) {
 	err := checkJournalHeader(ctx, src, of)
 	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
-		return sealed.Last, nil
+		return journalEnd{last: sealed.Last}, nil
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return 0, nil
+		return end, nil
 	case isDamage(err) && !backend.AbilitiesOf(src).Has(backend.IsSealed):
-		return 0, errReadAll
+		return end, errReadAll
 	case err != nil && !errors.Is(err, fault.Corrupt):
-		return 0, err
+		return end, err
 	}
 	offsets, err := segmentsOf(ctx, src, of)
 	if err != nil {
-		return 0, err
+		return end, err
 	}
 	var after []byte
-	for _, at := range slices.Backward(offsets) {
+	for i, at := range slices.Backward(offsets) {
 		b, err := backend.ReadSmall(ctx, src, journal.SegmentName(of, at), journal.MaxSegment)
 		if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
-			return sealed.Last, nil
+			return journalEnd{sealed.Last, i < len(offsets)-1}, nil
 		}
 		if err != nil && !errors.Is(err, fault.Corrupt) && !errors.Is(err, fs.ErrNotExist) {
-			return 0, err
+			return end, err
 		}
 		if last, ok := journal.LastInSegment(b, after); ok {
-			return last, nil
+			return journalEnd{last, i < len(offsets)-2}, nil
 		}
 		after = b
 	}
-	return 0, errReadAll
+	return end, errReadAll
 }
 
 // isDamage reports whether an error of reading a journal is about its stored bytes, so that no retry helps.
@@ -161,11 +161,12 @@ func replacedJournals(ctx context.Context, src backend.Source) (replaced []histo
 			return of.Epoch != newest.Epoch || of.Number >= newest.Number
 		})
 		for ; len(older) > 0; older = older[:len(older)-1] { // a journal goes on while the next increment is made
-			last, err := LastInJournal(ctx, src, older[len(older)-1])
+			of := older[len(older)-1]
+			end, err := confirmedJournalEnd(ctx, src, of)
 			if err != nil {
 				return nil, err
 			}
-			if last <= newest.Data.LastTID {
+			if end.last <= newest.Data.LastTID && !(end.isDamaged && of.Next() == newest.Name) {
 				break
 			}
 		}

@@ -31,7 +31,7 @@ type LeftJournals struct {
 func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.Name) error {
 	before := head
 	before.Number-- // its journal may continue the head until the next one has begun
-	found := l.Replaced
+	found, opened := l.Replaced, history.Name{}
 	for _, of := range []history.Name{head, before} {
 		if found {
 			break
@@ -39,6 +39,7 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 		f, err := p.Open(ctx, journal.Name(of))
 		if err == nil {
 			f.Close()
+			opened = of
 		}
 		found = err == nil || errors.Is(err, backend.ErrSealed) || hasSegments(p) && isDamage(err)
 		if !found && !errors.Is(err, fs.ErrNotExist) {
@@ -52,15 +53,19 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 	if err != nil {
 		return err
 	}
+	if opened != (history.Name{}) && !hasSegments(p) && !slices.Contains(all, opened) { // the listing is incomplete
+		all = append(all, opened)
+	}
 	return l.Settle(ctx, p, head.Epoch, slices.DeleteFunc(all, func(of history.Name) bool {
 		return of.Epoch != head.Epoch
 	}))
 }
 
-// Settle looks at the journals behind some entries. What comes next has what they brought, with two exceptions:
+// Settle looks at the journals behind some entries. What comes next has what they brought, with three exceptions:
 //
 //   - The master was put back to an older copy. That is refused, as ErrWentBack, unless Replaced is set.
 //   - The journal is of an earlier epoch: its master went on after this host was promoted.
+//   - The journal is damaged, so that its last transaction is not known.
 //
 // No other copy may be left of those transactions. So such a journal is renamed, or marked if it is in segments,
 // and never removed.
@@ -78,10 +83,13 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 		l.Data = ""
 	}
 	for _, of := range behind {
-		last, err := LastInJournal(ctx, p, of)
-		lost := false
+		end, err := confirmedJournalEnd(ctx, p, of)
+		last, lost := end.last, false
 		if err == nil && last != 0 {
 			lost, err = l.lost(ctx, data, last)
+		}
+		if err == nil && !lost && end.isDamaged {
+			err = l.keepDamaged(ctx, p, of)
 		}
 		if err != nil {
 			return err
@@ -112,6 +120,25 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 				"the entries after "+of.String()+" with their data, and give the journal its original name")
 	}
 	return nil
+}
+
+// keepDamaged takes a journal out of the history whose readable transactions come next, and whose others are unknown.
+// Without a Log, the caller only asks whether transactions are lost, and writes nothing there.
+func (l LeftJournals) keepDamaged(ctx context.Context, p backend.Place, of history.Name) (err error) {
+	file := journal.Name(of)
+	switch {
+	case l.Log == nil:
+		return nil
+	case hasSegments(p):
+		_, err = markAside(ctx, p, of)
+	default:
+		file, err = putAside(ctx, p, file)
+	}
+	if err == nil {
+		l.Log.Warn("a damaged journal may have transactions that are not in Data.fs: the journal was set aside",
+			"repository", p, "file", file, "next", "if the site is missing no commit, remove the journal")
+	}
+	return err
 }
 
 // open opens the file that the server commits into: Data.fs, unless that was replaced under it.

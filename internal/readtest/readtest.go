@@ -79,7 +79,8 @@ func (p place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	case way == "short":
 		return entries[:len(entries)/2], err
 	case way == "wrong":
-		return entries[len(entries)/2:], err
+		n := 0
+		return slices.DeleteFunc(entries, func(fs.DirEntry) bool { n++; return n%2 == 0 }), err
 	default:
 		return nil, failures[way]
 	}

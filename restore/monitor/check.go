@@ -366,4 +366,5 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 	}
 	v.room(c, l, now)
 	v.checkLocks(c, now)
+	v.checkLength(c)
 }

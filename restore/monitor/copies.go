@@ -59,6 +59,7 @@ type Copy struct {
 	// journaled is the last transaction of a journal that was left there. Data.fs must have it, but it does not count
 	// as backed up: the journal is not verified.
 	journaled filestorage.TID
+	names     int                 // in its directory; 0: it was not listed
 	hasDamage bool                // its newest full backup was made of a damaged Data.fs
 	apart     bool                // it has a transaction that Data.fs lacks, and no pack explains it
 	lost      filestorage.TID     // its last transaction, if Data.fs was rolled back to before that

@@ -28,6 +28,7 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 	if err != nil {
 		return err
 	}
+	c.names = len(entries)
 	byName := func(e fs.DirEntry, name string) int { return strings.Compare(e.Name(), name) }
 	for _, file := range needed {
 		if _, isListed := slices.BinarySearchFunc(entries, file, byName); isListed {

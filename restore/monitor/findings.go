@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/unrepaired"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
@@ -42,7 +43,9 @@ func (s *Status) readEvidence(ctx context.Context, p Place, isOwn bool) {
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
 	}
 	record.For(s.master())
-	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool { return isOwn || !f.Kind.IsOfNode() })
+	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool {
+		return isOwn && !unrepaired.IsForwarded(f) || !f.Kind.IsOfNode()
+	})
 	c := &s.Copies[len(s.Copies)-1]
 	_, c.BlobsOut = record.Get(finding.BlobsLeftOut)
 	if f, ok := record.Get(finding.UnsavedBlobs); ok && isOwn && c.Problem == "" {

@@ -26,7 +26,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/streams", "internal/fault"},
 	{"internal/config", "internal/fault"},
 	{"internal/unrepaired", "internal/nodename incremental/backend incremental/finding incremental/hints " +
-		"incremental/history incremental/repository"},
+		"incremental/history incremental/repository internal/fault"},
+	{"internal/dirlimit", "internal/fault"},
 	{"internal/readtest", "internal/fault incremental/backend"},
 	{"internal/zconfig", "internal/fault"},
 	{"internal/timeout", "internal/fault"},

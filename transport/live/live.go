@@ -140,7 +140,7 @@ func (m *master) serve(ctx context.Context) error {
 	m.sweepers = map[string]*sweeper{}
 	for _, t := range append([]Target{{Place: m.Repository}}, m.Targets...) {
 		s := &sender{Target: t, repository: m.Repository, stream: m.stream, log: m.Log, stop: stop,
-			delivered: m.deliver, tidy: m.tidy, durableEvery: m.DurableEvery}
+			delivered: m.deliver, tidy: m.tidy, removeOlder: m.removeOlder, durableEvery: m.DurableEvery}
 		if t.hasSegments() {
 			s.sweeper = newSweeper(m, t.Place)
 			m.sweepers[t.String()] = s.sweeper
@@ -204,7 +204,7 @@ func (m *master) end(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	if err := removeOlder(ctx, m.Repository, m.head.Next()); err != nil {
+	if err := m.removeOlder(ctx, m.Repository, m.head.Next()); err != nil {
 		m.Log.Info("cannot remove an old journal; the next run will remove it", "repository", m.Repository, "err", err)
 	}
 	var all sync.WaitGroup
@@ -214,7 +214,7 @@ func (m *master) end(ctx context.Context) error {
 			if w := m.sweepers[t.String()]; err == nil && w != nil {
 				w.sweep(ctx, repository.ReadLog(m.Repository).Sight(ctx, history.Line{}, m.hint).Line().At.Name)
 			} else if err == nil {
-				err = removeOlder(ctx, t.Place, m.head.Next())
+				err = m.removeOlder(ctx, t.Place, m.head.Next())
 			}
 			if err != nil {
 				m.Log.Warn("the final increment was not sent; the next run will send it", "target", t.String(),
@@ -232,6 +232,7 @@ type master struct {
 	stream    *stream
 	delivered delivered
 	sweepers  map[string]*sweeper // of the targets that store journals in segments
+	ownFrom   sync.Map            // by the name of a place, the entry from which on its journals are of this run
 
 	hint history.Hint // of the log
 	head history.Ref  // the entry behind which the journal is

@@ -125,6 +125,8 @@ type sender struct {
 	stop       context.CancelCauseFunc // ends all, for an error that time does not heal
 	// tidy is called before the first change of the place.
 	tidy func(context.Context, backend.Place, history.Name) error
+	// removeOlder is called when the place has the increments up to an entry.
+	removeOlder func(context.Context, backend.Place, history.Name) error
 	// delivered receives what the place has.
 	delivered func(place string, all streamed)
 
@@ -260,7 +262,7 @@ func (s *sender) step(ctx context.Context) (wait <-chan struct{}, err error) {
 			return nil, s.extend(ctx, now, end)
 		}
 		if s.tidied != s.increments { // only now: the new journal may have what no increment has yet
-			if err := removeOlder(ctx, s.Place, s.increments); err != nil {
+			if err := s.removeOlder(ctx, s.Place, s.increments); err != nil {
 				return nil, err
 			}
 			s.tidied = s.increments

@@ -103,7 +103,8 @@ func sending(t *testing.T, every time.Duration, do func(m *memory, s *stream, co
 		ctx, stop := context.WithCancelCause(t.Context())
 		s := &sender{Target: Target{Place: m, Ship: m.ship},
 			stream: stream, log: slog.New(slog.DiscardHandler), stop: stop, durableEvery: every,
-			tidy: func(context.Context, backend.Place, history.Name) error { return nil },
+			removeOlder: new(master).removeOlder,
+			tidy:        func(context.Context, backend.Place, history.Name) error { return nil },
 			delivered: func(_ string, all streamed) {
 				require.Len(t, all.bytes, m.durable, "what counts as delivered is durable")
 				m.reported = all.last

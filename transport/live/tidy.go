@@ -2,6 +2,9 @@ package live
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"slices"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -15,18 +18,42 @@ func (m *master) tidy(ctx context.Context, p backend.Place, entry history.Name) 
 	if err != nil {
 		return err
 	}
-	left := repository.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Replaced: m.Replaced, Log: m.Log}
-	return left.Settle(ctx, p, entry.Epoch, all)
+	isOverwritten := !Target{Place: p}.hasSegments()
+	if isOverwritten && !slices.Contains(all, entry) { // the listing may be incomplete
+		if f, err := p.Open(ctx, journal.Name(entry)); err == nil {
+			f.Close()
+			all = append(all, entry)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err = m.left().Settle(ctx, p, entry.Epoch, all); err == nil {
+		m.ownFrom.LoadOrStore(p.String(), entry)
+	}
+	return err
 }
 
-// removeOlder removes the journals before the one behind entry. The increments have what they had.
-func removeOlder(ctx context.Context, p backend.Place, entry history.Name) error {
+func (m *master) left() repository.LeftJournals {
+	return repository.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Replaced: m.Replaced, Log: m.Log}
+}
+
+// removeOlder removes the journals before the one behind entry. The increments have the transactions of those that
+// this run has written. The others are settled first: tidy may not have seen them, or a stale master has gone on.
+func (m *master) removeOlder(ctx context.Context, p backend.Place, entry history.Name) error {
 	all, err := repository.Journals(ctx, p)
+	first, isTidy := m.ownFrom.Load(p.String())
 	var old []string
+	var foreign []history.Name
 	for _, of := range all {
-		if of.Compare(entry) < 0 {
-			old = append(old, journal.Name(of))
+		if of.Compare(entry) >= 0 {
+			continue
 		}
+		if old = append(old, journal.Name(of)); !isTidy || of.Compare(first.(history.Name)) < 0 {
+			foreign = append(foreign, of)
+		}
+	}
+	if err == nil {
+		err = m.left().Settle(ctx, p, entry.Epoch, foreign)
 	}
 	if err != nil || len(old) == 0 {
 		return err

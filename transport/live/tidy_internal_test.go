@@ -76,7 +76,7 @@ func TestADeathWhileOldJournalsGoLosesNone(t *testing.T) {
 			if err := m.tidy(t.Context(), p, now); err != nil {
 				return err
 			}
-			return removeOlder(t.Context(), p, now)
+			return m.removeOlder(t.Context(), p, now)
 		}
 		err := clean(&dying{dir, changes})
 		if died = err != nil; died {

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/dirlimit"
 )
 
 const logDir = "log"
@@ -23,18 +24,23 @@ func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	}
 	var entries []fs.DirEntry
 	// Other objects at the top may be those of any program, and seaweedfs lists directories that have been emptied.
-	ours := false
+	ours, others := false, 0
 	err := b.list(ctx, dir, func(e *entry) bool {
 		ours = ours || !e.dir && (dir != "" || e.name == markerName)
 		if dir != "" || e.name != markerName && e.name != probeName && e.name != lockProbeName {
 			entries = append(entries, e)
 		}
-		return len(entries) <= backend.MaxNames
+		if !dirlimit.IsOfHistory(e.name) {
+			others++
+		}
+		return others <= backend.MaxNames && len(entries) <= dirlimit.MaxRemote
 	})
 	switch {
 	case err != nil:
 		return nil, err
-	case len(entries) > backend.MaxNames:
+	case len(entries) > dirlimit.MaxRemote:
+		return nil, dirlimit.TooLong(backend.PathOf(b, dir))
+	case others > backend.MaxNames:
 		return nil, backend.TooManyNames(b, dir)
 	case ours:
 		b.found()

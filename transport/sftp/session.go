@@ -15,6 +15,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/timeout"
@@ -45,6 +46,8 @@ type session struct {
 	moved    atomic.Int64 // when a byte arrived or was sent last; Unix time in nanoseconds
 	achieved atomic.Int64 // when a call ended last, or began while no other waited; the same
 	talk     atomic.Int64 // bytes that arrived and were no content of a file
+	listings atomic.Int32 // that are running
+	named    atomic.Int64 // names of a history that arrived during them
 	heard    atomic.Bool  // a byte arrived
 	links    atomic.Bool  // a link that the server has confirmed was there
 	dirs     sync.Map     // path -> *handle: the directories that were found or made
@@ -120,19 +123,28 @@ func newSession(conn ssh.Conn, o ssh.Options) *session {
 	return s
 }
 
-// maxListing is the most that a directory may take on the line, in bytes: some 300,000 names.
-const maxListing = 48 << 20
+// A listing may take maxListing bytes on the connection, some 300,000 names, and nameBytes more for each name of a
+// backup or a log entry.
+const (
+	maxListing = 48 << 20
+	nameBytes  = 256
+)
 
 // list returns the names in a directory. pkg/sftp collects them as long as the server sends more.
 func (s *session) list(ctx context.Context, dir string) (infos []os.FileInfo, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	s.listings.Add(1)
+	defer s.listings.Add(-1)
+	before, named := s.talk.Load(), s.named.Load()
 	go func() {
-		for before := s.talk.Load(); clock.Sleep(ctx, 5*time.Millisecond) == nil; {
-			if s.talk.Load()-before > maxListing {
+		for clock.Sleep(ctx, 5*time.Millisecond) == nil {
+			if size := s.talk.Load() - before; size > dirlimit.MaxRemote*nameBytes {
+				cancel(dirlimit.TooLong(dir))
+			} else if size > maxListing+(s.named.Load()-named)*nameBytes {
 				cancel(fault.New(fault.Corrupt, "%s: the directory listing is too long: more than %d MiB", dir,
 					maxListing>>20).Keeping("nothing was changed").
-					Remedy("check that directory on the server: the limit is about 300,000 names"))
+					Remedy("move the files that are not backups out of that directory: the limit is about 300,000"))
 			}
 		}
 	}()
@@ -281,6 +293,12 @@ func (p pipeReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b[:p.s.in.Piece(len(b))])
 	if n > 0 {
 		p.s.heard.Store(true)
+		if p.s.listings.Load() > 0 {
+			if names := dirlimit.CountIn(b[:n]); names > 0 { // a long history may take longer than one response may
+				p.s.named.Add(int64(names))
+				p.s.achieved.Store(time.Now().UnixNano())
+			}
+		}
 		p.s.talk.Add(int64(n))
 		p.s.touch()
 		if err := p.s.in.Wait(p.s.ctx, n); err != nil {

@@ -1,0 +1,49 @@
+// Package dirlimit bounds the memory that the listing of a directory takes, without bounding the length of a history:
+// the names of backups and log entries are counted apart from all others.
+package dirlimit
+
+import (
+	"bytes"
+
+	"zodbrepl/internal/fault"
+)
+
+const (
+	// MaxRemote is the number of names that a server may send for one directory. Unlike a disk, it may never stop.
+	MaxRemote = 8_000_000
+	// Many is the number of names from which on check warns.
+	Many = MaxRemote / 4
+)
+
+// IsOfHistory reports whether a name begins with a stamp, or with the name of an entry.
+func IsOfHistory(name string) bool {
+	return begins(name, "0000-00-00-00-00-00.") || begins(name, "00000-0000000000")
+}
+
+// begins reports whether a name begins with a pattern, in which 0 stands for any digit.
+func begins(name, pattern string) bool {
+	if len(name) < len(pattern) {
+		return false
+	}
+	for i := range len(pattern) {
+		if c := name[i]; c != pattern[i] && (pattern[i] != '0' || c < '0' || c > '9') {
+			return false
+		}
+	}
+	return true
+}
+
+// CountIn returns about how often names of a history occur in a piece of an encoded listing.
+func CountIn(b []byte) (n int) {
+	for _, part := range []string{".deltafs", ".fs", ".blobs", ".index", ".dat", "-00"} {
+		n += bytes.Count(b, []byte(part))
+	}
+	return n
+}
+
+// TooLong returns the error for a directory on a server that has more than MaxRemote names.
+func TooLong(dir string) error {
+	return fault.New(nil, "%s: the directory has more than about %d names", dir, MaxRemote).
+		Keeping("nothing was changed").
+		Remedy("a local directory has no such limit: recover or prune on the host of the repository, or in a copy")
+}
