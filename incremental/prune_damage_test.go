@@ -40,7 +40,9 @@ func TestKnownDamageRetainsTheExpiredChains(t *testing.T) {
 			require.NoError(t, repository.WriteStandbyStatus(t.Context(), w.repo, repository.StandbyStatus{
 				Node: uuid.NewString(), Data: data, Role: "standby", Boundary: last.Boundary()}))
 		},
-		"in the repository":  func(t *testing.T, w *world, _ *options) { addFinding(t, "", w.repo, finding.DamagedBlobs) },
+		"in the repository": func(t *testing.T, w *world, _ *options) {
+			addFinding(t, "", w.repo, finding.DamagedBlobs)
+		},
 		"of an unknown kind": func(t *testing.T, w *world, _ *options) { addFinding(t, "", w.repo, "later") },
 		"in the repository that ships here": func(t *testing.T, _ *world, o *options) {
 			o.Origin = backend.Dir(t.TempDir())

@@ -62,7 +62,9 @@ func TestAFailedReadMakesAPruneRemoveNoMore(t *testing.T) {
 			require.NoError(t, repository.WriteStandbyStatus(t.Context(), repo,
 				repository.StandbyStatus{Node: uuid.NewString(), Role: "standby", Boundary: incs[0].Boundary()}))
 		},
-		"a finding": func(t *testing.T, repo backend.Dir, _ chains) { addFinding(t, "", repo, finding.DamagedObjects) },
+		"a finding": func(t *testing.T, repo backend.Dir, _ chains) {
+			addFinding(t, "", repo, finding.DamagedObjects)
+		},
 		"a blob list in quarantine": func(t *testing.T, repo backend.Dir, incs chains) {
 			dir, list := repository.QuarantineDir(incs[0].Stamp.Time()), incs[0].Entry.Data.Blobs.File
 			require.NoError(t, os.Mkdir(repo.Path(dir), 0o755))

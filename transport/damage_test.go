@@ -19,7 +19,8 @@ func TestAPruneOnAnotherHostKnowsOfTheMastersDamage(t *testing.T) {
 	m.backup()
 	m.ship(dir)
 	record := finding.Open(t.Context(), m.g.Path(), nil)
-	require.NoError(t, record.Add(t.Context(), finding.New(finding.DamagedObjects, finding.Broad, "", errors.New("x"))))
+	require.NoError(t, record.Add(t.Context(),
+		finding.New(finding.DamagedObjects, finding.Broad, "", errors.New("x"))))
 	m.backup(full)
 	m.ship(dir)
 	require.NoError(t, record.Clear(t.Context(), finding.DamagedObjects, finding.Broad)) // as seen from elsewhere

@@ -64,7 +64,7 @@ type pruneOptions struct {
 	keepWithin, quarantineAge          optional
 	cutChains, orphans, ignoreStandbys bool
 	ignoreDamage                       bool
-	origin                             backend.Dir // the repository of the command that the prune follows; no flag sets it
+	origin                             backend.Dir // of the command that the prune follows; no flag sets it
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }

@@ -87,8 +87,8 @@ func parseDat(r io.Reader, limit int) (lines Dat, bad bool, err error) {
 		case err != nil && !cut:
 			return lines, bad, err
 		case n > limit:
-			return lines, bad, fault.New(errors.Join(fault.Corrupt, errLongDat), "more than %d lines in the .dat files "+
-				"of one repository have no increment", maxSurplus).
+			return lines, bad, fault.New(errors.Join(fault.Corrupt, errLongDat), "more than %d lines in the .dat "+
+				"files of one repository have no increment", maxSurplus).
 				Remedy("move the .dat files of removed chains to another directory")
 		}
 		line := strings.TrimSuffix(string(text), "\n")

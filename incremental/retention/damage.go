@@ -42,7 +42,8 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 	found, err := site.Find(ctx)
 	isOfRepository := func(f finding.Finding) bool { return f.Kind == finding.DamagedRepository }
 	d.ofRepository = slices.ContainsFunc(found, isOfRepository)
-	if _, absent := os.Stat(string(o.Origin)); err == nil && o.Origin != o.Local && !errors.Is(absent, fs.ErrNotExist) {
+	_, absent := os.Stat(string(o.Origin))
+	if err == nil && o.Origin != o.Local && !errors.Is(absent, fs.ErrNotExist) {
 		var more []finding.Finding
 		site.Repository = o.Origin
 		more, err = site.Find(ctx)
@@ -56,8 +57,8 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 	return d, nil
 }
 
-// needing returns a finding whose repair may need a chain that began at a time. Sites live with dangling references for
-// years, so those retain no chain that began after they were found: the object is missing there, too.
+// needing returns a finding whose repair may need a chain that began at a time. Sites live with dangling references
+// for years, so those retain no chain that began after they were found: the object is missing there, too.
 func (d damage) needing(began time.Time) (finding.Finding, bool) {
 	for _, f := range d.ofDatabase {
 		if f.Kind != finding.DanglingReferences || f.Found.IsZero() || began.Before(f.Found.Add(clockSkew)) {
@@ -126,7 +127,8 @@ func (p *prune) proveRetained(ctx context.Context) error {
 	found, err := verify.Chains(ctx, p.repo, retained, verify.Options{Jobs: p.Jobs, Progress: p.Progress})
 	if found != nil {
 		return fault.New(nil, "a retained chain is damaged, and the expired chains may be the last good backups").
-			Because(found).Remedy("for the damaged files and their repair: %s\n"+giveUp, fault.Run("verify", "-r", src))
+			Because(found).
+			Remedy("for the damaged files and their repair: %s\n"+giveUp, fault.Run("verify", "-r", src))
 	}
 	return err
 }

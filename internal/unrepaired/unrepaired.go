@@ -1,5 +1,5 @@
-// Package unrepaired determines whether a database has known damage, so that an old backup may be the last one in which
-// an object or a blob is whole. Retention asks before it removes anything.
+// Package unrepaired determines whether a database has known damage, so that an old backup may be the last one in
+// which an object or a blob is whole. Retention asks before it removes anything.
 //
 // A record that cannot be read is an error, and never counts as "no damage".
 package unrepaired
@@ -52,7 +52,8 @@ func (s Site) Find(ctx context.Context) (all []finding.Finding, err error) {
 	if drill != nil && !drill.OK {
 		all = append(all, finding.Finding{Kind: FailedDrill, Subject: s.Repository.String(), Problem: drill.Problem})
 	}
-	return slices.DeleteFunc(all, func(f finding.Finding) bool { return needsNoOldBackup(f.Kind) }), cmp.Or(err, unread)
+	all = slices.DeleteFunc(all, func(f finding.Finding) bool { return needsNoOldBackup(f.Kind) })
+	return all, cmp.Or(err, unread)
 }
 
 // files returns the copies of Data.fs that may be on this host.

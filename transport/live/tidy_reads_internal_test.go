@@ -38,7 +38,8 @@ func TestNoFailedReadLosesAJournalWithTheOnlyCopyOfACommit(t *testing.T) {
 				Boundary: history.Boundary{Position: 4, EndHash: hash}})
 			require.NoError(t, err)
 			for i := range int64(2) {
-				b = enc.Append(b, journal.Frame{Start: 4 + i, End: 5 + i, Last: had + filestorage.TID(i), Raw: []byte{1}})
+				b = enc.Append(b, journal.Frame{Start: 4 + i, End: 5 + i, Last: had + filestorage.TID(i),
+					Raw: []byte{1}})
 			}
 			if c.isDamaged {
 				b[journal.HeaderBytes] ^= 1
