@@ -43,6 +43,17 @@ func Start(t testing.TB) *Server {
 	return start(t, s3.CreateBucketInput{})
 }
 
+// named is held by the test that has a bucket of StartNamed.
+var named sync.Mutex
+
+// StartNamed is Start for a bucket whose name is in stored data. Such tests take turns, and each may call it once.
+func StartNamed(t testing.TB, name string) *Server {
+	t.Helper()
+	named.Lock()
+	t.Cleanup(named.Unlock)
+	return start(t, s3.CreateBucketInput{Bucket: &name})
+}
+
 // StartVersioned is Start for a bucket that keeps versions.
 func StartVersioned(t testing.TB) *Server {
 	t.Helper()
@@ -61,11 +72,16 @@ func StartLocked(t testing.TB) *Server {
 
 func start(t testing.TB, bucket s3.CreateBucketInput) *Server {
 	t.Helper()
+	if os.Getenv("TEST_S3") == "none" {
+		t.Skip("only in .ci/run, because it needs an S3 server")
+	}
 	shared.Do(func() { shared.process = startProcess(t) })
 	require.NotNil(t, shared.process, "the S3 server did not start: see the first test that failed")
-	s := &Server{Bucket: fmt.Sprintf("bucket-%d", buckets.Add(1)), t: t, process: shared.process}
+	if bucket.Bucket == nil {
+		bucket.Bucket = new(fmt.Sprintf("bucket-%d", buckets.Add(1)))
+	}
+	s := &Server{Bucket: *bucket.Bucket, t: t, process: shared.process}
 	s.Client = s.ClientOf(Owner)
-	bucket.Bucket = &s.Bucket
 	_, err := s.Client.CreateBucket(t.Context(), &bucket)
 	require.NoError(t, err)
 	proxy := httptest.NewServer(http.HandlerFunc(s.serve))

@@ -13,7 +13,7 @@ fail() {
 
 [[ $# -eq 1 && -n $1 ]] || fail 'usage: scripts/release/add.sh COMMIT' 2
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-export CGO_ENABLED=0
+export CGO_ENABLED=0 GOFLAGS="-trimpath ${GOFLAGS:-}"
 
 commit=$(git rev-parse --quiet --verify --end-of-options "$1^{commit}") || fail "$1 is not a commit of this clone"
 # The length of an abbreviation grows with the repository, so an existing release may have a shorter one.

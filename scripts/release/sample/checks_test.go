@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"os"
 	"strings"
 	"time"
 
@@ -27,6 +28,13 @@ var checks = map[string]check{
 	"quarantine":  {readQuarantine, resumeQuarantine},
 	"records":     {resume: resumeRecords},
 	"config":      {read: readConfig},
+	"names":       {readNames, resumeNames},
+	"findings":    {resume: resumeFindings},
+	"node-name":   {resume: resumeNodeName},
+
+	"bucket":              {plainBucket.read, plainBucket.resume},
+	"encrypted-bucket":    {encryptedBucket.read, encryptedBucket.resume},
+	"encrypted-directory": {encryptedDirectory.read, encryptedDirectory.resume},
 
 	"first-gzip":           {readFirstChains, resumeFirstChains},
 	"first-zstd":           {readFirstChains, resumeFirstChains},
@@ -220,6 +228,57 @@ func resumeRecords(s *site) {
 	// A promotion finds the repository and the blob directory in the state.
 	require.Contains(s.t, s.run("bms2", "promote --data bms2/Data.fs"), siteRoot+"/bms2/blobs")
 	s.requireLog("share", "begin full delta closed promoted")
+}
+
+func readNames(s *site) {
+	for _, repository := range []string{"bms1/repo", "share"} {
+		s.verify(repository)
+		s.requireName(repository, strings.ToUpper(keptName), s.last(keptName))
+		s.fail(6, "bms1", s.recoverCommand(repository, "name:dropped"))
+	}
+}
+
+func resumeNames(s *site) {
+	s.requireDelta("bms1", "share")
+	s.run("bms1", "prune -r bms1/repo --keep-last 1")
+	s.requireChains("bms1/repo", 2, 2)
+	s.requireName("bms1/repo", keptName, s.last(keptName))
+
+	s.run("bms1", "prune -r bms1/repo --keep-last 1 --drop-name "+keptName)
+	s.requireChains("bms1/repo", 2)
+	s.run("bms1", "ship -r bms1/repo --to share")
+	s.fail(6, "bms1", s.recoverCommand("share", "name:"+keptName))
+}
+
+// Each finding is reported as the release has stored it, until its fault is repaired.
+func resumeFindings(s *site) {
+	requireReported := func(dir string, got status) {
+		var stored recordedFinding
+		require.NoError(s.t, json.Unmarshal(s.read(s.only(dir+"/*")), &stored))
+		require.NotEmpty(s.t, stored.Problem)
+		require.Contains(s.t, got.Findings, stored)
+	}
+	requireReported("bms2/Data.fs.zodbrepl-findings", s.status("bms2", "--offline"))
+	master := s.status("bms1", "-r bms1/repo --target share")
+	requireReported("share/findings", master)
+	requireReported("bms1/repo/findings", master)
+
+	s.run("bms1", "repair -r share --from bms1/repo")
+	s.verify("share")
+	s.run("bms2", "repair -f bms2/Data.fs -r share")
+	s.run("bms2", "check-fs -f bms2/Data.fs")
+	require.NoError(s.t, os.WriteFile(s.path("bms1/Data.fs"), s.read("bms2/Data.fs"), 0o644))
+	s.requireDelta("bms1", "share")
+	require.Empty(s.t, append(s.glob("*/*findings/*"), s.glob("*/repo/findings/*")...))
+}
+
+func resumeNodeName(s *site) {
+	s.copyIn(s.status("bms1", "-r bms1/repo --target share"), "zeo-1:"+siteRoot+"/bms2/Data.fs")
+	s.requireRefused("bms1", "backup -r bms1/repo"+nodeFiles("bms1"), "zeo-0", "bms1")
+	s.env = []string{"ZODBREPL_NODE_NAME=zeo-0"}
+	today := s.requireDelta("bms1", "share")
+	s.env = []string{"ZODBREPL_NODE_NAME=zeo-1"}
+	s.requireFollows("bms2", "share", today)
 }
 
 func readConfig(s *site) {

@@ -11,6 +11,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -111,6 +113,7 @@ func makeScenario(binary, name string, play func(*site), out string) (err error)
 	}
 	defer os.RemoveAll(parent)
 	t := &failures{}
+	defer t.cleanUp()
 	defer func() {
 		if p := recover(); p == t {
 			err = errors.New(t.String())
@@ -127,11 +130,27 @@ func makeScenario(binary, name string, play func(*site), out string) (err error)
 	return os.WriteFile(filepath.Join(out, name+expectedExt), append(doc, '\n'), 0o644)
 }
 
-// failures stands in for a testing.T, so that the maker and the tests can share a site.
-type failures struct{ strings.Builder }
+// failures stands in for a testing.T, so that the maker and the tests can share a site. It has the methods
+// that testify and s3test call.
+type failures struct {
+	testing.TB
+	strings.Builder
+	cleanups []func()
+}
 
 func (f *failures) Errorf(format string, args ...any) { fmt.Fprintf(f, format, args...) }
 func (f *failures) FailNow()                          { panic(f) }
+func (f *failures) Fatalf(format string, args ...any) { f.Errorf(format, args...); f.FailNow() }
+func (f *failures) Helper()                           {}
+func (f *failures) Name() string                      { return siteName }
+func (f *failures) Context() context.Context          { return context.Background() }
+func (f *failures) Cleanup(do func())                 { f.cleanups = append(f.cleanups, do) }
+
+func (f *failures) cleanUp() {
+	for _, do := range slices.Backward(f.cleanups) {
+		do()
+	}
+}
 
 // checksums returns the content of SHA256SUMS for a directory, in the format of sha256sum.
 func checksums(dir string) (string, error) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	endian "encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -42,6 +43,12 @@ const (
 	huge  = 9 << 19  // more than a gzip member, a zstd frame, and a leaf of raw_tree_sha256
 )
 
+// pageRecord returns the pickles of an object whose state is these bytes. A drill fails on a record without pickles.
+func pageRecord(state []byte) []byte {
+	head := endian.LittleEndian.AppendUint32([]byte("\x80\x03csite\nPage\nq\x00.\x80\x03B"), uint32(len(state)))
+	return append(append(head, state...), '.')
+}
+
 // files hashes the Data.fs and the blobs in a directory.
 func (s *site) files(dir string) files {
 	data := s.read(dir + "/Data.fs")
@@ -69,7 +76,7 @@ func (s *site) commit(host, label string, size int) moment {
 	defer g.Close()
 	txn := g.Begin("admin", label, nil)
 	tid := txn.TID().String()
-	txn.Store(pageOID, bytes.Repeat([]byte(tid), size/len(tid)+1)[:size])
+	txn.Store(pageOID, pageRecord(bytes.Repeat([]byte(tid), size/len(tid)+1)[:size]))
 	txn.Store(blobOID, []byte(blobRecord))
 	s.mkdir(host + revisionsDir)
 	require.NoError(s.t, os.WriteFile(s.path(host+revisionsDir+blobName(tid)), []byte("blob of "+tid), 0o440))

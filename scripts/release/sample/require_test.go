@@ -104,8 +104,21 @@ func (s *site) requireMoments(repository string, moments ...moment) {
 	}
 }
 
+// requireName requires that the name of a recovery point leads to a moment.
+func (s *site) requireName(repository, name string, m moment) {
+	s.run("bms1", s.recoverCommand(repository, "name:"+name))
+	require.Equal(s.t, m.files, s.files(recoveredDir), "%s from %s", name, repository)
+}
+
 // requireDelta commits on a master, and requires that a delta brings the commit to its repository and a target.
 func (s *site) requireDelta(host, target string) moment {
+	m := s.shipDelta(host, target)
+	s.requireMoments(target, m)
+	return m
+}
+
+// shipDelta is requireDelta for a master that cannot read its target.
+func (s *site) shipDelta(host, target string) moment {
 	m := s.commit(host, "today", small)
 	line := "backup -r " + host + "/repo --ship " + target + nodeFiles(host)
 	if !s.inPlace {
@@ -114,7 +127,6 @@ func (s *site) requireDelta(host, target string) moment {
 	var result struct{ Action string }
 	s.decode(host, line, &result)
 	require.Equal(s.t, "delta", result.Action)
-	s.requireMoments(target, m)
 	return m
 }
 
@@ -163,6 +175,14 @@ type status struct {
 	Copies    []copyStatus
 	LastDrill struct{ OK bool }            `json:"last_drill"`
 	LastRuns  []struct{ Operation string } `json:"last_runs"`
+	Findings  []recordedFinding            `json:"recorded_findings"`
+}
+
+type recordedFinding struct {
+	Kind                        string `json:"finding_kind"`
+	FoundAt                     string `json:"found_at"`
+	Subject, Host, Problem, TID string
+	Depth                       int
 }
 
 type copyStatus struct {

@@ -27,6 +27,13 @@ var scenarios = map[string]func(*site){
 	"quarantine":  makeQuarantine,
 	"records":     makeRecords,
 	"config":      makeConfig,
+	"names":       makeNames,
+	"findings":    makeFindings,
+	"node-name":   makeNodeName,
+
+	"bucket":              plainBucket.make,
+	"encrypted-bucket":    encryptedBucket.make,
+	"encrypted-directory": encryptedDirectory.make,
 }
 
 // makeChains leaves three chains on the target, with a pack between them. The first one is pruned from the master's
@@ -75,12 +82,8 @@ func makeJournal(s *site) {
 	s.create("bms1")
 	s.mkdir("bms2", "share")
 	delivered := func(m moment) {
-		for _, repository := range []string{"bms1/repo", "share"} {
-			s.await(m.TID+" in "+repository, func() bool {
-				p := s.start("bms1", "recover --dry-run -o Data.fs --no-blobs -r "+repository)
-				return p.Wait() == nil && strings.Contains(p.stdout.String(), m.TID)
-			})
-		}
+		s.awaitIn("bms1/repo", m)
+		s.awaitIn("share", m)
 	}
 	full := s.commit("bms1", "full", large)
 	live := s.start("bms1", "backup --live --increment-every 1h --durable-every 0s -r bms1/repo --ship share"+
@@ -190,6 +193,60 @@ func makeRecords(s *site) {
 	require.Equal(s.t, "failure\n", string(s.read("events")))
 }
 
+// keptName is a name of a recovery point that is not in ASCII.
+const keptName = "vor-Änderung"
+
+// makeNames leaves three chains. The first one has a name in force, and the second one a name that was dropped.
+func makeNames(s *site) {
+	s.create("bms1")
+	s.mkdir("share")
+	for _, name := range []string{keptName, "dropped"} {
+		s.commit("bms1", name, small)
+		s.backup("bms1", "--ship share --name "+name)
+		s.commit("bms1", "packed", small)
+		s.backup("bms1", "--ship share")
+		s.pack("bms1")
+	}
+	s.run("bms1", "prune -r bms1/repo --drop-name dropped")
+	s.commit("bms1", "newest", small)
+	s.backup("bms1", "--ship share")
+	s.only("share/names/*.dropped")
+}
+
+// makeFindings leaves three faults, each with its finding: a damaged delta on the target, a damaged header in the
+// Data.fs of the standby, and a master that has lost its last transaction.
+func makeFindings(s *site) {
+	startPair(s, "share")
+	flip := func(name string, at int) {
+		content := s.read(name)
+		content[at] ^= 0xff
+		require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
+	}
+	flip(s.only("share/*.deltafsz"), 40)
+	s.fail(4, "bms1", "verify -r share")
+	s.only("share/findings/damaged-repository.*")
+
+	const status = 4 + 16 // of the first transaction
+	flip("bms2/Data.fs", status)
+	s.fail(4, "bms2", "check-fs -f bms2/Data.fs")
+	s.only("bms2/Data.fs.zodbrepl-findings/damaged-data.*")
+
+	require.NoError(s.t, os.Truncate(s.path("bms1/Data.fs"), int64(s.Moments["common"][0].Size)))
+	s.fail(5, "bms1", "backup -r bms1/repo"+nodeFiles("bms1"))
+	s.only("bms1/repo/findings/lost-transactions.*")
+}
+
+// makeNodeName leaves the master zeo-0 in bms1 and the standby zeo-1 in bms2. Each command has another host name.
+func makeNodeName(s *site) {
+	s.create("bms1")
+	s.mkdir("bms2", "share")
+	for _, host := range []string{"container1", "container2"} {
+		s.commit("bms1", "common", small)
+		s.run(host, "backup --node-name zeo-0 -r bms1/repo --ship share"+nodeFiles("bms1"))
+	}
+	s.run("container3", "watch --node-name zeo-1 --once --from share"+nodeFiles("bms2"))
+}
+
 // commentedSetting matches the settings that the example has behind a #.
 var commentedSetting = regexp.MustCompile(`(?m)^( *)# (- |[a-z-]+: [^ ])`)
 
@@ -221,6 +278,14 @@ func (s *site) await(what string, done func() bool) {
 	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
 		require.True(s.t, time.Now().Before(deadline), "timed out waiting for %s", what)
 	}
+}
+
+// awaitIn waits until a repository has a commit.
+func (s *site) awaitIn(repository string, m moment) {
+	s.await(m.TID+" in "+repository, func() bool {
+		p := s.start("bms1", "recover --dry-run -o Data.fs --no-blobs -r "+repository)
+		return p.Wait() == nil && strings.Contains(p.stdout.String(), m.TID)
+	})
 }
 
 // contains reports whether a file that matches a pattern contains a text.

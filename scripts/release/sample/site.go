@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,9 +25,10 @@ const (
 // share is a target. Paths are relative to the directory.
 type site struct {
 	expected
-	t      require.TestingT
+	t      testing.TB
 	binary string
 	dir    string
+	env    []string // more variables for the commands
 	// inPlace is true if commands have the host names and paths of the sample, and not those of this machine.
 	inPlace bool
 	// clock replaces the real one, unless it is zero. Each commit and each command advances it by a minute.
@@ -43,7 +45,7 @@ type expected struct {
 }
 
 // newSite makes an empty site, which must be alone in the directory parent.
-func newSite(t require.TestingT, binary, parent string, inPlace bool) *site {
+func newSite(t testing.TB, binary, parent string, inPlace bool) *site {
 	s := &site{t: t, binary: binary, dir: filepath.Join(parent, siteName), inPlace: inPlace}
 	s.Moments = map[string][]moment{}
 	s.mkdir(".")
@@ -114,7 +116,7 @@ func (s *site) command(host, line string, more ...string) *process {
 	p := &process{Cmd: exec.Command(s.binary, append(strings.Fields(line), more...)...)}
 	p.Dir, p.Stdout, p.Stderr = s.dir, &p.stdout, &p.stderr
 	// Neither the environment nor the configuration file of this machine may add a setting.
-	p.Env = []string{"PATH=/usr/bin:/bin", "TZ=UTC", "ZODBREPL_CONFIG=" + os.DevNull}
+	p.Env = append([]string{"PATH=/usr/bin:/bin", "TZ=UTC", "ZODBREPL_CONFIG=" + os.DevNull}, s.env...)
 	if !s.clock.IsZero() {
 		p.Env = append(p.Env, "ZODBREPL_NOW="+s.now().Format(time.RFC3339))
 	}
