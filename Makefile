@@ -64,6 +64,14 @@ ifneq ($(SHM),)
 test race interop seaweedfs hosts kill walk: export TMPDIR := $(SHM)
 endif
 
+# With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler is
+# faster when it collects less garbage. make lint runs vet.
+CHECKS := s3-server test race interop seaweedfs hosts lint kill walk cluster explore
+$(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
+$(CHECKS): export GOGC := 300
+GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
+RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout 40m $(GOTESTFLAGS)
+
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
 race: export GORACE := atexit_sleep_ms=0
 
@@ -89,41 +97,46 @@ dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd6
 # The tests would install it too, but several at once, and within their timeouts.
 .PHONY: s3-server
 s3-server:
-	@internal/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
+	@[ '$(TEST_S3)' = none ] || internal/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
 
 .PHONY: test
-test: s3-server ## every package, in small scopes and with fixed seeds; needs only Go
-	CGO_ENABLED=0 $(GO) test $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) ./...
+test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
+test: s3-server ## every package, in small scopes, with fixed seeds and without an S3 server; needs only Go
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) ./...
 
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
-	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts walk demo
+	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts+walk demo
 
 .PHONY: race
-race: s3-server ## the packages with concurrency (FULL=1: all) under the race detector, which needs a C compiler
+race: s3-server ## the tests of concurrency (FULL=1: all tests, in small scopes) under the race detector; needs gcc
 	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
-	CGO_ENABLED=1 $(GO) test -race $(SHORT) -p 3 -timeout $(if $(FULL),80m,40m) $(GOTESTFLAGS) \
-		$(if $(FULL),./...,$$(scripts/concurrent.sh))
+ifneq ($(FULL),)
+	$(RACE) -p 4 ./...
+else
+	packages=$$(scripts/concurrent.sh packages); $(RACE) -p 4 $$packages
+	scripts/concurrent.sh tests | xargs -r -L 1 -P 3 $(RACE)
+endif
 
 .PHONY: interop
-interop: s3-server ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
+interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; installs what it needs
 	scripts/venv.sh .venv $(if $(FULL),.venv58 .venvplone)
 	$(if $(FULL),scripts/python2.sh)
 	scripts/debian.sh age strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto systemd-analyze:systemd)
-	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 30m $(GOTESTFLAGS) \
+	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -p 3 -timeout 30m $(GOTESTFLAGS) \
 		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
-	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill -skip OffSite \
+	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill -skip OffSite \
 		$(if $(FULL),-kill.rounds=60)
-	CGO_ENABLED=0 $(GO) test -tags interop $(SHORT) $(GOTESTFLAGS) ./transport/ssh -run TestOpenSSHReads
+	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) $(GOTESTFLAGS) ./transport/ssh -run TestOpenSSHReads
 ifneq ($(FULL),)
-	CGO_ENABLED=0 $(GO) test -tags interop -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl -run TestNothingThatIsRead
+	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl -run TestNothingThatIsRead
 endif
 
 .PHONY: seaweedfs
 seaweedfs: ## the packages whose tests use S3, in small scopes, against seaweedfs; needs micromamba
 	@internal/s3test/install.sh seaweedfs >/dev/null
-	TEST_S3=seaweedfs CGO_ENABLED=0 $(GO) test -short -p 2 -timeout 30m $(GOTESTFLAGS) \
+	TEST_S3=seaweedfs CGO_ENABLED=0 $(GOTEST) -short -p 4 -timeout 30m $(GOTESTFLAGS) \
 		$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/s3test/ { print $$1 }')
 
 .PHONY: hosts
@@ -132,7 +145,7 @@ hosts: ## the runbooks, systemd, Pacemaker, keepalived, the packages and the ima
 	scripts/debian.sh strace systemd-analyze:systemd dbus-daemon:dbus pkcheck:polkitd sftp:openssh-client \
 		xmllint:libxml2-utils keepalived curl rpm $(CLUSTER_NEEDS)
 	scripts/interop/container/tools.sh
-	CGO_ENABLED=0 $(GO) test -tags interop -timeout 30m $(GOTESTFLAGS) $(HOSTS)
+	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 30m $(GOTESTFLAGS) $(HOSTS)
 
 .PHONY: lint
 lint: ## gofmt, vet, staticcheck, apidiff, shellcheck, ruff, mypy, tidy modules, and the rules of scripts/lint
@@ -148,26 +161,26 @@ fuzz: ## run every fuzz target for FUZZTIME (20s)
 
 .PHONY: kill
 kill: s3-server ## kill backup, ship, watch and recover at random moments, ROUNDS (1000) times
-	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./scripts/kill -kill.rounds=$(ROUNDS) $(GOTESTFLAGS)
+	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./scripts/kill -kill.rounds=$(ROUNDS) $(GOTESTFLAGS)
 
 .PHONY: walk
 walk: s3-server ## check every promise in HISTORIES (3000) random histories of three hosts
-	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./restore \
+	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./restore \
 		-run TestAnyHistoryOfASite -rapid.checks=$(HISTORIES) $(GOTESTFLAGS)
-	CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./restore \
+	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./restore \
 		-run TestAnyHistoryOffSite -rapid.checks=$$((($(HISTORIES) + 9) / 10)) $(GOTESTFLAGS)
 
 .PHONY: cluster
 cluster: ## let CLUSTER_ROUNDS (100) random things fail in Pacemaker clusters of three machines; needs root; hours
 	scripts/venv.sh
 	scripts/debian.sh $(CLUSTER_NEEDS)
-	CGO_ENABLED=0 $(GO) test -tags interop -count=1 -timeout 0 -v ./scripts/interop/cluster \
+	CGO_ENABLED=0 $(GOTEST) -tags interop -count=1 -timeout 0 -v ./scripts/interop/cluster \
 		-cluster.rounds=$(CLUSTER_ROUNDS) -cluster.play="$$CLUSTER_PLAY" -cluster.logs='$(abspath $(CLUSTER_LOGS))' \
 		$(GOTESTFLAGS)
 
 .PHONY: explore
 explore: ## explore the protocol of the log in large scopes, of at most EXPLORE_LIMIT states each, 1 GB for 5 million
-	EXPLORE=1 EXPLORE_LIMIT=$(EXPLORE_LIMIT) CGO_ENABLED=0 $(GO) test -count=1 -timeout 0 -v ./incremental/history \
+	EXPLORE=1 EXPLORE_LIMIT=$(EXPLORE_LIMIT) CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./incremental/history \
 		-run TestTheProtocol $(GOTESTFLAGS)
 
 .PHONY: demo

@@ -1,9 +1,34 @@
 #!/usr/bin/env bash
-# Lists the packages of the product whose own code starts goroutines or synchronises them, for make race.
+# Lists the tests of concurrency, for make race. make test-all runs all tests under the race detector.
 #
-# Usage: scripts/concurrent.sh
+# Usage: scripts/concurrent.sh packages     those whose code starts or synchronises goroutines, except the large ones
+#        scripts/concurrent.sh tests        for each large one, a line of arguments for go test
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z].*\(|"(golang.org/x/)?sync(/\w+)?"$' \
-	cmd filestorage incremental internal restore transport | sed 's,/[^/]*$,,; s,^,./,' | sort -u
+
+# The large packages, each with its test files in which goroutines share data. A file that is missing is an error.
+large='cmd/zodbrepl backup_live_notify bars notifications recover_ask serve signal status storages watch_http zeo
+restore/standby blobs exec_internal guard idle journal master observer promote readers takeover
+transport/sftp batches channels extend silent spares timeouts
+transport bucket early limit ship upload wait
+incremental backup_blobs codecs concurrent verify verify_blobs
+restore blobs recover'
+
+case ${1:-} in
+packages)
+	grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z].*\(|"(golang.org/x/)?sync(/\w+)?"$' \
+		cmd filestorage incremental internal restore transport | sed 's,/[^/]*$,,' | sort -u |
+		grep -vxF "$(cut -d' ' -f1 <<<"$large")" | sed 's,^,./,'
+	;;
+tests)
+	while read -r package files; do
+		names=$(for file in $files; do grep -oP '^func \KTest\w+' "$package/${file}_test.go" || exit; done)
+		echo "./$package -run ^(${names//$'\n'/|})\$|^TestScripts\$/^live"
+	done <<<"$large"
+	;;
+*)
+	echo "usage: $0 packages|tests" >&2
+	exit 2
+	;;
+esac

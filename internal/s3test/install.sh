@@ -23,7 +23,9 @@ if [ ! -x "$installed" ]; then
 	work=$(mktemp -d "$cache/tmp.XXXXXX")
 	trap 'rm -rf "$work"' EXIT
 	if [ "$1" = versitygw ]; then
-		GOFLAGS='' CGO_ENABLED=0 GOBIN=$work/new/bin go install "github.com/versity/versitygw/cmd/versitygw@v$version"
+		# With -trimpath, it shares the compiled standard library with the tests.
+		GOFLAGS=-trimpath CGO_ENABLED=0 GOBIN=$work/new/bin go install -ldflags '-s -w' \
+			"github.com/versity/versitygw/cmd/versitygw@v$version"
 	elif command -v micromamba >/dev/null; then
 		micromamba create --quiet --yes --prefix "$work/new" --channel conda-forge "seaweedfs=$version" >&2
 	else

@@ -65,8 +65,8 @@ func play(ctx context.Context, scenes func(*stage)) (err error) {
 		}
 	}()
 	fmt.Printf("Building zodbrepl, and grow, which writes to a Data.fs as a busy ZODB does, in %s\n", dir)
-	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", filepath.Join(dir, "bin")+"/",
-		"./cmd/zodbrepl", "./fixtures/cmd/grow")
+	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-tags", "urfave_cli_no_docs", "-ldflags=-s",
+		"-o", filepath.Join(dir, "bin")+"/", "./cmd/zodbrepl", "./fixtures/cmd/grow")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build (run the demo at the top of the source): %w\n%s", err, out)
 	}

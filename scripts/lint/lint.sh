@@ -5,15 +5,15 @@
 set -uo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
-export CGO_ENABLED=0
+export CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false ${GOFLAGS:-}"
 failed=()
 
 # check NAME COMMAND...: runs the command; output is shown only when it fails.
 check() {
-	local name=$1 out
+	local name=$1 began=$SECONDS out
 	shift
 	if out=$("$@" 2>&1); then
-		printf 'ok    %s\n' "$name"
+		printf 'ok    %s (%d s)\n' "$name" $((SECONDS - began))
 	else
 		printf 'FAIL  %s\n%s\n' "$name" "$out"
 		failed+=("$name")
@@ -46,24 +46,27 @@ vet_darwin() {
 	done
 }
 
-build() { go build -buildvcs=false -tags urfave_cli_no_docs -o /dev/null ./cmd/zodbrepl; }
+build() { go build -tags urfave_cli_no_docs -ldflags '-s -w' -o /dev/null ./cmd/zodbrepl; }
 
-# on PLATFORM COMMAND...: everything is compiled anew there, and nothing is run, so optimisation is a waste of time.
-on() { GOOS=${1%/*} GOARCH=${1#*/} GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false'" "${@:2}"; }
+# on_linux ARCHITECTURE COMMAND...: with the options of make dist, whose tests then find the packages compiled.
+on_linux() { GOOS=linux GOARCH=$1 "${@:2}"; }
+# on_darwin COMMAND...: everything is compiled anew there, and nothing is run, so optimisation is a waste of time.
+on_darwin() { GOOS=darwin GOARCH=arm64 GOFLAGS="$GOFLAGS '-gcflags=all=-N -l -dwarf=false'" "$@"; }
 
 check 'builds without C' build
-for platform in darwin/arm64 ${FULL:+linux/amd64 linux/arm64}; do
-	check "builds without C for $platform" on "$platform" build
-done
+if [ -n "${FULL:-}" ]; then
+	check 'builds without C for linux/amd64' on_linux amd64 build
+	check 'builds without C for linux/arm64' on_linux arm64 build
+	check 'builds without C for darwin/arm64' on_darwin build
+	check 'go vet for darwin/arm64' on_darwin vet_darwin
+fi
 check 'gofmt -s' silent go_files
 check 'no built programs' nothing programs
-check 'go vet' go vet ./...
-check 'go vet for darwin/arm64' on darwin/arm64 vet_darwin
-check 'go vet -tags interop' go vet -tags interop ./...
+check 'go vet' go vet -tags interop ./... # the tag only adds files
 check staticcheck go tool staticcheck -tags interop ./...
 check 'go mod tidy' go mod tidy -diff
 check 'go mod verify' go mod verify
-check 'the rules of scripts/lint' go test -tags interop -count=1 ./scripts/lint
+check 'the rules of scripts/lint' go test -vet=off -tags interop -count=1 ./scripts/lint
 check 'the exported Go API of the releases' scripts/lint/api.sh
 check shellcheck shell_scripts
 check 'ruff and mypy' scripts/lint/python.sh

@@ -32,8 +32,9 @@ func run(m *testing.M, root string, binary *string, ready []func() error) (int, 
 	}
 	defer os.RemoveAll(dir)
 	*binary = filepath.Join(dir, "zodbrepl")
-	build := exec.Command("go", "build", "-tags", "urfave_cli_no_docs", "-ldflags", "-s -w", "-o", *binary,
-		"./cmd/zodbrepl")
+	// Unlike go build, go run keeps the program in the build cache, so that it is linked once for all packages.
+	build := exec.Command("go", "run", "-tags", "urfave_cli_no_docs", "-ldflags", "-s -w", "-exec", "cp",
+		"./cmd/zodbrepl", *binary)
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("building zodbrepl: %w\n%s", err, out)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/scripts/interop/built"
 	"zodbrepl/scripts/interop/userspace"
 	"zodbrepl/transport"
 )
@@ -119,7 +120,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	userspace.Main()
-	os.Exit(m.Run())
+	built.Main(m, "../../..", &binary)
 }
 
 // race lets processes race for the names of the rounds in a repository. In each round exactly one wins, it knows, and

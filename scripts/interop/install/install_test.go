@@ -13,7 +13,7 @@ import (
 	"zodbrepl/internal/testkit"
 )
 
-const compilesAll = "with -trimpath, every package is compiled again"
+const installs = "it builds and installs the program"
 
 func TestPipInstallsACheckoutAndUninstallsIt(t *testing.T) {
 	source := checkout(t)
@@ -26,7 +26,7 @@ func TestPipInstallsACheckoutAndUninstallsIt(t *testing.T) {
 }
 
 func TestPipInstallsFromAGitURL(t *testing.T) {
-	testkit.Long(t, compilesAll)
+	testkit.Long(t, installs)
 	source, elsewhere := repository(t), shell{t: t, dir: t.TempDir()}
 	venv, pip := newVenv(t)
 	elsewhere.run(append(pip, "install", (&url.URL{Scheme: "git+file", Path: source.dir}).String())...)
@@ -37,7 +37,7 @@ func TestPipInstallsFromAGitURL(t *testing.T) {
 }
 
 func TestPipInstallsAnArchiveInsideAnotherRepository(t *testing.T) {
-	testkit.Long(t, compilesAll)
+	testkit.Long(t, installs)
 	source := repository(t)
 	source.run("mv", ".git", "..")
 	venv, pip := newVenv(t)
@@ -97,7 +97,7 @@ func TestMakeInstallRefusesAnUnusablePrefix(t *testing.T) {
 }
 
 func TestRootInstallsFromTheCheckoutOfAUser(t *testing.T) {
-	testkit.Long(t, compilesAll)
+	testkit.Long(t, installs)
 	source, prefix := repository(t), filepath.Join(t.TempDir(), "R&D 100%")
 	want := source.head()
 	source.run("chown", "-R", "65534", ".")
@@ -115,13 +115,13 @@ func TestRootInstallsFromTheCheckoutOfAUser(t *testing.T) {
 }
 
 func TestABinaryOfGoInstallKnowsItsVersion(t *testing.T) {
-	testkit.Long(t, compilesAll)
+	testkit.Long(t, installs)
 	source, version, bin := checkout(t), `^v\d+\.\d+\.\d+`, t.TempDir()
 	// Go records nothing in a linked worktree, whose .git is a file.
 	if git, err := os.Stat(source.dir + "/.git"); !testing.Short() || err != nil || !git.IsDir() {
 		source, version = repository(t), `^v1\.2\.3$`
 	}
-	source.run("env", "GOBIN="+bin, "go", "install", "./cmd/zodbrepl")
+	source.run("env", "GOBIN="+bin, "go", "install", "-trimpath", "./cmd/zodbrepl") // shares the build cache
 	got := works(t, bin+"/zodbrepl")
 	require.Regexp(t, version, got.Version)
 	require.Equal(t, source.head().Commit, got.Commit)

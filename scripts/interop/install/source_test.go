@@ -47,11 +47,11 @@ func (s shell) refuses(reason string, words ...string) {
 	require.NotContains(s.t, out, "Traceback")
 }
 
-// checkout returns the working tree. Without -trimpath, a build there finds every package in the other tests' cache.
+// checkout returns the working tree.
 func checkout(t *testing.T) shell {
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)
-	return shell{t, root, []string{"GOFLAGS=-trimpath=false"}}
+	return shell{t: t, dir: root}
 }
 
 // repository returns a new git repository with the files of the working tree, tagged v1.2.3.
