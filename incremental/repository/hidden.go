@@ -15,6 +15,7 @@ import (
 // JournalProblems has the other reasons for that.
 //
 // A damaged entry hides nothing if a .dat lists an increment in its place. One of a later format may mean anything.
+// The head was read once, so JournalProblems takes its journal for usable: if another read of it fails, it is hidden.
 func (p *Past) Hidden(chains []Chain) (hidden []Problem) {
 	var logged history.Name
 	var last filestorage.TID // of logged
@@ -38,7 +39,7 @@ func (p *Past) Hidden(chains []Chain) (hidden []Problem) {
 		return err != nil || stale || name.Compare(logged) <= 0
 	})
 	for i, problem := range after {
-		if i >= listed || errors.Is(problem, fault.LaterFormat) {
+		if i >= listed || errors.Is(problem, fault.LaterFormat) || problem.File == p.Head.Path() {
 			hidden = append(hidden, problem)
 		}
 	}

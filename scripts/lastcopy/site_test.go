@@ -29,6 +29,7 @@ type site struct {
 	dir     string
 	scratch string
 	now     time.Time
+	output  string // of the last command that was traced
 }
 
 func newSite(t *testing.T) *site {
@@ -90,7 +91,8 @@ func (s *site) trace(tr *tracer, line string) (code int, output string) {
 	cmd.Env, cmd.ExtraFiles = append(cmd.Env, "ZODBREPL_ASIDE=yes"), []*os.File{parent}
 	code, err = tr.run(cmd)
 	require.NoError(s.t, err)
-	return code, string(restoretest.Read(s.t, out.Name()))
+	s.output = strings.ReplaceAll(string(restoretest.Read(s.t, out.Name())), s.dir+"/", "")
+	return code, s.output
 }
 
 // commit is a transaction, and the Data.fs that ended with it.

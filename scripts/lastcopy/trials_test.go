@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,7 +14,7 @@ import (
 
 // Without a codec, only our own hashes notice wrong bytes.
 const (
-	backup    = "backup -f a/Data.fs --blobs a/blobs -r repo --codec none"
+	backup    = "backup -f a/Data.fs --blobs a/blobs -r repo --codec none --nice none"
 	ship      = "ship -r repo --to share"
 	watch     = "watch --once --from share --data b/Data.fs --blobs b/blobs"
 	promote   = "promote --data b/Data.fs --drain-limit 1m"
@@ -47,7 +48,7 @@ func (s *site) failOver(pack bool) commit {
 	if s.commit("b"); pack {
 		s.pack("b")
 	}
-	s.run("backup -f b/Data.fs --blobs b/blobs -r share --codec none")
+	s.run("backup -f b/Data.fs --blobs b/blobs -r share --codec none --nice none")
 	return own
 }
 
@@ -123,6 +124,9 @@ var trials = map[string]func(s *site) trial{
 			state, _, err := node.ReadState(s.path("b/Data.fs"))
 			if err != nil || code != 0 && state.Role != node.Promoted {
 				return err
+			}
+			if strings.Contains(s.output, "the promotion continues without blobs") { // its own directory has failed
+				return errors.Join(s.keeps("b", last), s.recovers("share", last))
 			}
 			return s.isAt("b", last)
 		}
