@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -56,22 +55,17 @@ func (r *recovery) uncompared(err error) error {
 		Remedy("to keep this file, recover to another path\nto overwrite it and lose its content, add --discard")
 }
 
-// keepOld gives the output a second name, under which it outlasts its replacement. That needs no space, and no read
-// of a disk that may be failing. The next run finds the name that a crash has left.
+// keepOld lets the output outlast its replacement.
 func (r *recovery) keepOld(doubt string) error {
-	for n := 1; ; n++ {
-		kept := replacedName(r.Output, n)
-		switch err := durable.Link(r.Output, filepath.Base(kept)); {
-		case err == nil:
-			r.Log.Warn("the old Data.fs is kept under another name", "file", kept, "reason", doubt,
-				"next", "remove that file when you are sure that the site is missing nothing")
-			return nil
-		case !errors.Is(err, fs.ErrExist):
-			return fault.New(nil, "%s must be kept: %s", r.Output, doubt).Because(err).
-				Keeping("the output is unchanged").Remedy("rename it before you recover again: mv %s %s",
-				fault.Quote(r.Output), fault.Quote(unusedName(r.Output)))
-		}
+	kept, err := durable.KeepReplaced(r.Output)
+	if err != nil {
+		return fault.New(nil, "%s must be kept: %s", r.Output, doubt).Because(err).
+			Keeping("the output is unchanged").Remedy("rename it before you recover again: mv %s %s",
+			fault.Quote(r.Output), fault.Quote(unusedName(r.Output)))
 	}
+	r.Log.Warn("the old Data.fs is kept under another name", "file", kept, "reason", doubt,
+		"next", "remove that file when you are sure that the site is missing nothing")
+	return nil
 }
 
 // refuseSurplus returns the error about the transactions that only the old output has.
@@ -112,18 +106,10 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 // unusedName returns a name to which an output can be moved without replacing a file that was moved before.
 func unusedName(output string) string {
 	for n := 1; ; n++ {
-		if _, err := os.Lstat(replacedName(output, n)); err != nil {
-			return replacedName(output, n)
+		if _, err := os.Lstat(durable.ReplacedName(output, n)); err != nil {
+			return durable.ReplacedName(output, n)
 		}
 	}
-}
-
-// replacedName returns the nth name, from 1 on, for an output that is kept.
-func replacedName(output string, n int) string {
-	if n == 1 {
-		return output + replacedExt
-	}
-	return fmt.Sprintf("%s.%d%s", output, n, replacedExt)
 }
 
 // again returns the command that repeats the recovery with one more option. The command line adds the others, but

@@ -3,7 +3,6 @@ package restore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"iter"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/salvage"
 )
 
 // surplus is what an old output has, and what no other copy is known to have. It begins as the whole file, and only
@@ -68,15 +68,15 @@ func (s *surplus) compare(ctx context.Context, old *filestorage.File, size int64
 		}
 		return err
 	}
-	next, stop := iter.Pull2(readable(ctx, result))
+	next, stop := iter.Pull2(salvage.Transactions(result, result.First()))
 	defer stop()
 	at, err, more := next()
 	end, last, isOrdered := int64(filestorage.MagicSize), filestorage.TID(0), true
-	for t, oerr := range readable(ctx, old) {
+	for t, oerr := range salvage.Transactions(old, old.First()) {
 		for more && err == nil && at.TID < t.TID {
 			at, err, more = next()
 		}
-		if err = cmp.Or(err, oerr); err != nil {
+		if err = cmp.Or(err, oerr, ctx.Err()); err != nil {
 			return err
 		}
 		isShared := more && at.TID == t.TID
@@ -94,7 +94,7 @@ func (s *surplus) compare(ctx context.Context, old *filestorage.File, size int64
 	if !isOrdered { // by a clock or by damage: the merge has passed over common transactions
 		slices.Sort(s.tids)
 		var found []filestorage.TID
-		for t, err := range readable(ctx, result) {
+		for t, err := range salvage.Transactions(result, result.First()) {
 			if err != nil {
 				return err
 			}
@@ -108,33 +108,6 @@ func (s *surplus) compare(ctx context.Context, old *filestorage.File, size int64
 		return nil
 	}
 	return doubtUnlessKnown(end, size)
-}
-
-// readable iterates over the committed transactions of a file that may be damaged in any number of places.
-func readable(ctx context.Context, f *filestorage.File) iter.Seq2[filestorage.Transaction, error] {
-	return func(yield func(filestorage.Transaction, error) bool) {
-		size, err := f.Size()
-		if err != nil {
-			yield(filestorage.Transaction{}, err)
-			return
-		}
-		for end := int64(filestorage.MagicSize); end < size; {
-			for t, err := range f.Transactions(end) {
-				if errors.As(err, new(*filestorage.CorruptError)) {
-					break
-				}
-				if err = cmp.Or(err, ctx.Err()); !yield(t, err) || err != nil {
-					return
-				}
-				end = t.End()
-			}
-			t, found, err := f.FindCommitted(end, size) // damage may also look like the end of the commits
-			if !found && err == nil || !yield(t, err) || err != nil {
-				return
-			}
-			end = t.End()
-		}
-	}
 }
 
 // afterShared passes over the transactions from a commit boundary up to the position to that are damaged in old, but

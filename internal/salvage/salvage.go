@@ -64,21 +64,26 @@ func Committed(ctx context.Context, f *filestorage.File, from int64) (filestorag
 // Transactions is File.Transactions without those that damage hides. The records of the others may be damaged.
 func Transactions(f *filestorage.File, from int64) iter.Seq2[filestorage.Transaction, error] {
 	return func(yield func(filestorage.Transaction, error) bool) {
-		for pos := from; ; {
-			var t filestorage.Transaction
-			var err error
-			for t, err = range f.Transactions(pos) {
-				if err == nil && !yield(t, nil) {
+		size, err := f.Size()
+		if err != nil {
+			yield(filestorage.Transaction{}, err)
+			return
+		}
+		for end := from; end < size; {
+			for t, err := range f.Transactions(end) {
+				if IsDamage(err, f.Name()) {
+					break
+				}
+				if !yield(t, err) || err != nil {
 					return
 				}
+				end = t.End()
 			}
-			if err == nil {
+			t, found, err := f.FindCommitted(end, size) // damage may also look like the end of the commits
+			if !found && err == nil || !yield(t, err) || err != nil {
 				return
 			}
-			if pos, err = skip(f, t.Pos, err); err != nil {
-				yield(t, err)
-				return
-			}
+			end = t.End()
 		}
 	}
 }

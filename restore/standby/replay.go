@@ -12,9 +12,11 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
@@ -306,6 +308,11 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err := s.bringBlobs(ctx, true, seg.inc); err != nil {
 		return err
 	}
+	if full.Damage != nil {
+		if err := s.keepSound(ctx); err != nil {
+			return s.unwritable(err)
+		}
+	}
 	if err := s.retireBlobs(ctx, seg.inc); err != nil {
 		return err
 	}
@@ -327,6 +334,20 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	}
 	s.show(ctx)
 	return nil
+}
+
+// keepSound keeps a Data.fs that a damaged full backup is about to replace: it may have the last good copy of those
+// records. One that is known to be damaged itself is not kept, so further packs do not fill the disk.
+func (s *follower) keepSound(ctx context.Context) error {
+	if _, isDamaged := finding.Open(ctx, s.data, nil).Get(finding.AlteredData); isDamaged || s.file == nil {
+		return nil
+	}
+	kept, err := durable.KeepReplaced(s.data)
+	if err == nil {
+		s.logger.Warn("the old Data.fs is kept under another name", "file", kept,
+			"reason", "the full backup that replaces it has damaged records", "next", "remove that file after the repair")
+	}
+	return err
 }
 
 // build writes a full to into while it verifies it, and returns its index.

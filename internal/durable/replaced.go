@@ -1,0 +1,33 @@
+package durable
+
+import (
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// ReplacedName returns the nth name, from 1 on, for a file that is kept when another takes its place.
+func ReplacedName(path string, n int) string {
+	if n == 1 {
+		return path + ".replaced"
+	}
+	return fmt.Sprintf("%s.%d.replaced", path, n)
+}
+
+// KeepReplaced gives the file at path its first free ReplacedName as a second name, durably, and returns it. That needs
+// no space, and no read of a disk that may be failing. After a crash, the next call returns the same name.
+func KeepReplaced(path string) (kept string, err error) {
+	err = inDir(path, func(dir *os.File, name string) error {
+		for at, n := int(dir.Fd()), 1; ; n++ {
+			kept = ReplacedName(path, n)
+			switch err := Uninterrupted(func() error { return unix.Linkat(at, name, at, ReplacedName(name, n), 0) }); {
+			case err == nil, isLinked(at, name, at, ReplacedName(name, n)):
+				return syncNames(dir)
+			case err != unix.EEXIST:
+				return &os.LinkError{Op: "link", Old: path, New: kept, Err: err}
+			}
+		}
+	})
+	return kept, err
+}
