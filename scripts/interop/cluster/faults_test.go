@@ -116,7 +116,7 @@ var ofTheShare = []fault{
 			defer func() { _ = s.server.Signal(syscall.SIGUSR2) }() // no process that waits for the share can end
 			begun := time.Now()
 			s.committed()
-			require.Less(s.t, time.Since(begun), 3*time.Minute)
+			require.Less(s.t, time.Since(begun), 2*time.Minute+170*time.Second, "the drain limit, and a failover")
 		}()
 		s.bring(m)
 		return had
