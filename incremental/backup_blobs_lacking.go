@@ -220,17 +220,9 @@ func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
 		return err
 	}
 	defer f.Close()
-	tids := make([]filestorage.TID, 0, ids.Len())
-	for i := range ids.Len() {
-		tids = append(tids, ids.At(i).TID)
-	}
-	slices.Sort(tids)
 	for t, err := range salvage.Transactions(live, filestorage.MagicSize) {
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return b.unreadable(err)
-		}
-		if _, ok := slices.BinarySearch(tids, t.TID); !ok {
-			continue
 		}
 		for r, err := range t.Records() {
 			if salvage.IsDamage(err, b.live) {
@@ -238,7 +230,7 @@ func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
 			} else if err != nil {
 				return b.unreadable(err)
 			}
-			id := blob.ID{OID: r.OID, TID: t.TID}
+			id := blob.ID{OID: r.OID, TID: r.TID} // damage may have made it differ from that of the transaction
 			// An earlier release listed an undo that leads back to a deletion.
 			neverExisted := func() bool { _, hasData, err := live.Resolve(r); return !hasData && err == nil }
 			if i := ids.Find(id); i < ids.Len() && *ids.At(i) == id && !neverExisted() {

@@ -177,11 +177,25 @@ type readable struct {
 	frames []journal.Frame
 	end    int64 // position of Data.fs up to which they reach
 	// damage is why there may be more. A frame at the end that is being written, or was when its host died, is none.
-	damage error
+	damage  error
+	hasRest bool // bytes follow the frames
 }
 
-// readFrames reads the journal behind an entry as far as it is good. It is empty when there is none.
-func readFrames(ctx context.Context, src backend.Source, behind history.Name) (j readable, err error) {
+// readFrames reads the journal behind an entry as far as it is good. It is empty when there is none. A short or
+// wrong read looks like a frame that is being written, so bytes that make no frame are read again.
+func readFrames(ctx context.Context, src backend.Source, behind history.Name) (readable, error) {
+	first, err := readFramesOnce(ctx, src, behind)
+	if err != nil || !first.hasRest {
+		return first, err
+	}
+	second, err := readFramesOnce(ctx, src, behind)
+	if second.end < first.end {
+		return first, err
+	}
+	return second, err
+}
+
+func readFramesOnce(ctx context.Context, src backend.Source, behind history.Name) (j readable, err error) {
 	b, err := backend.ReadSmall(ctx, src, journal.Name(behind), maxJournal)
 	if errors.Is(err, fs.ErrNotExist) {
 		return j, nil
@@ -198,6 +212,7 @@ func readFrames(ctx context.Context, src backend.Source, behind history.Name) (j
 			j.damage = err
 		}
 		if err != nil || n == 0 {
+			j.hasRest = len(b) > 0
 			return j, nil
 		}
 		b, j.end = b[n:], max(j.end, dec.Header.Boundary.Position)

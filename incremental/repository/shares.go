@@ -16,8 +16,8 @@ import (
 // error is one of reading Data.fs or the repository.
 //
 // A pack keeps the tids of what it keeps, so one tid is enough. The first and the last of each increment are compared
-// first. If no pack has changed Data.fs, it has the first one, or ends before it. Otherwise the chain is read, up to the
-// first common tid; a missing or damaged increment is passed over. The answer identifies the database, and is no
+// first. If no pack has changed Data.fs, it has the first one, or ends before it. Otherwise the chain is read, up to
+// the first common tid; a missing or damaged increment is passed over. The answer identifies the database, and is no
 // evidence that a transaction is backed up.
 func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *slog.Logger) (bool, error) {
 	chains, _, err := r.Chains(ctx)

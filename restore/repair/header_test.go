@@ -208,3 +208,18 @@ func TestADrillPassesOnceASoundChainFollowsADamagedHeader(t *testing.T) {
 	require.NoError(t, drill())
 	require.NoError(t, drill())
 }
+
+func TestABlobWithADamagedTidIsNotTakenForPacked(t *testing.T) {
+	p := restoretest.NewPair(t)
+	p.StepBlobs(900)
+	pos := p.G.Size()
+	p.CommitBlobs(901)
+	restoretest.Change(t, p.G.Path(), func(b []byte) []byte {
+		b[bytes.LastIndex(b, b[pos:pos+8])+7] ^= 1 // the tid in the record
+		return b
+	})
+	_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo,
+		Now: p.Now, Blobs: incremental.BlobOptions{Directory: p.MasterBlobs()}})
+	require.ErrorIs(t, err, fault.Corrupt)
+	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
+}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/restore/node"
 )
 
@@ -18,6 +20,7 @@ const (
 	ship      = "ship -r repo --to share"
 	watch     = "watch --once --from share --data b/Data.fs --blobs b/blobs"
 	promote   = "promote --data b/Data.fs --drain-limit 1m"
+	handover  = "handover --data a/Data.fs --blobs a/blobs -r repo --to share"
 	rejoin    = "rejoin --data a/Data.fs --blobs a/blobs --from share"
 	recoverA  = "recover -r repo -o a/Data.fs --blobs a/blobs"
 	ifMissing = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
@@ -169,6 +172,32 @@ var trials = map[string]func(s *site) trial{
 		s.commit("a")
 		s.run(backup, ship)
 		return trial{line: watch, code: 5, loss: func(int) error { return s.keeps("b", own) }}
+	},
+	"watch adopts a copy and cuts off its torn end": func(s *site) trial {
+		s.begin(backup, ship)
+		torn := s.commit("a")
+		torn.raw = torn.raw[:len(torn.raw)-3]
+		s.write("b/Data.fs", torn.file[:len(torn.file)-3])
+		return trial{line: watch, loss: func(int) error { return s.keeps("b", torn) }}
+	},
+	"watch with known damage is asked for a handover": func(s *site) trial {
+		s.begin(backup, ship, watch)
+		ctx, data := s.t.Context(), s.path("b/Data.fs")
+		found := finding.New(finding.AlteredData, finding.Broad, data, errors.New("a bad sector"))
+		require.NoError(s.t, finding.Open(ctx, data, nil).Add(ctx, found))
+		return trial{line: watch + " --accept-handover", loss: func(int) error {
+			if s.command(handover+" --dry-run").Run() == nil {
+				return errors.New("the damaged standby would take over")
+			}
+			return nil
+		}}
+	},
+	"handover cuts off a torn end": func(s *site) trial {
+		s.begin(backup, ship, watch+" --accept-handover")
+		own, torn := s.commit("a"), s.commit("a").file
+		torn[len(own.file)+16] = filestorage.StatusVoted
+		s.write("a/Data.fs", torn)
+		return trial{line: handover + " --wait 1ms", code: 1, loss: func(int) error { return s.keeps("a", own) }}
 	},
 	"prune removes a chain beside a named one": func(s *site) trial {
 		named := s.begin(backup + " --name before-upgrade")
