@@ -33,9 +33,10 @@ func begins(name, pattern string) bool {
 	return true
 }
 
-// CountIn returns about how often names of a history occur in a piece of an encoded listing.
+// CountIn returns about how often names of a history occur in a piece of an SFTP listing.
 func CountIn(b []byte) (n int) {
-	for _, part := range []string{".deltafs", ".fs", ".blobs", ".index", ".dat", "-00"} {
+	const entry = "\x00\x00\x00\x100" // the length of an entry's name, and its first digit
+	for _, part := range []string{".deltafs", ".fs", ".blobs", ".index", ".dat", entry} {
 		n += bytes.Count(b, []byte(part))
 	}
 	return n
