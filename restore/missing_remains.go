@@ -19,8 +19,8 @@ import (
 )
 
 // MayStart reports whether a server may start on a Data.fs that exists, and on its blob directory, which may be "". It
-// returns false without an error for an empty file that is to be recovered as a missing one, and an error for the other
-// remains of a lost volume or a failed copy.
+// returns false without an error for an empty file that is to be recovered as a missing one, and an error for the
+// other remains of a lost volume or a failed copy.
 //
 // A file that ends as a server leaves it is accepted as it is, since a person may have rolled it back. Only for the
 // others, copies is called to open the repository and its targets.

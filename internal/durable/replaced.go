@@ -15,8 +15,8 @@ func ReplacedName(path string, n int) string {
 	return fmt.Sprintf("%s.%d.replaced", path, n)
 }
 
-// KeepReplaced gives the file at path its first free ReplacedName as a second name, durably, and returns it. That needs
-// no space, and no read of a disk that may be failing. After a crash, the next call returns the same name.
+// KeepReplaced gives the file at path its first free ReplacedName as a second name, durably, and returns it. That
+// needs no space, and no read of a failing disk. After a crash, the next call returns the same name.
 func KeepReplaced(path string) (kept string, err error) {
 	err = inDir(path, func(dir *os.File, name string) error {
 		for at, n := int(dir.Fd()), 1; ; n++ {

@@ -345,7 +345,8 @@ func (s *follower) keepSound(ctx context.Context) error {
 	kept, err := durable.KeepReplaced(s.data)
 	if err == nil {
 		s.logger.Warn("the old Data.fs is kept under another name", "file", kept,
-			"reason", "the full backup that replaces it has damaged records", "next", "remove that file after the repair")
+			"reason", "the full backup that replaces it has damaged records",
+			"next", "remove that file after the repair")
 	}
 	return err
 }

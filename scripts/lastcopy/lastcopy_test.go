@@ -65,8 +65,8 @@ func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
 					err = errors.New("the command hangs or panics")
 				}
 				if err != nil {
-					t.Errorf("%s at %s %d of %s: exit code %d: %v\n%.900s", tr.how.name, tr.at.op, tr.at.nth, tr.at.path,
-						code, err, output)
+					t.Errorf("%s at %s %d of %s: exit code %d: %v\n%.900s", tr.how.name, tr.at.op, tr.at.nth,
+						tr.at.path, code, err, output)
 				}
 				if tr.failed { // a temporary file has another name in each run
 					failed++

@@ -40,7 +40,7 @@ func newSite(t *testing.T) *site {
 		restoretest.Mkdir(t, dir, name)
 	}
 	s.write("a/Data.fs", nil)
-	require.NoError(t, filestorage.MakeBlobDir(s.path("a/blobs"), filestorage.Lawn)) // it has fewer directories to read
+	require.NoError(t, filestorage.MakeBlobDir(s.path("a/blobs"), filestorage.Lawn)) // fewer directories to read
 	require.NoError(t, filestorage.MakeBlobDir(s.path("b/blobs"), filestorage.Lawn))
 	return s
 }
@@ -221,7 +221,8 @@ func (s *site) recovers(repo string, commits ...commit) error {
 	for _, c := range commits {
 		out := restoretest.Mkdir(s.t, s.dir, "recovered")
 		_, err := restore.Recover(s.t.Context(), restore.RecoverOptions{Source: backend.Dir(s.path(repo)), Jobs: 1,
-			At: restore.MomentAt(c.tid), Output: out + "/Data.fs", Blobs: restore.BlobOptions{Directory: out + "/blobs"}})
+			At: restore.MomentAt(c.tid), Output: out + "/Data.fs",
+			Blobs: restore.BlobOptions{Directory: out + "/blobs"}})
 		if err = errors.Join(err, s.isAt("recovered", c), os.RemoveAll(out)); err != nil {
 			return fmt.Errorf("from %s: %w", repo, err)
 		}
