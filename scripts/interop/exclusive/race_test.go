@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/scripts/interop/built"
 	"zodbrepl/scripts/interop/userspace"
 	"zodbrepl/transport"
 )
@@ -120,7 +119,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	userspace.Main()
-	built.Main(m, "../../..", &binary)
+	os.Exit(m.Run())
 }
 
 // race lets processes race for the names of the rounds in a repository. In each round exactly one wins, it knows, and

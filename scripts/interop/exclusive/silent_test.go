@@ -25,13 +25,12 @@ import (
 	"zodbrepl/scripts/interop/userspace"
 )
 
-// binary is the real command.
-var binary string
-
 // A file system whose server answers no request: not even SIGKILL ends a process that waits for it. The commands end
 // all the same, name it, and leave no lock; the other targets get everything.
 func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 	testkit.Long(t, "it waits for real timeouts, and measures them")
+	binary := filepath.Join(t.TempDir(), "zodbrepl")
+	run(t, "go", "build", "-o", binary, "../../../cmd/zodbrepl")
 	served, server := serve(t, userspace.NoHardLinks)
 	silent, other, repo := served.at, t.TempDir(), t.TempDir()
 	data := filepath.Join(t.TempDir(), "Data.fs")
@@ -140,6 +139,8 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 // whichever of its threads waits.
 func TestAWatchOfASilentFileSystemFreesItsData(t *testing.T) {
 	testkit.Long(t, "it waits for real timeouts, and measures them")
+	binary := filepath.Join(t.TempDir(), "zodbrepl")
+	run(t, "go", "build", "-o", binary, "../../../cmd/zodbrepl")
 	served, server := serve(t, userspace.Usual)
 	data := filepath.Join(t.TempDir(), "Data.fs")
 	g, err := fixtures.Create(data, fixtures.Options{NoSync: true})
