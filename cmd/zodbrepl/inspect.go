@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 
 	"github.com/urfave/cli/v2"
@@ -12,6 +13,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
+	"zodbrepl/internal/plain"
 	"zodbrepl/restore/diff"
 )
 
@@ -133,6 +135,9 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 
 // unreadable adds the next step to an error of a command that reads a Data.fs.
 func unreadable(err error) error {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok { // the user may have given a URL in place of a file
+		failed.Path = plain.WithoutPassword(failed.Path)
+	}
 	e := fault.New(nil, "").Because(err)
 	switch {
 	case err == nil || fault.Next(err) != "":
