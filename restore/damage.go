@@ -2,9 +2,6 @@ package restore
 
 import (
 	"cmp"
-	"errors"
-	"io/fs"
-	"os"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
@@ -42,7 +39,7 @@ func (r *recovery) mayWriteDamage() error {
 	if r.header == nil || r.Discard {
 		return nil
 	}
-	if fi, err := os.Stat(r.Output); errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0 {
+	if vacant, _ := isVacant(r.Output); vacant {
 		return nil
 	}
 	return fault.New(nil, "%s is not replaced by a damaged file", r.Output).Because(r.header).

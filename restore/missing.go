@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -19,21 +20,33 @@ const (
 // IsMissing reports whether nothing is at the path of a Data.fs. It returns an error if something other than a file is
 // there, or if the path cannot be examined.
 func IsMissing(data string) (bool, error) {
+	size, err := sizeOf(data)
+	return size < 0, err
+}
+
+// isVacant reports whether a Data.fs is missing, or has no byte of a transaction. Its errors are those of IsMissing.
+func isVacant(data string) (bool, error) {
+	size, err := sizeOf(data)
+	return err == nil && size <= filestorage.MagicSize, err
+}
+
+// sizeOf returns -1 for a Data.fs that is missing.
+func sizeOf(data string) (int64, error) {
 	if err := durable.MustBeMounted(data); err != nil {
-		return false, err
+		return 0, err
 	}
 	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
-		return true, nil
+		return -1, nil
 	}
 	fi, err := os.Stat(data)
 	if err == nil && !fi.Mode().IsRegular() {
 		err = errors.New("it is not a regular file")
 	}
 	if err != nil {
-		return false, fault.New(nil, "cannot determine whether the Data.fs %s exists", data).Because(err).
+		return 0, fault.New(nil, "cannot determine whether the Data.fs %s exists", data).Because(err).
 			Keeping("nothing was written").Remedy("check the path, its symbolic links, its mount and its permissions")
 	}
-	return false, nil
+	return fi.Size(), nil
 }
 
 // makeDirectories makes those that a new volume does not have.

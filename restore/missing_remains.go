@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
@@ -25,7 +24,9 @@ import (
 // A file that ends as a server leaves it is accepted as it is, since a person may have rolled it back. Only for the
 // others, copies is called to open the repository and its targets.
 func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.Source, error)) (bool, error) {
-	if isEmpty(data) {
+	if vacant, err := isVacant(data); err != nil {
+		return false, err
+	} else if vacant {
 		newest, unread := newestOf(ctx, copies)
 		if newest != nil && newest.Upto != 0 || unread != nil {
 			return false, nil // the recovery reports a copy that cannot be read
@@ -54,12 +55,6 @@ func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.
 		err = refuseLostBlobs(ctx, f, ext.End, blobs)
 	}
 	return err == nil, err
-}
-
-// isEmpty reports whether a Data.fs is known to have no byte of a transaction.
-func isEmpty(data string) bool {
-	fi, err := os.Stat(data)
-	return err == nil && fi.Mode().IsRegular() && fi.Size() <= filestorage.MagicSize
 }
 
 func unusable(data string, err error) error {

@@ -245,7 +245,7 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, release()) }()
 	if r.IfMissing { // a server or another recovery may have had the lock meanwhile
-		if missing, err := IsMissing(r.Output); err != nil || !missing && !isEmpty(r.Output) {
+		if vacant, err := isVacant(r.Output); !vacant {
 			r.res = RecoverResult{Output: r.Output, Skipped: SkippedExists}
 			return err
 		}

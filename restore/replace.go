@@ -22,7 +22,7 @@ import (
 // verified increment of the repository has them. The result is complete under the name built. If damage leaves that
 // open, mayReplace returns why, and the old file is to be kept.
 func (r *recovery) mayReplace(ctx context.Context, built string) (doubt string, err error) {
-	if r.Discard || r.IfMissing && isEmpty(r.Output) {
+	if vacant, _ := isVacant(r.Output); r.Discard || r.IfMissing && vacant {
 		return "", nil
 	}
 	if fi, err := os.Stat(r.Output); errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0 {
