@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 )
 
 // file is a file on its way to the target.
@@ -139,20 +140,20 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 			return s.target.Remove(ctx, f.temp)
 		}
 	}
+	opened, err := s.Repository.OpenAt(ctx, f.name)
+	if err != nil {
+		return fault.New(errUnsendable, "").Because(cmp.Or(f.check(ctx, s.Repository), err)) // that has a next step
+	}
+	defer opened.Close()
+	content, err := steady.New(opened)
+	if err != nil {
+		return err
+	}
 	during := s.checksDuringUpload(ctx, f)
 	if !during {
-		if err := f.check(ctx, s.Repository); err != nil {
+		if err := f.check(ctx, openedFile{s.Repository, content}); err != nil {
 			return fault.New(errUnsendable, "").Because(err)
 		}
-	}
-	content, err := s.Repository.OpenAt(ctx, f.name)
-	if err != nil {
-		return err
-	}
-	defer content.Close()
-	fi, err := content.Stat()
-	if err != nil {
-		return err
 	}
 	var progress backend.Progress
 	if alone && f.size > 0 {
@@ -160,9 +161,9 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 	}
 	var sent int64
 	if during {
-		sent, err = s.putChecking(ctx, f, content, fi.Size(), progress)
+		sent, err = s.putChecking(ctx, f, content, progress)
 	} else {
-		sent, err = s.target.Put(ctx, f.temp, content, fi.Size(), progress)
+		sent, err = s.target.Put(ctx, f.temp, content, content.Size(), progress)
 	}
 	if f.size > 0 {
 		f.sent = sent

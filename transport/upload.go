@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 )
 
 // checksDuringUpload reports whether a file is verified while it is sent, and not before. A bucket shows nothing
@@ -21,20 +22,20 @@ func (s *shipment) checksDuringUpload(ctx context.Context, f *file) bool {
 }
 
 // putChecking is Put of the target, and fails with errUnsendable if the content is not that of the file.
-func (s *shipment) putChecking(ctx context.Context, f *file, content io.ReaderAt, size int64,
+func (s *shipment) putChecking(ctx context.Context, f *file, content *steady.File,
 	progress backend.Progress) (sent int64, err error) {
 	sending, cancel := context.WithCancel(ctx)
 	defer cancel()
 	checked := make(chan error, 1)
 	go func() {
-		err := f.check(sending, openedFile{s.Repository, io.NewSectionReader(content, 0, size)})
+		err := f.check(sending, openedFile{s.Repository, content})
 		if err != nil && sending.Err() == nil {
 			err = fault.New(errUnsendable, "").Because(err)
 			cancel()
 		}
 		checked <- err
 	}()
-	if sent, err = s.target.Put(sending, f.temp, content, size, progress); err != nil {
+	if sent, err = s.target.Put(sending, f.temp, content, content.Size(), progress); err != nil {
 		cancel()
 	}
 	problem := <-checked
@@ -48,9 +49,9 @@ func (s *shipment) putChecking(ctx context.Context, f *file, content io.ReaderAt
 // openedFile makes a check read the file that is being sent, even if a repair has given its name to another one.
 type openedFile struct {
 	backend.Dir
-	content io.Reader
+	content *steady.File
 }
 
-func (o openedFile) Open(context.Context, string) (io.ReadCloser, error) {
-	return io.NopCloser(o.content), nil
+func (o openedFile) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return o.content.Open(ctx, name)
 }

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
@@ -22,9 +23,9 @@ func (r *repositoryRepair) copy(ctx context.Context, name string, check func(bac
 		return err
 	}
 	defer f.Close()
-	fi, err := f.Stat()
+	content, err := steady.New(f)
 	if err == nil {
-		_, err = r.Place.Put(ctx, name, f, fi.Size(), r.Progress)
+		_, err = r.Place.Put(ctx, name, content, content.Size(), r.Progress)
 	}
 	if err != nil {
 		return err
@@ -32,7 +33,7 @@ func (r *repositoryRepair) copy(ctx context.Context, name string, check func(bac
 	crashpoint.At(ctx, "file copied")
 	var sent backend.Source = unfinished{r.Place}
 	if !r.isPlainDirectory() {
-		sent = fetched{r.From, f, fi.Size()}
+		sent = fetched{r.From, content}
 	}
 	if err := check(sent); err != nil {
 		return fault.New(nil, "the copy of %s is damaged on arrival: %s", name, err).
@@ -72,10 +73,9 @@ func (u unfinished) Open(ctx context.Context, name string) (io.ReadCloser, error
 // fetched gives an open file, whatever the name.
 type fetched struct {
 	backend.Source
-	file *os.File
-	size int64
+	content *steady.File
 }
 
-func (f fetched) Open(context.Context, string) (io.ReadCloser, error) {
-	return io.NopCloser(io.NewSectionReader(f.file, 0, f.size)), nil
+func (f fetched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return f.content.Open(ctx, name)
 }

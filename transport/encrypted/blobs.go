@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 )
 
 const (
@@ -118,9 +120,13 @@ func (p *place) putBlob(ctx context.Context, target string, b blob.Blob, from ba
 }
 
 // verified returns the content of a blob, if its file f is the listed one.
-func verified(ctx context.Context, b blob.Blob, from backend.Dir, f io.ReaderAt) (io.ReaderAt, error) {
+func verified(ctx context.Context, b blob.Blob, from backend.Dir, f *os.File) (io.ReaderAt, error) {
 	if b.Size > inMemory {
-		return f, blob.Check(ctx, blob.In(from), b)
+		content, err := steady.New(f)
+		if err != nil {
+			return nil, err
+		}
+		return content, blob.Check(ctx, blob.In(content), b)
 	}
 	content := make([]byte, b.Size+1) // one more than it should have
 	n, err := f.ReadAt(content, 0)

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 )
 
 // Blobs are sent from their files, so they take connections, but no buffers.
@@ -72,9 +73,13 @@ func (b *Bucket) putBlob(ctx context.Context, one blob.Blob, from backend.Dir, p
 			return err
 		}
 	}
-	p := &payload{content: f, size: one.Size}
+	content, err := steady.New(f)
+	if err != nil {
+		return err
+	}
+	p := &payload{content: content, size: one.Size}
 	if one.Size > wholeBlob {
-		if err := blob.Check(ctx, blob.In(from), one); err != nil {
+		if err := blob.Check(ctx, blob.In(content), one); err != nil {
 			return err
 		}
 		return b.uploadBlob(ctx, name, p, has == nothing, progress)

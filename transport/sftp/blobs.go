@@ -19,6 +19,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 )
 
 // A blob takes several round trips, so many are under way at once on one connection. Their buffers take memory.
@@ -101,11 +103,15 @@ func (t *Target) putBlob(ctx context.Context, b blob.Blob, from backend.Dir, beg
 	if there || err != nil {
 		return false, t.explain(ctx, err)
 	}
-	if err := blob.Check(ctx, blob.In(from), b); err != nil {
+	content, err := steady.New(f)
+	if err == nil {
+		err = blob.Check(ctx, blob.In(content), b)
+	}
+	if err != nil {
 		return false, err
 	}
 	done := int64(0)
-	_, err = t.Put(ctx, name, f, b.Size, func(n, _ int64) { progress(n - done); done = n })
+	_, err = t.Put(ctx, name, content, b.Size, func(n, _ int64) { progress(n - done); done = n })
 	if err == nil {
 		err = t.Publish(ctx, name, name)
 	}
@@ -120,7 +126,8 @@ func readSmall(ctx context.Context, b blob.Blob, from backend.Dir, f io.Reader) 
 		err = nil
 	}
 	if content = content[:n]; err == nil && sha256.Sum256(content) != b.SHA256 {
-		err = blob.Check(ctx, blob.In(from), b) // it tells what is wrong
+		err = cmp.Or[error](blob.Check(ctx, blob.In(from), b), // it tells what is wrong
+			fault.New(fault.Corrupt, "the %s changed while it was read", b.ID))
 	}
 	return content, err
 }
