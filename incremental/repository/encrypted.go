@@ -80,7 +80,7 @@ func (r *Repository) dropForged(ctx context.Context, p *Past) error {
 		}
 		files = append(files, inc)
 	}
-	r.files = files
+	r.setFiles(files)
 	r.names = slices.DeleteFunc(slices.Clone(r.names), func(name string) bool { return forged[name] })
 	return nil
 }

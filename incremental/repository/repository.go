@@ -78,9 +78,6 @@ func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 	for _, e := range entries {
 		r.names = append(r.names, e.Name())
 		if inc, ok := ParseFileName(e.Name()); ok {
-			if inc.Kind == history.Full {
-				r.fulls = append(r.fulls, len(r.files))
-			}
 			if r.files = append(r.files, inc); !e.Type().IsRegular() {
 				r.odd[inc.File] = true
 			}
@@ -89,7 +86,18 @@ func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 			r.quarantined = append(r.quarantined, e.Name())
 		}
 	}
+	r.setFiles(r.files)
 	return r, nil
+}
+
+// setFiles sets the stored increments, and the index of the fulls among them.
+func (r *Repository) setFiles(files []Increment) {
+	r.files, r.fulls = files, nil
+	for i, inc := range files {
+		if inc.Kind == history.Full {
+			r.fulls = append(r.fulls, i)
+		}
+	}
 }
 
 // Source returns the source that was passed to Open.
