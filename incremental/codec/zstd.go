@@ -30,7 +30,7 @@ const (
 	frameSize  = 4 << 20
 	zstdLevel  = 2
 	zstdLevels = 4
-	zstdJobs   = 4 // bounds the memory to about 12 MiB each; one stream of md5 is not faster
+	zstdJobs   = 3 // bounds the memory to about 12 MiB each; one stream of md5 is not faster
 
 	zstdReadJobs   = 8 // bounds the memory to about 6 MiB each
 	maxStoredFrame = frameSize + 64<<10
