@@ -51,7 +51,7 @@ FULL  ?=
 SHORT := $(if $(FULL),,-short)
 # Random tests take their seed from TEST_SEED, or else use a fixed one. These targets draw a new one.
 NEW_SEED := $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
-test-all kill walk cluster: export TEST_SEED := $(or $(TEST_SEED),$(NEW_SEED))
+test-all kill lastcopy walk cluster: export TEST_SEED := $(or $(TEST_SEED),$(NEW_SEED))
 # Arguments for go test, such as GOTESTFLAGS='-run TestShip -v'. To keep results, go test would look at every file that
 # a test has opened, for minutes.
 GOTESTFLAGS ?= -count=1
@@ -61,12 +61,12 @@ GOTESTFLAGS ?= -count=1
 SHM := $(shell [ -w /dev/shm ] && [ "$$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -ge 2097152 ] && \
 	echo /dev/shm)
 ifneq ($(SHM),)
-test race interop seaweedfs hosts kill walk: export TMPDIR := $(SHM)
+test race interop seaweedfs hosts kill lastcopy walk: export TMPDIR := $(SHM)
 endif
 
 # With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler is
 # faster when it collects less garbage. make lint runs vet.
-CHECKS := s3-server test race interop seaweedfs hosts lint kill walk cluster explore
+CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk cluster explore
 $(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
@@ -162,6 +162,10 @@ fuzz: ## run every fuzz target for FUZZTIME (20s)
 .PHONY: kill
 kill: s3-server ## kill backup, ship, watch and recover at random moments, ROUNDS (1000) times
 	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./scripts/kill -kill.rounds=$(ROUNDS) $(GOTESTFLAGS)
+
+.PHONY: lastcopy
+lastcopy: ## fail each read of each command that destroys data, in each way; 20 minutes
+	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./scripts/lastcopy -lastcopy.all $(GOTESTFLAGS)
 
 .PHONY: walk
 walk: s3-server ## check every promise in HISTORIES (3000) random histories of three hosts

@@ -48,7 +48,7 @@ func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
 			require.NoError(t, c.loss(code), output)
 
 			all := plan(sound, rand.New(rand.NewPCG(testkit.Seed(t), 0)))
-			want, failed := min(testkit.Size(3, 100), len(all)), 0
+			want, failed := min(testkit.Size(2, 40), len(all)), 0
 			if *every {
 				want = len(all)
 			}
