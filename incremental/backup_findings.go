@@ -53,6 +53,9 @@ func (b *backup) recordDamage(ctx context.Context, err error) {
 	case err == nil:
 		b.found(ctx, finding.DamagedData, b.depth(), b.live, nil)
 	}
+	if err == nil && b.header == nil && b.prev == nil {
+		b.found(ctx, finding.DamagedChain, finding.Broad, b.Repository.String(), nil)
+	}
 	isGuarded := b.prev == nil && (b.likeness == presumed || b.Replaced)
 	if err == nil && b.last != nil && (b.likeness == intact || isGuarded) {
 		b.found(ctx, finding.AlteredData, finding.Broad, b.live, nil)

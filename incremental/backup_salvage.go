@@ -80,6 +80,10 @@ func (b *backup) acceptDamage(ctx context.Context, d *history.Data, damage error
 func (b *backup) foundHeader(ctx context.Context, damage error) {
 	b.header = fault.New(nil, "").Because(damage).Remedy("%s", salvage.Step(b.live))
 	b.found(ctx, finding.DamagedData, finding.Broad, b.live, b.header)
+	// This one outlasts a repair of Data.fs in place, after which deltas continue the chain.
+	b.found(ctx, finding.DamagedChain, finding.Broad, b.Repository.String(),
+		fault.New(fault.Corrupt, "the newest chain was made of a Data.fs with a damaged header").
+			Remedy("when Data.fs is sound again, begin a new chain: %s", fault.Run("backup", "--full")))
 }
 
 // headerError returns the error of a run that has saved the transactions around a damaged header, or nil.

@@ -108,7 +108,7 @@ func refuseOlder(ctx context.Context, f *filestorage.File, copies func() ([]back
 			fault.Quote(unusedName(f.Name())), fault.Run("backup", "--replaced"))
 }
 
-// refuseLostBlobs returns an error if no server has used the blob directory, although Data.fs refers to blobs before
+// refuseLostBlobs returns an error if the blob directory has no blob at all, although Data.fs refers to blobs before
 // the position end.
 func refuseLostBlobs(ctx context.Context, f *filestorage.File, end int64, blobs string) error {
 	if isUsed, err := isUsedForBlobs(blobs); isUsed {
@@ -129,7 +129,7 @@ func refuseLostBlobs(ctx context.Context, f *filestorage.File, end int64, blobs 
 	return nil
 }
 
-// isUsedForBlobs reports whether a directory has blobs, or the marker that ZODB writes when it opens one.
+// isUsedForBlobs reports whether a directory has more than ZODB creates when it opens an empty one.
 func isUsedForBlobs(dir string) (bool, error) {
 	d, err := durable.OpenDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -140,7 +140,7 @@ func isUsedForBlobs(dir string) (bool, error) {
 	defer d.Close()
 	for {
 		names, err := d.Readdirnames(64)
-		if slices.ContainsFunc(names, func(n string) bool { return n == ".layout" || strings.HasPrefix(n, "0x") }) {
+		if slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, "0x") }) {
 			return true, nil
 		}
 		if err == io.EOF {

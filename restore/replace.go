@@ -81,6 +81,9 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 		"%s has committed transactions that no increment of %s has: %d, from %s (%s) to %s (%s)",
 		r.Output, r.Source, len(own), first, node.TimeText(first), last, node.TimeText(last)).
 		Keeping("the output is unchanged")
+	if s.doubt != "" {
+		e.What += "; also, " + s.doubt
+	}
 	if s.unread != nil { // as text: the exit code is that of the refusal
 		e.What += fmt.Sprintf("; an increment that they may need cannot be verified: %v", s.unread)
 	}

@@ -34,8 +34,8 @@ Everything is verified while it is written. The output is renamed into place,
 with its Data.fs.index, only after everything was verified; until then an
 existing file is unchanged. If that file has committed transactions that are
 in no verified backup, recover refuses and exits with code 5. If damage
-leaves that open, the file is kept as DATA.FS.replaced. Repositories of repozo
-can be recovered too.
+leaves that open, the file is kept as DATA.FS.replaced. Repositories of
+repozo can be recovered too.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.
@@ -61,7 +61,8 @@ with code 4. After replacing one configured Data.fs, it warns of those.
 --if-missing is for every start of a server. It recovers a missing or empty
 DATA.FS from the most recent of the repository and its targets. If one of
 them does not exist or cannot be read, recover fails, so no server starts
-empty. It also fails if DATA.FS is truncated or its blob directory is lost.`,
+empty. It also fails if DATA.FS is cut off within a backed-up transaction,
+or if its blob directory is lost.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
 		codes:   []int{3, 4, 5, 6, 75},

@@ -24,6 +24,7 @@ const (
 // The kinds about a repository, and about the database that is backed up into it.
 const (
 	DamagedRepository Kind = "damaged-repository"
+	DamagedChain      Kind = "damaged-chain"     // the newest one has a damaged header, as Data.fs had it
 	LostTransactions  Kind = "lost-transactions" // that the repository has, and Data.fs had
 	DamagedBlobs      Kind = "damaged-blobs"     // in the blob directory; the repository has them
 	UnsavedBlobs      Kind = "unsaved-blobs"     // neither the blob directory nor the repository has them
@@ -46,7 +47,7 @@ func (k Kind) IsOfData() bool {
 // IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
 func (k Kind) IsOfNode() bool {
 	return k.IsOfData() || k == LostTransactions || k == DamagedBlobs || k == UnsavedBlobs || k == BlobsLeftOut ||
-		k == ReplacedUnderServer
+		k == ReplacedUnderServer || k == DamagedChain
 }
 
 // IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.

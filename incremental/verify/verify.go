@@ -405,8 +405,8 @@ func (j *judge) madeOfDamage(r *visit) error {
 		j.res.Warnings = append(j.res.Warnings, err.Error())
 		return nil
 	}
-	return err.Remedy("on the master, see how to repair Data.fs: %s\nwhen Data.fs is sound, begin a new chain: %s",
-		fault.Run("repair", "--dry-run"), fault.Run("backup", "--full"))
+	return err.Remedy("on the master, examine Data.fs: %s\nwhen Data.fs is sound, begin a new chain: %s",
+		fault.Run("check-fs"), fault.Run("backup", "--full"))
 }
 
 // continues returns nil when an increment that was read is whole and continues those before it. It adds a warning when

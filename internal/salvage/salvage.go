@@ -110,7 +110,7 @@ func Step(data string) fault.Step {
 	return fault.Stepf("do not pack this file or start a ZEO server on it: the server may truncate it at the damage\n"+
 		"to keep all transactions but the damaged ones, stop the server, and run as its user, with its Python: "+
 		"python -m ZODB.fsrecover %s %s && ln %s %s && rm -f %s && mv %s %s\n"+
-		"then check the objects: %s\nand begin a new chain on the master: %s\n"+
+		"then check the objects: %s\nif this is the Data.fs of the master, begin a new chain: %s\n"+
 		"if the damaged transactions were backed up before a pack, see \"Damage after a pack\" in the manual first",
 		at(""), at(".new"), at(""), at(".damaged"), at(".index"), at(".new"), at(""),
 		fault.Run("check-fs", "-f", data, "--objects"), fault.Run("backup", "--replaced"))

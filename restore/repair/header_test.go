@@ -223,3 +223,21 @@ func TestABlobWithADamagedTidIsNotTakenForPacked(t *testing.T) {
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 }
+
+func TestAChainWithADamagedHeaderIsAFindingUntilASoundOneBegins(t *testing.T) {
+	s := newSpoiledSite(t, recordByte, backedUp)
+	s.store(6, make([]byte, 200<<10)) // the end hash does not cover the damage
+	require.Error(t, s.Backup().Damage)
+	restoretest.Overwrite(t, s.G.Path(), 0, s.good)
+	require.NoError(t, finding.Open(t.Context(), s.G.Path(), nil).Clear(t.Context(), finding.DamagedData,
+		finding.Thorough)) // as check-fs does now
+	s.store(4, record("next"))
+	require.Equal(t, "delta", s.Backup().Action)
+	found := finding.Open(t.Context(), s.G.Path(), s.Repo).All()
+	require.Len(t, found, 1)
+	require.Contains(t, fault.Next(found[0].Err()), "backup --full")
+
+	require.NoError(t, s.Backup(restoretest.AsFull).Damage)
+	require.Empty(t, finding.Open(t.Context(), s.G.Path(), s.Repo).All())
+	s.requireAt(s.Repo, 0, s.bytes(), nil)
+}
