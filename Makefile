@@ -46,6 +46,9 @@ CLUSTER_NEEDS := sshd:openssh-server ip:iproute2 corosync pacemakerd:pacemaker c
 # The tests of hosts with systemd, Pacemaker, keepalived, the packages and the image, which only make test-all runs.
 HOSTS := $(addprefix ./scripts/interop/,cluster container hosts machine packages)
 
+# The tests in scripts start thousands of processes, some under ptrace. make test leaves them to .ci/run.
+PRODUCT := $(patsubst %,./%/...,cmd filestorage fixtures incremental internal restore transport)
+
 # Tests run in small scopes (-short), and with FULL=1 at full size. See docs/development.md.
 FULL  ?=
 SHORT := $(if $(FULL),,-short)
@@ -101,8 +104,9 @@ s3-server:
 
 .PHONY: test
 test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
-test: s3-server ## every package, in small scopes, with fixed seeds and without an S3 server; needs only Go
-	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) ./...
+test: s3-server ## the product, in small scopes, with fixed seeds and without an S3 server; needs only Go
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) \
+		$(if $(FULL)$(TEST_SCRIPTS),./...,$(PRODUCT))
 
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
