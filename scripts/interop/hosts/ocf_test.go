@@ -562,7 +562,7 @@ func TestPacemakerPromotesWithoutASilentRepository(t *testing.T) {
 		require.Less(t, time.Since(begun), 30*time.Second, action)
 	}
 	quickly(b, ocfSuccess, "notify")
-	quickly(b, ocfSuccess, "promote")
+	quickly(b, ocfSuccess, "promote", "OCF_RESKEY_outage_limit=10s")
 	require.Contains(t, good(t, "status", "--offline", "--data", b.data), "promoted")
 	quickly(b, ocfPromoted, "monitor")
 	quickly(c, ocfDegraded, "monitor") // it cannot know the new master's transactions
