@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 )
 
@@ -112,4 +113,16 @@ func TestInADamagedRepositoryChainsGoOnlyIfTheOthersAreWhole(t *testing.T) {
 	res, err := w.keepLast(1)
 	require.NoError(t, err)
 	require.Equal(t, []int{1, 1, 0}, removed(res))
+}
+
+func TestKillOldKeepsTheChainsIfTheNewOneDoesNotReadBack(t *testing.T) {
+	w, incs := threeChains(t)
+	ctx := crashpoint.With(t.Context(), func(point string) {
+		if point == "published" {
+			flip(t, w.repo.Path(incrementsOf(t, w.repo)[len(incs)].File))
+		}
+	})
+	_, err := Backup(ctx, w.options(w.blobs, killOld))
+	require.ErrorIs(t, err, fault.Corrupt)
+	require.FileExists(t, w.repo.Path(incs[0].File))
 }

@@ -2,6 +2,8 @@ package transport
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
@@ -53,4 +55,28 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 	}
 	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
 		"prune on another host may remove the last good copy", "target", s.where)
+}
+
+// collectDamage records in the repository what the target knows of damage, for a prune that does not connect to it.
+// That takes several listings, so a shipment after a backup of a sound site does it only now and then.
+func (s *shipment) collectDamage(ctx context.Context, id string) error {
+	isDue := s.Findings || time.Since(s.hint.Undamaged).Abs() >= seenEvery
+	if s.storesObjects() {
+		isDue = !s.isQuiet || s.hint.Undamaged.IsZero()
+	}
+	if !isDue && !s.dat.full {
+		return nil
+	}
+	isDamaged, err := unrepaired.Collect(ctx, s.Repository, s.target, id, s.from.Line().At.Epoch)
+	if isDamaged || err != nil {
+		s.hint.Undamaged = time.Time{}
+	} else if time.Since(s.hint.Undamaged).Abs() >= seenEvery {
+		s.hint.Undamaged = time.Now().UTC().Truncate(time.Second)
+	}
+	if errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
+		return err
+	}
+	s.hint.WarnOf(s.Log, "collecting damage", err, "cannot record for prune whether the target knows of damage",
+		"target", s.where)
+	return nil
 }

@@ -99,10 +99,14 @@ func (s *shipment) completeDat(ctx context.Context) error {
 	for _, r := range records {
 		lines.WriteString(datLine(r.Data))
 	}
-	if sent {
-		err = backend.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines.String())))
-	} else {
-		err = s.extendDat(ctx, name, before, lines.String())
+	isDone := false
+	if !sent {
+		isDone, err = s.appendDat(ctx, name, before, lines.String())
+	}
+	if !isDone {
+		if before, err = s.corrected(ctx, before, records[0]); err == nil {
+			err = backend.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines.String())))
+		}
 	}
 	if err == nil {
 		s.dat.records, s.dat.whole = nil, false
@@ -114,13 +118,35 @@ func (s *shipment) completeDat(ctx context.Context) error {
 // into that directory, is replaced. So is one on a target that cannot append: it is the only record of a chain that
 // repozo made.
 func (s *shipment) extendDat(ctx context.Context, name string, before []byte, lines string) error {
-	if s.canAppend() {
-		err := s.target.Extend(ctx, name, int64(len(before)), []byte(lines))
-		if !errors.Is(err, backend.ErrShort) && !errors.Is(err, fs.ErrPermission) {
-			return err
-		}
+	if isDone, err := s.appendDat(ctx, name, before, lines); isDone {
+		return err
 	}
 	return backend.WriteFile(ctx, s.target, name, slices.Concat(before, []byte(lines)))
+}
+
+// appendDat writes lines after those before. Unless isDone, the file must be replaced instead.
+func (s *shipment) appendDat(ctx context.Context, name string, before []byte, lines string) (isDone bool, err error) {
+	if !s.canAppend() {
+		return false, nil
+	}
+	err = s.target.Extend(ctx, name, int64(len(before)), []byte(lines))
+	return !errors.Is(err, backend.ErrShort) && !errors.Is(err, fs.ErrPermission), err
+}
+
+// corrected returns the lines before an increment, or those of the log if one of these is not among them. So a damaged
+// .dat does not replace a good one.
+func (s *shipment) corrected(ctx context.Context, before []byte, next history.Record) ([]byte, error) {
+	if next.Kind == history.Full {
+		return before, nil
+	}
+	logged, err := s.linesBefore(ctx, next)
+	rest, found := before, true
+	for line := range bytes.Lines(logged) {
+		if _, rest, found = bytes.Cut(rest, line); !found { // repozo adds directories, and empty deltas
+			return logged, err
+		}
+	}
+	return before, err
 }
 
 func (s *shipment) canAppend() bool { return backend.AbilitiesOf(s.target).Has(backend.CanAppend) }

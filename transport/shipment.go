@@ -103,6 +103,9 @@ func (s *shipment) ship(ctx context.Context) error {
 	if err == nil {
 		err = s.finish(ctx)
 	}
+	if err == nil || errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
+		err = cmp.Or(err, s.collectDamage(ctx, id))
+	}
 	if err == nil && s.Findings && !s.hint.Sound {
 		s.damage = errors.Join(s.knownDamage(ctx), s.damage)
 	}
@@ -125,6 +128,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
 		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || s.hint.Older != recalled.Older ||
 		s.hint.Migrated != recalled.Migrated || s.hint.Names != recalled.Names ||
+		s.hint.Undamaged != recalled.Undamaged ||
 		s.hint.NamesEpoch != recalled.NamesEpoch || s.hint.News != recalled.News || s.hint.Sound != recalled.Sound ||
 		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
 		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)

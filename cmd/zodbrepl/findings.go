@@ -12,12 +12,14 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
+	"zodbrepl/internal/unrepaired"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
 
 // recordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
 func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
+	pointToDamage(ctx, c, log, err)
 	where, damage := backend.DamageIn(err)
 	if p, ok := errors.AsType[repository.Problem](err); ok && damage == nil && isDamage(p) {
 		damage = p
@@ -41,6 +43,21 @@ func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
 	defer place.Close()
 	finding.Open(ctx, "", place).Keep(ctx, log,
 		finding.New(finding.DamagedRepository, finding.Thorough, place.String(), damage))
+}
+
+// pointToDamage lets a prune of the repository find what a command that ended with err has recorded beside Data.fs.
+func pointToDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
+	if !errors.Is(err, fault.Corrupt) || c.data == "" || c.repository == "" || c.dryRun {
+		return
+	}
+	place, err := c.openBriefly(ctx, c.repository, nil, log)
+	if err == nil {
+		defer place.Close()
+		err = unrepaired.PointTo(ctx, place, absolute(c.data))
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		log.Warn("cannot record for prune that Data.fs is damaged", "err", err)
+	}
 }
 
 // damageObserver records the damage that a running watch meets. Its condition reports that only until a new full

@@ -55,6 +55,8 @@ type Hint struct {
 	Chain ChainSize `json:"chain,omitzero"`
 	// Seen is when the standbys of a target were last looked at.
 	Seen time.Time `json:"seen_at,omitzero"`
+	// Undamaged is when a target was last found to have no record of damage; zero: it may have one.
+	Undamaged time.Time `json:"undamaged_at,omitzero"`
 	// News were those of a bucket when it had these Standbys. Sound: it had no finding of damage then.
 	News     repository.News `json:"news,omitzero"`
 	Standbys []string        `json:"standbys,omitempty"`

@@ -47,7 +47,7 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 		var more []finding.Finding
 		site.Repository = o.Origin
 		more, err = site.Find(ctx)
-		found = append(found, more...)
+		found = append(found, slices.DeleteFunc(more, unrepaired.IsOfCopy)...)
 	}
 	if err != nil {
 		return d, fault.New(nil, "cannot determine whether the database is known to be damaged").Because(err).

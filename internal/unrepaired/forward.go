@@ -22,7 +22,7 @@ func IsForwarded(f finding.Finding) bool {
 func Summary(found []finding.Finding) (kind finding.Kind) {
 	for _, f := range found {
 		switch f.Kind {
-		case finding.DamagedRepository, finding.AbandonedTransactions:
+		case finding.DamagedRepository, DamagedTarget, finding.AbandonedTransactions:
 		case finding.DanglingReferences:
 			kind = f.Kind
 		default:

@@ -25,6 +25,14 @@ import (
 // FailedDrill is the kind under which Find returns the failure of the last drill. It is not stored as a finding.
 const FailedDrill finding.Kind = "failed-drill"
 
+// DamagedTarget is the kind for a target that may need the files of the repository for its repair.
+const DamagedTarget finding.Kind = "damaged-target"
+
+// IsOfCopy reports whether a finding is about the files of a repository or a target, and not about the database.
+func IsOfCopy(f finding.Finding) bool {
+	return f.Kind == finding.DamagedRepository || f.Kind == DamagedTarget
+}
+
 // Site says where damage may be recorded.
 type Site struct {
 	Repository backend.Source
@@ -34,30 +42,38 @@ type Site struct {
 }
 
 // Find returns the known damage of the database, and that of the repository, whose kind is finding.DamagedRepository.
-func (s Site) Find(ctx context.Context) (all []finding.Finding, err error) {
-	record := finding.Open(ctx, "", s.Repository)
-	if dir, ok := s.Repository.(backend.Dir); ok {
-		record.Include(hints.Findings(ctx, dir)...)
-	}
-	all = slices.DeleteFunc(record.All(), func(f finding.Finding) bool { return !isInherited(f.Kind) })
+func (s Site) Find(ctx context.Context) ([]finding.Finding, error) {
+	var master finding.Master
 	if s.Newest != nil {
-		record.For(finding.Master{Epoch: s.Newest.Epoch, Data: s.Newest.Path})
+		master = finding.Master{Epoch: s.Newest.Epoch, Data: s.Newest.Path}
 	}
-	all, err = append(all, record.All()...), record.Err()
-	for _, data := range s.files() {
+	all, err := recorded(ctx, s.Repository, master)
+	for _, data := range s.files(all) {
 		record := finding.Open(ctx, data, nil)
 		all, err = append(all, record.All()...), cmp.Or(err, record.Err())
 	}
-	drill, _, unread := repository.ReadDrills(ctx, s.Repository)
-	if drill != nil && !drill.OK {
-		all = append(all, finding.Finding{Kind: FailedDrill, Subject: s.Repository.String(), Problem: drill.Problem})
+	return slices.DeleteFunc(all, func(f finding.Finding) bool { return f.Kind == seeData || needsNoOldBackup(f) }), err
+}
+
+// recorded returns the damage that a repository itself has records of: findings, reports and the last drill.
+func recorded(ctx context.Context, repo backend.Source, master finding.Master) ([]finding.Finding, error) {
+	record := finding.Open(ctx, "", repo)
+	if dir, ok := repo.(backend.Dir); ok {
+		record.Include(hints.Findings(ctx, dir)...)
 	}
-	all = slices.DeleteFunc(all, func(f finding.Finding) bool { return needsNoOldBackup(f.Kind) })
-	return all, cmp.Or(err, unread)
+	all := slices.DeleteFunc(record.All(), func(f finding.Finding) bool { return !isInherited(f.Kind) })
+	record.For(master)
+	reported, err := readReports(ctx, repo)
+	all = slices.Concat(all, record.All(), reported)
+	drill, _, unread := repository.ReadDrills(ctx, repo)
+	if drill != nil && !drill.OK {
+		all = append(all, finding.Finding{Kind: FailedDrill, Subject: repo.String(), Problem: drill.Problem})
+	}
+	return slices.DeleteFunc(all, needsNoOldBackup), cmp.Or(record.Err(), err, unread)
 }
 
 // files returns the copies of Data.fs that may be on this host.
-func (s Site) files() []string {
+func (s Site) files(recorded []finding.Finding) []string {
 	paths := []string{s.Data}
 	add := func(path string, isOwn bool) {
 		// Host names change, so a path of another node counts too, if this account finds a file there.
@@ -75,6 +91,11 @@ func (s Site) files() []string {
 	for _, standby := range s.Standbys {
 		add(standby.Data, false)
 	}
+	for _, f := range recorded {
+		if f.Kind == seeData {
+			add(f.Subject, true)
+		}
+	}
 	slices.Sort(paths)
 	return slices.Compact(paths)
 }
@@ -86,7 +107,7 @@ func isInherited(k finding.Kind) bool {
 
 // needsNoOldBackup lists the kinds for which the newest chain has all that any backup has. A kind of a later release
 // is not among them.
-func needsNoOldBackup(k finding.Kind) bool {
+func needsNoOldBackup(f finding.Finding) bool {
 	return slices.Contains([]finding.Kind{finding.IncompleteEnd, finding.UnorderedTIDs, finding.BlobsLeftOut,
-		finding.UnsavedBlobs, finding.LostTransactions, finding.ReplacedUnderServer}, k)
+		finding.UnsavedBlobs, finding.LostTransactions, finding.ReplacedUnderServer}, f.Kind)
 }

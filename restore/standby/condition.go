@@ -73,6 +73,7 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 		a.Condition, a.Message, w.told = node.ConditionSameName, node.ErrSameName.Error(), time.Time{}
 	}
 	if a == w.reported {
+		w.reportDamage(ctx)
 		return
 	}
 	err := node.Report(ctx, s.src, a, now, w.told)
@@ -95,4 +96,15 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 	}
 	w.reported = a
 	w.problems.IsNewReason("status", "")
+	w.reportDamage(ctx)
+}
+
+// reportDamage passes the findings of this host on to a prune on another: the master probably has the same damage.
+func (w *watcher) reportDamage(ctx context.Context) {
+	if err := w.damage.Report(ctx, w.follower.src, w.reported); err == nil {
+		w.problems.IsNewReason("damage", "")
+	} else if ctx.Err() == nil && w.problems.IsNewReason("damage", "unwritable") {
+		w.Log.Warn("cannot record for prune whether this standby knows of damage", "repository", w.follower.src,
+			"err", err)
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
+	"zodbrepl/internal/unrepaired"
 	"zodbrepl/restore/node"
 )
 
@@ -168,6 +169,7 @@ type watcher struct {
 	live     time.Time                // when the source had a journal last
 	deaf     bool                     // the file system does not report its changes
 	reread   time.Time                // when a journal that could not be used was read again last
+	damage   unrepaired.Standby       // see reportDamage
 	reported repository.StandbyStatus // the last that was written to the source
 	told     time.Time                // when that was; zero: not yet
 	twin     bool                     // another host with the same name writes it, too

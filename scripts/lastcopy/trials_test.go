@@ -235,6 +235,14 @@ var trials = map[string]func(s *site) trial{
 		s.commit("a")
 		return trial{line: backup, code: 5, loss: func(int) error { return s.keeps("repo", lost) }}
 	},
+	"prune meets the report of a damaged standby": func(s *site) trial {
+		first := s.begin(backup, ship, watch)
+		require.NoError(s.t, finding.Open(s.t.Context(), s.path("b/Data.fs"), nil).
+			Add(s.t.Context(), finding.New(finding.DamagedObjects, finding.Broad, "", errors.New("damaged"))))
+		s.nextChain()
+		s.run(watch, ship)
+		return trial{line: "prune -r repo --keep-last 1", loss: func(int) error { return s.recovers("repo", first) }}
+	},
 	"ship replaces a journal": func(s *site) trial {
 		s.begin(backup, ship)
 		last := s.commit("a")

@@ -1,0 +1,73 @@
+package unrepaired
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// Standby reports the findings of a standby to the repository that it follows. The zero value is ready.
+type Standby struct{ stored report }
+
+// Report reads the findings beside the standby's Data.fs. It uses the repository only at first, and after a change.
+func (s *Standby) Report(ctx context.Context, to backend.Place, status repository.StandbyStatus) error {
+	record := finding.Open(ctx, status.Data, nil)
+	r := summarize("the standby "+status.Host+":"+status.Data, slices.DeleteFunc(record.All(), needsNoOldBackup))
+	if record.Err() != nil {
+		r.Kind = finding.DamagedObjects
+	}
+	if r == s.stored {
+		return nil
+	}
+	err := r.store(ctx, to, path.Join(standbyDir, status.Node+reportExt))
+	if s.stored = (report{}); err == nil {
+		s.stored = r
+	}
+	return err
+}
+
+// Collect stores in a repository what one of its targets knows of damage, and reports whether that retains all chains.
+// id names the target in a file name, and epoch is that of the shipment. The report on an unreachable target stays.
+func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id string, epoch int) (bool, error) {
+	found, unread := recorded(ctx, target, finding.Master{Epoch: epoch})
+	name := path.Join(findingsDir, "target-"+id+reportExt)
+	if _, err := readReport(ctx, repo, name); unread == nil && !errors.Is(err, fs.ErrNotExist) {
+		var again []finding.Finding // a listing has no hash: one that is short must not clear a report
+		again, unread = recorded(ctx, target, finding.Master{Epoch: epoch})
+		found = append(found, again...)
+	}
+	if ctx.Err() != nil || errors.Is(unread, fault.Unreachable) {
+		return false, errors.Join(unread, ctx.Err())
+	}
+	// What came from here, now or before the hosts changed roles, would keep itself alive.
+	found = slices.DeleteFunc(found, func(f finding.Finding) bool {
+		return IsForwarded(f) || f.Epoch != 0 && f.Epoch != epoch || f.Kind == seeData
+	})
+	r := summarize("the target "+target.String(), found)
+	if r.Epoch = epoch; r.Kind != finding.DamagedObjects && (unread != nil || slices.ContainsFunc(found, IsOfCopy)) {
+		r.Kind = DamagedTarget
+	}
+	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
+	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
+}
+
+// PointTo records the absolute path of a damaged Data.fs in a repository of repozo, which has no log that names it.
+func PointTo(ctx context.Context, repo backend.Place, data string) error {
+	if len(slices.DeleteFunc(finding.Open(ctx, data, nil).All(), needsNoOldBackup)) == 0 {
+		return nil
+	}
+	if log, err := repository.ReadLog(repo).Listing(ctx); err != nil || len(log.Entries) > 0 {
+		return err
+	}
+	if r, err := repository.Open(ctx, repo); err != nil || len(r.Files()) == 0 {
+		return err
+	}
+	return report{Kind: seeData, Subject: data}.store(ctx, repo, path.Join(findingsDir, "data"+reportExt))
+}
