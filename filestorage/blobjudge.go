@@ -1,6 +1,7 @@
 package filestorage
 
 import (
+	"bytes"
 	"io"
 	"math"
 	"slices"
@@ -79,7 +80,7 @@ func (f *File) blobAnswer(r Record) BlobAnswer {
 }
 
 // classify answers for the data of a record, given its head and its size. A blob's record has some 30 bytes, so a long
-// one is not even unpacked. Only a transform may make it longer than the head.
+// one is not even unpacked. Only a transform or a damaged length may make it longer than the head.
 func classify(head []byte, size uint64) BlobAnswer {
 	if size <= HeadSize {
 		head = unpacked(head)
@@ -89,7 +90,8 @@ func classify(head []byte, size uint64) BlobAnswer {
 	switch {
 	case len(head) > 0 && head[0] == transformMark:
 		return BlobUnknown
-	case size <= HeadSize && hasBlobClass(head):
+	case size > HeadSize && !bytes.Contains(head[:min(len(head), 24)], []byte("ZODB.blob")): // cheaper than parsing
+	case hasBlobClass(head):
 		return BlobYes
 	}
 	return BlobNo

@@ -68,6 +68,7 @@ type backup struct {
 
 	scrubbing
 	inherited    history.Name // see readMark
+	misnamed     error        // see foundMisnamed
 	header       error        // the first damaged header of Data.fs that is backed up as it is
 	keepsDamage  bool         // the increment that is being written may have damaged headers
 	isUncompared bool         // a backup could not be read that Data.fs had to be compared with
@@ -123,7 +124,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	res, err := b.run(ctx)
 	b.recordDamage(ctx, err)
 	if res.Damage = b.damage; err == nil {
-		res.Damage = cmp.Or(b.headerError(), b.alteredError(), b.damage)
+		res.Damage = cmp.Or(b.headerError(), b.alteredError(), b.damage, b.misnamed)
 	} else if b.report != nil && !errors.Is(err, fault.Diverged) && ctx.Err() == nil {
 		err = fault.New(nil, "the backup has failed (%s)", err).Because(b.report.Err()).Keeping("%s", fault.Kept(err))
 	}

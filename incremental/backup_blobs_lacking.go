@@ -105,8 +105,9 @@ func (d blobDirectory) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser,
 
 // lackingBlobs are blobs that the directory lacks, or has damaged.
 type lackingBlobs struct {
-	ids     idlist.List
-	damaged map[blob.ID]error // at most namedLacking of them, with the reason
+	ids      idlist.List
+	damaged  map[blob.ID]error // at most namedLacking of them, with the reason
+	misnamed []blob.Blob       // the files that the directory has in their place
 }
 
 func (l *lackingBlobs) add(id blob.ID, err error) {
@@ -131,8 +132,9 @@ func bringBack() fault.Step {
 
 // explainLacking returns the blobs that the directory lacks with the reason. A pack changes Data.fs before it removes
 // blobs. So a blob that the live Data.fs does not name was removed by a pack, and any other is missing: an error,
-// unless SkipMissing allows it, or a list says that it did so before.
-func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (iter.Seq2[blob.Blob, error], error) {
+// unless SkipMissing allows it, or a list says that it did so before, or its record is damaged.
+func (b *backup) explainLacking(ctx context.Context, dir *blob.Tree, lacking *lackingBlobs) (
+	iter.Seq2[blob.Blob, error], error) {
 	paths, err := filestorage.FindBlobLayout(b.Blobs.Directory)
 	if err != nil {
 		return nil, err
@@ -145,12 +147,21 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 		}
 	}
 	missing := make([]bool, lacking.ids.Len())
-	first, count := "", 0 // of the missing
-	err = b.findLacking(ctx, &lacking.ids, func(i int, t filestorage.Transaction) error {
+	first, count := "", 0      // of the missing
+	searched := map[bool]int{} // by allowed: the blobs that a site has lost long ago must not use up the searches
+	err = b.findLacking(ctx, &lacking.ids, func(i int, t filestorage.Transaction, r filestorage.Record) error {
 		if missing[i] {
 			return nil
 		}
-		if missing[i] = true; allowed[i] {
+		var files []blob.Blob
+		if searched[allowed[i]]++; searched[allowed[i]] <= namedLacking && (count == 0 || b.Blobs.SkipMissing) {
+			files = misnamed(dir, t, r)
+			b.Moved()
+		}
+		if lacking.misnamed = append(lacking.misnamed, files...); len(files) > 0 && !allowed[i] {
+			b.foundMisnamed(ctx, r, dir.Path(files[0].ID))
+		}
+		if missing[i] = true; allowed[i] || len(files) > 0 {
 			return nil
 		}
 		if count++; count > namedLacking {
@@ -212,9 +223,9 @@ func (b *backup) explainLacking(ctx context.Context, lacking *lackingBlobs) (ite
 	}, nil
 }
 
-// findLacking calls found for each of the sorted blobs that the live Data.fs names, with its transaction.
+// findLacking calls found for each of the sorted blobs that the live Data.fs names, with its transaction and record.
 func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
-	found func(int, filestorage.Transaction) error) error {
+	found func(int, filestorage.Transaction, filestorage.Record) error) error {
 	f, live, err := openLive(ctx, b.live, b.Moved)
 	if err != nil {
 		return err
@@ -234,7 +245,7 @@ func (b *backup) findLacking(ctx context.Context, ids *idlist.List,
 			// An earlier release listed an undo that leads back to a deletion.
 			neverExisted := func() bool { _, hasData, err := live.Resolve(r); return !hasData && err == nil }
 			if i := ids.Find(id); i < ids.Len() && *ids.At(i) == id && !neverExisted() {
-				if err := found(i, t); err != nil {
+				if err := found(i, t, r); err != nil {
 					return b.unreadable(err)
 				}
 			}

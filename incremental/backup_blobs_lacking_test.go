@@ -26,7 +26,8 @@ func TestAListedBlobOfAnUndoThatLeadsToADeletionIsNotMissing(t *testing.T) {
 	}
 	var missing []int
 	b := &backup{live: w.data, BackupOptions: BackupOptions{Moved: func() {}}}
-	require.NoError(t, b.findLacking(t.Context(), &listed, func(i int, _ filestorage.Transaction) error {
+	require.NoError(t, b.findLacking(t.Context(), &listed, func(i int, _ filestorage.Transaction,
+		_ filestorage.Record) error {
 		missing = append(missing, i)
 		return nil
 	}))

@@ -116,11 +116,11 @@ func (b *backup) storeBlobs(ctx context.Context, stamp repository.Stamp, named *
 	if err != nil || lacking.ids.Len() == 0 {
 		return list, err
 	}
-	rest, err := b.explainLacking(ctx, &lacking)
+	rest, err := b.explainLacking(ctx, from.Tree, &lacking)
 	if err != nil {
 		return nil, err
 	}
-	return b.addToList(ctx, file, rest)
+	return b.addToList(ctx, file, blob.Merge(rest, b.storeMisnamed(ctx, store, from, lacking.misnamed)))
 }
 
 // differs reports whether the blob directory has a stored blob with another size. What it lacks may be packed away.

@@ -56,6 +56,9 @@ const (
 // those that are still to be moved there, which is beside the output.
 const replacedExt = ".replaced"
 
+// incompleteMark is in a blob directory while blobs are restored for a Data.fs that exists, and after a crash then.
+const incompleteMark = ".zodbrepl-incomplete"
+
 func (r *recovery) blobList() string { return r.Output + ".blobs" + replacedExt }
 
 func (r *recovery) refuseBlobDirectory() error {
@@ -81,10 +84,22 @@ func (r *recovery) described(ctx context.Context) (iter.Seq2[blob.Blob, error], 
 			return nil, err
 		}
 		if b.State != blob.Stored {
-			return r.named.Described(r.lists(ctx, r.all)), nil
+			return blob.Merge(r.named.Described(r.lists(ctx, r.all)), r.misnamed(ctx)), nil
 		}
 	}
 	return r.named.Described(r.lists(ctx, r.chain)), nil
+}
+
+// misnamed yields the blobs up to the moment that a backup has stored although no record names them: the oid or the
+// tid of their record is damaged.
+func (r *recovery) misnamed(ctx context.Context) iter.Seq2[blob.Blob, error] {
+	return func(yield func(blob.Blob, error) bool) {
+		for b, err := range blob.Without(r.lists(ctx, r.increments), r.named.All()) {
+			if (err != nil || b.State == blob.Stored && (r.At.TID == 0 || b.TID <= r.At.TID)) && !yield(b, err) {
+				return
+			}
+		}
+	}
 }
 
 // lists yields the blobs that increments list. With SkipMissing, a damaged list costs the comparison of the blobs with
@@ -169,7 +184,7 @@ func (r *recovery) warnOfAnother() {
 		return
 	}
 	defer d.Close()
-	names, _ := d.Readdirnames(4) // an empty one has .layout and tmp, and perhaps the mark of a watch
+	names, _ := d.Readdirnames(5) // an empty one has .layout and tmp, and perhaps two marks
 	some := slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "0x") })
 	if _, err := os.Lstat(r.Output); some && errors.Is(err, fs.ErrNotExist) {
 		r.Log.Warn("the blob directory has blobs already; if the server of another Data.fs uses it, give the output "+
@@ -185,6 +200,12 @@ func (r *recovery) put(ctx context.Context, tree *blob.Tree, want iter.Seq2[blob
 		return r.unbrought(err)
 	}
 	defer closer()
+	mark := filepath.Join(r.Blobs.Directory, incompleteMark)
+	if r.Output == "" { // otherwise Data.fs comes last
+		if err := durable.WritePublic(mark, nil); err != nil {
+			return r.unbrought(err)
+		}
+	}
 	there := &presentBlobs{recovery: r, tree: tree}
 	defer func() { r.res.UnreadBlobs = there.unread.Load() }()
 	o := blob.Options{Jobs: blobJobs, Link: r.Blobs.Link, Unread: !r.Blobs.Deep,
@@ -206,6 +227,12 @@ func (r *recovery) put(ctx context.Context, tree *blob.Tree, want iter.Seq2[blob
 		default:
 			return r.unbrought(err)
 		}
+	}
+	if err := ctx.Err(); err != nil {
+		return r.unbrought(err)
+	}
+	if err := durable.Remove(mark); err != nil {
+		return r.unbrought(err)
 	}
 	return r.refuseLacking(ctx, "the other blobs were copied to "+r.Blobs.Directory+", where they do no harm")
 }

@@ -13,7 +13,7 @@ import (
 
 // inherited returns the damage that the result is known to have, or nil. Damaged headers are known after copyTo.
 func (r *recovery) inherited() error {
-	return cmp.Or(r.header, r.chain[0].Inherited(r.Source.String(), r.outputName()))
+	return cmp.Or(r.unverified, r.header, r.chain[0].Inherited(r.Source.String(), r.outputName()))
 }
 
 func (r *recovery) outputName() string {
@@ -34,15 +34,15 @@ func (r *recovery) damagedHeader(inc repository.Increment, damage error, before 
 		Remedy("%s\n%s", salvage.Step(r.outputName()), earlier)
 }
 
-// mayWriteDamage keeps a result with a damaged header from replacing a file, which may have those bytes intact.
+// mayWriteDamage keeps a damaged or unverified result from replacing a file, which may have those bytes intact.
 func (r *recovery) mayWriteDamage() error {
-	if r.header == nil || r.Discard {
+	if r.unverified == nil && (r.header == nil || r.Discard) {
 		return nil
 	}
 	if vacant, _ := isVacant(r.Output); vacant {
 		return nil
 	}
-	return fault.New(nil, "%s is not replaced by a damaged file", r.Output).Because(r.header).
+	return fault.New(nil, "%s is not replaced by a damaged file", r.Output).Because(r.inherited()).
 		Keeping("the output is unchanged").
 		Remedy("to get the backup with its damage, recover to a path that does not exist")
 }

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -33,6 +36,9 @@ func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.
 		}
 		err := refuseOld(ctx, data, 0)
 		return err == nil, err
+	}
+	if err := refuseDamaged(ctx, data); err != nil {
+		return false, err
 	}
 	f, closer, err := filestorage.Open(data)
 	if err != nil {
@@ -61,6 +67,25 @@ func unusable(data string, err error) error {
 	return fault.New(nil, "cannot determine whether %s is complete", data).Because(err).Keeping("nothing was written").
 		Remedy("examine it: %s\nto recover the database instead, rename the file and start again: mv %s %s",
 			fault.Run("check-fs", "-f", data), fault.Quote(data), fault.Quote(unusedName(data)))
+}
+
+// refuseDamaged returns an error for a Data.fs with known damage on which no server has run yet, so that a restart does
+// not accept what the recovery has reported. A recovery removes the scratch file that every FileStorage leaves.
+func refuseDamaged(ctx context.Context, data string) error {
+	scratch := data + durable.TempSuffix
+	if _, err := os.Lstat(scratch); err == nil {
+		return nil
+	}
+	record := finding.Open(ctx, data, nil)
+	for _, f := range record.All() {
+		if f.Kind == finding.DamagedData || f.Kind == finding.AlteredData {
+			return fault.New(fault.Corrupt, "%s is known to be damaged", data).Because(f.Err()).
+				Keeping("nothing was written").
+				Remedy("%s\nto start on the damaged file, run as the server's user: touch %s", fault.NextStep(f.Err()),
+					fault.Quote(scratch))
+		}
+	}
+	return record.Err()
 }
 
 // newestOf returns the most recent of the copies that can be read and are not new, or nil, and the first failure.
@@ -109,9 +134,20 @@ func refuseOlder(ctx context.Context, f *filestorage.File, copies func() ([]back
 }
 
 // refuseLostBlobs returns an error if the blob directory has no blob at all, although Data.fs refers to blobs before
-// the position end.
+// the position end, or if its recovery was interrupted.
 func refuseLostBlobs(ctx context.Context, f *filestorage.File, end int64, blobs string) error {
-	if isUsed, err := isUsedForBlobs(blobs); isUsed {
+	_, err := os.Lstat(filepath.Join(blobs, incompleteMark))
+	if err == nil {
+		return fault.New(fault.Corrupt, "the recovery of the blob directory %s is incomplete", blobs).
+			Keeping("nothing was written").
+			Remedy("complete it: %s\nto start without the blobs, add --no-blobs",
+				fault.Run("recover", "--blobs", blobs))
+	}
+	isUsed := false
+	if errors.Is(err, fs.ErrNotExist) {
+		isUsed, err = isUsedForBlobs(blobs)
+	}
+	if isUsed {
 		return nil
 	} else if err != nil {
 		return fault.New(nil, "cannot read the blob directory %s", blobs).Because(err).Keeping("nothing was written")

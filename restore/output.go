@@ -29,6 +29,16 @@ func (r *recovery) copyTo(
 	ctx context.Context, out *streams.Sink, index *filestorage.Index,
 ) (ext filestorage.Extent, err error) {
 	r.named, r.header = repository.BlobNames{Evidence: r.evidence(ctx)}, nil
+	onRecord := func(rec filestorage.Record, head []byte) error {
+		index.Set(rec.OID, rec.Pos)
+		if r.Blobs.Directory == "" && r.named.Len() > 0 {
+			return nil // that there are some is enough
+		}
+		return r.named.Add(rec, head)
+	}
+	if r.unverified != nil {
+		return r.copyUnverified(ctx, out, onRecord)
+	}
 	cut := &cutter{out: out, tell: r.Progress, total: r.increments[len(r.increments)-1].End}
 	fetch := func(ctx context.Context, inc repository.Increment) func(context.Context, io.Writer) error {
 		return inc.Fetch(ctx, r.Source, r.Jobs)
@@ -37,13 +47,7 @@ func (r *recovery) copyTo(
 	for inc, raw := range streams.Ahead(ctx, slices.Values(r.increments), ahead, fetch) {
 		check := filestorage.NewChecker(r.Source.String(), inc.Start)
 		check.StopAfter = r.At.TID
-		check.OnRecord = func(rec filestorage.Record, head []byte) error {
-			index.Set(rec.OID, rec.Pos)
-			if r.Blobs.Directory == "" && r.named.Len() > 0 {
-				return nil // that there are some is enough
-			}
-			return r.named.Add(rec, head)
-		}
+		check.OnRecord = onRecord
 		damage := salvage.Continue(check)
 		if note := check.OnDamage; ext.Last == r.At.TID && ext.Last != 0 {
 			check.OnDamage = func(e *filestorage.CorruptError) error {
@@ -83,6 +87,7 @@ func (r *recovery) copyTo(
 			break
 		}
 	}
+	r.isCopied = true
 	if ctx.Err() == nil && r.At.Exact && ext.Last != r.At.TID {
 		return ext, r.noSuchTransaction()
 	}
@@ -253,7 +258,10 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	if err := r.removeLeftovers(); err != nil {
 		return err
 	}
-	ok, err := r.extend(ctx)
+	ok := false
+	if r.unverified == nil {
+		ok, err = r.extend(ctx)
+	}
 	if !ok && err == nil {
 		err = r.build(ctx)
 	}

@@ -31,9 +31,12 @@ type RecoverOptions struct {
 	Discard bool
 	// IfMissing leaves an output as it is unless it is missing or empty, and creates missing directories.
 	IfMissing bool
-	Blobs     BlobOptions
-	DryRun    bool
-	Jobs      int // at most this many pieces are decoded at once; 0: one per core
+	// Unverified writes a new Output even if its chain fails verification, from whole files as repozo does. The error
+	// is Corrupt then, too.
+	Unverified bool
+	Blobs      BlobOptions
+	DryRun     bool
+	Jobs       int // at most this many pieces are decoded at once; 0: one per core
 
 	Log      *slog.Logger
 	Progress backend.Progress
@@ -83,6 +86,9 @@ type RecoverResult struct {
 func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	r := &recovery{RecoverOptions: o}
 	err := r.run(ctx)
+	if r.failedVerification(err) {
+		err = r.rescue(ctx, err)
+	}
 	var before *replacedError
 	if !errors.As(err, &before) {
 		return r.res, err
@@ -184,6 +190,9 @@ type recovery struct {
 	named  repository.BlobNames // by what was recovered
 	header error                // the first damaged one in what was recovered
 	res    RecoverResult
+
+	isCopied   bool  // the increments have passed verification
+	unverified error // why they are copied without it; see rescue
 
 	lackTID  filestorage.TID             // of the oldest blob that the repository lacks
 	lackErr  error                       // why it does

@@ -77,7 +77,7 @@ type recoverOptions struct {
 	blobOptions
 	output, at            string
 	discard, deep, stdout bool
-	ifMissing             bool
+	ifMissing, unverified bool
 	isPresent             bool  // with ifMissing: the output existed before any hook
 	unusable              error // with ifMissing: why no server may start on that output
 }
@@ -92,6 +92,8 @@ func (o *recoverOptions) flags() []cli.Flag {
 			"targets are new; DATA.FS is by default the configured one"),
 		boolFlag(&o.discard, "discard",
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
+		boolFlag(&o.unverified, "unverified", "if the backup fails verification, write a new DATA.FS from its whole "+
+			"files anyway, as repozo does, and exit with code 4"),
 		textFlag(&o.blobs, "blobs", "",
 			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
 		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not recovered: another tool restores them"),
@@ -116,7 +118,7 @@ func (o *recoverOptions) advisor() advisor {
 	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: cmp.Or(o.exactAt, o.at)}
 	a.recovery.switches = switchesOn(map[string]bool{
 		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,
-		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout})
+		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout, "unverified": o.unverified})
 	return a
 }
 
@@ -127,6 +129,8 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		return nil, fault.New(fault.Usage, "recover: --output and --stdout exclude each other")
 	case output == "" && !toStdout && !dry && o.blobs == "":
 		return nil, fault.New(fault.Usage, "recover: --output or --stdout is required")
+	case o.unverified && output == "":
+		return nil, fault.New(fault.Usage, "recover: --unverified needs --output")
 	case o.deep && o.blobs == "":
 		return nil, fault.New(fault.Usage, "recover: --deep needs --blobs")
 	case toStdout && !dry && o.json:
@@ -178,7 +182,8 @@ func (o *recoverOptions) recovery(out *console) (restore.RecoverOptions, error) 
 	}
 	return restore.RecoverOptions{Output: o.output, DryRun: o.dryRun, Jobs: o.jobs, Discard: o.discard,
 		IfMissing: o.ifMissing, Log: out.logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
-			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing}}, err
+			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing},
+		Unverified: o.unverified}, err
 }
 
 // recoverWith recovers, and shows the progress.

@@ -66,8 +66,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	}
 	return repository.StandbyStatus{}, e.Remedy("%s", fault.UnlessLater(repository.FirstLater(problems), fault.Stepf(
 		"if the standby does not accept a handover, start there: zodbrepl watch --accept-handover\n"+
-			"otherwise check on the standby that it is current and has no finding: %s",
-		fault.Run("status"))))
+			"otherwise check on the standby that it is current and has no finding: zodbrepl status")))
 }
 
 // declines reports whether a standby would accept a handover, but for a fault. Its Message has that fault.

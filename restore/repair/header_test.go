@@ -209,18 +209,50 @@ func TestADrillPassesOnceASoundChainFollowsADamagedHeader(t *testing.T) {
 	require.NoError(t, drill())
 }
 
-func TestABlobWithADamagedTidIsNotTakenForPacked(t *testing.T) {
+func TestNoHeaderByteOfABlobsRecordStopsABackupOrLosesTheFile(t *testing.T) {
+	for offset := range filestorage.DataHeaderSize {
+		t.Run(fmt.Sprint("byte ", offset), func(t *testing.T) {
+			p := restoretest.NewPair(t)
+			p.StepBlobs(900)
+			pos := p.G.Size()
+			p.CommitBlobs(901, 902)
+			p.CommitBlobs(903)
+			good := filepath.Join(t.TempDir(), "Data.fs")
+			restoretest.Change(t, p.G.Path(), func(b []byte) []byte {
+				require.NoError(t, os.WriteFile(good, b, 0o600))
+				b[bytes.LastIndex(b, b[pos:pos+8])-8+offset] ^= 0xd0
+				return b
+			})
+			isMisnamed := offset < 16 // the oid or the tid
+			if res := p.Backup(p.BackingUpBlobs); isMisnamed {
+				require.ErrorContains(t, res.Damage, "its oid or tid is probably damaged")
+			}
+			for range 2 {
+				o := restore.RecoverOptions{Source: p.Repo, Output: filepath.Join(t.TempDir(), "Data.fs"),
+					Blobs: restore.BlobOptions{Directory: t.TempDir(), SkipPacked: true}}
+				if _, err := restore.Recover(t.Context(), o); isMisnamed {
+					require.Contains(t, fault.Next(err), "--skip-missing-blobs", "it is not taken for packed")
+					o.Blobs.SkipMissing = true
+					_, err = restore.Recover(t.Context(), o)
+					require.NoError(t, err)
+					_, isKnown := finding.Open(t.Context(), p.G.Path(), nil).Get(finding.DamagedObjects)
+					require.True(t, isKnown)
+				}
+				restoretest.RequireSame(t, restoretest.Read(t, p.G.Path()), restoretest.Read(t, o.Output))
+				restoretest.RequireBlobs(t, good, o.Blobs.Directory)
+				p.Backup(p.BackingUpBlobs, restoretest.AsFull)
+			}
+		})
+	}
+}
+
+func TestALostBlobIsNotExplainedByItsNeighbour(t *testing.T) {
 	p := restoretest.NewPair(t)
-	p.StepBlobs(900)
-	pos := p.G.Size()
-	p.CommitBlobs(901)
-	restoretest.Change(t, p.G.Path(), func(b []byte) []byte {
-		b[bytes.LastIndex(b, b[pos:pos+8])+7] ^= 1 // the tid in the record
-		return b
-	})
-	_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo,
-		Now: p.Now, Blobs: incremental.BlobOptions{Directory: p.MasterBlobs()}})
-	require.ErrorIs(t, err, fault.Corrupt)
+	tid := p.CommitBlobs(901, 902)
+	layout, err := filestorage.FindBlobLayout(p.MasterBlobs())
+	require.NoError(t, err)
+	require.NoError(t, os.Remove(filepath.Join(p.MasterBlobs(), layout.Path(902, tid))))
+	_, err = p.BackupInto(p.Repo, p.BackingUpBlobs)
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 }
 

@@ -1,0 +1,29 @@
+package restore_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/restore"
+	"zodbrepl/restore/restoretest"
+)
+
+func TestNoServerStartsAfterAnInterruptedRecoveryOfBlobs(t *testing.T) {
+	p := restoretest.NewPair(t)
+	p.StepBlobs(900)
+	p.StepBlobs(901, 902)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	o := restore.RecoverOptions{Source: p.Repo,
+		Blobs: restore.BlobOptions{Directory: t.TempDir(), Progress: func(_, _, _ int64) { cancel() }}}
+	_, err := restore.Recover(ctx, o)
+	require.ErrorIs(t, err, context.Canceled)
+	_, err = restore.MayStart(t.Context(), p.G.Path(), o.Blobs.Directory, nil)
+	require.ErrorContains(t, err, "is incomplete")
+	_, err = restore.Recover(t.Context(), o)
+	require.NoError(t, err)
+	_, err = restore.MayStart(t.Context(), p.G.Path(), o.Blobs.Directory, nil)
+	require.NoError(t, err)
+}

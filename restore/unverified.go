@@ -1,0 +1,130 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/streams"
+)
+
+// The last resort for a chain that fails verification is what repozo -R does: join the files by their names. The
+// result never replaces a file, has a finding before it has its name, and is never reported as a success.
+
+// failedVerification reports whether a recovery into a file has failed with err because of a damaged chain.
+func (r *recovery) failedVerification(err error) bool {
+	_, isProblem := errors.AsType[repository.Problem](err)
+	isDamage := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) && isProblem
+	return isDamage && !errors.Is(err, fault.LaterFormat) && !r.isCopied && r.repo != nil && r.Output != "" &&
+		!r.DryRun && !r.IfMissing && len(r.byName()) > 0
+}
+
+// byName returns the newest full backup that was made up to the moment, and the deltas from there up to the moment.
+func (r *recovery) byName() []repository.Increment {
+	files, until := r.repo.Files(), r.Until
+	if until == "" && r.At.TID != 0 {
+		until = repository.StampAt(r.At.TID.Time())
+	}
+	for i, inc := range slices.Backward(files) {
+		if until != "" && inc.Stamp > until {
+			files = files[:i]
+		} else if inc.Kind == history.Full {
+			return files[i:]
+		}
+	}
+	return nil
+}
+
+// rescue writes the output without verification if the options allow that, and otherwise adds that step to the damage.
+func (r *recovery) rescue(ctx context.Context, damage error) error {
+	if vacant, _ := isVacant(r.Output); !vacant || !r.Unverified {
+		const last = "as a last resort, to get the stored bytes with their damage, recover to a new path with " +
+			"--unverified"
+		if fault.Next(damage) == "" {
+			return fault.New(nil, "").Because(damage).Remedy(last)
+		}
+		return fault.New(nil, "").Because(damage).Remedy("%s\n"+last, fault.NextStep(damage))
+	}
+	files := r.byName()
+	r.unverified = fault.New(fault.Corrupt, "%s is made of the unverified files %s to %s", r.Output, files[0].File,
+		files[len(files)-1].File).Because(damage).
+		Remedy("its content may be wrong or incomplete; examine it before a server uses it: %s",
+			fault.Run("check-fs", "-f", r.Output, "--objects"))
+	if r.increments = files; len(r.chain) == 0 || r.chain[0].File != files[0].File {
+		r.chain = files // otherwise its lists verify the blobs
+	}
+	r.res.Output, r.res.Chain, r.res.Increments = r.Output, files[0].Stamp, nil
+	r.lease = repository.NewLease(r.Source, files...)
+	defer r.lease.Release()
+	return cmp.Or(r.file(ctx), r.reportInherited())
+}
+
+// copyUnverified is copyTo without hashes and positions. It ends where a file cannot be decoded: the position of the
+// later bytes is not known.
+func (r *recovery) copyUnverified(ctx context.Context, out *streams.Sink,
+	onRecord func(filestorage.Record, []byte) error) (filestorage.Extent, error) {
+	scan := afterMagic{check: filestorage.NewChecker(r.Output, filestorage.MagicSize)}
+	scan.check.OnRecord = onRecord
+	salvage.Continue(scan.check)
+	for _, inc := range r.increments {
+		undecoded, err := r.decode(ctx, inc, io.MultiWriter(out, &scan))
+		if err != nil {
+			return filestorage.Extent{}, r.blame(inc, err)
+		}
+		if r.res.Increments = append(r.res.Increments, inc.Stamp); undecoded != nil {
+			r.Log.Warn("the output ends in an increment that cannot be decoded", "increment", inc.File,
+				"err", undecoded)
+			break
+		}
+	}
+	if scan.size <= filestorage.MagicSize {
+		return filestorage.Extent{}, fault.New(fault.Corrupt, "no transaction of %s can be decoded",
+			r.increments[0].File).Keeping("nothing was written").
+			Remedy("for the earlier chains: %s", fault.Run("list", "-r", r.Source))
+	}
+	err := scan.check.Close()
+	return scan.check.Extent(), err
+}
+
+// decode writes the content of a file to w. undecoded is a fault of its format, and err one of reading or writing.
+func (r *recovery) decode(ctx context.Context, inc repository.Increment, w io.Writer) (undecoded, err error) {
+	format, err := codec.ByName(inc.Codec())
+	if err != nil {
+		return nil, err
+	}
+	stored, err := r.Source.Open(ctx, inc.File)
+	if err != nil {
+		return nil, err
+	}
+	defer stored.Close()
+	in, out := &streams.Meter{Ctx: ctx, R: stored}, &streams.Sink{W: w}
+	raw, undecoded := format.NewReader(in, 1)
+	if undecoded == nil {
+		_, undecoded = io.Copy(out, raw)
+		raw.Close()
+	}
+	if errors.Is(in.Err, fault.Corrupt) { // it cannot be decrypted
+		return in.Err, out.Err
+	}
+	return undecoded, cmp.Or(in.Err, out.Err, ctx.Err())
+}
+
+// afterMagic gives a Checker the bytes after the magic, which may be damaged too.
+type afterMagic struct {
+	check *filestorage.Checker
+	size  int64
+}
+
+func (a *afterMagic) Write(p []byte) (int, error) {
+	_, err := a.check.Write(p[min(int64(len(p)), max(0, filestorage.MagicSize-a.size)):])
+	a.size += int64(len(p))
+	return len(p), err
+}
