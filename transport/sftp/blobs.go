@@ -126,7 +126,7 @@ func readSmall(ctx context.Context, b blob.Blob, from backend.Dir, f io.Reader) 
 		err = nil
 	}
 	if content = content[:n]; err == nil && sha256.Sum256(content) != b.SHA256 {
-		err = cmp.Or[error](blob.Check(ctx, blob.In(from), b), // it tells what is wrong
+		err = cmp.Or[error](blob.Check(ctx, blob.In(from), b), // its error names the damage
 			fault.New(fault.Corrupt, "the %s changed while it was read", b.ID))
 	}
 	return content, err

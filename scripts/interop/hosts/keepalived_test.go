@@ -100,6 +100,26 @@ func TestAStandbyKeepsTheAddressWhileItIsPromoted(t *testing.T) {
 	require.Zero(t, finish(t, exec.Command("flock", filepath.Join(run, "lock"), n.check, "main")).code)
 }
 
+// Without these capabilities, root is denied as on NFS with root_squash.
+func TestKeepalivedsScriptsReadTheShareAsTheOwner(t *testing.T) {
+	t.Parallel()
+	const caps = "-dac_override,-dac_read_search"
+	dir := t.TempDir()
+	share, master := mkdir(t, dir, "share"), filepath.Join(dir, "Data.fs")
+	commit(t, master, 1)
+	good(t, "backup", "-f", master, "-r", share)
+	n := newNotified(t, dir, master, share, "ZODBREPL_BINARY="+filepath.Join(dir, "zodbrepl"))
+	const prepare = `cp "$2" "$1/zodbrepl" && cd "$1" && chmod a+x .. && chmod a+rwx . Data.fs* &&
+		chown -R nobody share Data.fs* && chmod 700 share`
+	require.Zero(t, finish(t, exec.Command("sh", "-c", prepare, "sh", dir, binary)).code)
+	for _, line := range [][]string{{n.check, "main"}, {n.notify, "main", "INSTANCE", "zodb", "MASTER", "100"}} {
+		args := append([]string{"--bounding-set=" + caps, "--inh-caps=" + caps}, line...)
+		r := finish(t, exec.Command("setpriv", args...))
+		require.Zero(t, r.code, "%s: %s", line[0], r.stderr)
+	}
+	require.Equal(t, "zeo-start backup-start", n.did())
+}
+
 func TestKeepalivedsScript(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
