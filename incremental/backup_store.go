@@ -114,7 +114,11 @@ func (b *backup) describe(ctx context.Context, d *history.Data, check *filestora
 	if b.prev != nil && ext.Transactions == 0 {
 		return fmt.Errorf("%s: no transaction between %d and %d", b.Data, d.Start, d.Position)
 	}
-	if n := check.Reversed(); n > 0 {
+	n := check.Reversed()
+	if b.prev != nil && b.prev.Entry != nil && ext.First != 0 && ext.First <= b.prev.Entry.Data.LastTID {
+		n++
+	}
+	if n > 0 {
 		b.hint.Warn(b.Log, "tids", "reversed", "tids do not increase: FileStorage will not be able to pack this file",
 			"data", b.Data, "transactions", n)
 		b.findings.Keep(ctx, b.Log, finding.Unordered(b.live))

@@ -102,7 +102,7 @@ func (r *recovery) choose(ctx context.Context) error {
 		if r.Until != "" && (inc.Stamp > r.Until || inc.Stamp == "") {
 			break
 		}
-		if r.At.TID != 0 && inc.Entry != nil && inc.Entry.Data.FirstTID > r.At.TID {
+		if r.beginsAfter(chain.Increments[i:]) {
 			break
 		}
 		r.increments = chain.Increments[:i+1]

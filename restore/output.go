@@ -113,21 +113,6 @@ func (e *replacedError) warn(log *slog.Logger) {
 		"next", fmt.Sprintf("to leave out the transactions that Data.fs has lost since then, give --at %s", e.has))
 }
 
-// warnOfLeftOut logs the transactions that the moment has by their tids, and not by their places in Data.fs. Those
-// behind the position end are known only if their increments have entries, by which they were chosen.
-func (r *recovery) warnOfLeftOut(check *filestorage.Checker, end int64) {
-	const why = "transactions from before the recovery point are left out: a clock went back, so they follow " +
-		"later transactions in Data.fs; to include them, give a later tid with --at"
-	if n, reach := check.LeftOut(); n > 0 {
-		r.Log.Warn(why, "transactions", n, "tid", reach)
-	}
-	for _, inc := range r.increments {
-		if inc.Start >= end && inc.Entry != nil && !inc.Empty() {
-			r.Log.Warn(why, "increment", inc.File)
-		}
-	}
-}
-
 // describes compares an increment that was read with its entry, by which it was chosen.
 func (r *recovery) describes(inc repository.Increment, check *filestorage.Checker) error {
 	err := inc.Describes(check)

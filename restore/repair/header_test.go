@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"crypto/md5"
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -272,4 +275,37 @@ func TestAChainWithADamagedHeaderIsAFindingUntilASoundOneBegins(t *testing.T) {
 	require.NoError(t, s.Backup(restoretest.AsFull).Damage)
 	require.Empty(t, finding.Open(t.Context(), s.G.Path(), s.Repo).All())
 	s.requireAt(s.Repo, 0, s.bytes(), nil)
+}
+
+func TestADamagedTidLeavesOutNoTransactionSilently(t *testing.T) {
+	for _, steps := range []string{"xmcb", "xbmbcb", "cxmcb", "cxbmcb", "cxbmcf"} {
+		t.Run(steps, func(t *testing.T) {
+			s := site{restoretest.NewPair(t), t}
+			s.SetClock(s.store(1, record("first")).Time().Add(-time.Hour))
+			s.Backup()
+			var moment filestorage.TID
+			for _, step := range steps {
+				switch pos := s.G.Size(); step {
+				case 'b':
+					s.Backup()
+				case 'f':
+					s.Backup(restoretest.AsFull)
+				case 'c':
+					s.store(2, record("commit"))
+				case 'm':
+					moment = s.store(2, record("moment"))
+				case 'x':
+					s.store(2, record("damaged"))
+					restoretest.Overwrite(t, s.G.Path(), pos, []byte{5})
+				}
+			}
+			var log bytes.Buffer
+			_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Repo, Stdout: io.Discard,
+				At: restore.MomentAt(moment), Log: slog.New(slog.NewTextHandler(&log, nil))})
+			require.NoError(t, err)
+			require.Contains(t, log.String(), "repozo -R -D")
+			_, isKnown := finding.Open(t.Context(), s.G.Path(), nil).Get(finding.UnorderedTIDs)
+			require.True(t, isKnown)
+		})
+	}
 }
