@@ -159,7 +159,7 @@ func (b *backup) explainLacking(ctx context.Context, dir *blob.Tree, lacking *la
 			b.Moved()
 		}
 		if lacking.misnamed = append(lacking.misnamed, files...); len(files) > 0 && !allowed[i] {
-			b.foundMisnamed(ctx, r, dir.Path(files[0].ID))
+			b.foundMisnamed(ctx, r, files[0].OID, dir.Path(files[0].ID))
 		}
 		if missing[i] = true; allowed[i] || len(files) > 0 {
 			return nil

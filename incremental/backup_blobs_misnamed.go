@@ -2,12 +2,15 @@ package incremental
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 )
 
@@ -39,17 +42,23 @@ func misnamed(dir *blob.Tree, t filestorage.Transaction, r filestorage.Record) (
 	return files
 }
 
-// foundMisnamed records the first such record of a run.
-func (b *backup) foundMisnamed(ctx context.Context, r filestorage.Record, file string) {
-	if b.misnamed != nil {
-		return
+// foundMisnamed adds such a record to the finding.
+func (b *backup) foundMisnamed(ctx context.Context, r filestorage.Record, oid filestorage.OID, file string) {
+	problem := fmt.Sprintf("%s: the record at position %d refers to the missing %s, and no record refers to %s of "+
+		"object %s: its oid or tid is probably damaged", b.live, r.Pos, blob.ID{OID: r.OID, TID: r.TID}, file, oid)
+	if known, ok := b.findings.Get(finding.MisnamedBlob); strings.Contains(known.Problem, file) {
+		problem = known.Problem
+	} else if ok {
+		problem = known.Problem + "; " + problem
 	}
-	b.misnamed = fault.New(fault.Corrupt, "%s: the record at position %d refers to the missing %s, and no record "+
-		"refers to %s: its oid or tid is probably damaged", b.Data, r.Pos, blob.ID{OID: r.OID, TID: r.TID}, file).
+	b.misnamed = fault.New(fault.Corrupt, "%s", problem).
 		Keeping("all transactions are backed up, and so is that file").
-		Remedy("copy that file, and upload it to the site again; to find its object, and to clear the finding "+
-			"afterwards: %s", fault.Run("check-fs", "-f", b.live, "--objects", "--blobs", b.Blobs.Directory))
-	b.found(ctx, finding.DamagedObjects, finding.Thorough, b.live, b.misnamed)
+		Remedy("copy that file, and upload it to the site as a new blob in place of that object\n"+
+			"then pack the database, which removes the damaged record, and check it: %s\n"+
+			"then clear the finding: rm %s.*",
+			fault.Run("check-fs", "-f", b.live, "--objects", "--blobs", b.Blobs.Directory),
+			fault.Quote(b.Repository.Path(layout.FindingsDir+"/"+string(finding.MisnamedBlob))))
+	b.found(ctx, finding.MisnamedBlob, finding.Broad, b.Repository.String(), b.misnamed)
 }
 
 // storeMisnamed copies the results of misnamed into the repository while they are yielded.

@@ -39,6 +39,9 @@ func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error
 		return nil
 	}
 	has, packed, err := repository.Keeps(ctx, b.data, newest)
+	if !has && err == nil && newest == b.last.Entry.Data.LastTID { // a damaged tid may have ended the search
+		has, err = b.last.Boundary().Holds(b.data)
+	}
 	refused, _ := b.findings.Get(finding.LostTransactions)
 	switch {
 	case err != nil:

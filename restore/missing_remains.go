@@ -69,8 +69,8 @@ func unusable(data string, err error) error {
 			fault.Run("check-fs", "-f", data), fault.Quote(data), fault.Quote(unusedName(data)))
 }
 
-// refuseDamaged returns an error for a Data.fs with known damage on which no server has run yet, so that a restart does
-// not accept what the recovery has reported. A recovery removes the scratch file that every FileStorage leaves.
+// refuseDamaged returns an error for a Data.fs with known damage on which no server has run yet, so that a restart
+// does not accept what the recovery has reported. A recovery removes the scratch file that every FileStorage leaves.
 func refuseDamaged(ctx context.Context, data string) error {
 	scratch := data + durable.TempSuffix
 	if _, err := os.Lstat(scratch); err == nil {
@@ -81,8 +81,8 @@ func refuseDamaged(ctx context.Context, data string) error {
 		if f.Kind == finding.DamagedData || f.Kind == finding.AlteredData {
 			return fault.New(fault.Corrupt, "%s is known to be damaged", data).Because(f.Err()).
 				Keeping("nothing was written").
-				Remedy("%s\nto start on the damaged file, run as the server's user: touch %s", fault.NextStep(f.Err()),
-					fault.Quote(scratch))
+				Remedy("%s\nto start on the damaged file, run as the server's user: touch %s",
+					fault.NextStep(f.Err()), fault.Quote(scratch))
 		}
 	}
 	return record.Err()

@@ -54,8 +54,8 @@ func (r *recovery) rescue(ctx context.Context, damage error) error {
 		return fault.New(nil, "").Because(damage).Remedy("%s\n"+last, fault.NextStep(damage))
 	}
 	files := r.byName()
-	r.unverified = fault.New(fault.Corrupt, "%s is made of the unverified files %s to %s", r.Output, files[0].File,
-		files[len(files)-1].File).Because(damage).
+	r.unverified = fault.New(fault.Corrupt, "%s is an unverified copy of the chain %s", r.Output, files[0].Stamp).
+		Because(damage).
 		Remedy("its content may be wrong or incomplete; examine it before a server uses it: %s",
 			fault.Run("check-fs", "-f", r.Output, "--objects"))
 	if r.increments = files; len(r.chain) == 0 || r.chain[0].File != files[0].File {
@@ -64,7 +64,13 @@ func (r *recovery) rescue(ctx context.Context, damage error) error {
 	r.res.Output, r.res.Chain, r.res.Increments = r.Output, files[0].Stamp, nil
 	r.lease = repository.NewLease(r.Source, files...)
 	defer r.lease.Release()
-	return cmp.Or(r.file(ctx), r.reportInherited())
+	if err := r.file(ctx); err != nil {
+		return err
+	}
+	used := r.res.Increments
+	return fault.New(nil, "").Because(r.unverified).
+		Keeping("the output was written from %d of %s, up to the backup %s",
+			len(used), fault.Count(len(files), "file"), used[len(used)-1])
 }
 
 // copyUnverified is copyTo without hashes and positions. It ends where a file cannot be decoded: the position of the

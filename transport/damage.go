@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"zodbrepl/incremental/finding"
@@ -28,11 +27,13 @@ func (s *shipment) knownDamage(ctx context.Context) error {
 	return nil
 }
 
+// forwarded is the key under which the hint has what forwardDamage has recorded.
+const forwarded = "forwarded damage"
+
 // forwardDamage records in the target whether the database is known to be damaged, for a prune on another host. Like a
 // name, that must arrive before the full backup that lets a chain expire. The target is asked only after a change, or
 // if the hint is lost. A failure does not hold back the increments.
 func (s *shipment) forwardDamage(ctx context.Context) {
-	const about = "forwarded damage"
 	if s.isForwarded {
 		return
 	}
@@ -47,11 +48,11 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
-	case !isKnown || s.hint.Told[about] != string(summary):
+	case !isKnown || s.hint.Told[forwarded] != string(summary):
 		err = unrepaired.Forward(ctx, s.target, finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}, summary)
 	}
 	if err == nil {
-		s.hint.SetReason(about, string(summary))
+		s.hint.SetReason(forwarded, string(summary))
 	}
 	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
 		"prune on another host may remove the last good copy", "target", s.where)
@@ -59,13 +60,13 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 
 // collectDamage records in the repository what the target knows of damage, for a prune that does not connect to it.
 // That takes several listings, so a shipment after a backup of a sound site does it only now and then.
-func (s *shipment) collectDamage(ctx context.Context, id string) error {
+func (s *shipment) collectDamage(ctx context.Context, id string) {
 	isDue := s.Findings || time.Since(s.hint.Undamaged).Abs() >= seenEvery
 	if s.storesObjects() {
 		isDue = !s.isQuiet || s.hint.Undamaged.IsZero()
 	}
 	if !isDue && !s.dat.full {
-		return nil
+		return
 	}
 	isDamaged, err := unrepaired.Collect(ctx, s.Repository, s.target, id, s.from.Line().At.Epoch)
 	if isDamaged || err != nil {
@@ -73,10 +74,13 @@ func (s *shipment) collectDamage(ctx context.Context, id string) error {
 	} else if time.Since(s.hint.Undamaged).Abs() >= seenEvery {
 		s.hint.Undamaged = time.Now().UTC().Truncate(time.Second)
 	}
-	if errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
-		return err
+	if ctx.Err() != nil {
+		return
 	}
-	s.hint.WarnOf(s.Log, "collecting damage", err, "cannot record for prune whether the target knows of damage",
+	s.hint.WarnOf(s.Log, "collecting damage", err, "cannot record for prune whether the target is known to be damaged",
 		"target", s.where)
-	return nil
+	if !isDamaged && err == nil && s.hint.Told[forwarded] != "" { // it may have come from this target
+		s.isForwarded = false
+		s.forwardDamage(ctx)
+	}
 }

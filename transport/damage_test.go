@@ -124,7 +124,6 @@ func TestAPruneOfTheRepositoryKnowsWhatATargetKnows(t *testing.T) {
 			require.NoError(t, repair())
 			m.ship(string(dir))
 			requireExpiring(t, 1, m.repo)
-			m.ship(string(dir))
 			requireExpiring(t, 1, dir)
 		})
 	}

@@ -104,7 +104,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		err = s.finish(ctx)
 	}
 	if err == nil || errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
-		err = cmp.Or(err, s.collectDamage(ctx, id))
+		s.collectDamage(ctx, id)
 	}
 	if err == nil && s.Findings && !s.hint.Sound {
 		s.damage = errors.Join(s.knownDamage(ctx), s.damage)

@@ -6,16 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
+	"zodbrepl/internal/unrepaired"
 	"zodbrepl/transport"
 )
 
@@ -65,6 +69,7 @@ type pruneOptions struct {
 	cutChains, orphans, ignoreStandbys bool
 	ignoreDamage                       bool
 	origin                             backend.Dir // of the command that the prune follows; no flag sets it
+	targets                            []string    // of that command
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
@@ -108,6 +113,9 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	if err != nil {
 		return err
 	}
+	if p.Local != "" && isSamePath(string(p.Local), string(p.Origin)) && !o.ignoreDamage {
+		p.KnownDamage = o.askTargets(ctx)
+	}
 	shown := o.dryRun || out.isShown() // else cron would mail it
 	tell, done := out.progress("verify")
 	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
@@ -121,6 +129,24 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 		return err
 	}
 	return out.report(res, func(w io.Writer) { printPrune(w, res) })
+}
+
+// askTargets returns the damage that the targets know of. For one that does not answer, the record of the last
+// shipment decides, so that an outage does not fill the disk.
+func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding) {
+	targets := o.targets
+	if ship, err := resolve[*shipOptions](shipCommand(), &o.common); err == nil && len(targets) == 0 {
+		targets = ship.targets
+	}
+	for _, where := range targets {
+		limited, cancel := clock.Within(ctx, shortPatience)
+		if place, err := o.openBriefly(limited, where, nil, slog.New(slog.DiscardHandler)); err == nil {
+			found = append(found, unrepaired.Ask(limited, place)...)
+			place.Close()
+		}
+		cancel()
+	}
+	return found
 }
 
 // policy returns what to keep and to remove. The words of the repository's URL take precedence.

@@ -32,9 +32,9 @@ type dailyPrune struct {
 }
 
 // ofRepository is the daily prune of the repository after a backup.
-func (d dailyPrune) ofRepository(ctx context.Context) error {
+func (d dailyPrune) ofRepository(ctx context.Context, targets []string) error {
 	log := d.out.logger()
-	err := d.onceADay(ctx, string(d.repo), func() error { return d.prune(ctx, string(d.repo), false) })
+	err := d.onceADay(ctx, string(d.repo), func() error { return d.prune(ctx, string(d.repo), false, targets...) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
 		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
@@ -79,12 +79,13 @@ func (d dailyPrune) onceADay(ctx context.Context, where string, prune func() err
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
-func (d dailyPrune) prune(ctx context.Context, where string, brief bool) error {
+func (d dailyPrune) prune(ctx context.Context, where string, brief bool, targets ...string) error {
 	o, err := pruneOptionsFor(d.after, where)
 	if err != nil {
 		return err
 	}
 	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
+	o.targets = targets
 	o.brief, o.origin, out.stdout, out.json = brief, d.repo, io.Discard, false
 	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
 }

@@ -67,7 +67,7 @@ func TestATargetOnAnotherHostIsPrunedOnceADay(t *testing.T) {
 	require.Equal(t, 2, chains(), "not again today")
 	day(1)
 	p.server.SetRule(func(r sshtest.Request) sshtest.Verdict {
-		if r.Op == "opendir" { // a quiet shipment lists only the findings
+		if r.Op == "opendir" { // a quiet shipment lists only the records of damage
 			return sshtest.CutBefore
 		}
 		return count(r)

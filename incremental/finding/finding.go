@@ -38,6 +38,10 @@ const (
 // followed. It is stored beside Data.fs, and only a person clears it.
 const AbandonedTransactions Kind = "abandoned-transactions"
 
+// MisnamedBlob is the kind for a blob whose record has a damaged oid or tid. It is stored in the repository, and only
+// a person clears it: after a pack the database looks sound, with an older content or without the object.
+const MisnamedBlob Kind = "misnamed-blob"
+
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
 func (k Kind) IsOfData() bool {
 	return k == DamagedData || k == IncompleteEnd || k == UnorderedTIDs || k == AlteredData || k == DamagedObjects ||

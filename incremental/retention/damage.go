@@ -53,7 +53,7 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 		return d, fault.New(nil, "cannot determine whether the database is known to be damaged").Because(err).
 			Remedy("%s\n"+giveUp, fault.UnlessLater(err, fault.Text("make that record readable, or remove it")))
 	}
-	d.ofDatabase = slices.DeleteFunc(found, isOfRepository)
+	d.ofDatabase = append(slices.DeleteFunc(found, isOfRepository), o.KnownDamage...)
 	return d, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -36,6 +37,8 @@ type Options struct {
 	// of the pruned repository and of the Data.fs that its log names.
 	Data   string
 	Origin backend.Dir
+	// KnownDamage are findings from other places, which retain chains too.
+	KnownDamage []finding.Finding
 	// DropNames are names of moments to drop first, or their ids. Without anything else to do, nothing is removed.
 	DropNames []string
 	DryRun    bool

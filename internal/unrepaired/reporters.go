@@ -46,16 +46,34 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	if ctx.Err() != nil || errors.Is(unread, fault.Unreachable) {
 		return false, errors.Join(unread, ctx.Err())
 	}
-	// What came from here, now or before the hosts changed roles, would keep itself alive.
-	found = slices.DeleteFunc(found, func(f finding.Finding) bool {
-		return IsForwarded(f) || f.Epoch != 0 && f.Epoch != epoch || f.Kind == seeData
-	})
+	found = withoutEchoes(found, epoch)
 	r := summarize("the target "+target.String(), found)
 	if r.Epoch = epoch; r.Kind != finding.DamagedObjects && (unread != nil || slices.ContainsFunc(found, IsOfCopy)) {
 		r.Kind = DamagedTarget
 	}
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
+}
+
+// Ask returns what a target knows of damage now, as far as it can be read. It adds to the report of Collect, which may
+// be some minutes old, and does not replace it.
+func Ask(ctx context.Context, target backend.Source) []finding.Finding {
+	found, _ := recorded(ctx, target, finding.Master{})
+	found = withoutEchoes(found, 0)
+	for i, f := range found {
+		if IsOfCopy(f) {
+			found[i].Kind = DamagedTarget
+		}
+	}
+	return found
+}
+
+// withoutEchoes leaves out what a target may have got from its source, now or in another epoch, when the hosts had
+// other roles. That would keep itself alive.
+func withoutEchoes(found []finding.Finding, epoch int) []finding.Finding {
+	return slices.DeleteFunc(found, func(f finding.Finding) bool {
+		return IsForwarded(f) || f.Epoch != 0 && f.Epoch != epoch || f.Kind == seeData
+	})
 }
 
 // PointTo records the absolute path of a damaged Data.fs in a repository of repozo, which has no log that names it.

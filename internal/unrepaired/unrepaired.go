@@ -52,7 +52,8 @@ func (s Site) Find(ctx context.Context) ([]finding.Finding, error) {
 		record := finding.Open(ctx, data, nil)
 		all, err = append(all, record.All()...), cmp.Or(err, record.Err())
 	}
-	return slices.DeleteFunc(all, func(f finding.Finding) bool { return f.Kind == seeData || needsNoOldBackup(f) }), err
+	all = slices.DeleteFunc(all, func(f finding.Finding) bool { return f.Kind == seeData || needsNoOldBackup(f) })
+	return all, err
 }
 
 // recorded returns the damage that a repository itself has records of: findings, reports and the last drill.

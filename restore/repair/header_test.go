@@ -238,7 +238,7 @@ func TestNoHeaderByteOfABlobsRecordStopsABackupOrLosesTheFile(t *testing.T) {
 					o.Blobs.SkipMissing = true
 					_, err = restore.Recover(t.Context(), o)
 					require.NoError(t, err)
-					_, isKnown := finding.Open(t.Context(), p.G.Path(), nil).Get(finding.DamagedObjects)
+					_, isKnown := finding.Open(t.Context(), "", p.Repo).Get(finding.MisnamedBlob)
 					require.True(t, isKnown)
 				}
 				restoretest.RequireSame(t, restoretest.Read(t, p.G.Path()), restoretest.Read(t, o.Output))
@@ -255,7 +255,8 @@ func TestALostBlobIsNotExplainedByItsNeighbour(t *testing.T) {
 	layout, err := filestorage.FindBlobLayout(p.MasterBlobs())
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(filepath.Join(p.MasterBlobs(), layout.Path(902, tid))))
-	_, err = p.BackupInto(p.Repo, p.BackingUpBlobs)
+	_, err = incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo,
+		Now: p.Now, Blobs: incremental.BlobOptions{Directory: p.MasterBlobs()}})
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 }
 

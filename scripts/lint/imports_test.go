@@ -89,7 +89,7 @@ var allowed = []struct{ from, to string }{
 
 	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/finding " +
 		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
-		"filestorage/objects " + onlyForCompat},
+		"filestorage/objects incremental/codec " + onlyForCompat},
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
 		"incremental/repository incremental/scrub internal/catalog"},
 	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
