@@ -1,9 +1,11 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -44,8 +46,9 @@ func misnamed(dir *blob.Tree, t filestorage.Transaction, r filestorage.Record) (
 
 // foundMisnamed adds such a record to the finding.
 func (b *backup) foundMisnamed(ctx context.Context, r filestorage.Record, oid filestorage.OID, file string) {
+	data, file := absolute(b.live), absolute(file)
 	problem := fmt.Sprintf("%s: the record at position %d refers to the missing %s, and no record refers to %s of "+
-		"object %s: its oid or tid is probably damaged", b.live, r.Pos, blob.ID{OID: r.OID, TID: r.TID}, file, oid)
+		"object %s: its oid or tid is probably damaged", data, r.Pos, blob.ID{OID: r.OID, TID: r.TID}, file, oid)
 	if known, ok := b.findings.Get(finding.MisnamedBlob); strings.Contains(known.Problem, file) {
 		problem = known.Problem
 	} else if ok {
@@ -56,9 +59,15 @@ func (b *backup) foundMisnamed(ctx context.Context, r filestorage.Record, oid fi
 		Remedy("copy that file, and upload it to the site as a new blob in place of that object\n"+
 			"then pack the database, which removes the damaged record, and check it: %s\n"+
 			"then clear the finding: rm %s.*",
-			fault.Run("check-fs", "-f", b.live, "--objects", "--blobs", b.Blobs.Directory),
-			fault.Quote(b.Repository.Path(layout.FindingsDir+"/"+string(finding.MisnamedBlob))))
+			fault.Run("check-fs", "-f", data, "--objects", "--blobs", absolute(b.Blobs.Directory)),
+			fault.Quote(absolute(b.Repository.Path(layout.FindingsDir+"/"+string(finding.MisnamedBlob)))))
 	b.found(ctx, finding.MisnamedBlob, finding.Broad, b.Repository.String(), b.misnamed)
+}
+
+// absolute returns a path for a finding, whose steps are typed in another directory.
+func absolute(path string) string {
+	abs, _ := filepath.Abs(path)
+	return cmp.Or(abs, path)
 }
 
 // storeMisnamed copies the results of misnamed into the repository while they are yielded.
