@@ -2,6 +2,7 @@ package streams
 
 import (
 	"io"
+	"os"
 
 	"zodbrepl/internal/fault"
 )
@@ -10,12 +11,13 @@ import (
 // name: whoever wrote the file decides neither about the memory nor about the time that reading it takes.
 func ReadSmall(r io.Reader, name string, limit int64) ([]byte, error) {
 	b, err := make([]byte, 0, 2<<10), error(nil) // most have fewer
-	for r = io.LimitReader(r, limit+1); err == nil; {
+	for limited := io.LimitReader(r, limit+1); err == nil && int64(len(b)) <= limit; {
 		if len(b) == cap(b) {
-			b = append(make([]byte, 0, 2*cap(b)), b...) // append grows in smaller steps and leaves more garbage
+			room := max(2*int64(cap(b)), sizeOf(r)) // append grows in smaller steps and leaves more garbage
+			b = append(make([]byte, 0, min(room, limit)+1), b...)
 		}
 		var n int
-		n, err = r.Read(b[len(b):cap(b)])
+		n, err = limited.Read(b[len(b):cap(b)])
 		b = b[:len(b)+n]
 	}
 	if err == io.EOF {
@@ -26,4 +28,14 @@ func ReadSmall(r io.Reader, name string, limit int64) ([]byte, error) {
 			Remedy("find out which program wrote the file, then restore the file from its source")
 	}
 	return b, err
+}
+
+// sizeOf returns the size of a local file, and 0 if it is not known.
+func sizeOf(r io.Reader) int64 {
+	if f, ok := r.(*os.File); ok {
+		if fi, err := f.Stat(); err == nil {
+			return fi.Size()
+		}
+	}
+	return 0
 }
