@@ -47,15 +47,18 @@ func (s blobSite) upload(oid filestorage.OID, content string) string {
 	g, err := fixtures.Open(s.data, fixtures.Options{NoSync: true})
 	require.NoError(s.t, err)
 	defer g.Close()
-	records := []fixtures.Record{{OID: 1000 + oid, Data: []byte(s.record)}}
+	txn := g.Begin("", "", nil)
+	txn.Store(1000+oid, []byte(s.record))
 	if s.record != plainBlob {
-		records = append(records, fixtures.Record{OID: 2000 + oid, Data: []byte(s.record)})
+		txn.Store(2000+oid, []byte(s.record))
 	}
-	tid, err := g.Commit("", "", records...)
-	require.NoError(s.t, err)
-	path := filepath.Join(s.blobs, filestorage.Bushy.Path(1000+oid, tid))
+	// As with ZODB, the file is complete before the vote: a live backup reads it when it sees the commit.
+	path := filepath.Join(s.blobs, filestorage.Bushy.Path(1000+oid, txn.TID()))
 	require.NoError(s.t, os.MkdirAll(filepath.Dir(path), 0o750))
 	require.NoError(s.t, os.WriteFile(path, []byte(content), 0o640))
+	require.NoError(s.t, txn.Vote())
+	_, err = txn.Finish()
+	require.NoError(s.t, err)
 	return path
 }
 
