@@ -64,8 +64,8 @@ func (s *site) command(line string) *exec.Cmd {
 	n := slices.IndexFunc(words, func(word string) bool { return !strings.Contains(word, "=") })
 	cmd := exec.Command(program, words[n:]...)
 	cmd.Dir = s.dir
-	cmd.Env = append(words[:n:n], "GOMAXPROCS=1", "HOME="+s.scratch,
-		"ZODBREPL_NOW="+s.now.Add(time.Second).Format(time.RFC3339))
+	cmd.Env = append([]string{"GOMAXPROCS=1", "HOME=" + s.scratch,
+		"ZODBREPL_NOW=" + s.now.Add(time.Second).Format(time.RFC3339)}, words[:n]...)
 	return cmd
 }
 
