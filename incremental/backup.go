@@ -243,10 +243,11 @@ func (b *backup) remember(ctx context.Context) {
 	}
 }
 
-// list lists the repository, again after a change.
-func (b *backup) list(ctx context.Context) (err error) {
-	if b.repo, err = repository.Open(ctx, b.Repository); err == nil {
-		b.repo.Jobs = b.Jobs
+// list lists the repository, again after a change. After an error the earlier listing stays.
+func (b *backup) list(ctx context.Context) error {
+	repo, err := repository.Open(ctx, b.Repository)
+	if err == nil {
+		b.repo, repo.Jobs = repo, b.Jobs
 	}
 	return err
 }
