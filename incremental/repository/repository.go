@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -243,8 +244,9 @@ func (p *Past) add(problem Problem) {
 }
 
 // findTimeline finds the timeline of the newest entry. One that cannot be read is passed over: if it is not the first
-// of its epoch, it hides no promotion, and what was backed up before it can still be recovered.
-func (r *Repository) findTimeline(ctx context.Context, p *Past) error {
+// of its epoch, it hides no promotion, and what was backed up before it can still be recovered. passed gets the errors
+// of those entries.
+func (r *Repository) findTimeline(ctx context.Context, p *Past, passed map[history.Name]error) error {
 	entries := p.Listing.Entries
 	if len(entries) == 0 {
 		return nil
@@ -255,6 +257,7 @@ func (r *Repository) findTimeline(ctx context.Context, p *Past) error {
 		damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Diverged)
 		switch {
 		case damaged && entries[i].Number > 0 && i > 0:
+			passed[entries[i]] = err
 			continue
 		case err != nil:
 			return err
@@ -278,7 +281,8 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		return nil, err
 	}
 	p := &Past{Listing: listing, named: make(map[string]bool)}
-	if err := r.findTimeline(ctx, p); err != nil {
+	passed := map[history.Name]error{}
+	if err := r.findTimeline(ctx, p, passed); err != nil {
 		return nil, err
 	}
 	if err := r.checkPruned(ctx, p); err != nil {
@@ -288,7 +292,8 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	var before history.Ref
 	ends := map[history.Ref]bool{} // the last entries of the timeline's epochs that were read
 	for read := range r.log.Entries(ctx, listing.Entries) {
-		name, e, err := read.Name, read.Record, read.Err
+		// An entry that was passed over stays damaged: if this read succeeded, it would count as stale.
+		name, e, err := read.Name, read.Record, cmp.Or(read.Err, passed[read.Name])
 		removed := listing.Removed(name)
 		switch {
 		case ctx.Err() != nil:
