@@ -147,7 +147,8 @@ func TestStaleDataInABucketIsPrunedOnlyByItsAge(t *testing.T) {
 		return s.List("site/2024")
 	}
 	newest := "site/" + other.increments()[1].File
-	require.ElementsMatch(t, append(stale, newest), prune(0, 100))
-	require.ElementsMatch(t, append(stale, newest), prune(90, 89))
+	all := append(stale, "site/"+m.increments()[0].File, newest) // the stale delta needs its full backup
+	require.ElementsMatch(t, all, prune(0, 100))
+	require.ElementsMatch(t, all, prune(90, 89))
 	require.Equal(t, []string{newest}, prune(90, 91))
 }

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -14,7 +15,8 @@ import (
 // RemoveBefore removes every chain before the full backup keep, which has an entry, and every other file of zodbrepl
 // or repozo with an earlier stamp, as repozo --kill-old-on-full does. Unlike Prune it verifies nothing and does not
 // wait for standbys. A chain that is being read stays, with those after it, and so does the chain of a named
-// moment. Nothing is removed while the database is known to be damaged. The caller holds the lock of the repository.
+// moment or of stale transactions. Nothing is removed while the database is known to be damaged. The caller holds the
+// lock of the repository.
 func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
 	var before extent
 	var r removal
@@ -109,69 +111,101 @@ func (r *removal) findBefore(ctx context.Context, keep repository.Increment) err
 			}
 		}
 	}
-	named, err := namedChains(ctx, repo, stamp, log)
-	if err != nil {
+	kept := spared{repo: repo, before: stamp, log: log, stamps: map[repository.Stamp]bool{}}
+	if err := cmp.Or(kept.addNamed(ctx), kept.addForks(ctx, r.past)); err != nil {
 		return err
 	}
-	r.keepBlobs = r.keepBlobs || named.unlisted
+	r.keepBlobs = r.keepBlobs || kept.unlisted
 	reading.forgetDead(ctx, place)
 	var older []string
 	for _, name := range repo.Names() {
-		if s := repository.StampOf(name); s != "" && s < stamp && repository.IsKnownName(name) && !named.stamps[s] {
+		if s := repository.StampOf(name); s != "" && s < stamp && repository.IsKnownName(name) && !kept.stamps[s] {
 			older = append(older, name)
 		}
 	}
 	goes := func(n history.Name) bool {
-		isNamed := slices.ContainsFunc(named.entries, func(r history.Range) bool { return r.Has(n) })
-		return n.Compare(entry) < 0 && !isNamed
+		isSpared := slices.ContainsFunc(kept.entries, func(r history.Range) bool { return r.Has(n) })
+		return n.Compare(entry) < 0 && !isSpared
 	}
 	return r.find(ctx, goes, older)
 }
 
-// spared are whole chains that RemoveBefore keeps.
+// spared are whole chains before a stamp that RemoveBefore keeps.
 type spared struct {
+	repo   *repository.Repository
+	before repository.Stamp
+	log    *slog.Logger
+
 	stamps   map[repository.Stamp]bool // of their files
 	entries  []history.Range           // from the first to the last entry of each, also across a promotion
 	unlisted bool                      // one of the increments has no entry, and so no list of blobs
 }
 
-// namedChains returns the chains before a stamp that have a named moment.
-func namedChains(ctx context.Context, repo *repository.Repository, before repository.Stamp, log *slog.Logger) (
-	s spared, err error) {
-	names, err := readNames(ctx, repo.Source(), nil)
+// addNamed adds the chains that have a named moment.
+func (s *spared) addNamed(ctx context.Context) error {
+	names, err := readNames(ctx, s.repo.Source(), nil)
 	if err != nil || len(names) == 0 {
-		return s, err
+		return err
 	}
-	chains, err := allChains(ctx, repo)
+	chains, err := allChains(ctx, s.repo)
 	if err != nil {
-		return s, err
+		return err
 	}
-	pins, err := findPins(ctx, repo, chains, names)
-	if err != nil {
-		return s, err
-	}
-	s.stamps = make(map[repository.Stamp]bool)
+	pins, err := findPins(ctx, s.repo, chains, names)
 	for _, c := range chains {
-		i := slices.IndexFunc(pins, func(p pin) bool { return p.chain == c.Stamp })
-		if i < 0 || c.Stamp >= before {
-			continue
+		if i := slices.IndexFunc(pins, func(p pin) bool { return p.chain == c.Stamp }); i >= 0 && c.Stamp < s.before {
+			s.log.Info("a chain has a named moment: it is kept", "chain", c.Stamp, "reason", pins[i].reason())
+			s.add(ctx, c)
 		}
-		log.Info("a chain has a named moment: it is kept", "chain", c.Stamp, "reason", pins[i].reason())
-		lines, _, _ := repo.Dat(ctx, c.Stamp) // its error is among the chain's problems
-		for _, l := range lines {             // a delta of no bytes is no increment, but has a file
-			s.stamps[repository.StampOf(l.File)] = true
-		}
-		var last *history.Record
-		for _, inc := range c.Increments {
-			if s.stamps[inc.Stamp] = true; inc.Entry == nil {
-				s.unlisted = true
-			} else {
-				last = inc.Entry
+	}
+	return err
+}
+
+// addForks adds the chains after which a promotion has left transactions, with the stale increments.
+func (s *spared) addForks(ctx context.Context, past *repository.Past) error {
+	chains, _, err := s.repo.Chains(ctx)
+	if err != nil {
+		return err
+	}
+	forks, err := findForks(ctx, s.repo, past, chains)
+	if err != nil || len(forks) == 0 {
+		return err
+	}
+	if chains, err = allChains(ctx, s.repo); err != nil {
+		return err
+	}
+	for _, c := range chains {
+		for _, f := range forks {
+			if f.chain == c.Stamp && c.Stamp < s.before {
+				s.log.Info("a chain is needed for stale transactions: it is kept", "chain", c.Stamp,
+					"reason", f.reason())
+				s.add(ctx, c)
+				s.entries = append(s.entries, history.Range{First: firstEntry(c.Increments).Name, Last: f.promoted})
 			}
 		}
-		if last != nil {
-			s.entries = append(s.entries, history.Range{First: firstEntry(c.Increments).Name, Last: last.Name})
+	}
+	for _, inc := range past.Stale {
+		if slices.ContainsFunc(s.entries, func(r history.Range) bool { return r.Has(inc.Entry.Name) }) {
+			s.stamps[inc.Stamp] = true
 		}
 	}
-	return s, nil
+	return nil
+}
+
+func (s *spared) add(ctx context.Context, c repository.Chain) {
+	lines, _, _ := s.repo.Dat(ctx, c.Stamp) // its error is among the chain's problems
+	for _, l := range lines {               // a delta of no bytes is no increment, but has a file
+		s.stamps[repository.StampOf(l.File)] = true
+	}
+	var last *history.Record
+	for _, inc := range c.Increments {
+		if s.stamps[inc.Stamp] = true; inc.Entry == nil {
+			s.unlisted = true
+		} else {
+			last = inc.Entry
+		}
+	}
+	if last != nil {
+		s.entries = append(s.entries, history.Range{First: firstEntry(c.Increments).Name, Last: last.Name})
+	}
 }

@@ -232,6 +232,11 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 				because(pin.reason(), pin.increments)
 			}
 		}
+		for _, f := range p.forks {
+			if f.chain == c.Stamp {
+				because(f.reason(), len(c.Increments))
+			}
+		}
 		for _, o := range p.orphans {
 			if o.stays != "" && o.of == c.Stamp {
 				because(o.stays, len(c.Increments))

@@ -276,6 +276,9 @@ func (p *prune) judge(ctx context.Context) error {
 		p.damage, err = findDamage(ctx, p.repo.Source(), p.past, standbys, p.Options)
 	}
 	if err == nil {
+		p.forks, err = p.unexpiredForks(ctx)
+	}
+	if err == nil {
 		err = p.findUnlisted(ctx)
 	}
 	if err == nil {
@@ -331,7 +334,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 			r.bytes += p.sizes[inc.File]
 		}
 	}
-	if p.Orphans {
+	if p.Orphans && len(p.forks) == 0 { // no list has the blobs of a stale journal
 		defer p.spareLeftovers(r, *r)
 		return p.unlistedBlobs(ctx, r)
 	}
@@ -349,6 +352,7 @@ type prune struct {
 	orphans []orphans
 	readers readers
 	pins    []pin
+	forks   []fork
 	dropped []string         // ids of the names that this run drops
 	inLog   int              // index of the newest chain that the log names; -1: none
 	keep    []int            // how many increments stay of each

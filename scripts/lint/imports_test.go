@@ -27,6 +27,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/config", "internal/fault"},
 	{"internal/unrepaired", "internal/nodename incremental/backend incremental/finding incremental/hints " +
 		"incremental/history incremental/repository internal/fault"},
+	{"internal/stale", "internal/durable incremental/backend incremental/history incremental/journal " +
+		"incremental/repository"},
 	{"internal/dirlimit", "internal/fault"},
 	{"internal/readtest", "internal/fault incremental/backend"},
 	{"internal/zconfig", "internal/fault"},
@@ -105,7 +107,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage " +
 		"incremental/finding restore/internal/abandoned"},
 	{"restore/internal/abandoned", "internal/... filestorage incremental/backend incremental/finding " +
-		"incremental/history incremental/journal incremental/repository restore/node"},
+		"incremental/history incremental/repository restore/node"},
 	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository restore/node"},
 	{"restore/diff", "internal/... filestorage incremental/backend incremental/history " +

@@ -17,16 +17,15 @@ import (
 	"log/slog"
 	"os"
 	"path"
-	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/stale"
 	"zodbrepl/restore/node"
 )
 
@@ -99,18 +98,13 @@ type search struct {
 	last     filestorage.TID
 }
 
-// isReplaced reports whether the promotion has ended an epoch.
-func (s search) isReplaced(epoch int) bool {
-	return epoch >= s.promoted.Previous.Epoch && epoch < s.promoted.Epoch
-}
-
 func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, error) {
 	for _, e := range sight.Epochs {
 		head := e.Head
 		if e.Kind.Closes() {
 			head = e.Before
 		}
-		if !s.isReplaced(e.Head.Epoch) || head.Compare(s.promoted.Previous.Name) <= 0 {
+		if !stale.IsReplaced(e.Head.Epoch, s.promoted) || head.Compare(s.promoted.Previous.Name) <= 0 {
 			continue
 		}
 		switch r, ok, err := s.log.NewestIncrement(ctx, head); {
@@ -126,26 +120,12 @@ func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, 
 }
 
 func (s search) inJournals(ctx context.Context) (string, error) {
-	files, err := s.src.List(ctx, journal.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", err
-	}
-	for _, f := range files {
-		stem, _, _ := strings.Cut(f.Name(), ".")
-		of, err := history.ParseName(stem)
-		if err != nil || !s.isReplaced(of.Epoch) || of.Next().Compare(s.promoted.Previous.Name) < 0 {
-			continue
-		}
-		if strings.HasSuffix(f.Name(), durable.QuarantineSuffix) { // a backup has found such transactions in it
-			return path.Join(journal.Dir, f.Name()), nil
-		}
-		if last, err := repository.LastInJournal(ctx, s.src, of); err != nil || last > s.last {
-			return fmt.Sprintf("%s (up to %s)", journal.Name(of), node.TimeText(last)), err
-		}
+	if file, err := stale.Journal(ctx, s.src, s.promoted); file != "" || err != nil {
+		return file, err
 	}
 	problems, err := repository.JournalProblems(ctx, s.src, *s.promoted.Previous)
 	for _, p := range problems {
-		if of, err := history.ParseName(path.Base(p.File)); err == nil && s.isReplaced(of.Epoch) {
+		if of, err := history.ParseName(path.Base(p.File)); err == nil && stale.IsReplaced(of.Epoch, s.promoted) {
 			return p.Err.Error(), nil
 		}
 	}
