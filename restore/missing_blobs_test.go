@@ -6,9 +6,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
+
+func noCopies() ([]backend.Source, error) { return nil, nil }
 
 func TestNoServerStartsAfterAnInterruptedRecoveryOfBlobs(t *testing.T) {
 	p := restoretest.NewPair(t)
@@ -20,10 +23,10 @@ func TestNoServerStartsAfterAnInterruptedRecoveryOfBlobs(t *testing.T) {
 		Blobs: restore.BlobOptions{Directory: t.TempDir(), Progress: func(_, _, _ int64) { cancel() }}}
 	_, err := restore.Recover(ctx, o)
 	require.ErrorIs(t, err, context.Canceled)
-	_, err = restore.MayStart(t.Context(), p.G.Path(), o.Blobs.Directory, nil)
+	_, err = restore.MayStart(t.Context(), p.G.Path(), o.Blobs.Directory, noCopies)
 	require.ErrorContains(t, err, "is incomplete")
 	_, err = restore.Recover(t.Context(), o)
 	require.NoError(t, err)
-	_, err = restore.MayStart(t.Context(), p.G.Path(), o.Blobs.Directory, nil)
+	_, err = restore.MayStart(t.Context(), p.G.Path(), o.Blobs.Directory, noCopies)
 	require.NoError(t, err)
 }

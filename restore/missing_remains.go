@@ -10,11 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -24,9 +26,10 @@ import (
 // returns false without an error for an empty file that is to be recovered as a missing one, and an error for the
 // other remains of a lost volume or a failed copy.
 //
-// A file that ends as a server leaves it is accepted as it is, since a person may have rolled it back. Only for the
-// others, copies is called to open the repository and its targets.
+// A file of the site that ends as a server leaves it is accepted as it is, since a person may have rolled it back.
+// copies opens the repository and its targets. It is not called for such a file if that was ever packed.
 func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.Source, error)) (bool, error) {
+	copies = sync.OnceValues(copies)
 	if vacant, err := isVacant(data); err != nil {
 		return false, err
 	} else if vacant {
@@ -54,6 +57,7 @@ func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.
 		return false, unusable(data, err)
 	}
 	isNew := !hasOne || last.Pos == f.First() && last.Status != filestorage.StatusPacked // ZODB has begun a database
+	isNew = isNew || beginsAfterBackups(ctx, f, copies)
 	if isNew || ext.Tail != filestorage.TailClean && !isVote(f, ext.End, ext.End+ext.InFlight) {
 		err = refuseOlder(ctx, f, copies)
 	}
@@ -61,6 +65,28 @@ func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.
 		err = refuseLostBlobs(ctx, f, ext.End, blobs)
 	}
 	return err == nil, err
+}
+
+// beginsAfterBackups reports whether a Data.fs was never packed, and begins after the last increment of the first
+// copy that has one: a server has started on an empty volume. A copy that cannot be read does not keep a site down;
+// the next backup refuses such a file.
+func beginsAfterBackups(ctx context.Context, f *filestorage.File, copies func() ([]backend.Source, error)) bool {
+	first, err := f.TransactionAt(f.First())
+	if err != nil || first.Status == filestorage.StatusPacked { // with an index, a server runs despite that damage
+		return false
+	}
+	all, _ := copies()
+	for _, src := range all {
+		log := repository.ReadLog(src)
+		sight := log.Sight(ctx, history.Line{}, history.Hint{})
+		if len(sight.Epochs) == 0 {
+			continue
+		}
+		if r, ok, _ := log.NewestIncrement(ctx, sight.Line().At); ok && r.Data.LastTID != 0 {
+			return first.TID > r.Data.LastTID
+		}
+	}
+	return false
 }
 
 func unusable(data string, err error) error {

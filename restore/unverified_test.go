@@ -33,14 +33,14 @@ func TestAnUnverifiedRecoveryHasItsBlobsAndNeverPassesForSound(t *testing.T) {
 	restoretest.RequireSame(t, want[:len(got)], got)
 	require.NotEmpty(t, restoretest.NamedBlobs(t, o.Output))
 	restoretest.RequireBlobs(t, o.Output, o.Blobs.Directory)
-	_, err = restore.MayStart(t.Context(), o.Output, "", nil)
+	_, err = restore.MayStart(t.Context(), o.Output, "", noCopies)
 	require.ErrorContains(t, err, "is known to be damaged")
 
 	require.NoError(t, os.WriteFile(o.Output+".tmp", nil, 0o600)) // a server has run on it
 	p.Grow(1)
 	want = restoretest.Read(t, p.G.Path())
 	require.NoError(t, os.WriteFile(o.Output, want, 0o600))
-	_, err = restore.MayStart(t.Context(), o.Output, "", nil)
+	_, err = restore.MayStart(t.Context(), o.Output, "", noCopies)
 	require.NoError(t, err)
 	_, err = restore.Recover(t.Context(), o)
 	require.Contains(t, fault.Next(err), "new path")
