@@ -40,7 +40,7 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	index := &filestorage.Index{}
 	there := &streams.Comparer{With: f, End: old, Rest: true}
 	ext, err := r.copyTo(ctx, &streams.Sink{W: there}, index)
-	r.common = ext.End
+	r.common = min(ext.End, old)
 	switch {
 	case there.Differs || there.Err != nil || err == nil && (ext.End < old || r.header != nil):
 		return false, nil

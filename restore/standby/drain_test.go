@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
@@ -199,6 +200,18 @@ func TestADryRunOfAPromotionPredictsItAndChangesNothing(t *testing.T) {
 		},
 		"damaged": func(p *restoretest.Pair, _ *standby.PromoteOptions) {
 			restoretest.Change(p.T, p.DataFileOf(p.Newest()), func(b []byte) []byte { return b[:9] })
+		},
+		"a damaged header": func(p *restoretest.Pair, _ *standby.PromoteOptions) {
+			pos := p.G.Size()
+			p.Grow(3)
+			restoretest.Overwrite(p.T, p.G.Path(), pos+16, []byte{0xf0})
+			_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo,
+				Now: p.Now, Blobs: incremental.BlobOptions{Directory: p.MasterBlobs()}})
+			require.NoError(p.T, err)
+			p.Ship()
+		},
+		"a missing blob": func(p *restoretest.Pair, _ *standby.PromoteOptions) {
+			require.NoError(p.T, os.RemoveAll(p.Shipped.Path("blobs")))
 		},
 		"written to": func(p *restoretest.Pair, _ *standby.PromoteOptions) { p.Write(1) },
 	} {

@@ -137,5 +137,5 @@ func (s *follower) verifyPending(ctx context.Context, m node.Missing) error {
 	if err != nil {
 		return err
 	}
-	return seg.Raw(ctx, io.Discard)
+	return seg.checkAlone(ctx, filestorage.NewChecker(seg.inc.File, seg.inc.Start), io.Discard)
 }

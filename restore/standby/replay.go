@@ -54,8 +54,17 @@ const defaultSpool = 32 << 20
 // receives the bytes; the caller reports its errors.
 func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *repository.EndHasher,
 	out io.Writer) error {
+	err := seg.checkAlone(ctx, check, io.MultiWriter(hash, out))
+	if err == nil && hash.EndHash() != seg.EndHash {
+		return seg.misfit(errors.New("the end hash does not match: the increment does not continue this Data.fs"))
+	}
+	return err
+}
+
+// checkAlone is the part of check that needs no Data.fs.
+func (seg segment) checkAlone(ctx context.Context, check *filestorage.Checker, out io.Writer) error {
 	damage := salvage.Continue(check) // only the hashes show whether the master has the damage too
-	if err := seg.Raw(ctx, io.MultiWriter(check, hash, out)); err != nil {
+	if err := seg.Raw(ctx, io.MultiWriter(check, out)); err != nil {
 		return seg.blame(ctx, err)
 	}
 	err := cmp.Or(check.Close(), seg.inc.Describes(check))
@@ -63,18 +72,20 @@ func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *
 		return unusable(fault.New(fault.Corrupt, "increment %s was made of a damaged Data.fs", seg.inc.File).
 			Because(damage.Err).Keeping("Data.fs is unchanged").
 			Remedy("repair the master's Data.fs, and ship a full backup of it: zodbrepl backup --full\n" +
-				"if the master is lost, the repository has its later transactions: zodbrepl recover"))
+				"if the master is lost, a promotion would leave out its later transactions: see \"A damaged " +
+				"header\" in the manual"))
 	}
 	if err == nil && check.Extent().End != seg.Position {
 		err = fmt.Errorf("ends at %d, not at %d", check.Extent().End, seg.Position)
 	}
-	if err == nil && hash.EndHash() != seg.EndHash {
-		err = errors.New("the end hash does not match: the increment does not continue this Data.fs")
-	}
 	if err != nil {
-		return unusable(fault.New(fault.Corrupt, "increment %s", seg.inc.File).Because(err).Remedy(bringAgain))
+		return seg.misfit(err)
 	}
 	return nil
+}
+
+func (seg segment) misfit(err error) error {
+	return unusable(fault.New(fault.Corrupt, "increment %s", seg.inc.File).Because(err).Remedy(bringAgain))
 }
 
 const bringAgain = "if another copy of the repository has the file, restore it from there: zodbrepl repair -r " +
