@@ -73,3 +73,25 @@ func TestAStandbyWithoutTheBlobsGetsNoOffer(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyThatLosesItsBlobDirectoryGetsNoOffer(t *testing.T) {
+	p := restoretest.Following(t)
+	p.StepBlobs(900)
+	require.NoError(t, p.G.Close())
+	o := restoretest.HandoverOptions(p.G.Path(), p.Repo, p.Shipped)
+	o.DryRun = true
+	until := func(isReady bool) (err error) {
+		p.Until("the status is current", func(node.State) bool {
+			_, err = handover.Run(t.Context(), o)
+			return (err == nil) == isReady
+		})
+		return err
+	}
+	run := p.Start(accepts, p.WithBlobs)
+	require.NoError(t, until(true))
+	require.NoError(t, os.Rename(p.Blobs(), p.Blobs()+".unmounted"))
+	require.ErrorContains(t, until(false), p.Blobs())
+	require.NoError(t, os.Rename(p.Blobs()+".unmounted", p.Blobs()))
+	require.NoError(t, until(true))
+	require.NoError(t, run.Stop(t))
+}

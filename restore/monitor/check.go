@@ -306,7 +306,7 @@ func (s Status) hasAllOfItsRepository(standby Copy) bool {
 
 func (s Status) checkMaster(v *Verdict, l Limits, now time.Time) {
 	s.checkRole(v)
-	if len(s.Copies) == 0 {
+	if len(s.Copies) == 0 && s.Condition.Name != node.ConditionFailed { // else no copy was read
 		v.find(Unknown, "give the repository with --repository, or in the configuration", "no copy of %s is known",
 			cmp.Or(s.Data, "the database"))
 	}
@@ -360,6 +360,10 @@ func (s Status) checkCopy(v *Verdict, c Copy, l Limits, now time.Time) {
 		}
 	}
 	s.checkProblem(v, c)
+	if c.reports != "" {
+		v.find(Warning, "run zodbrepl check on the standby; if it has a damaged object, this host probably has it too",
+			"%s is current, but reports a problem: %s", c.Where, c.reports)
+	}
 	if c.isCounted() {
 		v.late(c.Where, c.Since, now, limit, fault.Text(next), fmt.Sprintf("%s has been missing %s", c.Where,
 			fault.Count(c.Missing, "transaction")))

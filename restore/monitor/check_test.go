@@ -12,6 +12,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -470,4 +471,23 @@ func TestACheckOfAStandbyCountsTheBlobsThatItLacks(t *testing.T) {
 	require.NotContains(t, s.Check(monitor.Limits{}, time.Now()).Summary, "blob")
 	s.Blobs.Lacking = 6
 	require.Contains(t, s.Check(monitor.Limits{}, time.Now()).Summary, "except for 6 blobs that no backup had")
+}
+
+func TestACheckOfAMasterShowsTheDamageThatAStandbyHasFound(t *testing.T) {
+	p := restoretest.Following(t)
+	check := func() (monitor.Level, []string) {
+		_, err := p.Watch()
+		require.NoError(t, err)
+		_, v := checkMaster(t, p, 0)
+		return found(t, v)
+	}
+	record := finding.Open(t.Context(), p.Data, nil)
+	require.NoError(t, record.Add(t.Context(),
+		finding.New(finding.DamagedObjects, finding.Broad, p.Data, fault.New(nil, "an object cannot be read"))))
+	level, texts := check()
+	require.Equal(t, monitor.Warning, level)
+	require.Contains(t, texts[0], "damaged-objects")
+	require.NoError(t, record.Clear(t.Context(), finding.DamagedObjects, finding.Broad))
+	level, texts = check()
+	require.Equal(t, monitor.OK, level, texts)
 }

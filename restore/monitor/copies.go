@@ -67,6 +67,7 @@ type Copy struct {
 	updated   time.Time           // when a standby reported this
 	follows   string              // the repository that a standby follows
 	over      string              // what to do if a standby is no more
+	reports   string              // the fault of a standby that is current
 	newest    repository.Boundary // that it has
 	locks     hints.Locks         // that this host sets there
 	step      fault.Step          // Next with its commands
@@ -265,6 +266,8 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 			over: fmt.Sprintf("\nif this standby no longer exists, remove standby/%s from %s", a.Node, place)}
 		if a.Condition != "" && a.Condition != node.ConditionCurrent {
 			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status on the standby"+c.over))
+		} else {
+			c.reports = a.Message
 		}
 		if isSuccessor {
 			c.setProblem(fmt.Sprintf("it was promoted after this host, and is the master in epoch %d", a.Epoch),

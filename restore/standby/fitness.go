@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 
 	"zodbrepl/incremental/finding"
@@ -11,24 +12,38 @@ import (
 // A standby decides by itself whether it may take over: only it knows its findings and its blobs. If it may not, its
 // status has no acceptance, so a master of any release makes no offer.
 
-// accepting returns the id by which this node accepts an offer now, or why it accepts none although it was asked to.
+// accepting returns the id by which this node accepts an offer now, or why it accepts none. A node that was not asked
+// to accept one returns its known damage, which the master probably has too.
 func (s *follower) accepting(ctx context.Context) (acceptance string, unfit error) {
-	if s.acceptance == "" {
-		return "", nil
-	}
-	if s.blobsLeftOut {
-		return "", s.withoutBlobs()
-	}
 	record := finding.Open(ctx, s.data, nil)
 	for _, f := range record.All() {
-		if f.Kind == finding.BlobsLeftOut || !f.Kind.IsWarning() && f.Kind != finding.AbandonedTransactions {
+		switch {
+		case f.Kind.IsWarning(), f.Kind == finding.AbandonedTransactions, f.Kind == finding.BlobsLeftOut:
+		case s.acceptance == "":
+			return "", fault.New(nil, "it has the finding %s", f.Kind)
+		default:
 			return "", f.Err()
 		}
 	}
-	if err := record.Err(); err != nil {
+	if s.acceptance == "" {
+		return "", nil
+	}
+	if err := cmp.Or(record.Err(), s.missingBlobs(ctx, record)); err != nil {
 		return "", err
 	}
 	return s.acceptance, nil
+}
+
+// missingBlobs returns why this node does not have the blobs. An idle watch is slow to notice a lost directory.
+func (s *follower) missingBlobs(ctx context.Context, record *finding.Record) error {
+	if _, isLeftOut := record.Get(finding.BlobsLeftOut); isLeftOut || s.blobsLeftOut {
+		return s.withoutBlobs()
+	}
+	b := s.state.Blobs
+	if b == nil || b.ID == "" {
+		return nil
+	}
+	return s.askBlobs(ctx, blobAnswer, nil, func() error { return CheckBlobDirectory(*b) })
 }
 
 func (s *follower) withoutBlobs() error {
