@@ -168,7 +168,7 @@ kill: s3-server ## kill backup, ship, watch and recover at random moments, ROUND
 	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./scripts/kill -kill.rounds=$(ROUNDS) $(GOTESTFLAGS)
 
 .PHONY: lastcopy
-lastcopy: ## fail each read of each command that destroys data, in each way; 20 minutes
+lastcopy: ## fail each read of each command that destroys data, in each way; over an hour
 	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./scripts/lastcopy -lastcopy.all $(GOTESTFLAGS)
 
 .PHONY: walk

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -80,6 +81,30 @@ func TestAnOutputThatIsKeptReplacesNoEarlierOne(t *testing.T) {
 	require.Equal(t, "earlier", string(restoretest.Read(t, out+".replaced")))
 	restoretest.RequireSame(t, old, restoretest.Read(t, out+".2.replaced"))
 	require.NoFileExists(t, out+".3.replaced")
+}
+
+func TestARecoveryThatCrashesKeepsADoubtfulOutputOnce(t *testing.T) {
+	v := restoretest.NewVault(t)
+	v.Commit(2)
+	v.Backup()
+	want := v.Bytes()
+	v.Commit(1)
+	old := v.Bytes()[:v.G.Size()-3]
+	for _, point := range []string{"built", "unindexed", "renamed"} {
+		out, _, err := recoverOver(v, old, func(o *restore.RecoverOptions) {
+			crashing := crashpoint.With(t.Context(), func(at string) {
+				if at == point {
+					panic("crash")
+				}
+			})
+			require.PanicsWithValue(t, "crash", func() { _, _ = restore.Recover(crashing, *o) })
+			restoretest.RequireSame(t, old, restoretest.Read(t, o.Output+".replaced"))
+		})
+		require.NoError(t, err, point)
+		restoretest.RequireSame(t, want, restoretest.Read(t, out))
+		restoretest.RequireSame(t, old, restoretest.Read(t, out+".replaced"))
+		require.NoFileExists(t, out+".2.replaced", point)
+	}
 }
 
 func TestARollbackNeedsEveryIncrementOfWhatItDrops(t *testing.T) {

@@ -32,6 +32,10 @@ type trial struct {
 	loss func(code int) error
 	// ifBroken replaces the trial for errors that last, if the command waits for their end.
 	ifBroken *trial
+	// until reports that a service has done its work. It is nil for a command that exits by itself.
+	until func() bool
+	// always selects failures that each sample has.
+	always func(tracer) bool
 }
 
 func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
@@ -42,13 +46,18 @@ func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
 			c := prepare(s)
 			reset := s.snapshot()
 			reset()
-			sound := &tracer{}
+			sound := &tracer{until: c.until}
 			code, output := s.trace(sound, c.line)
 			require.Equal(t, c.code, code, output)
 			require.NoError(t, c.loss(code), output)
 
 			all := plan(sound, rand.New(rand.NewPCG(testkit.Seed(t), 0)))
-			want, failed := min(testkit.Size(2, 40), len(all)), 0
+			var first []tracer
+			if c.always != nil {
+				first = slices.DeleteFunc(slices.Clone(all), func(tr tracer) bool { return !c.always(tr) })
+				all = append(first, slices.DeleteFunc(all, c.always)...)
+			}
+			want, failed := min(len(first)+testkit.Size(2, 40), len(all)), 0
 			if *every {
 				want = len(all)
 			}
@@ -59,6 +68,7 @@ func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
 				if tr.how == broken && c.ifBroken != nil {
 					c = *c.ifBroken
 				}
+				tr.until = c.until
 				code, output := s.trace(&tr, c.line)
 				err := c.loss(code)
 				if code < 0 || strings.Contains(output, "goroutine ") {

@@ -144,6 +144,12 @@ func (s *site) journal(to string) {
 	require.True(s.t, ok)
 }
 
+// has reports whether a file matches a pattern.
+func (s *site) has(pattern string) bool {
+	paths, _ := filepath.Glob(s.path(pattern))
+	return len(paths) > 0
+}
+
 // damage changes a byte in the last record of the last file that matches a pattern.
 func (s *site) damage(pattern string) {
 	paths, _ := filepath.Glob(s.path(pattern))

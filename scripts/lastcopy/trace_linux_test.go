@@ -2,6 +2,7 @@ package lastcopy
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 	"unsafe"
@@ -52,12 +54,15 @@ type tracer struct {
 	at   read // zero: none fails
 	how  failure
 	bit  uint64 // selects the one that is wrong
+	// until is for a service: it gets SIGTERM when it has done its work, or has had time to retry the failed read.
+	until func() bool
 
 	reads  []read
 	failed bool
 
 	counts  map[access]int
 	entered map[int]syscallInfo // by thread
+	failing chan struct{}       // closed at the first failure
 }
 
 // syscallInfo is the beginning of the kernel's struct ptrace_syscall_info.
@@ -75,7 +80,7 @@ const endless = 5000
 func (tr *tracer) run(cmd *exec.Cmd) (int, error) {
 	runtime.LockOSThread() // the tracer is a thread
 	defer runtime.UnlockOSThread()
-	tr.counts, tr.entered = map[access]int{}, map[int]syscallInfo{}
+	tr.counts, tr.entered, tr.failing = map[access]int{}, map[int]syscallInfo{}, make(chan struct{})
 	// The group lets wait4 collect the threads of this command, and no child of another test.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Ptrace: true, Setpgid: true}
 	if err := cmd.Start(); err != nil {
@@ -83,6 +88,13 @@ func (tr *tracer) run(cmd *exec.Cmd) (int, error) {
 	}
 	defer cmd.Process.Release()
 	defer time.AfterFunc(2*time.Minute, func() { _ = cmd.Process.Kill() }).Stop()
+	if tr.until != nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		var ending sync.WaitGroup
+		defer ending.Wait()
+		defer cancel()
+		ending.Go(func() { tr.endService(ctx, cmd.Process) })
+	}
 	const options = unix.PTRACE_O_TRACESYSGOOD | unix.PTRACE_O_TRACECLONE | unix.PTRACE_O_TRACEEXEC |
 		unix.PTRACE_O_EXITKILL
 	for pid, isFirst := cmd.Process.Pid, true; ; {
@@ -117,6 +129,24 @@ func (tr *tracer) run(cmd *exec.Cmd) (int, error) {
 	}
 }
 
+func (tr *tracer) endService(ctx context.Context, service *os.Process) {
+	const retry = 1500 * time.Millisecond // a live backup pauses for a second after its first failure
+	var retried <-chan time.Time
+	for failing, isDue := tr.failing, false; !isDue; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-failing:
+			failing, retried = nil, time.After(retry)
+		case <-retried:
+			isDue = true
+		case <-time.After(10 * time.Millisecond):
+			isDue = tr.until()
+		}
+	}
+	_ = service.Signal(unix.SIGTERM)
+}
+
 // atCall handles a thread that has stopped before or after a system call. A failure replaces the result of a call.
 func (tr *tracer) atCall(thread int) error {
 	var info syscallInfo
@@ -143,7 +173,10 @@ func (tr *tracer) atCall(thread int) error {
 	if a != tr.at.access || this.nth < tr.at.nth {
 		return nil
 	}
-	tr.failed = true
+	if !tr.failed {
+		tr.failed = true
+		close(tr.failing)
+	}
 	switch later := this.nth - tr.at.nth; {
 	case tr.how.errno != 0 && (later == 0 || tr.how.lasts):
 		return setResult(thread, -int64(tr.how.errno))

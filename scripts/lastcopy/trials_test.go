@@ -4,19 +4,28 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/restoretest"
 )
 
 // Without a codec, only our own hashes notice wrong bytes.
 const (
 	backup    = "backup -f a/Data.fs --blobs a/blobs -r repo --codec none --nice none"
+	backupB   = "backup -f b/Data.fs --blobs b/blobs -r share --codec none --nice none"
+	live      = backup + " --live --ship share"
 	ship      = "ship -r repo --to share"
 	watch     = "watch --once --from share --data b/Data.fs --blobs b/blobs"
 	promote   = "promote --data b/Data.fs --drain-limit 1m"
@@ -25,6 +34,11 @@ const (
 	recoverA  = "recover -r repo -o a/Data.fs --blobs a/blobs"
 	ifMissing = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
 		"ZODBREPL_TARGETS=$SITE/share recover --if-missing"
+)
+
+var (
+	oldJournal = journal.Name(history.Name{Epoch: 1, Number: 1})
+	second     = history.Name{Epoch: 1, Number: 2}
 )
 
 // begin commits twice, the second time with a blob, and then runs commands.
@@ -51,9 +65,49 @@ func (s *site) failOver(pack bool) commit {
 	if s.commit("b"); pack {
 		s.pack("b")
 	}
-	s.run("backup -f b/Data.fs --blobs b/blobs -r share --codec none --nice none")
+	s.run(backupB)
 	return own
 }
+
+// abandon returns a commit that deliver has copied to the share, and that b has missed: it was promoted without the
+// share, and has begun a new chain there since. No command has looked for that commit.
+func (s *site) abandon(deliver func()) commit {
+	s.begin(backup, ship, watch)
+	left := s.store("a", 2)
+	deliver()
+	require.NoError(s.t, os.Rename(s.path("share"), s.path("away")))
+	s.run(promote)
+	require.NoError(s.t, os.Rename(s.path("away"), s.path("share")))
+	s.commit("b")
+	s.run(backupB + " --full")
+	return left
+}
+
+// rescues returns an error unless the steps of the manual recover a commit that a promotion has left in the share.
+func (s *site) rescues(left commit) error {
+	defer os.RemoveAll(s.path("copy"))
+	promoted := repository.StampAt(left.tid.Time().Add(3 * time.Minute))
+	for _, f := range s.files("share") {
+		name := strings.TrimSuffix(strings.TrimPrefix(f.path, s.path("share")+"/"), ".quarantine")
+		isLater := strings.HasPrefix(name, "log/00002-") || repository.StampOf(name) >= promoted
+		if !f.info.IsDir() && !isLater && !strings.HasSuffix(name, ".dat") {
+			s.write("copy/"+name, f.content)
+		}
+	}
+	return s.recovers("copy", left)
+}
+
+// rollBack returns a commit that only the journal in a directory has: Data.fs has lost it, and has a later one.
+func (s *site) rollBack(journal string) commit {
+	back, lost := s.begin(backup, ship), s.commit("a")
+	s.journal(journal)
+	s.write("a/Data.fs", back.file)
+	s.commit("a")
+	return lost
+}
+
+// never is the end of the work of a service that must refuse.
+func never() bool { return false }
 
 // ifOK returns err if a command has reported success.
 func ifOK(code int, err error) error {
@@ -94,6 +148,31 @@ var trials = map[string]func(s *site) trial{
 			}
 			return errors.Join(s.isAt("a", back), s.keeps("a", commit{blob: later.blob}))
 		}}
+	},
+	"recover extends an earlier recovery": func(s *site) trial {
+		first, last := s.begin(backup), s.store("a", 2)
+		s.run(backup)
+		s.write("a/Data.fs", first.file)
+		misreadHead := func(tr tracer) bool { return tr.how == wrong && tr.at.path == "repo/"+second.Path() }
+		return trial{line: recoverA, always: misreadHead, loss: func(code int) error {
+			if code != 0 && s.isAt("a", first) == nil {
+				return nil
+			}
+			return s.isAt("a", last)
+		}}
+	},
+	"recover keeps a file whose last commit is cut short": func(s *site) trial {
+		s.begin(backup)
+		torn := s.store("a", 2)
+		torn.raw = torn.raw[:len(torn.raw)-3]
+		s.write("a/Data.fs", torn.file[:len(torn.file)-3])
+		return trial{line: recoverA, loss: func(int) error { return s.keeps("a", torn) }}
+	},
+	"export meets another file at its output": func(s *site) trial {
+		s.begin(backup)
+		own := s.commit("a")
+		return trial{line: "export -r repo --oid 1 -o a/Data.fs", code: 2,
+			loss: func(int) error { return s.isAt("a", own) }}
 	},
 	"recover if missing replaces an empty file": func(s *site) trial {
 		s.begin(backup, ship)
@@ -158,6 +237,17 @@ var trials = map[string]func(s *site) trial{
 			return s.isAt("b", after)
 		}}
 	},
+	"watch meets a full backup with damaged records": func(s *site) trial {
+		s.begin()
+		sound := s.commit("a")
+		s.run(backup, ship, watch)
+		s.damage("a/Data.fs")
+		s.damage("repo/*.fs")
+		s.pack("a")
+		require.Error(s.t, s.command(backup).Run())
+		s.run(ship)
+		return trial{line: watch, loss: func(int) error { return s.keeps("b", sound) }}
+	},
 	"watch meets a master that was rolled back": func(s *site) trial {
 		back, own := s.begin(), s.commit("a")
 		s.run(backup, ship, watch)
@@ -207,6 +297,48 @@ var trials = map[string]func(s *site) trial{
 		return trial{line: "prune -r repo --keep-last 1 --orphans",
 			loss: func(int) error { return s.recovers("repo", named, last) }}
 	},
+	"prune cuts a chain after a named recovery point": func(s *site) trial {
+		s.begin(backup)
+		named := s.store("a", 2)
+		s.run(backup + " --name before-upgrade")
+		s.store("a", 2)
+		s.run(backup)
+		last := s.nextChain()
+		return trial{line: "prune -r repo --keep-last 1 --cut-chains",
+			loss: func(int) error { return s.recovers("repo", named, last) }}
+	},
+	"prune meets a chain that a standby has not applied": func(s *site) trial {
+		s.begin(backup, ship, watch)
+		unapplied := s.store("a", 2)
+		s.run(backup)
+		s.nextChain()
+		s.run(ship)
+		return trial{line: "prune -r share --keep-last 1",
+			loss: func(int) error { return s.recovers("share", unapplied) }}
+	},
+	"prune meets an increment that a promotion has left": func(s *site) trial {
+		left := s.abandon(func() { s.run(backup, ship) })
+		return trial{line: "prune -r share --keep-last 1 --cut-chains --quarantine-age 90d",
+			loss: func(int) error { return s.rescues(left) }}
+	},
+	"prune meets a journal that a promotion has left": func(s *site) trial {
+		left := s.abandon(func() { s.journal("share") })
+		return trial{line: "ZODBREPL_NOW=2099-01-01T00:00:00Z prune -r share --keep-last 1 --orphans",
+			loss: func(int) error { return s.rescues(left) }}
+	},
+	"repozo meets an increment that a promotion has left": func(s *site) trial {
+		left := s.abandon(func() { s.run(backup, ship) })
+		return trial{line: "repozo -B -F -k -f b/Data.fs --blobs b/blobs -r share",
+			loss: func(int) error { return s.rescues(left) }}
+	},
+	"ship prunes a target whose newest chain is damaged": func(s *site) trial {
+		good := s.begin(backup, ship)
+		s.nextChain()
+		s.run(ship)
+		s.damage("share/*.fs")
+		return trial{line: "ship -r repo --prune-targets --to file://$SITE/share?keep-last=1",
+			loss: func(int) error { return s.recovers("share", good) }}
+	},
 	"prune meets a damaged newest chain": func(s *site) trial {
 		good := s.begin(backup)
 		s.nextChain()
@@ -229,11 +361,46 @@ var trials = map[string]func(s *site) trial{
 		}}
 	},
 	"backup meets a journal with a commit that Data.fs has lost": func(s *site) trial {
-		back, lost := s.begin(backup), s.commit("a")
-		s.journal("repo")
-		s.write("a/Data.fs", back.file)
-		s.commit("a")
+		lost := s.rollBack("repo")
 		return trial{line: backup, code: 5, loss: func(int) error { return s.keeps("repo", lost) }}
+	},
+	"backup meets an increment without an entry, after a pack": func(s *site) trial {
+		s.begin(backup)
+		dats, _ := filepath.Glob(s.path("repo/*.dat"))
+		dat, own := restoretest.Read(s.t, dats[0]), s.store("a", 2)
+		s.run(backup)
+		require.NoError(s.t, errors.Join(os.WriteFile(dats[0], dat, 0o644), os.RemoveAll(s.path("repo/hints")),
+			os.Remove(s.path("repo/"+second.Path()))))
+		s.store("a", 2)
+		s.pack("a")
+		unlisted := func(tr tracer) bool { return tr.how == broken && tr.at.access == access{"list", "repo"} }
+		return trial{line: backup, always: unlisted, loss: func(int) error { return s.keeps("repo", own) }}
+	},
+	"live backup replaces the journals": func(s *site) trial {
+		s.begin(backup, ship)
+		last := s.store("a", 2)
+		s.journal("repo")
+		s.journal("share")
+		return trial{line: live, until: func() bool { return !s.has("*/" + oldJournal) },
+			loss: func(int) error { return errors.Join(s.recovers("repo", last), s.recovers("share", last)) }}
+	},
+	"live backup meets a journal with a commit that Data.fs has lost": func(s *site) trial {
+		lost := s.rollBack("repo")
+		return trial{line: live, code: 5, until: never, loss: func(int) error { return s.keeps("repo", lost) }}
+	},
+	"live backup meets such a journal in a target": func(s *site) trial {
+		lost := s.rollBack("share")
+		return trial{line: live, code: 5, until: never, loss: func(int) error { return s.keeps("share", lost) }}
+	},
+	"live backup gives up such a journal": func(s *site) trial {
+		lost := s.rollBack("share")
+		return trial{line: live + " --replaced", until: func() bool { return !s.has("share/" + oldJournal) },
+			loss: func(int) error { return s.keeps("share", lost) }}
+	},
+	"ship meets a journal with a commit that Data.fs has lost": func(s *site) trial {
+		lost := s.rollBack("share")
+		s.run(backup)
+		return trial{line: ship, code: 5, loss: func(int) error { return s.keeps("share", lost) }}
 	},
 	"prune meets the report of a damaged standby": func(s *site) trial {
 		first := s.begin(backup, ship, watch)
@@ -269,6 +436,12 @@ var trials = map[string]func(s *site) trial{
 			}
 			return s.isAt("a", own)
 		}}
+	},
+	"repair meets a blob whose backup is damaged": func(s *site) trial {
+		last := s.begin(backup)
+		s.damage("repo/" + blob.Store.Path(1, last.tid))
+		return trial{line: "repair -f a/Data.fs --blobs a/blobs -r repo",
+			loss: func(int) error { return s.isAt("a", last) }}
 	},
 	"repair replaces a file of the repository": func(s *site) trial {
 		first, last := s.begin(backup), s.commit("a")
