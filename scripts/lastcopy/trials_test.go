@@ -106,6 +106,14 @@ func (s *site) rollBack(journal string) commit {
 	return lost
 }
 
+// resumeLive returns the trial of a live backup after one that has delivered a commit with a blob, and was killed.
+// Without the blob directory, it can neither make an increment nor deliver that commit again.
+func (s *site) resumeLive(delivered commit) trial {
+	return trial{line: live, until: func() bool { return !s.has("*/" + oldJournal) },
+		always: func(tr tracer) bool { return tr.how == broken && tr.at == read{access{"open", "a/blobs"}, 1} },
+		loss:   func(int) error { return errors.Join(s.recovers("repo", delivered), s.recovers("share", delivered)) }}
+}
+
 // never is the end of the work of a service that must refuse.
 func never() bool { return false }
 
@@ -381,8 +389,22 @@ var trials = map[string]func(s *site) trial{
 		last := s.store("a", 2)
 		s.journal("repo")
 		s.journal("share")
-		return trial{line: live, until: func() bool { return !s.has("*/" + oldJournal) },
-			loss: func(int) error { return errors.Join(s.recovers("repo", last), s.recovers("share", last)) }}
+		return s.resumeLive(last)
+	},
+	"live backup replaces journals that go on after an increment": func(s *site) trial {
+		s.begin(backup, ship)
+		backedUp, last := s.commit("a"), s.store("a", 2)
+		s.journal("repo")
+		frames := s.read("repo/" + oldJournal)
+		require.NoError(s.t, os.Remove(s.path("repo/"+oldJournal)))
+		s.write("a/Data.fs", backedUp.file)
+		s.run(backup, ship)
+		s.write("a/Data.fs", last.file)
+		for _, dir := range []string{"repo/", "share/"} {
+			s.write(dir+oldJournal, frames)
+			s.write(dir+blob.Store.Path(2, last.tid), last.blob)
+		}
+		return s.resumeLive(last)
 	},
 	"live backup meets a journal with a commit that Data.fs has lost": func(s *site) trial {
 		lost := s.rollBack("repo")

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 )
 
 // tidy settles the journals that other runs have left in a place, before the one behind entry is written there.
@@ -27,10 +28,40 @@ func (m *master) tidy(ctx context.Context, p backend.Place, entry history.Name) 
 			return err
 		}
 	}
-	if err = m.left().Settle(ctx, p, entry.Epoch, all); err == nil {
+	if err = m.left().Settle(ctx, p, entry.Epoch, all); err == nil && isOverwritten {
+		err = m.mayReplace(ctx, p, entry, all)
+	}
+	if err == nil {
 		m.ownFrom.LoadOrStore(p.String(), entry)
 	}
 	return err
+}
+
+// mayReplace refuses to replace journals that continue an entry, until this run has read their commits again. The
+// backup at its start has failed then, and the cause may keep those commits from the new journal too.
+func (m *master) mayReplace(ctx context.Context, p backend.Place, entry history.Name, journals []history.Name) error {
+	for _, of := range journals {
+		if of != entry && of.Next() != entry {
+			continue
+		}
+		last, err := repository.LastInJournal(ctx, p, of)
+		if err != nil {
+			return err
+		}
+		if last <= m.stream.now().last {
+			continue
+		}
+		r, err := repository.ReadLog(m.Repository).Read(ctx, entry)
+		if err != nil {
+			return err
+		}
+		isReplaced := of != entry && r.Kind != history.Delta || r.Data != nil && last <= r.Data.LastTID
+		if !isReplaced {
+			return fault.New(nil, "%s has commits of an earlier run that no increment has yet",
+				fault.Path(p, journal.Name(of))).Keeping("that journal is unchanged")
+		}
+	}
+	return nil
 }
 
 func (m *master) left() repository.LeftJournals {
