@@ -340,7 +340,8 @@ func prunedFork(s *site) {
 	s.commit("bms2", "today", small)
 	s.pack("bms2")
 	s.run("bms2", s.cronLine("bms2", "bms2/repo", "share"))
-	s.run("bms2", "prune -r share --keep-last 1 --ignore-standbys")
+	require.Contains(s.t, s.run("bms2", "prune -r share --keep-last 1 --ignore-standbys --dry-run"), "stale ")
+	s.run("bms2", "prune -r share --keep-last 1 --ignore-standbys --ignore-damage")
 	require.Contains(s.t, s.fail(5, "bms3", watchLine("bms3", "share")+"--once"), "when it was promoted")
 	require.Equal(s.t, s.last("newest").SHA256, s.dataHash("bms3"))
 }
