@@ -53,6 +53,9 @@ func (x *Index) swap(oid OID, pos int64) (old int64, ok bool) {
 	if n := len(l.off); l.off[n-1] < off { // the usual case when an index is built
 		if n == leafMax {
 			x.begin(i+1, oid, pos)
+			if last := x.leaves[i+1]; i+2 == len(x.leaves) { // it will fill up too, and growing would leave garbage
+				last.off, last.pos = slices.Grow(last.off, leafMax-1), slices.Grow(last.pos, leafMax-1)
+			}
 			return 0, false
 		}
 		l.off, l.pos = append(l.off, off), append(l.pos, uint64(pos))

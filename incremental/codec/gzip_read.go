@@ -20,7 +20,7 @@ const (
 	memberTrailer = 8                                // CRC-32 and raw size
 	minStored     = memberHeader + 2 + memberTrailer // with the shortest deflate data
 	maxStored     = MemberSize + 64<<10              // deflate makes nothing larger than this of memberSize bytes
-	gzipReadJobs  = 8                                // bounds the memory to about 4 MiB each
+	gzipReadJobs  = 6                                // bounds the memory to about 4 MiB each
 	fieldPrefix   = "\x08\x00ZR\x04\x00"             // XLEN, the subfield's name and its length
 	gzipPrefix    = "\x1f\x8b\x08\x04"               // deflate, FEXTRA and no other flag
 	fieldAt       = memberField - len(fieldPrefix)   // offset of fieldPrefix
