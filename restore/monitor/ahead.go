@@ -70,3 +70,10 @@ func madeAt(ctx context.Context, src backend.Source, r history.Record) time.Time
 	}
 	return r.Created
 }
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}

@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
-	"zodbrepl/restore/internal/search"
+	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
 )
 
@@ -50,7 +50,7 @@ type Board struct {
 
 	mu       sync.Mutex
 	sites    []Site
-	searcher search.Searcher
+	searcher page.Search
 }
 
 // Set replaces what is known of a database. The databases keep the order in which they were set first.
@@ -148,7 +148,7 @@ func (b *Board) Handler() http.Handler {
 		reading.Wait()
 		sendPage(w, all)
 	})
-	mux.Handle("GET /transactions", searchPage{&b.searcher, b.Searches})
+	mux.Handle("GET /transactions", searchHandler(&b.searcher, b.Searches))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		sendJSON(w, http.StatusOK, b.Sites(time.Now()))
 	})

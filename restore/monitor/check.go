@@ -9,44 +9,24 @@ import (
 
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 )
 
 // Level is a state in the convention of monitoring plug-ins. Its value is their exit code.
-type Level int
+type Level = triage.Level
 
 // The levels.
 const (
-	OK Level = iota
-	Warning
-	Critical
-	Unknown
+	OK       = triage.OK
+	Warning  = triage.Warning
+	Critical = triage.Critical
+	Unknown  = triage.Unknown
 )
 
-// MarshalText implements encoding.TextMarshaler.
-func (l Level) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
-
-func (l Level) String() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[l] }
-
 // Worst returns the level that counts of several. What is not known may be as bad as anything but CRITICAL.
-func Worst(levels ...Level) Level {
-	order := []Level{OK, Warning, Unknown, Critical}
-	return slices.MaxFunc(append(levels, OK), func(a, b Level) int {
-		return cmp.Compare(slices.Index(order, a), slices.Index(order, b))
-	})
-}
-
-// graver compares two levels for a list that begins with the gravest.
-func graver(a, b Level) int {
-	switch {
-	case a == b:
-		return 0
-	case Worst(a, b) == a:
-		return -1
-	}
-	return 1
-}
+func Worst(levels ...Level) Level { return triage.Worst(levels...) }
 
 // Limits say when a database is not protected well enough. Beyond them it is CRITICAL, from the half on WARNING.
 type Limits struct {
@@ -207,7 +187,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 
 // conclude sorts the findings. The gravest one is the level and the summary.
 func (v *Verdict) conclude() {
-	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return graver(a.Level, b.Level) })
+	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return triage.Graver(a.Level, b.Level) })
 	if len(v.Findings) > 0 {
 		v.Level, v.Summary = v.Findings[0].Level, v.Findings[0].Text
 	}

@@ -5,5 +5,4 @@
 //
 // It promises: Data.fs, the state and the source are never changed. A source that cannot be read is a condition, and
 // never counts as "nobody else was promoted". Health answers from memory, even while the source or a disk hangs.
-// The page shows nothing that was read earlier without the time of that reading, and no green mark beside a problem.
 package monitor

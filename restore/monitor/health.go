@@ -9,7 +9,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/restore/internal/search"
+	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
 )
 
@@ -43,7 +43,7 @@ type Health struct {
 	increments atomic.Int64  // that were applied
 	written    atomic.Int64  // their bytes in Data.fs
 
-	searcher search.Searcher
+	searcher page.Search
 
 	mu         sync.Mutex
 	phase      phase

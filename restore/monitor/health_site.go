@@ -16,7 +16,7 @@ const lateFrom = time.Minute
 // lately returns the times of the last day in which the standby lacked something, up to now. h.mu is held.
 func (h *Health) lately() []Delay {
 	now := h.now()
-	late := slices.DeleteFunc(slices.Clone(h.late), func(d Delay) bool { return now.Sub(d.Until) > day })
+	late := slices.DeleteFunc(slices.Clone(h.late), func(d Delay) bool { return now.Sub(d.Until) > 24*time.Hour })
 	if !h.current.IsZero() && now.Sub(h.current) > lateFrom {
 		late = append(late, Delay{Since: h.current, Until: now})
 	}

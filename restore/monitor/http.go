@@ -10,7 +10,9 @@ import (
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
+	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
 )
 
@@ -34,7 +36,7 @@ func (h *Health) Handler() http.Handler {
 		s.Past, s.isSearchable = past, h.Search != nil
 		sendPage(w, Sites{Level: s.Level, Databases: []Site{s}})
 	})
-	mux.Handle("GET /transactions", searchPage{&h.searcher, map[string]OpenRepository{h.Storage: h.Search}})
+	mux.Handle("GET /transactions", searchHandler(&h.searcher, map[string]OpenRepository{h.Storage: h.Search}))
 	mux.HandleFunc("GET /healthz", h.serveHealth)
 	mux.HandleFunc("GET /role", func(w http.ResponseWriter, q *http.Request) { respondRole(w, q, h.Report().Role) })
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { sendMetrics(w, h.Metrics()) })
@@ -105,14 +107,25 @@ func sendMetrics(w http.ResponseWriter, m Metrics) {
 }
 
 func sendPage(w http.ResponseWriter, all Sites) {
-	sendHTML(w, http.StatusOK, func(host string) ([]byte, error) { return Page(host, all, time.Now()) })
+	sendHTML(w, func(host string) (int, []byte, error) {
+		b, err := Page(host, all, time.Now())
+		return http.StatusOK, b, err
+	})
 }
 
-func sendHTML(w http.ResponseWriter, code int, render func(host string) ([]byte, error)) {
+// searchHandler answers GET /transactions.
+func searchHandler(s *page.Search, repositories map[string]OpenRepository) http.HandlerFunc {
+	return func(w http.ResponseWriter, q *http.Request) {
+		sendHTML(w, func(host string) (int, []byte, error) { return s.Render(host, q, repositories) })
+	}
+}
+
+func sendHTML(w http.ResponseWriter, render func(host string) (code int, body []byte, err error)) {
 	host, err := nodename.Get()
+	var code int
 	var b []byte
 	if err == nil {
-		b, err = render(host)
+		code, b, err = render(host)
 	}
 	if err != nil {
 		http.Error(w, plain.Line(err.Error()), http.StatusInternalServerError)
@@ -147,7 +160,7 @@ func (r Report) String() string {
 	if r.Message != "" {
 		fmt.Fprintf(&b, "\n%s", plain.Line(r.Message))
 	}
-	for _, step := range alternatives(r.Next) {
+	for _, step := range triage.Alternatives(r.Next) {
 		fmt.Fprintf(&b, "\nnext: %s", plain.Line(step))
 	}
 	return b.String()

@@ -1,174 +1,218 @@
 package monitor
 
 import (
-	"bytes"
-	"crypto/sha256"
-	_ "embed"
-	"encoding/base64"
 	"fmt"
-	"html/template"
-	"slices"
-	"sync"
+	"strings"
 	"time"
-)
 
-// The page is one document: its style and its script are in it, and it loads nothing.
-var (
-	//go:embed page.html
-	pageHTML string
-	//go:embed page_search.html
-	searchHTML string
-	//go:embed page.css
-	pageStyle string
-	//go:embed page.js
-	pageScript string
+	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/internal/page"
+	"zodbrepl/restore/node"
 )
-
-// pageTemplate is parsed for the first page: most commands show none.
-var pageTemplate = sync.OnceValue(func() *template.Template {
-	t := template.Must(template.New("page").Funcs(template.FuncMap{"sign": sign}).Parse(pageHTML))
-	template.Must(t.New("search").Parse(searchHTML))
-	return t
-})
 
 // PagePolicy returns the Content-Security-Policy of the page. Only its own script runs, whatever others have written
 // into a description.
-func PagePolicy() string {
-	hash := func(s string) string {
-		sum := sha256.Sum256([]byte(s))
-		return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
-	}
-	return "default-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; img-src data:; " +
-		"connect-src 'self'; style-src " + hash(pageStyle) + "; script-src " + hash(pageScript)
-}
-
-// maxShown is the number of problems, and of copies of a database, that the page shows.
-const maxShown = 50
-
-// page is what page.html shows. Its words are made here.
-type page struct {
-	Host     string
-	Now      moment
-	Level    Level
-	Headline string
-	Icon     template.URL
-	LostIcon template.URL // replaces Icon while the page is out of date
-	Style    template.CSS
-	Script   template.JS
-	Problems []problem // the gravest first
-	More     int       // that are not shown
-	Sites    []siteView
-}
-
-// problem is one thing to do, with all the findings that call for it.
-type problem struct {
-	Level    Level
-	Findings []found
-	Next     []string // the alternatives
-}
-
-type found struct{ Storage, Text string } // Storage is "" if there is only one
+func PagePolicy() string { return page.Policy() }
 
 // Page returns the page that shows the databases of a host at a time.
 func Page(host string, all Sites, now time.Time) ([]byte, error) {
-	all = withPastProblems(all, now)
-	p := page{Host: clip(host), Now: moment{now, now}, Level: all.Level, Style: template.CSS(pageStyle),
-		Script: template.JS(pageScript), Icon: icon(all.Level), LostIcon: icon(Unknown), Problems: problemsOf(all)}
+	var databases []page.Database
 	for _, s := range all.Databases {
-		p.Sites = append(p.Sites, viewOf(s, now))
+		databases = append(databases, s.forPage(now))
 	}
-	p.Headline = headline(all, p.Problems)
-	if n := len(p.Problems); n > maxShown {
-		p.Problems, p.More = p.Problems[:maxShown], n-maxShown
-	}
-	var b bytes.Buffer
-	err := pageTemplate().Execute(&b, p)
-	return b.Bytes(), err
+	return page.Render(host, all.Level, databases, now)
 }
 
-// withPastProblems adds what only the page has found. Where the check has a finding about that repository already, it
-// is probably the same fault, and the database's section shows it.
-func withPastProblems(all Sites, now time.Time) Sites {
-	all.Databases = slices.Clone(all.Databases)
-	for i := range all.Databases {
-		s := &all.Databases[i]
-		if s.Past == nil || s.Past.Problem == "" {
-			continue
-		}
-		f := s.Past.finding()
-		if slices.ContainsFunc(s.Findings, func(o Finding) bool { return o.about == "" || o.about == f.about }) {
-			continue
-		}
-		if read := s.Past.readAt(now); read.IsOld() {
-			f.Text += " (as of " + read.Seconds() + ")"
-		}
-		s.Findings, s.Level = append(slices.Clip(s.Findings), f), Worst(s.Level, f.Level)
-		all.Level = Worst(all.Level, s.Level)
+// forPage puts a site into the words of the page.
+func (s Site) forPage(now time.Time) page.Database {
+	d := page.Database{Storage: s.Storage, Level: s.Level, Role: "Role not known", Read: s.Read, Past: s.Past,
+		Late: s.Late, IsSearchable: s.isSearchable}
+	for _, f := range s.Findings {
+		d.Problems = append(d.Problems, triage.Problem{Level: f.Level, About: f.about, Text: f.Text,
+			Next: f.nextStep()})
 	}
-	return all
+	if s.Level == OK {
+		d.Notes = append(d.Notes, s.Summary)
+	}
+	if s.Status == nil {
+		return d
+	}
+	st, at := *s.Status, func(t time.Time) page.Moment { return page.Moment{Time: t, Now: now} }
+	d.Role, d.IsOld, d.Pruned = roleText(st), s.isOld, st.Run(hints.Retentions).Began
+	if d.Role == "Master" || st.Epoch > 0 { // one that never was a standby has no state, and is in the first
+		d.Epoch = fmt.Sprintf("epoch %d", max(st.Epoch, 1))
+	}
+	if st.Data != "" {
+		d.Notes = append(d.Notes, st.Data, units.Bytes(st.Size))
+	}
+	if st.Lineage != "" {
+		d.Notes = append(d.Notes, "lineage "+st.Lineage)
+	}
+	if st.Live != nil {
+		d.Notes = append(d.Notes, map[bool]string{true: "a", false: "no"}[*st.Live]+" live backup is running")
+	}
+	if d.IsStandby = st.Role == string(node.Standby); d.IsStandby {
+		d.Facts = standbyFacts(st, s.isUnpolled, at)
+	} else {
+		d.Facts, d.IsMaster = masterFacts(st, at), st.isInOrder()
+	}
+	d.Facts = append(d.Facts, drillFact(st, at))
+	if c := st.Clients; c != nil {
+		d.Facts = append(d.Facts, page.Fact{Name: "ZEO clients", Value: fmt.Sprint(len(c.Connected)),
+			Detail: fault.Count(c.Requests, "request") + ", " + fault.Count(c.Refused, "refused write")})
+		d.Clients = c.Connected
+	}
+	for _, c := range st.Copies {
+		d.Copies = append(d.Copies, copyOf(c, st, at))
+	}
+	if len(st.Copies) > 0 && st.Copies[0].Missing > 0 {
+		d.Waiting = st.Copies[0].Since
+	}
+	for _, m := range s.Measures {
+		if len(st.Copies) > 0 && m.Label == st.Copies[0].Where {
+			d.MaxWait = time.Duration(m.Critical * float64(time.Second))
+		}
+	}
+	return d
 }
 
-func problemsOf(all Sites) (problems []problem) {
-	for _, s := range all.Databases {
-		name := ""
-		if len(all.Databases) > 1 {
-			name = clip(s.Storage)
-		}
-		for _, f := range s.Findings {
-			var next []string
-			for _, step := range alternatives(f.Next) {
-				next = append(next, clip(step))
-			}
-			i := slices.IndexFunc(problems, func(p problem) bool { return next != nil && slices.Equal(p.Next, next) })
-			if i < 0 {
-				i = len(problems)
-				problems = append(problems, problem{Next: next})
-			}
-			p := &problems[i]
-			if p.Level = Worst(p.Level, f.Level); len(p.Findings) < maxShown {
-				p.Findings = append(p.Findings, found{name, clip(f.Text)})
-			}
-		}
-	}
-	slices.SortStableFunc(problems, func(a, b problem) int { return graver(a.Level, b.Level) })
-	return problems
+// isInOrder reports whether nothing keeps a node from being the master.
+func (s Status) isInOrder() bool {
+	var v Verdict
+	s.checkRole(&v)
+	return len(v.Findings) == 0
 }
 
-// headline says in one line whether there is something to do.
-func headline(all Sites, problems []problem) string {
-	urgent := 0
-	for _, p := range problems {
-		if p.Level == all.Level {
-			urgent++
-		}
+// roleText returns the role that a host has, as its repository shows it.
+func roleText(s Status) string {
+	switch s.Condition.Name {
+	case node.ConditionSuperseded, node.ConditionHanded:
+		return "Former master"
+	case conditionSplit:
+		return "One of two masters"
 	}
 	switch {
-	case len(all.Databases) == 0:
-		return "There is no database"
-	case all.Level == OK:
-		return "All is well"
-	case all.Level == Unknown:
-		return "Cannot determine whether all is well"
-	case all.Level == Critical && urgent == 1:
-		return "One thing to do now"
-	case all.Level == Critical:
-		return fmt.Sprintf("%d things to do now", urgent)
-	case urgent == 1:
-		return "One problem to check"
+	case s.Data == "":
+		return "Seen from the repository"
+	case s.Role == string(node.Standby):
+		return "Standby"
+	case s.Role == string(node.Promoted), s.Role == roleMaster, len(s.Copies) > 0 && s.Copies[0].LastTID != 0:
+		return "Master"
+	case len(s.Copies) > 0 && !s.Copies[0].Unknown:
+		return "Not backed up yet"
 	}
-	return fmt.Sprintf("%d problems to check", urgent)
+	return "Role not known"
 }
 
-// sign returns the path of the sign for a level: nobody has to tell colours apart.
-func sign(l Level) string {
-	return [...]string{"M6.5 12.5l4 4 7-8", "M12 6v7M12 17.5v.01", "M8 8l8 8M16 8l-8 8",
-		"M9 9.5a3 3 0 1 1 4.5 2.6q-1.5 .9-1.5 2.4M12 18v.01"}[l]
+func standbyFacts(s Status, isUnpolled bool, at func(time.Time) page.Moment) []page.Fact {
+	has := page.Fact{Name: "Has everything up to", Value: "nothing yet"}
+	if !s.LastTime.IsZero() {
+		has.Value, has.Detail = at(s.LastTime).String(), "the last transaction, "+at(s.LastTime).Ago()
+	}
+	waiting := page.Fact{Name: "Still to be applied", Value: "nothing", Detail: "last applied " + at(s.Applied).Ago()}
+	if s.Pending > 0 {
+		waiting.Value = units.Bytes(max(s.PendingBytes, 0))
+		waiting.Detail = fault.Count(s.Pending, "entry")
+		if !s.BehindSince.IsZero() {
+			waiting.Detail += ", since " + at(s.BehindSince).String()
+		}
+	} else if !s.BehindSince.IsZero() {
+		waiting.Value, waiting.Detail = units.Bytes(s.PendingBytes), "since "+at(s.BehindSince).String()
+	} else if isUnpolled || !s.Follows() {
+		waiting.Value = "not known"
+	}
+	return []page.Fact{has, waiting}
 }
 
-// icon returns the picture for the tab of the browser.
-func icon(l Level) template.URL {
-	colour := [...]string{"#1c7c4c", "#c77700", "#c1272d", "#5d4bb5"}[l]
-	svg := fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24"><circle cx="12" cy="12" r="12" `+
-		`fill="%s"/><path d="%s" fill="none" stroke="#fff" stroke-width="2.5"/></svg>`, colour, sign(l))
-	return template.URL("data:image/svg+xml;base64," + base64.StdEncoding.EncodeToString([]byte(svg)))
+func masterFacts(s Status, at func(time.Time) page.Moment) []page.Fact {
+	safe := page.Fact{Name: "Backed up", Value: "nothing yet"}
+	room := page.Fact{Name: "Free space", Value: "not known", Detail: "the repository is on another host"}
+	verified := page.Fact{Name: "Verified", Value: "never", Detail: "zodbrepl verify"}
+	if len(s.Copies) == 0 {
+		safe.Value, safe.Detail = "not known", "no repository is configured"
+		return []page.Fact{safe}
+	}
+	own := s.Copies[0]
+	switch {
+	case own.Unknown, own.Problem != "" && own.unlogged != noBackupYet:
+		safe.Value = "not known"
+	case own.LastTID == 0:
+	case s.Data == "":
+		safe.Value, safe.Detail = "up to "+at(s.LastTime).String(), "Data.fs is on another host"
+	case own.Missing > 0:
+		safe.Value = "up to " + at(own.Since).String()
+		safe.Detail = fmt.Sprintf("%s since then, %s", fault.Count(own.Missing, "transaction"), units.Bytes(own.Bytes))
+	default:
+		safe.Value, safe.Detail = "everything", "last transaction "+at(s.LastTime).Ago()
+		if run := s.Run(hints.Backups); !run.Began.IsZero() {
+			safe.Detail = "last run " + at(run.Began).Ago()
+		}
+	}
+	if own.Unknown {
+		return []page.Fact{safe}
+	}
+	if own.Free == nil {
+		return []page.Fact{safe, room}
+	}
+	room.Value, room.Detail = units.Bytes(*own.Free), ""
+	if !own.FullAt.IsZero() {
+		room.Detail = "disk full " + at(own.FullAt).Ago()
+	} else if own.Full > 0 {
+		room.Detail = "the next full backup needs " + units.Bytes(own.Full)
+	}
+	if !own.Verified.IsZero() {
+		verified.Value, verified.Detail = at(own.Verified).Ago(), "all backups up to that time"
+	}
+	return []page.Fact{safe, room, verified}
+}
+
+func drillFact(s Status, at func(time.Time) page.Moment) page.Fact {
+	f := page.Fact{Name: "Recovery drill", Value: "never", Detail: "zodbrepl drill"}
+	switch d := s.Drill; {
+	case d == nil:
+	case !d.OK:
+		f.Value, f.Detail, f.Level = "failed", at(d.Started).Ago(), Critical
+	default:
+		f.Value = at(d.Started).Ago()
+		f.Detail = "it took " + units.Duration(time.Duration(d.Moments[0].Seconds*float64(time.Second)))
+	}
+	return f
+}
+
+func copyOf(c Copy, s Status, at func(time.Time) page.Moment) page.Copy {
+	isStandby := s.Role == string(node.Standby)
+	shown := page.Copy{Kind: "repository", Where: c.Where, Has: "has everything",
+		IsStuck: c.Problem != "" || isStandby && !s.Follows()}
+	if c.Standby {
+		shown.Kind = "standby"
+	}
+	switch {
+	case c.Problem != "":
+		shown.Has = c.Problem
+	case isStandby && !s.Follows():
+		shown.Has = "this standby cannot follow it: " + s.Condition.Name
+	case isStandby && s.LockedBy == 0:
+		shown.Has = "this standby does not follow it: watch is not running"
+	case isStandby:
+		shown.Has = "this standby follows it"
+	case c.Missing > 0:
+		shown.IsBehind = true
+		shown.Has = fmt.Sprintf("is missing %s, %s, since %s", fault.Count(c.Missing, "transaction"),
+			units.Bytes(c.Bytes), at(c.Since))
+	}
+	var room []string
+	if c.Size != nil {
+		room = append(room, "size "+units.Bytes(*c.Size))
+	}
+	if c.Daily != nil && *c.Daily > 0 {
+		room = append(room, "grows by "+units.Bytes(*c.Daily)+" a day")
+	}
+	if c.Free != nil {
+		room = append(room, units.Bytes(*c.Free)+" free")
+	}
+	shown.Detail = strings.Join(room, ", ")
+	return shown
 }

@@ -2,107 +2,46 @@ package monitor
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/fault"
-	"zodbrepl/restore/internal/timeline"
+	"zodbrepl/restore/internal/page"
 )
 
-// Past is what a repository and the end of a Data.fs tell of the time before now, for the page.
-type Past struct {
-	Chains []ChainSpan // the oldest first
-	Delays []Delay     // of the increments of the last day
-	Recent []Commit    // the last transactions, the newest first
-	// Prunes: it is known what is to be kept, and so what the next prune removes of each chain.
-	Prunes  bool
-	Problem string // why some of this is missing
-
-	read     time.Time // when the reading began; zero: it is not known
-	where    string    // the repository
-	damaged  bool      // the Problem is a fault of its files, and all else was read
-	recovery *recoveryPoints
-}
-
-// recoveryPoints are the moments that a repository has, and the events between them.
-type recoveryPoints struct {
-	ranges     []timeline.Range // the oldest first
-	hidden     bool             // it may have later transactions that cannot be read
-	packs      []timeline.Pack
-	promotions []timeline.Promotion
-	names      []namedPoint
-}
-
-type namedPoint struct {
-	repository.NamedMoment
-	isRecoverable bool
-}
-
-// ChainSpan is what a repository has of a chain.
-type ChainSpan struct {
-	Increments []Made // the oldest first; the first is the full
-	Blobs      int64  // bytes of those that came with it
-	Removed    int    // of the increments, the last ones: by the next prune
-}
-
-// Made is the making of an increment. What repozo has written has no size.
-type Made struct {
-	At     time.Time
-	Stored int64 // bytes
-}
-
-// Delay is the time for which the first transaction of an increment was in Data.fs alone.
-type Delay struct {
-	Since, Until time.Time
-	AtMost       bool // it may have been shorter
-}
-
-// Commit is a transaction as people know it.
-type Commit struct {
-	Time              time.Time
-	User, Description string
-	TID               filestorage.TID
-}
-
-const (
-	day       = 24 * time.Hour
-	maxRecent = 8
+// What only the page shows.
+type (
+	// Past is what a repository and the end of a Data.fs tell of the time before now.
+	Past = page.Past
+	// PastReader has the Past of a database in memory while somebody looks at the page.
+	PastReader = page.PastReader
+	// ChainSpan is what a repository has of a chain.
+	ChainSpan = page.ChainSpan
+	// Made is the making of an increment.
+	Made = page.Made
+	// Delay is the time for which the first transaction of an increment was in Data.fs alone.
+	Delay = page.Delay
+	// Commit is a transaction as people know it.
+	Commit = page.Commit
+	// OpenRepository opens the repository of a database for a search, which closes it.
+	OpenRepository = page.OpenRepository
 )
+
+const maxRecent = 8
 
 // ReadPast reads the log of src, the repository of a master or the one that a standby follows, and the end of Data.fs.
 // src may be nil, and data "". next is the next prune of src, with a zero Keep if none is known. What cannot be read
 // is missing, and Problem says why.
-func ReadPast(ctx context.Context, data string, src backend.Source, next retention.Options,
-	now time.Time) Past {
-	p := readPast(ctx, data, src, next, now)
-	if p.damaged { // or a backup or a prune has changed the repository between two listings
-		p = readPast(ctx, data, src, next, now)
-	}
-	return p
-}
-
-func readPast(ctx context.Context, data string, src backend.Source, next retention.Options, now time.Time) Past {
-	p := Past{read: now}
-	var errs [2]error
-	if data != "" {
-		p.Recent, errs[0] = readRecent(ctx, data)
-	}
-	if src != nil {
-		p.where = src.String()
-		errs[1] = p.readChains(ctx, src, next, now)
-	}
-	if err := errors.Join(errs[:]...); err != nil {
-		p.Problem, p.damaged = err.Error(), p.damaged && errs[0] == nil
-	}
-	return p
+func ReadPast(ctx context.Context, data string, src backend.Source, next retention.Options, now time.Time) Past {
+	recent, err := readRecent(ctx, data)
+	return page.ReadPast(ctx, recent, err, src, next, now)
 }
 
 func readRecent(ctx context.Context, data string) (recent []Commit, err error) {
+	if data == "" {
+		return nil, nil
+	}
 	f, closer, err := filestorage.Open(data)
 	if err != nil {
 		return nil, err
@@ -120,93 +59,8 @@ func readRecent(ctx context.Context, data string) (recent []Commit, err error) {
 		if err != nil {
 			return recent, err
 		}
-		recent = append(recent, Commit{t.TID.Time(), string(user), string(description), t.TID})
+		recent = append(recent, Commit{Time: t.TID.Time(), User: string(user), Description: string(description),
+			TID: t.TID})
 	}
 	return recent, nil
-}
-
-func (p *Past) readChains(ctx context.Context, src backend.Source, next retention.Options,
-	now time.Time) error {
-	repo, err := repository.Open(ctx, src)
-	if err != nil {
-		return err
-	}
-	chains, problems, err := repo.Chains(ctx)
-	if err != nil {
-		return err
-	}
-	removed := map[repository.Stamp]int{}
-	if p.Prunes = next.Keep != (retention.Keep{}); p.Prunes {
-		next.Now = func() time.Time { return now }
-		planned, err := retention.Outlook(ctx, repo, chains, problems, next)
-		if err != nil {
-			problems, p.Prunes = append(problems, repository.Problem{File: "the next prune", Err: err}), false
-		}
-		for _, c := range planned {
-			removed[c.Chain] = c.Removed
-		}
-	}
-	var before *history.Record
-	for _, c := range chains {
-		span := ChainSpan{Removed: removed[c.Stamp]}
-		for _, i := range c.Increments {
-			made := Made{At: i.Made(now)}
-			if e := i.Entry; e != nil {
-				made.Stored = e.Data.StoredSize
-				if e.Data.Blobs != nil {
-					span.Blobs += e.Data.Blobs.Bytes
-				}
-				if d := delay(before, e); now.Sub(d.Until) < day && !d.Since.IsZero() {
-					p.Delays = append(p.Delays, d)
-				}
-				before = e
-			}
-			span.Increments = append(span.Increments, made)
-		}
-		p.Chains = append(p.Chains, span)
-		problems = append(problems, c.Problems...)
-	}
-	t, err := timeline.Read(ctx, repo, src)
-	if err != nil {
-		return err
-	}
-	if len(problems) == 0 && t.Hidden != nil {
-		problems = append(problems, repository.Problem{File: "the newest transactions", Err: t.Hidden})
-	}
-	r := &recoveryPoints{ranges: t.Ranges(), hidden: t.Hidden != nil, packs: t.Packs(), promotions: t.Promotions(ctx)}
-	names, err := repository.ReadNames(ctx, src)
-	if err != nil {
-		problems = append(problems, repository.Problem{File: "the names of moments", Err: err})
-	}
-	for _, m := range names {
-		r.names = append(r.names, namedPoint{m, t.Has(m, r.promotions)})
-	}
-	if p.recovery, p.damaged = r, len(problems) > 0; p.damaged {
-		return fault.New(nil, "%s has %s", src, fault.Count(len(problems), "problem")).Because(problems[0])
-	}
-	return nil
-}
-
-// finding returns the Problem as a finding.
-func (p Past) finding() Finding {
-	f := Finding{Level: Unknown, Text: "cannot read the history: " + p.Problem, about: p.where}
-	if p.damaged {
-		f.Level, f.Text = Warning, p.Problem
-		f.Next = fault.Stepf("for details: %s", fault.Run("verify", "-r", p.where)).String()
-	}
-	return f
-}
-
-// delay returns how long the first transaction waited that an increment has brought; its Since is zero if there is
-// none. Of a full it is not known which transaction was the first new one, and of a clock that was ahead not when it
-// was. It was not before the last increment.
-func delay(before, e *history.Record) Delay {
-	d, until := Delay{Until: e.Created}, e.Created.Add(time.Second) // Created has whole seconds
-	switch {
-	case e.Kind == history.Delta && e.Data.Transactions > 0 && e.Data.FirstTID.Time().Before(until):
-		d.Since = e.Data.FirstTID.Time()
-	case before != nil && before.Data.LastTID < e.Data.LastTID:
-		d.Since, d.AtMost = before.Created, true
-	}
-	return d
 }

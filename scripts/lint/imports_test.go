@@ -34,6 +34,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/zconfig", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
 	{"internal/problem", "internal/fault"},
+	{"internal/triage", "internal/fault"},
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
 	{"internal/notify", "internal/clock internal/fault internal/hook internal/nodename internal/plain " +
 		"internal/problem"},
@@ -117,7 +118,9 @@ var allowed = []struct{ from, to string }{
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
 		"restore/internal/abandoned " +
-		"restore/standby incremental/blob incremental/journal restore/internal/search restore/internal/timeline"},
+		"restore/standby incremental/blob incremental/journal restore/internal/page"},
+	{"restore/internal/page", "internal/... filestorage incremental/backend incremental/history " +
+		"incremental/repository incremental/retention restore/node restore/internal/search restore/internal/timeline"},
 	{"restore/internal/timeline", "internal/... filestorage incremental/backend incremental/history " +
 		"incremental/repository"},
 	{"restore/internal/search", "internal/... filestorage incremental/backend incremental/repository " +

@@ -1,4 +1,4 @@
-package monitor
+package page
 
 import (
 	"fmt"
@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/restore/node"
+	"zodbrepl/internal/triage"
 )
 
 // A picture has columns of which each is an amount, and is stretched to the width of the screen.
@@ -48,7 +48,7 @@ type lagView struct {
 
 // area is a part of a picture in the colour of its level.
 type area struct {
-	Level Level
+	Level triage.Level
 	Path  string
 }
 
@@ -56,7 +56,7 @@ type area struct {
 type tick struct{ At, Anchor, Name string }
 
 // lastTick returns the end of an axis whose picture was read at that moment.
-func (m moment) lastTick() tick {
+func (m Moment) lastTick() tick {
 	if m.IsOld() {
 		return tick{"100%", "end", m.String()}
 	}
@@ -67,55 +67,48 @@ func (m moment) lastTick() tick {
 const usualLimit = 15 * time.Minute
 
 // backupLag shows how long transactions have waited for a backup.
-func backupLag(p Past, s Site, now time.Time) lagView {
-	delays, limit, read := p.Delays, time.Duration(0), p.readAt(now)
-	if s.isOld {
-		read.Time = earlier(read.Time, s.Read)
+func backupLag(d Database, now time.Time) lagView {
+	delays, read := d.Past.Delays, d.Past.readAt(now)
+	if d.IsOld {
+		read.Time = earlier(read.Time, d.Read)
 	}
-	if own := s.Status.Copies; len(own) > 0 {
-		if own[0].Missing > 0 {
-			delays = append(slices.Clip(delays), Delay{Since: own[0].Since, Until: read.Time})
-		}
-		for _, m := range s.Measures {
-			if m.Label == own[0].Where {
-				limit = time.Duration(m.Critical * float64(time.Second))
-			}
-		}
+	if !d.Waiting.IsZero() {
+		delays = append(slices.Clip(delays), Delay{Since: d.Waiting, Until: read.Time})
 	}
-	v := lagOf("Waiting for a backup", delays, limit, read)
-	if newest := p.newest(); s.Status.Role == string(node.Standby) && read.Sub(newest) > day/columns {
-		v.Notes = append(v.Notes, "No increment has arrived since "+moment{newest, now}.String()+".")
+	v := lagOf("Waiting for a backup", delays, d.MaxWait, read)
+	if newest := d.Past.newest(); d.IsStandby && read.Sub(newest) > day/columns {
+		v.Notes = append(v.Notes, "No increment has arrived since "+Moment{newest, now}.String()+".")
 	}
 	return v
 }
 
 // lagOf shows the delays of the day before they were read. limit is 0 if there is none.
-func lagOf(title string, delays []Delay, limit time.Duration, read moment) lagView {
+func lagOf(title string, delays []Delay, limit time.Duration, read Moment) lagView {
 	sure, perhaps := lagsOf(delays, read.Time)
 	longest := slices.Max(sure)
 	top := float64(max(longest, limit, usualLimit)) * 1.1
-	heights := map[Level][]float64{}
-	levels := []Level{Unknown, OK, Warning, Critical}
+	heights := map[triage.Level][]float64{}
+	levels := []triage.Level{triage.Unknown, triage.OK, triage.Warning, triage.Critical}
 	for _, level := range levels {
 		heights[level] = make([]float64, columns)
 	}
 	for i, lag := range sure {
-		level := OK
+		level := triage.OK
 		if limit > 0 && lag > limit {
-			level = Critical
+			level = triage.Critical
 		} else if limit > 0 && lag > limit/2 {
-			level = Warning
+			level = triage.Warning
 		}
 		heights[level][i] = float64(lag) / top
-		heights[Unknown][i] = float64(perhaps[i]) / top
+		heights[triage.Unknown][i] = float64(perhaps[i]) / top
 	}
 	period := ", last 24 hours"
 	if read.IsOld() {
 		period = ", 24 hours up to " + read.Seconds()
 	}
 	v := lagView{Title: title + period, Text: "At most " + span(max(longest, time.Second)),
-		Ticks: []tick{{"0%", "start", moment{read.Add(-day), read.now}.String()},
-			{"50%", "middle", moment{read.Add(-day / 2), read.now}.String()}, read.lastTick()}}
+		Ticks: []tick{{"0%", "start", Moment{read.Add(-day), read.Now}.String()},
+			{"50%", "middle", Moment{read.Add(-day / 2), read.Now}.String()}, read.lastTick()}}
 	for _, level := range levels {
 		v.Areas = append(v.Areas, area{level, steps(heights[level])})
 	}

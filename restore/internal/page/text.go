@@ -1,7 +1,6 @@
-package monitor
+package page
 
 import (
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -26,33 +25,24 @@ func clip(s string) string {
 	return plain.Line(s)
 }
 
-// maxAlternatives bounds the lines of a next step, which a repository or a state file may supply.
-const maxAlternatives = 10
-
-// alternatives returns the lines of a next step, none for an empty one. They are not escaped.
-func alternatives(next string) []string {
-	lines := strings.SplitN(next, "\n", maxAlternatives)
-	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
-}
-
 // line is clip for a text of several lines, which may have the URL of a request.
 func line(s string) string { return clip(plain.WithoutPassword(strings.Join(strings.Fields(s), " "))) }
 
-// moment is a time that is shown at another one.
-type moment struct {
+// Moment is a time that is shown at another one.
+type Moment struct {
 	time.Time
-	now time.Time
+	Now time.Time
 }
 
 // Exact returns the time as messages have it.
-func (m moment) Exact() string { return fault.Time(m.Truncate(time.Second)) }
+func (m Moment) Exact() string { return fault.Time(m.Truncate(time.Second)) }
 
 // Zone returns the zone of this host, in which the page has all times that do not name another.
-func (m moment) Zone() string { return m.Local().Format("MST") }
+func (m Moment) Zone() string { return m.Local().Format("MST") }
 
 // String returns as much of the local time as is needed to understand it.
-func (m moment) String() string {
-	t, now := m.Local(), m.now.Local()
+func (m Moment) String() string {
+	t, now := m.Local(), m.Now.Local()
 	switch {
 	case m.IsZero():
 		return "never"
@@ -65,22 +55,22 @@ func (m moment) String() string {
 }
 
 // Seconds returns the local time with its seconds and its zone, and with its date unless that is today's.
-func (m moment) Seconds() string {
-	if t := m.Local(); t.Format(time.DateOnly) != m.now.Local().Format(time.DateOnly) {
+func (m Moment) Seconds() string {
+	if t := m.Local(); t.Format(time.DateOnly) != m.Now.Local().Format(time.DateOnly) {
 		return t.Format(time.DateTime + " MST")
 	}
 	return m.Local().Format(time.TimeOnly + " MST")
 }
 
 // IsOld reports whether what was read then must not pass for the present.
-func (m moment) IsOld() bool { return m.now.Sub(m.Time) > 3*pastPause }
+func (m Moment) IsOld() bool { return m.Now.Sub(m.Time) > 3*pastPause }
 
 // utc returns a time as the timeline and the search show it, which --at and the form accept.
 func utc(t time.Time) string { return t.UTC().Format(time.DateTime) }
 
 // Ago returns how long ago it was, or how soon it will be.
-func (m moment) Ago() string {
-	switch ago := m.now.Sub(m.Time); {
+func (m Moment) Ago() string {
+	switch ago := m.Now.Sub(m.Time); {
 	case m.IsZero():
 		return "never"
 	case ago <= -time.Minute:

@@ -1,4 +1,4 @@
-package monitor
+package page
 
 import (
 	"fmt"
@@ -33,7 +33,7 @@ type dayTick struct {
 }
 
 // ticks returns round times at about even distances.
-func (a axis) ticks(read moment) []dayTick {
+func (a axis) ticks(read Moment) []dayTick {
 	name := func(at float64, anchor string, t time.Time, step time.Duration) dayTick {
 		t = t.UTC()
 		d := dayTick{At: percent(at), Anchor: anchor, Time: t.Format("15:04"), Day: t.Format("2 Jan")}

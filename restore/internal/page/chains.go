@@ -1,4 +1,4 @@
-package monitor
+package page
 
 import (
 	"fmt"
@@ -28,7 +28,7 @@ const maxChains = 6
 // lastTick is the part of the axis that may have labels. The rest keeps them apart from "now" in a narrow window.
 const lastTick = 0.8
 
-func chainsOf(p Past, read moment) *chainsView {
+func chainsOf(p Past, read Moment) *chainsView {
 	now := read.Time
 	if len(p.Chains) == 0 {
 		return nil
@@ -43,7 +43,7 @@ func chainsOf(p Past, read moment) *chainsView {
 		}
 		greatest = max(greatest, stored)
 	}
-	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "increment"), moment{oldest, read.now})}
+	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "increment"), Moment{oldest, read.Now})}
 	total := max(now.Sub(oldest), time.Minute)
 	at := func(t time.Time) float64 { // 0 for the oldest, 1 for now, and for what a wrong clock has put behind it
 		return 1 - math.Log1p(min(max(now.Sub(t), 0), total).Hours())/math.Log1p(total.Hours())
@@ -62,7 +62,7 @@ func chainsOf(p Past, read moment) *chainsView {
 		if len(v.Rows) == maxChains-1 {
 			n = len(rest)
 		}
-		v.Rows = append(v.Rows, rowOf(rest[len(rest)-n:], at, greatest, read.now))
+		v.Rows = append(v.Rows, rowOf(rest[len(rest)-n:], at, greatest, read.Now))
 		rest = rest[:len(rest)-n]
 	}
 	return v
@@ -101,7 +101,7 @@ func rowOf(chains []ChainSpan, at func(time.Time) float64, greatest int64, now t
 	first, last := chains[0].Increments[0], chains[len(chains)-1].Increments
 	begin := column(first.At)
 	width := max(column(last[len(last)-1].At)-begin, 1)
-	v := chainView{Name: moment{first.At, now}.String(), Deltas: heights(stored[0]), Fulls: heights(stored[1]),
+	v := chainView{Name: Moment{first.At, now}.String(), Deltas: heights(stored[0]), Fulls: heights(stored[1]),
 		Gone:  heights(stored[2]),
 		Span:  fmt.Sprintf("M%d %dh%dv-4h-%dz", begin, rows, width, width),
 		Count: fault.Count(increments, "increment"), Size: units.Bytes(all + blobs)}

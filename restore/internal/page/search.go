@@ -1,4 +1,4 @@
-package monitor
+package page
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/internal/search"
 	"zodbrepl/restore/internal/timeline"
@@ -24,13 +25,10 @@ import (
 // the commands that the page suggests. It may take long, or hang.
 type OpenRepository func(context.Context) (place backend.Place, options []string, err error)
 
-// searchPage answers GET /transactions.
-type searchPage struct {
-	searcher     *search.Searcher
-	repositories map[string]OpenRepository // by the name of the database
-}
+// Search is the page that searches repositories. Its zero value is ready for use.
+type Search struct{ searcher search.Searcher }
 
-// searchView is what page_search.html shows.
+// searchView is what search.html shows.
 type searchView struct {
 	Host    string
 	Style   template.CSS
@@ -89,20 +87,17 @@ func searchLink(storage string, f search.Form) string {
 	return "transactions?" + v.Encode()
 }
 
-// ServeHTTP implements http.Handler.
-func (p searchPage) ServeHTTP(w http.ResponseWriter, q *http.Request) {
-	v := searchView{Style: template.CSS(pageStyle), Script: template.JS(pageScript)}
-	code := p.search(q, &v)
-	sendHTML(w, code, func(host string) ([]byte, error) {
-		var b bytes.Buffer
-		v.Host = clip(host)
-		err := pageTemplate().ExecuteTemplate(&b, "search", v)
-		return b.Bytes(), err
-	})
+// Render returns the answer to a request, with its status code. repositories are by the name of the database.
+func (p *Search) Render(host string, q *http.Request, repositories map[string]OpenRepository) (int, []byte, error) {
+	v := searchView{Host: clip(host), Style: template.CSS(pageStyle), Script: template.JS(pageScript)}
+	code := p.search(q, repositories, &v)
+	var b bytes.Buffer
+	err := pageTemplate().ExecuteTemplate(&b, "search", v)
+	return code, b.Bytes(), err
 }
 
 // search fills in the view, and returns the status code.
-func (p searchPage) search(q *http.Request, v *searchView) int {
+func (p *Search) search(q *http.Request, repositories map[string]OpenRepository, v *searchView) int {
 	values, err := url.ParseQuery(q.URL.RawQuery)
 	if err != nil { // a condition that is left out would find too much
 		v.fail(fault.New(fault.Usage, "cannot read the address").Because(err).
@@ -110,12 +105,12 @@ func (p searchPage) search(q *http.Request, v *searchView) int {
 		return http.StatusBadRequest
 	}
 	name := values.Get("storage")
-	for only := range p.repositories {
-		if name == "" && len(p.repositories) == 1 {
+	for only := range repositories {
+		if name == "" && len(repositories) == 1 {
 			name = only
 		}
 	}
-	open := p.repositories[name]
+	open := repositories[name]
 	if open == nil {
 		v.fail(fault.New(fault.Usage, "this server cannot search a database %q", name).
 			Remedy("use the form of a database on the status page"))
@@ -145,10 +140,7 @@ func (p searchPage) search(q *http.Request, v *searchView) int {
 }
 
 func (v *searchView) fail(err error) {
-	v.Error = &problem{Level: Unknown, Findings: []found{{Text: line(err.Error())}}}
-	for _, step := range alternatives(fault.Next(err)) {
-		v.Error.Next = append(v.Error.Next, clip(step))
-	}
+	v.Error = &problem{Level: triage.Unknown, Findings: []found{{Text: line(err.Error())}}, Next: stepsOf(fault.Next(err))}
 }
 
 func (v *searchView) show(r search.Result) {

@@ -1,4 +1,4 @@
-package monitor
+package page
 
 import (
 	"fmt"
@@ -78,7 +78,7 @@ const (
 
 // timelineOf draws the recovery points. isMaster: the end of Data.fs shows whether the database has changed since the
 // last of them.
-func timelineOf(p Past, isMaster bool, read moment) *timelineView {
+func timelineOf(p Past, isMaster bool, read Moment) *timelineView {
 	r := p.recovery
 	if r == nil || len(r.ranges) == 0 {
 		return nil
@@ -113,9 +113,7 @@ func timelineOf(p Past, isMaster bool, read moment) *timelineView {
 	v.addLane("promotion", promotions, a)
 	v.addLane("pack", packs, a)
 	slices.SortStableFunc(v.Lines, func(a, b timeLine) int { return b.at.Compare(a.at) })
-	if n := len(v.Lines); n > maxShown {
-		v.Lines, v.More = v.Lines[:maxShown], n-maxShown
-	}
+	v.Lines, v.More = shorten(v.Lines)
 	return v
 }
 

@@ -1,0 +1,179 @@
+package page
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
+	"zodbrepl/restore/internal/timeline"
+)
+
+// Past is what a repository and the end of a Data.fs tell of the time before now, for the page.
+type Past struct {
+	Chains []ChainSpan // the oldest first
+	Delays []Delay     // of the increments of the last day
+	Recent []Commit    // the last transactions, the newest first
+	// Prunes: it is known what is to be kept, and so what the next prune removes of each chain.
+	Prunes  bool
+	Problem string // why some of this is missing
+
+	read     time.Time // when the reading began; zero: it is not known
+	where    string    // the repository
+	damaged  bool      // the Problem is a fault of its files, and all else was read
+	recovery *recoveryPoints
+}
+
+// recoveryPoints are the moments that a repository has, and the events between them.
+type recoveryPoints struct {
+	ranges     []timeline.Range // the oldest first
+	hidden     bool             // it may have later transactions that cannot be read
+	packs      []timeline.Pack
+	promotions []timeline.Promotion
+	names      []namedPoint
+}
+
+type namedPoint struct {
+	repository.NamedMoment
+	isRecoverable bool
+}
+
+// ChainSpan is what a repository has of a chain.
+type ChainSpan struct {
+	Increments []Made // the oldest first; the first is the full
+	Blobs      int64  // bytes of those that came with it
+	Removed    int    // of the increments, the last ones: by the next prune
+}
+
+// Made is the making of an increment. What repozo has written has no size.
+type Made struct {
+	At     time.Time
+	Stored int64 // bytes
+}
+
+// Delay is the time for which the first transaction of an increment was in Data.fs alone.
+type Delay struct {
+	Since, Until time.Time
+	AtMost       bool // it may have been shorter
+}
+
+// Commit is a transaction as people know it.
+type Commit struct {
+	Time              time.Time
+	User, Description string
+	TID               filestorage.TID
+}
+
+const day = 24 * time.Hour
+
+// ReadPast reads the log of src, which may be nil. next is the next prune of src, with a zero Keep if none is known.
+// recent are the last transactions of Data.fs, and unread is the error of reading them.
+func ReadPast(ctx context.Context, recent []Commit, unread error, src backend.Source, next retention.Options,
+	now time.Time) (p Past) {
+	for range 2 { // what looks like damage may be a backup or a prune between two listings
+		p = Past{read: now, Recent: recent}
+		var err error
+		if src != nil {
+			p.where = src.String()
+			err = p.readChains(ctx, src, next, now)
+		}
+		if err := errors.Join(unread, err); err != nil {
+			p.Problem, p.damaged = err.Error(), p.damaged && unread == nil
+		}
+		if !p.damaged {
+			break
+		}
+	}
+	return p
+}
+
+func (p *Past) readChains(ctx context.Context, src backend.Source, next retention.Options,
+	now time.Time) error {
+	repo, err := repository.Open(ctx, src)
+	if err != nil {
+		return err
+	}
+	chains, problems, err := repo.Chains(ctx)
+	if err != nil {
+		return err
+	}
+	removed := map[repository.Stamp]int{}
+	if p.Prunes = next.Keep != (retention.Keep{}); p.Prunes {
+		next.Now = func() time.Time { return now }
+		planned, err := retention.Outlook(ctx, repo, chains, problems, next)
+		if err != nil {
+			problems, p.Prunes = append(problems, repository.Problem{File: "the next prune", Err: err}), false
+		}
+		for _, c := range planned {
+			removed[c.Chain] = c.Removed
+		}
+	}
+	var before *history.Record
+	for _, c := range chains {
+		span := ChainSpan{Removed: removed[c.Stamp]}
+		for _, i := range c.Increments {
+			made := Made{At: i.Made(now)}
+			if e := i.Entry; e != nil {
+				made.Stored = e.Data.StoredSize
+				if e.Data.Blobs != nil {
+					span.Blobs += e.Data.Blobs.Bytes
+				}
+				if d := delay(before, e); now.Sub(d.Until) < day && !d.Since.IsZero() {
+					p.Delays = append(p.Delays, d)
+				}
+				before = e
+			}
+			span.Increments = append(span.Increments, made)
+		}
+		p.Chains = append(p.Chains, span)
+		problems = append(problems, c.Problems...)
+	}
+	t, err := timeline.Read(ctx, repo, src)
+	if err != nil {
+		return err
+	}
+	if len(problems) == 0 && t.Hidden != nil {
+		problems = append(problems, repository.Problem{File: "the newest transactions", Err: t.Hidden})
+	}
+	r := &recoveryPoints{ranges: t.Ranges(), hidden: t.Hidden != nil, packs: t.Packs(), promotions: t.Promotions(ctx)}
+	names, err := repository.ReadNames(ctx, src)
+	if err != nil {
+		problems = append(problems, repository.Problem{File: "the names of moments", Err: err})
+	}
+	for _, m := range names {
+		r.names = append(r.names, namedPoint{m, t.Has(m, r.promotions)})
+	}
+	if p.recovery, p.damaged = r, len(problems) > 0; p.damaged {
+		return fault.New(nil, "%s has %s", src, fault.Count(len(problems), "problem")).Because(problems[0])
+	}
+	return nil
+}
+
+// problem returns the Problem with its level.
+func (p Past) problem() triage.Problem {
+	if p.damaged {
+		return triage.Problem{Level: triage.Warning, About: p.where, Text: p.Problem,
+			Next: fault.Stepf("for details: %s", fault.Run("verify", "-r", p.where))}
+	}
+	return triage.Problem{Level: triage.Unknown, About: p.where, Text: "cannot read the history: " + p.Problem}
+}
+
+// delay returns how long the first transaction waited that an increment has brought; its Since is zero if there is
+// none. Of a full it is not known which transaction was the first new one, and of a clock that was ahead not when it
+// was. It was not before the last increment.
+func delay(before, e *history.Record) Delay {
+	d, until := Delay{Until: e.Created}, e.Created.Add(time.Second) // Created has whole seconds
+	switch {
+	case e.Kind == history.Delta && e.Data.Transactions > 0 && e.Data.FirstTID.Time().Before(until):
+		d.Since = e.Data.FirstTID.Time()
+	case before != nil && before.Data.LastTID < e.Data.LastTID:
+		d.Since, d.AtMost = before.Created, true
+	}
+	return d
+}
