@@ -39,12 +39,10 @@ func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 			continue
 		}
 		another := conditionOf(repository.AnotherDatabase(s.Data, c.Where))
-		shown := s.isCondition(*c)
-		if c.setProblem(another.Message, another.step); shown {
-			s.showNoCopy()
+		if s.isCondition(*c) {
 			s.replace(another)
-			c.shownAs = another.Name
 		}
+		c.setProblem(another.Message, another.step)
 	}
 	return nil
 }
@@ -84,9 +82,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			other = s.condition()
 		}
 		if other.Name != "" { // what is missing may be the commits of another master
-			if c.setProblem(other.Message, other.step); superseded || s.found == other {
-				c.shownAs = other.Name
-			}
+			c.setProblem(other.Message, other.step)
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
@@ -102,8 +98,6 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
 			c.setProblem(fmt.Sprintf("the standby has transaction %s, which is missing from %s and was not removed "+
 				"by a pack", newest, s.Data), fault.Text("run zodbrepl status on the standby"))
-		} else if s.found == wentBack {
-			c.shownAs = wentBack.Name
 		}
 	}
 	return s.findForeign(ctx, f)

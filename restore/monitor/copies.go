@@ -71,7 +71,7 @@ type Copy struct {
 	newest    repository.Boundary // that it has
 	locks     hints.Locks         // that this host sets there
 	step      fault.Step          // Next with its commands
-	shownAs   string              // the name of the Status.Condition that reports the Problem; "": none does
+	repeats   string              // the message of the recorded condition that the Problem confirms in other words
 	unlogged  unlogged            // the Problem, if it is that the repository has no logged increment
 }
 
@@ -86,17 +86,12 @@ const (
 
 // setProblem replaces the problem of a copy.
 func (c *Copy) setProblem(problem string, next fault.Step) {
-	c.Problem, c.Next, c.step, c.unlogged, c.shownAs = problem, next.String(), next, 0, ""
+	c.Problem, c.Next, c.step, c.unlogged, c.repeats = problem, next.String(), next, 0, ""
 }
 
 // isCondition reports whether the problem of a copy is the condition of the node, which is reported by itself.
-func (s Status) isCondition(c Copy) bool { return c.shownAs != "" && c.shownAs == s.Condition.Name }
-
-// showNoCopy records that the condition is about to be replaced by one that reports the problem of no copy so far.
-func (s *Status) showNoCopy() {
-	for i := range s.Copies {
-		s.Copies[i].shownAs = ""
-	}
+func (s Status) isCondition(c Copy) bool {
+	return c.Problem != "" && cmp.Or(c.repeats, c.Problem) == s.Condition.Message
 }
 
 // fail makes an error the problem of a copy.
@@ -156,7 +151,6 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		}
 		if own.Next == "" && concernsMaster(s.Condition.Name, i == 0) {
 			own = s.condition()
-			s.showNoCopy()
 		}
 		// A stale master, perhaps this host, may have gone on where a promotion is not recorded. Its entries, journals
 		// and hints are no part of this history.
@@ -173,7 +167,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		if i > 0 && c.Unknown && sight.Err != nil { // whether it is this host's is no question
 			c.setUnreadable(sight.Err, c.step)
 		} else if s.Condition.Name == own.Name && !slices.ContainsFunc(s.Copies, s.isCondition) {
-			c.shownAs = own.Name
+			c.repeats = own.Message
 		}
 		if c.Problem == "" {
 			if err := s.measure(ctx, &c, p, head); err != nil {
