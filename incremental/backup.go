@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/salvage"
 )
@@ -100,7 +101,7 @@ var errNoLog = errors.New("the repository has no log")
 // backupLocked is one attempt of Backup, under the lock of the repository.
 func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	started := time.Now()
-	b := &backup{BackupOptions: o, id: randomID()}
+	b := &backup{BackupOptions: o, id: randomID(), scrubbing: scrubbing{likeness: continuity.Unlike}}
 	if err := b.prepare(); err != nil {
 		return BackupResult{}, err
 	}

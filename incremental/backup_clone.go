@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"zodbrepl/incremental/codec"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/gentle"
 )
@@ -18,7 +19,7 @@ import (
 // saves nothing, since every byte is read for its hash.
 func (b *backup) share(f *os.File, start, end int64) (raw io.ReadCloser, stored *gentle.Writer, err error) {
 	g := gentle.Open(f)
-	if start != 0 || b.codec != (codec.None{}) || b.likeness == altered {
+	if start != 0 || b.codec != (codec.None{}) || b.likeness == continuity.Altered {
 		return io.NopCloser(b.data.Section(start, end)), g.Writer(), nil
 	}
 	n := gentle.Clone(f, b.file, end)

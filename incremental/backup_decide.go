@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 )
 
 // choose decides between a delta and a full, and refuses a full that would lose transactions. Before a full it saves
@@ -35,7 +36,8 @@ func (b *backup) choose(ctx context.Context) (err error) {
 	if b.broken == "" {
 		b.old = b.saveOld(ctx)
 	}
-	if err := b.mustContinue(ctx, max(newest, b.last.Entry.Data.LastTID)); err != nil || b.likeness != unlike {
+	newest = max(newest, b.last.Entry.Data.LastTID)
+	if err := b.mustContinue(ctx, newest); err != nil || b.likeness != continuity.Unlike {
 		return err
 	}
 	defer b.recordAltered(ctx)
@@ -62,9 +64,9 @@ func (b *backup) decide(ctx context.Context) error {
 	if b.recordAltered(ctx); err != nil {
 		return err
 	}
-	isCurable := isInherited && b.likeness >= intact && b.good == history.Name{}
+	isCurable := isInherited && b.likeness >= continuity.Intact && b.good == history.Name{}
 	switch {
-	case b.likeness == altered && why == "" && !isCurable:
+	case b.likeness == continuity.Altered && why == "" && !isCurable:
 		b.prev, b.reason = b.last, ""
 	case b.Full:
 	case why != "":
@@ -87,7 +89,7 @@ func (b *backup) whyNoDelta(ctx context.Context) (why string, err error) {
 	if why, err = b.changed(ctx); err == nil {
 		err = b.mustHaveMagic()
 	}
-	if why = cmp.Or(b.broken, why); why != "" || err != nil || b.Full && b.likeness != altered {
+	if why = cmp.Or(b.broken, why); why != "" || err != nil || b.Full && b.likeness != continuity.Altered {
 		return why, err
 	}
 	if same, why, err := b.sameMagic(ctx); !same || err != nil {
@@ -105,7 +107,7 @@ func (b *backup) whyNoDelta(ctx context.Context) (why string, err error) {
 // before its end. An inode that another file had before is as good when a run has compared that file whole. Without
 // this proof, or with Deep, every increment of the chain is compared; a full backup does that on the way.
 func (b *backup) changed(ctx context.Context) (why string, err error) {
-	b.likeness = unlike
+	b.likeness = continuity.Unlike
 	last, boundary := *b.last, b.last.Boundary()
 	size, err := b.data.Size()
 	if err != nil {
@@ -124,7 +126,7 @@ func (b *backup) changed(ctx context.Context) (why string, err error) {
 	compared := b.hint.Boundary == boundary && b.hint.Compared.Inode == b.src.Inode &&
 		b.hint.Compared.Path == b.src.Path
 	if holds && !b.suspect && ((known || compared) && !b.Deep || b.Full || b.broken != "") {
-		b.likeness = presumed
+		b.likeness = continuity.Presumed
 		return "", nil
 	}
 	if why, err = b.scrub(ctx); err != nil {
@@ -137,7 +139,7 @@ func (b *backup) changed(ctx context.Context) (why string, err error) {
 		return fmt.Sprintf("the bytes of Data.fs before position %d are not those that were backed up: it was "+
 			"packed or replaced", last.End), nil
 	}
-	if b.likeness == intact {
+	if b.likeness == continuity.Intact {
 		b.hint.Compared, b.hint.Boundary = b.src, boundary
 	}
 	return why, nil

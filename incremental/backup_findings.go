@@ -7,6 +7,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 )
 
@@ -30,7 +31,7 @@ func (b *backup) found(ctx context.Context, kind finding.Kind, depth finding.Dep
 // depth returns how much of Data.fs the run examines. A deep comparison counts as much as a full backup: the bytes
 // whose hashes it compares had their structure checked when they were backed up, or by recheckHeaders.
 func (b *backup) depth() finding.Depth {
-	if (b.prev == nil || b.Deep) && b.likeness != altered {
+	if (b.prev == nil || b.Deep) && b.likeness != continuity.Altered {
 		return finding.Broad
 	}
 	return finding.Recent
@@ -56,8 +57,8 @@ func (b *backup) recordDamage(ctx context.Context, err error) {
 	if err == nil && b.header == nil && b.prev == nil {
 		b.found(ctx, finding.DamagedChain, finding.Broad, b.Repository.String(), nil)
 	}
-	isGuarded := b.prev == nil && (b.likeness == presumed || b.Replaced)
-	if err == nil && b.last != nil && (b.likeness == intact || isGuarded) {
+	isGuarded := b.prev == nil && (b.likeness == continuity.Presumed || b.Replaced)
+	if err == nil && b.last != nil && (b.likeness == continuity.Intact || isGuarded) {
 		b.found(ctx, finding.AlteredData, finding.Broad, b.live, nil)
 	}
 }

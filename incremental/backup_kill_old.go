@@ -6,12 +6,13 @@ import (
 
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/continuity"
 )
 
 // killOld removes the chains before a new full backup, if that is known to replace them: Data.fs was compared with
 // them and has no damage, and the stored file reads back with its hash.
 func (b *backup) killOld(ctx context.Context, full repository.Increment) error {
-	if _, isDamaged := full.GoodChain(); isDamaged || b.likeness == altered || b.damage != nil {
+	if _, isDamaged := full.GoodChain(); isDamaged || b.likeness == continuity.Altered || b.damage != nil {
 		return nil
 	}
 	if b.isUncompared {

@@ -1,125 +1,68 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/streams"
 )
 
-// mustKeepHistory refuses a Data.fs that was replaced or went back: it lacks a transaction that is backed up, and no
-// pack explains it. Every standby would refuse what follows.
+// mustContinue refuses a Data.fs that is missing a backed-up transaction up to newest, unless a pack explains it.
+// Every standby would refuse what follows.
 //
 // The refusal is remembered: a pack that follows it would seem to explain what is missing.
-func (b *backup) mustKeepHistory(ctx context.Context, newest filestorage.TID) error {
-	err := b.keepsHistory(ctx, newest)
-	if err == nil && b.prev == nil {
-		if newest, err = b.findDropped(ctx); newest != 0 && err == nil {
-			err = b.wentBack(newest)
-		}
-	}
-	if errors.Is(err, fault.Diverged) && !b.server.Astray { // else the next step must not be to stop the server
-		f := finding.New(finding.LostTransactions, finding.Recent, b.live, err)
-		if errors.Is(err, repository.ErrWentBack) {
-			f.TID = newest
-		}
-		b.findings.Keep(ctx, b.Log, f)
-	}
-	return err
-}
-
-func (b *backup) keepsHistory(ctx context.Context, newest filestorage.TID) error {
-	if newest == 0 {
-		return nil
-	}
-	has, packed, err := repository.Keeps(ctx, b.data, newest)
-	if !has && err == nil && newest == b.last.Entry.Data.LastTID { // a damaged tid may have ended the search
-		has, err = b.last.Boundary().Holds(b.data)
-	}
+func (b *backup) mustContinue(ctx context.Context, newest filestorage.TID) error {
 	refused, _ := b.findings.Get(finding.LostTransactions)
-	switch {
-	case err != nil:
+	c := continuity.Case{File: b.data, End: b.last.Boundary(), Repository: b.Repository, Jobs: b.Jobs, Log: b.Log,
+		Moved: b.Moved}
+	c.Newest.TID, c.Refused.TID, c.Bytes, c.Tried = newest, refused.TID, b.likeness, continuity.ProbeMark
+	v, err := c.Decide(ctx)
+	if err != nil {
 		return b.unreadable(err)
-	case has:
-		return nil
-	case packed && refused.TID == 0:
-		return b.mustShareAfterPack(ctx)
-	case packed && refused.TID != newest:
-		return nil // findDropped looks for the refused transaction
 	}
-	lost := newest
-	if newest == b.last.Entry.Data.LastTID {
-		if lost, err = b.firstLost(ctx); err != nil {
-			return err
+	if v.Relation == continuity.RolledBack || v.Relation == continuity.Foreign {
+		kept, named := "nothing was backed up", v
+		if v.Relation == continuity.RolledBack && b.prev == nil {
+			kept, named.Lost = "no full backup was made", c.FirstLost(ctx, v.Lost)
 		}
-	}
-	return b.wentBack(lost)
-}
-
-// mustShareAfterPack refuses a packed Data.fs without any backed-up transaction: no evidence shows whose it is.
-func (b *backup) mustShareAfterPack(ctx context.Context) error {
-	err := b.mustShareHistory(ctx)
-	if !errors.Is(err, fault.Diverged) {
+		err := named.Refusal(b.Data, b.Repository.String(), b.Blobs.Directory).Keeping("%s", kept)
+		if !b.server.Astray { // else the next step must not be to stop the server
+			f := finding.New(finding.LostTransactions, finding.Recent, b.live, err)
+			f.TID = v.Lost
+			b.findings.Keep(ctx, b.Log, f)
+		}
 		return err
 	}
-	return fault.New(fault.Diverged, "%s shares no transaction with the repository %s: it is another database, or "+
-		"packs have removed every backed-up transaction", b.Data, b.Repository).Keeping("nothing was backed up").
-		Remedy("if this is another database, %s\n"+
-			"if this is the same database, start a new chain; each standby must then rejoin: %s", fault.NextStep(err),
-			fault.Run("backup", "--replaced"))
+	// Damage in the repository must not keep a Data.fs of this database from being backed up.
+	mayGoOn := (errors.Is(c.Unread, fault.Corrupt) || errors.Is(c.Unread, fault.Gap)) && c.IsShared()
+	switch {
+	case c.Unread != nil && !mayGoOn:
+		return b.unreadable(c.Unread)
+	case c.IsBroken && (v.Relation == continuity.Unknown || b.prev != nil && c.Newest.Is != continuity.Present):
+		return b.unreadable(c.Damage)
+	case c.IsBroken && b.prev == nil: // what else it may have lost stays in the chains that its full backup retains
+		b.keepGoodChain()
+	case c.Unread != nil:
+		b.isUncompared = true
+		b.Log.Warn("cannot determine whether Data.fs still has every backed-up transaction", "data", b.Data, "err",
+			c.Unread)
+	}
+	return nil
 }
 
-func (b *backup) wentBack(lost filestorage.TID) error {
-	kept := "no full backup was made"
-	if b.prev != nil {
-		kept = "nothing was backed up"
+// mustShareHistory refuses a Data.fs of another database than the one that the repository holds: every standby would
+// take it for that one. It is asked when the log does not tell: when there is none, and when another host or path
+// wrote it.
+func (b *backup) mustShareHistory(ctx context.Context) error {
+	c := continuity.Case{File: b.data, Repository: b.Repository, Jobs: b.Jobs, Log: b.Log}
+	c.IsStranger = true
+	v, err := c.Decide(ctx)
+	if refusal := v.Refusal(b.Data, b.Repository.String(), ""); refusal != nil {
+		return refusal.Keeping("nothing was backed up")
 	}
-	return repository.WentBack(b.Data, b.Repository.String(), b.Blobs.Directory, lost).Keeping("%s", kept)
-}
-
-// firstLost returns the first transaction of the newest chain that Data.fs lacks and that no pack can have removed.
-func (b *backup) firstLost(ctx context.Context) (filestorage.TID, error) {
-	var there []filestorage.TID
-	packedTo := filestorage.TID(0)
-	for t, err := range b.data.Transactions(filestorage.MagicSize) {
-		if err != nil {
-			return 0, b.unreadable(err)
-		}
-		if there = append(there, t.TID); t.Status == filestorage.StatusPacked {
-			packedTo = t.TID
-		}
-	}
-	lost := func(tid filestorage.TID) bool {
-		_, found := slices.BinarySearch(there, tid)
-		return !found && tid > packedTo
-	}
-	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
-	if err != nil || missing != "" {
-		return b.last.Entry.Data.LastTID, ctx.Err()
-	}
-	inc := *b.last
-	endsLost := func(inc repository.Increment) bool { return lost(inc.Entry.Data.LastTID) }
-	if i := slices.IndexFunc(chain, endsLost); i >= 0 {
-		inc = chain[i]
-	}
-	if lost(inc.Entry.Data.FirstTID) {
-		return inc.Entry.Data.FirstTID, nil
-	}
-	first := inc.Entry.Data.LastTID // of an increment that cannot be read
-	_ = catalog.Peek(ctx, catalog.From(b.Repository, b.Jobs), inc, func(scan *filestorage.Checker) {
-		scan.OnRecord = func(r filestorage.Record, _ []byte) error {
-			if !lost(r.TID) {
-				return nil
-			}
-			first = r.TID
-			return streams.ErrEnough
-		}
-	})
-	return first, ctx.Err()
+	return b.unreadable(cmp.Or(err, c.Unread))
 }

@@ -107,34 +107,3 @@ func (b *backup) recheckHeaders(ctx context.Context) error {
 	b.foundHeader(ctx, err)
 	return nil
 }
-
-// mustContinue is mustKeepHistory, also for a Data.fs in which damage hides some transactions. Such a file must be of
-// this database, and have the newest backed-up transaction or be packed beyond it. What else it may have lost stays in
-// the chains that its full backup retains.
-func (b *backup) mustContinue(ctx context.Context, newest filestorage.TID) error {
-	damage := b.mustKeepHistory(ctx, newest)
-	if _, wasRefused := b.findings.Get(finding.LostTransactions); wasRefused || !salvage.IsDamage(damage, b.Data) {
-		return damage
-	}
-	from := int64(filestorage.MagicSize)
-	if b.prev != nil {
-		from = b.prev.End
-	} else {
-		b.keepGoodChain()
-	}
-	end := from
-	for t, err := range salvage.Transactions(b.data, from) {
-		switch b.Moved(); {
-		case err != nil || ctx.Err() != nil:
-			return b.unreadable(cmp.Or(err, ctx.Err()))
-		case t.TID == newest:
-			return nil
-		case t.TID > newest && b.prev == nil && (t.Status == filestorage.StatusPacked || t.Pos != end):
-			return b.mustShareAfterPack(ctx)
-		case t.TID > newest:
-			return damage
-		}
-		end = t.End()
-	}
-	return damage
-}

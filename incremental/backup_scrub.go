@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/salvage"
@@ -23,19 +24,9 @@ import (
 // some reads Data.fs with the repository's bytes in place of the damaged ones, and makes a delta if it can. Only if
 // the good bytes cannot be had, and a full backup is needed, is damage stored. The entry of that backup says so.
 
-// likeness is what a run knows of the backed-up bytes in Data.fs.
-type likeness int
-
-const (
-	unlike   likeness = iota // it was packed or replaced, or there are none
-	presumed                 // its end is that of the last increment
-	intact                   // it was compared
-	altered                  // it is damaged
-)
-
 // scrubbing is the part of a backup that guards against damage.
 type scrubbing struct {
-	likeness likeness
+	likeness continuity.Likeness
 	suspect  bool          // the end of Data.fs is not evidence enough
 	report   *scrub.Report // of the damage; b.data is mended by it
 	good     history.Name  // the chain with good records of the damage that a full backup would store; zero: none
@@ -46,7 +37,9 @@ type scrubbing struct {
 var errDiffers = errors.New("the file differs from its backup")
 
 // maySuspect reports whether the attempt only presumes Data.fs intact, so that another one can compare it.
-func (b *backup) maySuspect() bool { return b.likeness == presumed && !b.Replaced && !b.suspect }
+func (b *backup) maySuspect() bool {
+	return b.likeness == continuity.Presumed && !b.Replaced && !b.suspect
+}
 
 // maybeDamaged reports whether the error of an attempt that presumed Data.fs intact may show that it is not.
 func (b *backup) maybeDamaged(err error) bool {
@@ -106,7 +99,7 @@ func (b *backup) scrubOptions(data filestorage.Reader, name string, chain []repo
 
 // scrub compares Data.fs with the newest chain and its journal, and sets likeness. why is not empty if that is unlike.
 func (b *backup) scrub(ctx context.Context) (why string, err error) {
-	b.likeness = unlike
+	b.likeness = continuity.Unlike
 	chain, missing, err := b.chain(ctx)
 	if err != nil || missing != "" {
 		return missing, err
@@ -122,7 +115,7 @@ func (b *backup) scrub(ctx context.Context) (why string, err error) {
 	case err != nil:
 		return "", b.unreadable(err)
 	case !report.IsDamaged():
-		b.likeness = intact
+		b.likeness = continuity.Intact
 	case b.Replaced:
 		why = "Data.fs differs from the backup, and was accepted as it is"
 	default:
@@ -134,7 +127,7 @@ func (b *backup) scrub(ctx context.Context) (why string, err error) {
 
 // mend makes the run read good bytes in place of the damaged ones of a report.
 func (b *backup) mend(report *scrub.Report) {
-	b.likeness, b.report = altered, report
+	b.likeness, b.report = continuity.Altered, report
 	b.data = filestorage.NewPart(report.Mended(), b.Data, filestorage.MagicSize)
 	if !report.IsMendable() {
 		b.keepGoodChain()
@@ -145,12 +138,12 @@ func (b *backup) keepGoodChain() { b.good = cmp.Or(b.inherited, b.last.Entry.Dat
 
 // guard returns what compares the stream of a full backup with the chain before it, unless that was done.
 func (b *backup) guard(ctx context.Context) (*scrub.Guard, error) {
-	if b.prev != nil || b.likeness != presumed || b.Replaced {
+	if b.prev != nil || b.likeness != continuity.Presumed || b.Replaced {
 		return &scrub.Guard{}, nil
 	}
 	chain, missing, err := b.chain(ctx)
 	if missing != "" {
-		b.likeness = unlike
+		b.likeness = continuity.Unlike
 		b.warnUnscrubbed(errors.New(missing))
 	}
 	return &scrub.Guard{Chain: chain}, err
@@ -170,7 +163,7 @@ func (b *backup) scrubPacked(ctx context.Context) error {
 	} else if missing == "" {
 		var compared bool
 		if compared, before = b.scrubOld(ctx, chain); compared && before == nil {
-			b.likeness = intact
+			b.likeness = continuity.Intact
 			return nil
 		}
 		b.gone = before
@@ -185,7 +178,7 @@ func (b *backup) scrubPacked(ctx context.Context) error {
 		b.gone = nil
 		b.mend(report)
 	case err == nil:
-		b.likeness = intact
+		b.likeness = continuity.Intact
 		return report.Close()
 	case salvage.IsDamage(err, b.Data): // the full backup reports it
 		b.keepGoodChain()
@@ -193,7 +186,7 @@ func (b *backup) scrubPacked(ctx context.Context) error {
 		return b.unreadable(err)
 	case before != nil:
 		b.keepGoodChain()
-		b.likeness, b.gone, b.report = altered, nil, scrub.Unlocated(b.Data, b.Repository,
+		b.likeness, b.gone, b.report = continuity.Altered, nil, scrub.Unlocated(b.Data, b.Repository,
 			fault.New(nil, "%s, and the good records cannot be read", before).Because(err))
 	default:
 		b.warnUnscrubbed(err)

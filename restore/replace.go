@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -72,8 +72,9 @@ func (r *recovery) keepOld(doubt string) error {
 func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s surplus) error {
 	own := s.tids
 	first, last := own[0], own[len(own)-1]
-	if r.isAnother(ctx, old) {
-		return repository.AnotherDatabase(r.Output, r.Source.String()).Keeping("the output is unchanged").
+	v := r.judgeOutput(ctx, old)
+	if v.IsCertain {
+		return v.Refusal(r.Output, r.Source.String(), "").Keeping("the output is unchanged").
 			Remedy("to recover the database of this Data.fs, give its own repository\n" +
 				"to recover the other database, give another output path")
 	}
@@ -92,7 +93,7 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 			"to lose these transactions: %s", fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
 			r.again(ctx, "--discard"))
 	}
-	if !r.continues(ctx, old) { // backup refuses such a file
+	if v.Relation == continuity.RolledBack || v.Relation == continuity.Foreign { // backup refuses such a file
 		return e.Remedy("to keep this Data.fs, rename it before you recover again: mv %s %s\n"+
 			"if the backed-up transactions that this Data.fs does not have came from a clone of this host, stop the "+
 			"clone's jobs and back up this Data.fs: %s\n"+
@@ -129,31 +130,20 @@ func (r *recovery) again(ctx context.Context, option string) fault.Command {
 	return command.With("--at", s.last)
 }
 
-// isAnother reports whether the output is of another database than the repository: nothing there was read from this
-// path, and no transaction is in both. Otherwise a server has begun a new Data.fs in the place of a lost one.
-func (r *recovery) isAnother(ctx context.Context, old *filestorage.File) bool {
+// judgeOutput returns what a backup would say of the output, as far as that is quickly known. It words a refusal.
+func (r *recovery) judgeOutput(ctx context.Context, old *filestorage.File) continuity.Verdict {
+	c := continuity.Case{File: old, Repository: r.Source, Budget: continuity.Glance}
 	output, err := incremental.ResolveData(r.Output)
-	if err != nil || slices.ContainsFunc(r.all, func(inc repository.Increment) bool {
-		return inc.Entry == nil || inc.Entry.Entry.Path == history.Printable(output)
-	}) {
-		return false
-	}
-	shares, err := r.repo.Shares(ctx, old, r.Log)
-	return err == nil && !shares
-}
-
-// continues reports whether a Data.fs has the last transaction that is backed up, or a pack may have removed it, and
-// has the one that is recorded as lost. It does so, too, when that is not known.
-func (r *recovery) continues(ctx context.Context, f *filestorage.File) bool {
-	if lost, _ := finding.Open(ctx, "", r.Source).Get(finding.LostTransactions); lost.TID != 0 {
-		if has, _, err := repository.Keeps(ctx, f, lost.TID); err == nil && !has {
-			return false
+	c.IsStranger = err == nil
+	for _, inc := range r.all {
+		c.IsStranger = c.IsStranger && inc.Entry != nil && inc.Entry.Entry.Path != history.Printable(output)
+		if inc.Entry != nil {
+			c.End = inc.Boundary()
 		}
 	}
-	newest, err := r.spanOf(ctx, r.all[len(r.all)-1])
-	if err != nil || newest.last == 0 {
-		return true
-	}
-	has, packed, err := repository.Keeps(ctx, f, newest.last)
-	return err != nil || has || packed
+	lost, _ := finding.Open(ctx, "", r.Source).Get(finding.LostTransactions)
+	newest, _ := r.spanOf(ctx, r.all[len(r.all)-1])
+	c.Newest.TID, c.Refused.TID = newest.last, lost.TID
+	v, _ := c.Decide(ctx)
+	return v
 }

@@ -10,7 +10,9 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -31,7 +33,8 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 		return scrub.Result{}, nil
 	}
 	res, err := o.compare(ctx, source, alone, out)
-	if isAsked || err == nil || res.Report != nil && res.IsDamaged() || ctx.Err() != nil {
+	isRefused := errors.Is(err, repository.ErrWentBack) || errors.Is(err, continuity.ErrSharesNothing) // by backup too
+	if isAsked || err == nil || isRefused || res.Report != nil && res.IsDamaged() || ctx.Err() != nil {
 		return res, err
 	}
 	// A pack has not been backed up yet, or this host only keeps the repository: that is no fault of the backups.

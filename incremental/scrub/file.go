@@ -12,14 +12,12 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/gentle"
-	"zodbrepl/internal/nodename"
 )
 
 // Chains returns the chains of a repository as its log has them, the oldest first, whether their files are there or
@@ -121,7 +119,7 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 		res.file.Close()
 		return Result{}, err
 	}
-	res.Gap, res.Behind = gapIn(res.Increments, unread), o.behind(res.Report, chains[len(chains)-1])
+	res.Gap, res.Behind = gapIn(res.Increments, unread), o.behind(ctx, res.Report, chains[len(chains)-1])
 	if t := o.turn; t != nil {
 		if res.Partial = t.cut; !t.Began.Equal(t.now) {
 			res.began = t.Began
@@ -146,10 +144,7 @@ func (o FileOptions) compare(ctx context.Context, chains [][]repository.Incremen
 		}
 		first = cmp.Or(first, err)
 	}
-	return nil, fault.New(fault.Diverged, "%s cannot be compared with %s", o.Path, o.Sources[0]).Because(first).
-		Remedy("if the master's Data.fs was packed, back it up; that compares it as well: %s\n"+
-			"otherwise check the path and the repository, and see how the two differ: %s",
-			fault.Run("backup"), fault.Run("diff", o.Path, o.Sources[0]))
+	return nil, o.explain(ctx, chains[len(chains)-1], first)
 }
 
 // gapIn returns why some increments do not cover all bytes up to their end, or may not be the last ones.
@@ -169,26 +164,6 @@ func gapIn(incs []repository.Increment, unread []repository.Problem) error {
 		end = inc.End
 	}
 	return nil
-}
-
-// behind returns an error for the master's Data.fs if it was compared with less than all of the newest chain.
-func (o FileOptions) behind(r *Report, newest []repository.Increment) error {
-	last := lastOf(newest)
-	if last.Entry == nil && len(newest) > 1 {
-		last = newest[len(newest)-2]
-	}
-	host, _ := nodename.Get()
-	if last.Entry == nil || o.Applied.Position > 0 || last.Entry.Host != history.Printable(host) ||
-		r.Chain == newest[0].Stamp && r.End >= last.End {
-		return nil
-	}
-	own, err := os.Stat(o.Path)
-	if written, werr := os.Stat(last.Entry.Entry.Path); err != nil || werr != nil || !os.SameFile(own, written) {
-		return nil
-	}
-	return fault.New(fault.Diverged, "%s has the backed-up bytes only up to position %d, and does not continue %s: "+
-		"it was truncated, rolled back or packed", o.Path, r.End, last.File).
-		Remedy("for the cause and the next step: %s", fault.Run("backup"))
 }
 
 // Settle records the result in the findings that were opened before the comparison.

@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/nodename"
 )
 
 // Damage destroys transactions, and never makes one: a whole transaction has its position and its tid in each of its
@@ -52,7 +58,7 @@ func (c *comparison) mustBeAligned(ctx context.Context) error {
 		case t.End() > inc.End:
 			return c.other("no transaction ends at position %d", inc.End)
 		case marked && t.TID > packedTo && isConsistent(t):
-			return c.other("it was packed since")
+			return c.other("transaction %s has the mark of a later pack", t.TID)
 		case t.End() == inc.End && inc.Entry != nil && t.TID != inc.Entry.Data.LastTID && isConsistent(t):
 			return c.other("another transaction, %s, ends at position %d", t.TID, inc.End)
 		}
@@ -96,3 +102,63 @@ func (c *comparison) mustBeDataFile() error {
 }
 
 func isMagic(b []byte) bool { return string(b) == "FS30" || string(b) == "FS21" }
+
+// explain returns the error about a file that differs from the newest chain for a reason, in the words that a backup
+// has for it.
+func (o FileOptions) explain(ctx context.Context, newest []repository.Increment, reason error) error {
+	repo := o.Sources[0]
+	c := continuity.Case{File: filestorage.NewPart(o.Data, o.Path, filestorage.MagicSize), Repository: repo,
+		Jobs: o.Jobs}
+	lost, _ := finding.Open(ctx, "", repo).Get(finding.LostTransactions)
+	c.Bytes, c.Refused.TID, c.IsStranger = continuity.Unlike, lost.TID, true
+	if last, ok := lastLogged(newest); ok {
+		c.End, c.IsStranger = last.Boundary(), !o.wrote(last)
+	}
+	c.Newest.TID = max(c.End.LastTID, newest[len(newest)-1].LastJournalTID())
+	if o.MaxTime > 0 {
+		c.Budget = continuity.Glance
+	}
+	var v continuity.Verdict
+	if _, err := filestorage.NewFile(o.Data, o.Path); err == nil && o.Applied.Position == 0 { // a standby may lag
+		v, _ = c.Decide(ctx)
+	}
+	e := fault.New(fault.Diverged, "%s cannot be compared with %s", o.Path, repo).Because(reason)
+	switch {
+	case v.Relation == continuity.Foreign, v.Relation == continuity.RolledBack && !c.IsStranger:
+		return v.Refusal(o.Path, repo.String(), "").Because(reason)
+	case v.Relation == continuity.Packed && !c.IsStranger:
+		e.What += ", since it was packed or rewritten after the last backup"
+		return e.Remedy("back it up; that compares it as well: %s", fault.Run("backup"))
+	}
+	return e.Remedy("if the master's Data.fs was packed, back it up; that compares it as well: %s\n"+
+		"otherwise check the path and the repository, and see how the two differ: %s",
+		fault.Run("backup"), fault.Run("diff", o.Path, repo))
+}
+
+// lastLogged returns the last increment of a chain that has an entry.
+func lastLogged(chain []repository.Increment) (repository.Increment, bool) {
+	for _, inc := range slices.Backward(chain) {
+		if inc.Entry != nil {
+			return inc, true
+		}
+	}
+	return repository.Increment{}, false
+}
+
+// wrote reports whether an increment was made of the file at Path.
+func (o FileOptions) wrote(inc repository.Increment) bool {
+	host, _ := nodename.Get()
+	own, err := os.Stat(o.Path)
+	written, werr := os.Stat(inc.Entry.Entry.Path)
+	return inc.Entry.Host == history.Printable(host) && err == nil && werr == nil && os.SameFile(own, written)
+}
+
+// behind returns an error for the master's Data.fs if it was compared with less than all of the newest chain.
+func (o FileOptions) behind(ctx context.Context, r *Report, newest []repository.Increment) error {
+	last, ok := lastLogged(newest)
+	if !ok || o.Applied.Position > 0 || r.Chain == newest[0].Stamp && r.End >= last.End || !o.wrote(last) {
+		return nil
+	}
+	return o.explain(ctx, newest, fmt.Errorf("it has the backed-up bytes only up to position %d, and does not "+
+		"continue %s", r.End, last.File))
+}

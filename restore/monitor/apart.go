@@ -1,14 +1,15 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -27,18 +28,15 @@ func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 		if err != nil || m.Last.Entry != nil {
 			continue // the problem is what it is
 		}
-		repo, err := repository.Open(ctx, c.place)
-		if err != nil {
-			continue
-		}
-		shares, err := repo.Shares(ctx, f, slog.New(slog.DiscardHandler))
+		stranger := continuity.Case{File: f, Repository: c.place, Evidence: continuity.Evidence{IsStranger: true}}
+		v, _ := stranger.Decide(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err != nil || shares {
+		if v.Relation != continuity.Foreign {
 			continue
 		}
-		another := conditionOf(repository.AnotherDatabase(s.Data, c.Where))
+		another := conditionOf(v.Refusal(s.Data, c.Where, s.blobs))
 		if s.isCondition(*c) {
 			s.replace(another)
 		}
@@ -47,33 +45,55 @@ func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
 	return nil
 }
 
-// findApart finds the copies that Data.fs does not continue, by the judge of backup: it was replaced or went back. The
-// copies were read before it.
-func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filestorage.Transaction) error {
-	end := int64(filestorage.MagicSize)
-	if last.TID != 0 {
-		end = last.End()
+// caseOf returns the case of Data.fs and a copy. Only the master's own repository, the first, is read for it: what is
+// known of that one counts for the others.
+func (s *Status) caseOf(f *filestorage.File, i int, refused filestorage.TID, isForeign bool) continuity.Case {
+	c := s.Copies[i]
+	k := continuity.Case{File: f, End: c.newest, Budget: continuity.Glance}
+	if k.Newest.TID = max(c.LastTID, c.journaled); refused <= k.Newest.TID {
+		k.Refused.TID = refused
 	}
+	if i == 0 && c.Problem == "" {
+		k.Repository = c.place
+	}
+	if isForeign {
+		k.Shared, k.Tried = continuity.Missing, continuity.ProbeShared
+	}
+	return k
+}
+
+// findApart finds the copies that Data.fs does not continue. The copies were read before it.
+func (s *Status) findApart(ctx context.Context, f *filestorage.File) error {
 	var wentBack condition
-	refusal := s.recorded(finding.LostTransactions) // a pack since then explains nothing
-	sharesNothing := refusal.Kind != "" && refusal.TID == 0
+	refusal := s.recorded(finding.LostTransactions)
+	refused, isForeign := refusal.TID, refusal.Kind != "" && refusal.TID == 0
 	superseded := s.Condition.Name == node.ConditionSuperseded
 	for i := range s.Copies { // a repository comes before the standbys that follow it
-		c := &s.Copies[i]
-		newest := max(c.LastTID, c.journaled)
+		c, k := &s.Copies[i], s.caseOf(f, i, refused, isForeign)
+		newest := k.Newest.TID
 		if newest == 0 {
 			continue
 		}
-		has, packed, err := repository.KeepsBefore(ctx, f, end, newest)
+		v, err := k.Decide(ctx)
+		if v.Relation == continuity.Unknown {
+			err = cmp.Or(err, k.Damage)
+		}
 		if err != nil {
 			return err
 		}
+		has := k.Newest.Is == continuity.Present
 		if has && newest == refusal.TID && c.Where == refusal.Repository {
 			c.regained = newest
 			s.Findings = slices.DeleteFunc(s.Findings, func(f RecordedFinding) bool { return f == refusal })
 		}
-		c.apart = !has && (!packed || newest == refusal.TID || sharesNothing) ||
-			superseded && c.newest.Entry.Epoch > s.Epoch
+		refused, isForeign = cmp.Or(refused, v.Lost), isForeign || v.Relation == continuity.Foreign
+		apart := v.Refusal(s.Data, c.Where, s.blobs)
+		c.apart = apart != nil || superseded && c.newest.Entry.Epoch > s.Epoch
+		isUnexplained := v.Relation == continuity.Unknown || v.Relation == continuity.Damaged && !k.HasEnd
+		if isUnexplained && k.Repository != nil && c.isCounted() { // only a backup compares the hashes
+			c.setProblem(fmt.Sprintf("%s differs from the last backup, and no pack explains it: transactions may be "+
+				"missing", s.Data), fault.Stepf("to compare the two, run %s", fault.Run("backup")))
+		}
 		if !c.apart || c.Problem != "" {
 			continue
 		}
@@ -86,10 +106,8 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
-			if packed && sharesNothing { // nothing is known to be lost
-				wentBack = newCondition(node.ConditionDiverged, refusal.Problem, fault.NextStep(refusal.Err()))
-			} else {
-				wentBack, c.lost = conditionOf(repository.WentBack(s.Data, c.Where, s.blobs, newest)), newest
+			if wentBack = conditionOf(apart); v.Relation == continuity.RolledBack && !has {
+				c.lost = newest
 			}
 			if s.Condition.Next == "" {
 				s.replace(wentBack)
@@ -97,7 +115,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File, last filest
 		}
 		if c.setProblem(wentBack.Message, wentBack.step); wentBack.Name == "" {
 			c.setProblem(fmt.Sprintf("the standby has transaction %s, which is missing from %s and was not removed "+
-				"by a pack", newest, s.Data), fault.Text("run zodbrepl status on the standby"))
+				"by a pack", cmp.Or(v.Lost, newest), s.Data), fault.Text("run zodbrepl status on the standby"))
 		}
 	}
 	return s.findForeign(ctx, f)

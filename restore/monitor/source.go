@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"fmt"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -28,52 +27,4 @@ func (s *Status) findAstray(ctx context.Context) (bool, error) {
 		s.set(newCondition(node.ConditionFailed, astray.Error(), fault.NextStep(astray)))
 	}
 	return server.Astray, err
-}
-
-// findRewritten finds a Data.fs that differs from the newest increment of its repository, although it has no sign of a
-// pack since then. Only a backup reads enough to know whether a transaction is missing. last is its last transaction.
-func (s *Status) findRewritten(ctx context.Context, f *filestorage.File, last filestorage.Transaction) error {
-	if len(s.Copies) == 0 || s.Copies[0].Problem != "" || !s.Copies[0].isCounted() || last.TID == 0 {
-		return nil
-	}
-	c := &s.Copies[0]
-	if holds, err := c.newest.Holds(f); holds || err != nil {
-		return err
-	}
-	if packed, err := isPackedSince(ctx, f, last, c); packed || err != nil {
-		return err
-	}
-	c.setProblem(fmt.Sprintf("%s differs from the last backup, and no pack explains it: transactions may be missing",
-		s.Data), fault.Stepf("to compare the two, run %s", fault.Run("backup")))
-	return nil
-}
-
-// isPackedSince reports whether Data.fs has a later mark of a pack than the chain of a copy, or a pack has left the
-// backed-up file as Data.fs.old.
-func isPackedSince(ctx context.Context, f *filestorage.File, last filestorage.Transaction, c *Copy) (bool, error) {
-	first, err := f.TransactionAt(filestorage.MagicSize)
-	if err != nil || first.Status != filestorage.StatusPacked {
-		return false, err
-	}
-	if old, closer, err := filestorage.Open(f.Name() + ".old"); err == nil {
-		defer closer.Close()
-		if holds, _ := c.newest.Holds(old); holds {
-			return true, nil
-		}
-	}
-	log := repository.ReadLog(c.place)
-	newest, err := log.Read(ctx, c.newest.Entry.Name)
-	if err != nil {
-		return false, err
-	}
-	full, ok, err := log.FullOf(ctx, newest)
-	if err != nil || !ok {
-		return true, ctx.Err() // the chain is broken, so a full follows anyway
-	}
-	for t, err := range f.Backwards(last.End()) {
-		if err != nil || t.Status == filestorage.StatusPacked {
-			return t.TID > full.Data.PackedTo, err
-		}
-	}
-	return false, nil
 }

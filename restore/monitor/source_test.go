@@ -27,7 +27,7 @@ func TestADataFsThatDiffersWithoutAPackIsAProblemBeforeTheNextBackup(t *testing.
 	root := fixtures.Record{Data: []byte("root")}
 	for _, packedBefore := range []bool{false, true} {
 		p := restoretest.NewPair(t)
-		commit(p, root)
+		commit(p, root, fixtures.Record{OID: 1, Data: []byte("outlasts the packs")})
 		if commit(p, root); packedBefore {
 			require.NoError(t, p.G.Pack(p.G.LastTID()))
 		}

@@ -229,10 +229,7 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 	if err != nil {
 		return err
 	}
-	if err := s.findApart(ctx, f, last); err != nil {
-		return err
-	}
-	if err := s.findRewritten(ctx, f, last); err != nil {
+	if err := s.findApart(ctx, f); err != nil {
 		return err
 	}
 	s.readMasterDisks(ctx, o.Places)

@@ -257,7 +257,7 @@ func TestAFileThatAServerHasTruncatedIsNotCalledGood(t *testing.T) {
 	require.NoError(t, os.WriteFile(s.G.Path()+".tr0", good[end:], 0o644))
 	require.NoError(t, os.Truncate(s.G.Path(), end))
 	res, err := s.repair()
-	require.ErrorContains(t, err, "it was truncated")
+	require.ErrorContains(t, err, "has the backed-up bytes only up to position")
 	require.False(t, res.OK)
 	_, err = incremental.Backup(t.Context(), incremental.BackupOptions{Data: s.G.Path(), Repository: s.Repo})
 	require.Contains(t, fault.Next(err), "Data.fs.tr0")

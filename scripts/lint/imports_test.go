@@ -43,6 +43,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/blob incremental/history internal/nodename"},
 	{"internal/salvage", "internal/fault filestorage"},
 	{"internal/catalog", "internal/salvage internal/streams filestorage incremental/backend incremental/repository"},
+	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
+		"incremental/backend incremental/repository"},
 	{"internal/steady", "internal/fault"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},

@@ -1,0 +1,168 @@
+package continuity
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/salvage"
+)
+
+// Glance is the Budget of a command that must answer within seconds.
+const Glance = 128 << 20
+
+// Case is a Data.fs and its backup. The caller sets the Evidence that it has, and Decide adds the rest.
+type Case struct {
+	Evidence
+	File *filestorage.File
+	// End is where the backup ends, with the entry of its last increment; zero: that is not known.
+	End repository.Boundary
+	// Repository has the backup; nil: it is not read.
+	Repository backend.Source
+	// Earlier is the backup if that is a file, as a standby has it. Index is then that of File.
+	Earlier *filestorage.File
+	Index   *filestorage.Index
+	// Budget is the most bytes that the file and its backup may have together to be surveyed; 0: any number.
+	Budget int64
+	Jobs   int          // pieces that are decoded at once; 0: one for each core
+	Log    *slog.Logger // nil: discarded
+	Moved  func()       // is called for each transaction of a survey; optional
+
+	// Decide sets these.
+	Damage error // why the file IsBroken
+	Unread error // the first failure to read the repository, for which evidence is missing
+}
+
+// Decide fetches what Judge needs until it has a verdict. The error is one of reading a file, or of ctx.
+func (c *Case) Decide(ctx context.Context) (Verdict, error) {
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	if c.Moved == nil {
+		c.Moved = func() {}
+	}
+	size, err := c.File.Size()
+	if err == nil && c.End.Position > 0 {
+		c.HasEnd, err = c.End.Holds(c.File)
+	}
+	if c.Budget > 0 && size+c.End.Position > c.Budget {
+		c.Tried |= ProbeOld | ProbeChain
+	}
+	for err == nil {
+		v := Judge(c.Evidence)
+		if v.Needs == 0 {
+			return v, ctx.Err()
+		}
+		c.Tried |= v.Needs
+		if err = c.fetch(ctx, v.Needs); salvage.IsDamage(err, c.File.Name()) {
+			c.IsBroken, c.Damage = true, err
+			c.Newest.Is, err = c.seekPastDamage(ctx)
+		}
+	}
+	return Verdict{}, err
+}
+
+func (c *Case) fetch(ctx context.Context, p Probe) (err error) {
+	switch {
+	case p == ProbeNewest:
+		c.Newest.Is, err = c.seek(ctx, c.Newest.TID)
+	case p == ProbeRefused:
+		c.Refused.Is, err = c.seek(ctx, c.Refused.TID)
+	case p == ProbeChain && c.Earlier != nil:
+		c.Chain, err = c.surveyEarlier(ctx)
+	case c.Repository == nil:
+	case p == ProbeShared:
+		c.Shared = c.seekAny(ctx)
+	case c.End.Entry.Epoch == 0: // the backup has no log
+	case p == ProbeMark:
+		c.Mark, err = c.isMarkedAnew(ctx)
+	case p == ProbeOld:
+		c.Old = c.surveyOld(ctx)
+	case p == ProbeChain:
+		c.Chain, err = c.surveyChain(ctx)
+	}
+	return err
+}
+
+// seek looks for a transaction from the end of the file.
+func (c *Case) seek(ctx context.Context, tid filestorage.TID) (Presence, error) {
+	switch has, packed, err := repository.Keeps(ctx, c.File, tid); {
+	case err != nil:
+		return 0, err
+	case has, c.HasEnd && tid == c.End.LastTID: // a damaged tid may have ended the search
+		return Present, nil
+	case packed:
+		return Packable, nil
+	}
+	return Missing, nil
+}
+
+// seekPastDamage looks for the newest transaction in a file with a damaged header. It never finds it Missing.
+func (c *Case) seekPastDamage(ctx context.Context) (Presence, error) {
+	end := int64(filestorage.MagicSize)
+	if c.HasEnd && c.Newest.TID > c.End.LastTID {
+		end = c.End.Position
+	}
+	for t, err := range salvage.Transactions(c.File, end) {
+		switch c.Moved(); {
+		case err != nil || ctx.Err() != nil || c.Newest.TID == 0:
+			return 0, cmp.Or(err, ctx.Err())
+		case t.TID == c.Newest.TID:
+			return Present, nil
+		case t.TID > c.Newest.TID && (t.Status == filestorage.StatusPacked || t.Pos != end):
+			return Packable, nil
+		case t.TID > c.Newest.TID:
+			return 0, nil
+		}
+		end = t.End()
+	}
+	return 0, nil
+}
+
+// seekAny looks for any transaction of the newest chain, also of one of repozo.
+func (c *Case) seekAny(ctx context.Context) Presence {
+	repo, err := repository.Open(ctx, c.Repository)
+	shares := false
+	if err == nil {
+		repo.Jobs = c.Jobs
+		shares, err = repo.Shares(ctx, c.File, c.Log)
+	}
+	switch c.Unread = cmp.Or(c.Unread, err); {
+	case err != nil:
+		return 0
+	case shares:
+		return Present
+	}
+	return Missing
+}
+
+// isMarkedAnew reports whether the file has a later mark than the backup, or a pack has left the backed-up file as
+// Data.fs.old. It reads the headers after the last mark.
+func (c *Case) isMarkedAnew(ctx context.Context) (bool, error) {
+	ext, err := c.File.LastCommit(ctx)
+	if err != nil || ext.End == filestorage.MagicSize {
+		return false, err
+	}
+	if first, err := c.File.TransactionAt(filestorage.MagicSize); first.Status != filestorage.StatusPacked {
+		return false, err
+	}
+	if _, closer := c.openOld(); closer != nil {
+		return true, closer.Close()
+	}
+	log := repository.ReadLog(c.Repository)
+	newest, err := log.Read(ctx, c.End.Entry.Name)
+	if c.Unread = cmp.Or(c.Unread, err); err != nil {
+		return false, nil
+	}
+	full, ok, err := log.FullOf(ctx, newest)
+	if err != nil || !ok {
+		return true, nil // the chain is broken, so a full backup follows anyway
+	}
+	for t, err := range c.File.Backwards(ext.End) {
+		if err != nil || t.Status == filestorage.StatusPacked {
+			return t.TID > full.Data.PackedTo, err
+		}
+	}
+	return false, nil
+}
