@@ -165,6 +165,14 @@ func Explain(err error) string {
 	return text
 }
 
+// Line returns the message of err for a list with one line for each problem: joined errors are separated by semicolons.
+func Line(err error) string {
+	if message := err.Error(); !strings.Contains(message, "\n") {
+		return message
+	}
+	return strings.ReplaceAll(printable(err), "\n", "; ")
+}
+
 // printable returns the message of err with a line for each error that was joined. Any other line break is foreign,
 // such as one in a file name or in a server's message, and is escaped.
 func printable(err error) string {
