@@ -22,7 +22,7 @@ func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
 			"if the transactions were lost by accident, stop the server and recover them: %s\n"+
 			"if a clone of this host backed up the transactions, stop the clone's jobs, then: %s\n"+
 			"to continue without the transactions: %s",
-			cutOff(data, lost), RecoverCommand(repo, data, blobs), replaced, replaced)
+			fault.Text(cutOff(data, lost)), RecoverCommand(repo, data, blobs), replaced, replaced)
 }
 
 // cutOff returns a line of a next step if FileStorage has truncated a Data.fs since a transaction, else "".
