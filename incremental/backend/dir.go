@@ -10,7 +10,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -47,11 +46,11 @@ func (d Dir) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 		return nil, err
 	}
 	defer f.close()
-	var entries []fs.DirEntry
+	listing := dirlimit.Listing{Dir: d.Path(dir)}
 	for others := 0; err == nil && others <= MaxNames; {
 		var some []fs.DirEntry
 		some, err = f.dir.ReadDir(4096)
-		entries = append(entries, some...)
+		listing.Add(some)
 		for _, e := range some {
 			if !dirlimit.IsOfHistory(e.Name()) {
 				others++
@@ -64,8 +63,7 @@ func (d Dir) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if err == io.EOF {
 		err = nil
 	}
-	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
-	return entries, d.explain(err)
+	return listing.Sorted(), d.explain(err)
 }
 
 // explain names the repository in the error of an operation on the directory as a whole, and the remedy.

@@ -16,8 +16,16 @@ const (
 )
 
 // IsOfHistory reports whether a name begins with a stamp, or with the name of an entry.
-func IsOfHistory(name string) bool {
-	return begins(name, "0000-00-00-00-00-00.") || begins(name, "00000-0000000000")
+func IsOfHistory(name string) bool { return patternOf(name) != "" }
+
+// patternOf returns the pattern with which a name of the history begins, or "".
+func patternOf(name string) string {
+	for _, pattern := range [...]string{"0000-00-00-00-00-00.", "00000-0000000000"} {
+		if begins(name, pattern) {
+			return pattern
+		}
+	}
+	return ""
 }
 
 // begins reports whether a name begins with a pattern, in which 0 stands for any digit.
