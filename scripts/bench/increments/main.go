@@ -4,6 +4,7 @@
 //	increments DATA.FS                      commits one more transaction
 //	increments DATA.FS MIB                  makes only a Data.fs, of that size
 //	increments DATA.FS REPOSITORY COUNT     makes both, with so many increments
+//	increments DATA.FS REPOSITORY COUNT N   the same in chains of N, a minute apart, each of a new Data.fs
 //
 // It writes the repository itself: a backup takes tens of times as long, with an fsync for every file.
 package main
@@ -32,7 +33,6 @@ import (
 )
 
 const (
-	every   = 5 * time.Minute
 	objects = 2    // of a transaction
 	size    = 2000 // bytes of an object
 )
@@ -59,14 +59,19 @@ func run(args []string) error {
 			return err
 		}
 		return fill(args[0], mib<<20)
-	case 3:
+	case 3, 4:
 		count, err := strconv.Atoi(args[2])
-		if err != nil {
-			return err
+		perChain, err2 := strconv.Atoi(args[len(args)-1])
+		if err != nil || err2 != nil {
+			return errors.Join(err, err2)
 		}
-		return write(args[0], args[1], count)
+		every := 5 * time.Minute
+		if len(args) == 4 {
+			every = time.Minute
+		}
+		return write(args[0], args[1], count, perChain, every)
 	}
-	return errors.New("usage: increments DATA.FS [MIB | REPOSITORY COUNT]")
+	return errors.New("usage: increments DATA.FS [MIB | REPOSITORY COUNT [N]]")
 }
 
 // fill makes a large file in seconds, for measurements in which its content does not matter.
@@ -90,17 +95,8 @@ type writer struct {
 	dat  bytes.Buffer
 }
 
-func write(data, dir string, count int) error {
+func write(data, dir string, count, perChain int, every time.Duration) error {
 	now := time.Now().Add(-time.Duration(count) * every).UTC().Truncate(time.Second)
-	g, err := fixtures.Create(data, fixtures.Options{Now: func() time.Time { return now }, NoSync: true})
-	if err != nil {
-		return err
-	}
-	f, err := os.Open(data)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
 	host, err := os.Hostname()
 	if err != nil {
 		return err
@@ -108,7 +104,7 @@ func write(data, dir string, count int) error {
 	if data, err = filepath.Abs(data); err != nil {
 		return err
 	}
-	r := &writer{dir: dir, data: f, last: history.Entry{Format: history.Format, Lineage: uuid.NewString(),
+	r := &writer{dir: dir, last: history.Entry{Format: history.Format, Lineage: uuid.NewString(),
 		Name: history.Name{Epoch: 1}, Kind: history.Begin, Host: host, Path: data, Node: uuid.NewString(),
 		Created: now, Version: "bench"}}
 	if err := os.MkdirAll(filepath.Join(dir, history.Dir), 0o755); err != nil {
@@ -117,19 +113,41 @@ func write(data, dir string, count int) error {
 	if err := r.publish(); err != nil {
 		return err
 	}
+	for ; count > 0 && err == nil; count -= perChain {
+		err = r.chain(data, min(count, perChain), &now, every)
+	}
+	return err
+}
+
+// chain begins a new Data.fs, as if a pack had left next to nothing, and backs it up so many times.
+func (r *writer) chain(data string, count int, now *time.Time, every time.Duration) error {
+	if r.last.Data != nil {
+		if err := errors.Join(os.Remove(data), os.RemoveAll(data+".index")); err != nil {
+			return err
+		}
+	}
+	g, err := fixtures.Create(data, fixtures.Options{Now: func() time.Time { return *now }, NoSync: true})
+	if err != nil {
+		return err
+	}
+	if r.data, err = os.Open(data); err != nil {
+		return err
+	}
+	defer r.data.Close()
+	r.dat.Reset()
 	first := repository.StampAt(now.Add(every))
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range count {
-		now = now.Add(every)
+		*now = now.Add(every)
 		tid, err := g.CommitRandom(rng, objects, size)
 		if err != nil {
 			return err
 		}
-		if err := r.add(now, tid, g.Size()); err != nil {
+		if err := r.add(*now, tid, g.Size()); err != nil {
 			return err
 		}
 	}
-	return errors.Join(g.Close(), os.WriteFile(filepath.Join(dir, string(first)+".dat"), r.dat.Bytes(), 0o644))
+	return errors.Join(g.Close(), os.WriteFile(filepath.Join(r.dir, string(first)+".dat"), r.dat.Bytes(), 0o644))
 }
 
 // add writes the increment that ends with a transaction, as a backup at that time does.
@@ -140,7 +158,9 @@ func (r *writer) add(now time.Time, tid filestorage.TID, end int64) error {
 	e := &r.last
 	e.Kind, e.Name, e.Previous, e.Created = history.Full, e.Name.Next(), &previous, now
 	d.Chain = e.Name
-	if e.Data != nil {
+	if r.dat.Len() == 0 {
+		before = nil
+	} else {
 		e.Kind, ext, start, d.Chain = history.Delta, ".deltafsz", e.Data.Position, e.Data.Chain
 	}
 	e.Data = d
