@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"zodbrepl/filestorage"
@@ -83,8 +84,8 @@ func (r *recovery) described(ctx context.Context) (iter.Seq2[blob.Blob, error], 
 		if err != nil {
 			return nil, err
 		}
-		if b.State != blob.Stored {
-			return blob.Merge(r.named.Described(r.lists(ctx, r.all)), r.misnamed(ctx)), nil
+		if b.State != blob.Stored && r.catalog != nil {
+			return blob.Merge(r.named.Described(r.listsOf(ctx, r.catalog.Chains)), r.misnamed(ctx)), nil
 		}
 	}
 	return r.named.Described(r.lists(ctx, r.chain)), nil
@@ -118,6 +119,18 @@ func (r *recovery) lists(ctx context.Context, incs []repository.Increment) iter.
 	}
 }
 
+// listsOf is lists for whole chains, which it reads when it is first used.
+func (r *recovery) listsOf(ctx context.Context, chains []repository.Chain) iter.Seq2[blob.Blob, error] {
+	incs := sync.OnceValues(func() ([]repository.Increment, error) { return r.catalog.WithBlobs(ctx, chains) })
+	return func(yield func(blob.Blob, error) bool) {
+		if incs, err := incs(); err != nil {
+			yield(blob.Blob{}, err)
+		} else {
+			r.lists(ctx, incs)(yield)
+		}
+	}
+}
+
 // onlyBlobs brings the blobs of the moment to the blob directory of a Data.fs that is there, perhaps that of a running
 // server.
 func (r *recovery) onlyBlobs(ctx context.Context) error {
@@ -135,7 +148,7 @@ func (r *recovery) onlyBlobs(ctx context.Context) error {
 // records that name them are in the output. A run that dies leaves blobs that no record names yet: they do no harm.
 func (r *recovery) bringBlobs(ctx context.Context) error {
 	dir := r.Blobs.Directory
-	r.warnOfTransformed()
+	r.warnOfTransformed(ctx)
 	switch {
 	case r.named.Len() == 0:
 		return nil

@@ -82,7 +82,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 			"--blobs DIR\n", remedy)
 		without = fault.Stepf("drill without them: %s",
 			fault.Run("drill", "--scratch", scratch, "--skip-missing-blobs"))
-	} else if r.Output != "" {
+	} else if r.Output != "" && r.unverified == nil {
 		near, err := r.wholeMoments(ctx)
 		if err != nil {
 			r.Log.Info("cannot determine which recovery points have all their blobs", "repository", r.Source,
@@ -134,40 +134,43 @@ func (r *recovery) allOf(lacking iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blo
 //
 // A moment belongs to the first chain that reaches it, and names the blobs that this chain lists up to then.
 func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) {
+	all, err := r.catalog.WithBlobs(ctx, r.catalog.Chains)
+	if err != nil {
+		return none, err
+	}
 	listed := int64(0)
-	for _, inc := range r.all {
+	for _, inc := range all {
 		n, _ := inc.BlobCount()
 		listed += n
 	}
-	lacking, err := r.findLacking(ctx, r.lists(ctx, r.all), int(listed), func(blob.ID, error) {})
+	lacking, err := r.findLacking(ctx, r.lists(ctx, all), int(listed), func(blob.ID, error) {})
 	if err != nil {
 		return none, err
 	}
 	lacking = r.allOf(lacking)
 	var before, after wholeMoment
 	ended := filestorage.TID(0)
-	for rest := r.all; len(rest) > 0 && after.at == ""; {
-		n := 1
-		for n < len(rest) && rest[n].Start > 0 {
-			n++
-		}
-		chain := rest[:n]
-		if rest = rest[n:]; chain[0].Entry == nil {
-			continue // it lists no blobs
-		}
-		s, err := r.survey(ctx, repository.Chain{Increments: chain})
+	for c, err := range r.catalog.Each(ctx, r.catalog.Chains) {
 		if err != nil {
 			return none, err
 		}
-		first, last := max(s.from(), ended+1), s.last
+		chain := c.Increments
+		if chain[0].Entry == nil || after.at != "" {
+			continue // it lists no blobs
+		}
+		s, err := r.plan.Survey(ctx, chain)
+		if err != nil {
+			return none, err
+		}
+		first, last := max(s.From(), ended+1), s.Last
 		for b, err := range blob.Without(lacking, blob.Without(lacking, r.lists(ctx, chain))) {
 			if err != nil {
 				return none, err
 			}
 			last = min(last, b.TID-1)
 		}
-		isNewest := len(rest) == 0 && last == s.last
-		if ended = max(ended, s.last); r.At.TID == 0 || last < r.At.TID {
+		isNewest := c.Stamp == r.catalog.Newest().Stamp && last == s.Last
+		if ended = max(ended, s.Last); r.At.TID == 0 || last < r.At.TID {
 			if last >= first {
 				before = wholeAt(last)
 			}

@@ -15,10 +15,12 @@ func (r *recovery) evidence(ctx context.Context) blob.Evidence {
 	if r.Blobs.Directory == "" {
 		return nil
 	}
-	last := r.chain[len(r.chain)-1]
-	later := r.all[1+slices.IndexFunc(r.all, func(inc repository.Increment) bool { return inc.File == last.File }):]
+	later := blob.Each(nil)
+	if r.unverified == nil {
+		later = r.listsOf(ctx, r.plan.Later())
+	}
 	readable := func(yield func(blob.Blob, error) bool) {
-		for b, err := range repository.AllBlobs(ctx, r.Source, later) {
+		for b, err := range later {
 			if err != nil && ctx.Err() == nil {
 				r.Log.Warn("a blob list of a later chain cannot be read: blobs that only those lists have are not "+
 					"recovered", "err", err)
@@ -37,7 +39,7 @@ func (r *recovery) evidence(ctx context.Context) blob.Evidence {
 }
 
 // warnOfTransformed warns if the records may refer to blobs that the recovery cannot find.
-func (r *recovery) warnOfTransformed() {
+func (r *recovery) warnOfTransformed(ctx context.Context) {
 	listsBlobs := func(inc repository.Increment) bool { n, _ := inc.BlobCount(); return n > 0 }
 	switch {
 	case !r.named.Transformed() || r.Blobs.None:
@@ -46,11 +48,21 @@ func (r *recovery) warnOfTransformed() {
 			r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; "+
 				"give its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
 		}
-	case !slices.ContainsFunc(r.all, listsBlobs):
+	case slices.ContainsFunc(r.chain, listsBlobs):
+	case !r.hasLists(ctx):
 		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and the repository lists none; "+
 			"back up with --blobs, or give --no-blobs if the database has no blobs", "repository", r.Source)
-	case r.named.Len() > 0 && !slices.ContainsFunc(r.chain, listsBlobs):
+	case r.named.Len() > 0:
 		r.Log.Warn("this chain was backed up without the blobs of its transformed records: only the blobs that a "+
 			"later chain has are recovered", "repository", r.Source, "chain", r.res.Chain)
 	}
+}
+
+// hasLists reports whether any chain may list a blob.
+func (r *recovery) hasLists(ctx context.Context) bool {
+	if r.catalog == nil { // see rescue
+		return false
+	}
+	incs, err := r.catalog.WithBlobs(ctx, r.catalog.Chains)
+	return len(incs) > 0 || err != nil
 }

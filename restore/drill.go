@@ -17,6 +17,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
@@ -74,13 +75,13 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 		d.dangling = last.Dangling
 	}
 	err = d.recoverBoth(ctx, &res)
-	for errors.Is(err, repository.ErrPruned) || d.first.PrunedUnder(ctx, err) { // that is no fault
+	for errors.Is(err, repository.ErrPruned) || d.first != nil && d.first.Repo.PrunedUnder(ctx, err) {
 		o.Log.Info("the repository was pruned meanwhile: starting again", "repository", o.Place)
 		d.first, res.Moments = nil, res.Moments[:0]
 		err = d.recoverBoth(ctx, &res)
 	}
 	isFault := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, fault.Diverged)
-	isRepository := len(log.Entries) > 0 || len(d.all) > 0 // and not any directory
+	isRepository := len(log.Entries) > 0 || d.first != nil // and not any directory
 	if err != nil && (!isFault || !isRepository || errors.Is(err, fault.LaterFormat)) {
 		return res, err
 	}
@@ -103,8 +104,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 type drill struct {
 	DrillOptions
 	standbys []repository.StandbyStatus
-	all      []repository.Increment // of all chains
-	first    *repository.Repository // as it was when the earlier moment was chosen
+	first    *catalog.Catalog // as it was when the earlier moment was chosen
 	dangling *repository.KnownDangling
 }
 
@@ -133,7 +133,7 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 	for at := (Moment{}); ; {
 		m, err := d.recover(ctx, at)
 		if at.TID != 0 && salvage.IsDamage(err, d.Source.String()) { // reported when its chain was the newest
-			if at = d.earlier(at.TID); at.TID == 0 {
+			if at = d.earlier(ctx, at.TID); at.TID == 0 {
 				return nil
 			}
 			continue
@@ -142,28 +142,28 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 			return fault.New(nil, "trial recovery of %s", at).Because(err).Keeping("the repository is unchanged")
 		}
 		res.Moments = append(res.Moments, m)
-		if at = d.earlier(m.LastTID); at.TID == 0 || len(res.Moments) == 2 {
+		if at = d.earlier(ctx, m.LastTID); at.TID == 0 || len(res.Moments) == 2 {
 			return nil
 		}
 	}
 }
 
 // earlier returns the end of a random increment with transactions before tid, and the zero Moment if there is none.
-func (d *drill) earlier(tid filestorage.TID) Moment {
-	var ends []filestorage.TID
-	isDamaged := false // that was reported when its chain was the newest
-	for _, inc := range d.all {
-		if inc.Start == 0 {
-			_, isDamaged = inc.GoodChain()
+func (d *drill) earlier(ctx context.Context, tid filestorage.TID) Moment {
+	isNoEnd := func(inc repository.Increment) bool {
+		return inc.Entry == nil || inc.Entry.Data.Transactions == 0 || inc.Entry.Data.LastTID >= tid
+	}
+	for _, i := range rand.Perm(len(d.first.Chains)) {
+		chain := d.first.Chains[i]
+		if _, isDamaged := chain.Increments[0].GoodChain(); isDamaged { // reported when it was the newest
+			continue
 		}
-		if !isDamaged && inc.Entry != nil && inc.Entry.Data.Transactions > 0 && inc.Entry.Data.LastTID < tid {
-			ends = append(ends, inc.Entry.Data.LastTID)
+		chain, _ = d.first.Whole(ctx, chain) // the recovery reports the error
+		if ends := slices.DeleteFunc(slices.Clone(chain.Increments), isNoEnd); len(ends) > 0 {
+			return MomentAt(ends[rand.IntN(len(ends))].Entry.Data.LastTID)
 		}
 	}
-	if len(ends) == 0 {
-		return Moment{}
-	}
-	return MomentAt(ends[rand.IntN(len(ends))])
+	return Moment{}
 }
 
 // recover recovers a moment, checks the result, and removes it.
@@ -224,7 +224,7 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	if err := r.run(ctx); err != nil {
 		return err
 	}
-	d.all, d.first = r.all, cmp.Or(d.first, r.repo)
+	d.first = cmp.Or(d.first, r.catalog)
 	err := space.Require(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11, "the drill")
 	if errors.Is(err, unix.ENOSPC) {
 		return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")

@@ -243,7 +243,7 @@ func TestTheEvidenceOfADrillHoldsCompleteCommands(t *testing.T) {
 		require.ErrorIs(t, err, fault.Corrupt)
 		require.Equal(t, fault.NextStep(err).Map(func(c fault.Command) fault.Command {
 			if complete == nil && slices.Contains(c.Args(), "-r") {
-				return c
+				return fault.Run(c.Name, "OPTIONS")
 			}
 			return c.With("OPTIONS")
 		}).String(), regexp.MustCompile(`(?m)`+regexp.QuoteMeta(options)+`$`).ReplaceAllString(res.Next, "OPTIONS"))

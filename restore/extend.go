@@ -71,7 +71,7 @@ func (r *recovery) appendFrom(ctx context.Context, f *os.File, start, end int64)
 			continue
 		}
 		part.pos = inc.Start
-		err := r.repo.Copy(ctx, inc, out)
+		err := r.catalog.Repo.Copy(ctx, inc, out)
 		if out.Err != nil {
 			return r.unwritable(out.Err)
 		}

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -115,16 +116,16 @@ func refuseDamaged(ctx context.Context, data string) error {
 }
 
 // newestOf returns the most recent of the copies that can be read and are not new, or nil, and the first failure.
-func newestOf(ctx context.Context, copies func() ([]backend.Source, error)) (newest *candidate, unread error) {
+func newestOf(ctx context.Context, copies func() ([]backend.Source, error)) (newest *catalog.Copy, unread error) {
 	all, unread := copies()
 	for _, src := range all {
-		switch c, err := examine(ctx, src); {
+		switch c, err := catalog.Examine(ctx, src); {
 		case err != nil:
 			unread = cmp.Or(unread, err)
 		case c == nil:
-		case c.unusable != nil:
-			unread = cmp.Or(unread, c.unusable)
-		case newest == nil || c.isAfter(newest):
+		case c.Unusable != nil:
+			unread = cmp.Or(unread, c.Unusable)
+		case newest == nil || catalog.Compare(c.Location, newest.Location) > 0:
 			newest = c
 		}
 	}
@@ -153,7 +154,7 @@ func refuseOlder(ctx context.Context, f *filestorage.File, copies func() ([]back
 		return nil
 	}
 	return fault.New(fault.Diverged, "%s is incomplete or a new database: it is missing transaction %s (%s), which "+
-		"%s has", f.Name(), newest.Upto, fault.Time(newest.Upto.Time()), newest.src).Keeping("nothing was written").
+		"%s has", f.Name(), newest.Upto, fault.Time(newest.Upto.Time()), newest.Source).Keeping("nothing was written").
 		Remedy("to recover the database, rename the file and start again: mv %s %s\n"+
 			"to continue without the missing transactions: %s", fault.Quote(f.Name()),
 			fault.Quote(unusedName(f.Name())), fault.Run("backup", "--replaced"))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"path/filepath"
@@ -14,7 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 )
@@ -25,10 +24,9 @@ import (
 // A server starts on the result, and its first commit rules out any other choice. So it is an error if a repository
 // cannot be read, if they hold different histories, or if later transactions may be elsewhere.
 func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog.Logger) (backend.Source, error) {
-	var used []*candidate
-	var best *candidate
+	var used []*catalog.Copy
 	for _, src := range all {
-		c, err := examine(ctx, src)
+		c, err := catalog.Examine(ctx, src)
 		if err != nil {
 			ifLost := fault.Text("if that repository is lost, replace it with an empty directory, or remove it from " +
 				"the targets")
@@ -40,170 +38,44 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 				Keeping("nothing was written").
 				Remedy("%s\n%s", cmp.Or(fault.NextStep(err), fault.Text("make that repository readable")), ifLost)
 		}
-		if c == nil {
-			continue
-		}
-		used = append(used, c)
-		if c.unusable == nil && (best == nil || c.isAfter(best) || best.isSealed() && !best.isAfter(c)) {
-			best = c
+		if c != nil {
+			used = append(used, c)
 		}
 	}
-	for _, c := range used {
-		if err := c.yieldTo(ctx, best, log); err != nil {
-			return nil, err
-		}
+	best, err := catalog.Newest(ctx, used, log)
+	if err != nil {
+		return nil, err
 	}
 	if best == nil {
 		return nil, refuseOld(ctx, data, 0)
 	}
-	if err := backend.RequireUnsealed(best.src); err != nil {
+	if err := backend.RequireUnsealed(best.Source); err != nil {
 		return nil, fault.New(nil, "%s is missing, and only an encrypted target has the newest backup", data).
 			Because(err).Keeping("nothing was written").Remedy("give the path of recovery.key with --key")
 	}
-	if err := cmp.Or(refuseOld(ctx, data, best.Upto), best.checkWriter(data, all[0], log)); err != nil {
+	if err := cmp.Or(refuseOld(ctx, data, best.Upto), checkWriter(best, data, all[0], log)); err != nil {
 		return nil, err
 	}
-	if own := used[0]; own.src.String() == all[0].String() &&
-		own.head.Name != best.head.Name && own.head.Epoch == best.head.Epoch {
+	if own := used[0]; own.Source.String() == all[0].String() &&
+		own.Head.Name != best.Head.Name && own.Head.Epoch == best.Head.Epoch {
 		return nil, fault.New(fault.Diverged, "the repository %s is older than the target %s, which would refuse its "+
 			"backups", own, best).Keeping("nothing was recovered").
 			Remedy("replace the repository with an empty directory, and start again: the history continues from the " +
 				"target")
 	}
-	return best.src, nil
-}
-
-// candidate is a repository that is not new.
-type candidate struct {
-	Location
-	src      backend.Source
-	newest   history.Epoch // zero without a log
-	head     history.Ref   // the last entry, but for one that closes its epoch
-	unusable error         // why its newest state cannot be recovered
-}
-
-// examine returns nil for a new repository.
-func examine(ctx context.Context, src backend.Source) (*candidate, error) {
-	content, err := repository.FirstContent(ctx, src)
-	if dir := repository.DirectoryOf(src); err == nil && dir != "" {
-		err = durable.MustBeMounted(dir)
-	}
-	if err != nil || content == "" {
-		return nil, err
-	}
-	sight := repository.ReadLog(src).Sight(ctx, history.Line{}, history.Hint{})
-	if sight.Err != nil {
-		return nil, sight.Err
-	}
-	c := &candidate{src: src}
-	if n := len(sight.Epochs); n > 0 {
-		if c.newest, c.head = sight.Epochs[n-1], sight.Epochs[n-1].Head; c.newest.Kind.Closes() {
-			c.head = c.newest.Before
-		}
-	}
-	if c.Location, c.unusable = Locate(ctx, src, Moment{}); c.unusable != nil {
-		if !errors.Is(c.unusable, ErrMomentMissing) || errors.Is(c.unusable, fault.LaterFormat) {
-			return nil, c.unusable
-		}
-		if len(c.fulls) == 0 {
-			c.unusable = fault.New(nil, "the repository is not new: it has %q", content).Because(c.unusable).
-				Remedy("%s\nto begin a new site, give it an empty directory as its repository",
-					cmp.Or(fault.NextStep(c.unusable), fault.Text("check the path of the repository")))
-		}
-	}
-	if c.Lineage = sight.Lineage; c.isSealed() && c.unusable == nil { // Locate has left out its journal
-		last, err := repository.LastInJournal(ctx, src, c.head.Name)
-		c.Upto = max(c.Upto, last)
-		return c, err
-	}
-	return c, nil
-}
-
-func (c *candidate) isSealed() bool { return backend.AbilitiesOf(c.src).Has(backend.IsSealed) }
-
-// isAfter compares the logs first: after a rollback, the later entry has the earlier transaction.
-func (c *candidate) isAfter(other *candidate) bool {
-	return cmp.Or(c.head.Compare(other.head.Name), cmp.Compare(c.Upto, other.Upto)) > 0
-}
-
-// yieldTo returns an error unless the history of best, which may be nil, is that of c or continues it.
-func (c *candidate) yieldTo(ctx context.Context, best *candidate, log *slog.Logger) error {
-	if c == best {
-		return nil
-	}
-	if best == nil || c.unusable != nil && c.head.Compare(best.head.Name) > 0 {
-		return c.unusable
-	}
-	// Without a log, only the tids show which is later.
-	fits := c.Admits(best.Location) && (c.head != history.Ref{} || c.Upto <= best.Upto)
-	for _, ref := range []history.Ref{c.newest.Zero, c.head} {
-		if ref.SHA256 == (history.Hash{}) {
-			continue
-		}
-		switch r, err := repository.ReadLog(best.src).Read(ctx, ref.Name); {
-		case err == nil:
-			fits = fits && (r.Ref() == ref || r.Kind.Closes())
-		case !errors.Is(err, fs.ErrNotExist): // else it was pruned, or a promotion did not have it
-			return err
-		}
-	}
-	if fits {
-		var err error
-		if fits, err = best.hasJournalOf(ctx, c); err != nil {
-			return err
-		}
-	}
-	if !fits {
-		return fault.New(fault.Diverged, "%s and %s hold different histories", c, best).
-			Keeping("nothing was recovered").Remedy("to use the first: %s\nto use the second: %s",
-			fault.Run("recover", "-r", c.src), fault.Run("recover", "-r", best.src))
-	}
-	if c.unusable != nil {
-		log.Warn("a repository is incomplete: using another copy", "repository", c.src, "target", best.src, "err",
-			c.unusable)
-	}
-	return nil
-}
-
-// hasJournalOf reports whether c has the commits of a live backup after the last entry of other, or whether a pack or
-// a promotion explains their absence. A later entry does not vouch for them: its Data.fs may be from a snapshot.
-func (c *candidate) hasJournalOf(ctx context.Context, other *candidate) (bool, error) {
-	if other.head.Epoch != c.head.Epoch || other.head == (history.Ref{}) {
-		return true, nil
-	}
-	last, err := repository.LastInJournal(ctx, other.src, other.head.Name)
-	if other.Entry == (history.Name{}) { // also the journal before may continue the last entry
-		last = max(last, other.Upto)
-	}
-	full := c.fulls[len(c.fulls)-1].Entry
-	if err != nil || last == 0 || last == c.Upto || full != nil && last < full.Data.PackedTo {
-		return true, err
-	}
-	_, has, err := repository.FindTransaction(ctx, c.src, last)
-	return has, err
-}
-
-// String returns the repository with what a person needs to choose one.
-func (c *candidate) String() string {
-	switch {
-	case c.unusable != nil:
-		return fmt.Sprintf("%s (incomplete)", c.src)
-	case c.Upto == 0:
-		return fmt.Sprintf("%s (no transaction)", c.src)
-	}
-	return fmt.Sprintf("%s (%d bytes, last transaction %s)", c.src, c.size, fault.Time(c.Upto.Time()))
+	return best.Source, nil
 }
 
 // checkWriter refuses to make a second master of one name while the first is known to run.
-func (c *candidate) checkWriter(data string, own backend.Source, log *slog.Logger) error {
+func checkWriter(c *catalog.Copy, data string, own backend.Source, log *slog.Logger) error {
 	name, err := nodename.Get()
 	path, perr := incremental.ResolveData(data)
-	if err = cmp.Or(err, perr); err != nil || c.newest.Host == "" {
+	if err = cmp.Or(err, perr); err != nil || c.Writer.Host == "" {
 		return err
 	}
-	if c.newest.Host != history.Printable(name) || c.newest.Path != history.Printable(path) {
+	if c.Writer.Host != history.Printable(name) || c.Writer.Path != history.Printable(path) {
 		log.Warn("another node has written the newest backup: backups of this node will be refused there",
-			"repository", c.src, "reason", "the last entry is from "+c.newest.Path+" on "+c.newest.Host, "next",
+			"repository", c.Source, "reason", "the last entry is from "+c.Writer.Path+" on "+c.Writer.Host, "next",
 			"if this node replaces that one, give it that node-name and path")
 		return nil
 	}

@@ -1,27 +1,31 @@
 package restore
 
 import (
-	"fmt"
-	"time"
+	"context"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 )
 
-// Moment is a point in a database's history: every transaction up to TID, included, has happened.
-type Moment struct {
-	TID  filestorage.TID `json:"tid"`           // 0: the newest there is
-	Time time.Time       `json:"time,omitzero"` // for people; of the tid
-	// Named reports that the tid was given, as that of a transaction, and not a time.
-	Named bool `json:"-"`
-	// Exact refuses to recover up to an earlier transaction if none has the tid: the error is ErrMomentMissing.
-	Exact bool `json:"-"`
-	// Before reports that the moment was given as the last state before a tid or a time.
-	Before bool `json:"-"`
-	// BeforeTID reports that this was a tid, which is the one after TID.
-	BeforeTID bool `json:"-"`
+// Moment is a point in a database's history: every transaction up to its TID, included, has happened. The zero value is
+// the newest one.
+type Moment = catalog.Moment
+
+// Location describes how a repository holds a moment, to compare it with other copies.
+type Location = catalog.Location
+
+// ErrMomentMissing matches the error of a recovery whose repository does not have the moment. Nothing was written, and
+// another copy of the repository may have it. It is of kind Gap.
+var ErrMomentMissing = catalog.ErrMomentMissing
+
+// Locate finds a moment as Recover does, and returns the error that Recover has if it is not there. Lineage and Epoch
+// are set even then, as far as they are known.
+func Locate(ctx context.Context, src backend.Source, at Moment) (Location, error) {
+	return catalog.Locate(ctx, src, at)
 }
 
 // ParseMoment parses a value of --at, other than a name: the end of what ParseSpan returns. "" and "latest" are the
@@ -68,25 +72,3 @@ func parseBound(s string) (moment.Value, error) {
 
 // MomentAt returns the moment whose last transaction is tid.
 func MomentAt(tid filestorage.TID) Moment { return Moment{TID: tid, Time: tid.Time()} }
-
-func (m Moment) String() string {
-	if m.TID == 0 {
-		return "the newest recovery point"
-	}
-	return fmt.Sprintf("transaction %s (%s)", m.TID, fault.Time(m.Time))
-}
-
-// asGiven returns the moment as the operator gave it: for a time, no transaction need have the tid.
-func (m Moment) asGiven() string {
-	if m.TID == 0 || m.Named {
-		return m.String()
-	}
-	if m.Before {
-		return "the state before " + fault.Time((m.TID + 1).Time().Truncate(time.Microsecond))
-	}
-	t := m.Time
-	if time.Duration(t.Nanosecond()) >= time.Second-time.Microsecond { // the last tid of a second, minute, hour or day
-		t = t.Truncate(time.Second)
-	}
-	return "the time " + fault.Time(t)
-}

@@ -3,13 +3,10 @@ package restore
 import (
 	"cmp"
 	"context"
-	"errors"
-	"log/slog"
 	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
@@ -35,67 +32,57 @@ type NewestTransaction struct {
 	Unread int64
 }
 
-// readForNewest is how many raw bytes FindMoments reads at most. An increment counts as atLeast, because opening it
-// takes time, too.
-const (
-	readForNewest = 32 << 20
-	atLeast       = 1 << 20
-)
+// atLeast is how many raw bytes an increment counts as, because opening it takes time, too.
+const atLeast = 1 << 20
 
 // FindMoments returns what can be recovered from a repository, with the last n transactions. It reads the newest
 // increments, as far as they are small: its cost does not depend on the size of the database. Recover finds the faults
 // of the others. The error is that of Recover when the repository holds nothing or cannot be read.
 func FindMoments(ctx context.Context, src backend.Source, n int) (m Moments, err error) {
-	r := &recovery{RecoverOptions: RecoverOptions{Source: src, Log: slog.New(slog.DiscardHandler)}}
-	if r.repo, err = repository.Open(ctx, src); err != nil {
-		return m, err
+	c, err := catalog.Read(ctx, src, catalog.Options{})
+	if err == nil {
+		err = c.Usable()
 	}
-	chains, _, past, err := r.chains(ctx)
 	if err != nil {
 		return m, err
 	}
-	lost, err := repository.JournalProblems(ctx, src, past.Head)
+	hidden, err := c.Hidden(ctx)
 	if err != nil {
 		return m, err
 	}
-	if hidden := slices.Concat(chains[len(chains)-1].Problems, past.Hidden(chains), lost); len(hidden) > 0 {
+	if m.Chains = len(c.Chains); len(hidden) > 0 {
 		m.Hidden = hidden[0]
 	}
-	m.Chains = len(chains)
-	var all []repository.Increment
-	for _, c := range chains {
-		var s span
-		for _, inc := range c.Increments {
-			if inc.Entry != nil {
-				s.first = cmp.Or(s.first, inc.Entry.Data.FirstTID)
-				s.packed = max(s.packed, inc.Entry.Data.PackedTo)
-				m.Last = max(m.Last, inc.Entry.Data.LastTID)
-			}
+	left := int64(catalog.QuickRead)
+	for _, chain := range slices.Backward(c.Chains) {
+		s := catalog.LoggedSpan(chain.Increments)
+		if m.Last = max(m.Last, s.Last); s.First != 0 {
+			m.First = min(cmp.Or(m.First, s.From()), s.From())
 		}
-		if from := s.from(); m.First == 0 || from != 0 && from < m.First {
-			m.First = from
-		}
-		all = append(all, c.Increments...)
-	}
-	left := int64(readForNewest)
-	for _, inc := range slices.Backward(all) {
-		var last []NewestTransaction
-		if size := max(inc.End-inc.Start, atLeast); size <= left {
-			left -= size
-			last, err = catalog.Fold(ctx, r.repo, inc, catalog.PastDamage(lastOf(n)))
-			if err != nil && !errors.Is(err, fault.Corrupt) && !errors.Is(err, fault.Gap) {
+		if len(m.Newest) < n {
+			if chain, err = c.Whole(ctx, chain); err != nil {
 				return m, err
 			}
 		}
-		if d := inc.Entry; len(last) == 0 && d != nil && d.Data.Transactions > 0 {
-			last = []NewestTransaction{{TID: d.Data.LastTID, Unread: d.Data.Transactions}}
-		}
-		m.add(last)
-		if len(m.Newest) >= n {
-			m.Newest = m.Newest[:n]
-			break
+		for _, inc := range slices.Backward(chain.Increments) {
+			if len(m.Newest) >= n {
+				break
+			}
+			var last []NewestTransaction
+			if size := max(inc.End-inc.Start, atLeast); size <= left {
+				left -= size
+				last, err = catalog.Fold(ctx, c.Repo, inc, catalog.PastDamage(lastOf(n)))
+				if err != nil && !fault.IsDamage(err) {
+					return m, err
+				}
+			}
+			if d := inc.Entry; len(last) == 0 && d != nil && d.Data.Transactions > 0 {
+				last = []NewestTransaction{{TID: d.Data.LastTID, Unread: d.Data.Transactions}}
+			}
+			m.add(last)
 		}
 	}
+	m.Newest = m.Newest[:min(n, len(m.Newest))]
 	return m, nil
 }
 

@@ -83,17 +83,16 @@ func (r *recovery) copyTo(
 			ext.Last = read.Last
 		}
 		if check.Stopped() {
-			r.warnOfLeftOut(check, inc.End)
+			r.plan.WarnOfLeftOut(check, inc.End)
 			break
 		}
 	}
 	r.isCopied = true
 	if ctx.Err() == nil && r.At.Exact && ext.Last != r.At.TID {
-		return ext, r.noSuchTransaction()
+		return ext, r.plan.NoSuchTransaction()
 	}
-	// The state before a transaction is that of its own chain, whatever another chain had at that time.
-	if tid := r.At.transaction(); ctx.Err() == nil && ext.Last < r.ended && (tid == 0 || !r.has(ctx, r.chain, tid)) {
-		return ext, &replacedError{had: r.ended, has: ext.Last}
+	if had := r.plan.Replaced(ctx, ext.Last); had != 0 && ctx.Err() == nil {
+		return ext, &replacedError{had: had, has: ext.Last}
 	}
 	return ext, ctx.Err() // what was read ahead needs none
 }
@@ -129,7 +128,7 @@ func (r *recovery) blame(inc repository.Increment, err error) error {
 	var corrupt *filestorage.CorruptError
 	if errors.As(err, &corrupt) || errors.Is(err, filestorage.ErrNotFileStorage) {
 		e.Kind, e.What = fault.Corrupt, fmt.Sprintf("recover: increment %s", inc.File)
-		e = e.Remedy("%s", inc.NextStep(r.Source.String()))
+		return backend.Damaged(r.Source.String(), e.Remedy("%s", inc.NextStep(r.Source.String())))
 	}
 	return e
 }

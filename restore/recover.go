@@ -12,8 +12,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -107,7 +107,8 @@ func (r *recovery) run(ctx context.Context) error {
 		err := r.attempt(ctx)
 		err = r.lease.Explain(ctx, err)
 		mayHaveStreamed := r.Stdout != nil && r.lease != nil
-		if errors.Is(err, repository.ErrPruned) || mayHaveStreamed || !r.repo.PrunedUnder(ctx, err) {
+		if errors.Is(err, repository.ErrPruned) || mayHaveStreamed || r.catalog == nil ||
+			!r.catalog.Repo.PrunedUnder(ctx, err) {
 			return err
 		}
 		r.Log.Info("the repository was pruned meanwhile: starting again", "repository", r.Source)
@@ -132,20 +133,17 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	if err := backend.RequireUnsealed(o.Source); err != nil {
 		return err
 	}
-	if r.repo, err = repository.Open(ctx, o.Source); err != nil {
-		return err
-	}
-	r.repo.Jobs, r.res.BlobDirectory, r.res.Repository = o.Jobs, o.Blobs.Directory, o.Source.String()
+	r.res.BlobDirectory, r.res.Repository = o.Blobs.Directory, o.Source.String()
 	if err := r.choose(ctx); err != nil {
 		return err
 	}
 	r.lease = repository.NewLease(o.Source, r.increments...)
 	defer r.lease.Release()
-	if isOlder := r.chain[len(r.chain)-1].File != r.all[len(r.all)-1].File; isOlder && !o.DryRun {
-		r.lease.Renew(ctx) // the next prune may remove it
+	if !r.plan.IsNewest() && !o.DryRun {
+		r.lease.Renew(ctx)
 	}
 	// Only reading shows whether the chain is the right one, and standard output cannot be taken back.
-	if r.ended != 0 && o.DryRun || (r.ended != 0 || r.unproven) && o.Stdout != nil && !o.DryRun {
+	if p := r.plan; p.Ended != 0 && o.DryRun || (p.Ended != 0 || p.Unproven) && o.Stdout != nil && !o.DryRun {
 		if _, err := r.copyTo(ctx, &streams.Sink{W: io.Discard}, &filestorage.Index{}); err != nil {
 			return err
 		}
@@ -160,7 +158,7 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	default:
 		err = r.file(ctx)
 	}
-	r.res.Newest = r.res.LastTID != 0 && r.res.Size == r.end
+	r.res.Newest = r.res.LastTID != 0 && r.res.Size == r.plan.End
 	if last := r.res.LastTID; err == nil && r.At.Named && last != 0 && last != r.At.TID {
 		r.Log.Warn("no transaction that is backed up has this tid: recovering up to the last earlier transaction",
 			"tid", r.At.TID)
@@ -168,21 +166,38 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	return cmp.Or(err, r.reportInherited())
 }
 
+// choose sets the chain and the increments that hold the moment.
+func (r *recovery) choose(ctx context.Context) (err error) {
+	r.catalog, err = catalog.Read(ctx, r.Source, catalog.Options{ByStamp: r.Until != "", Jobs: r.Jobs, Log: r.Log})
+	if err != nil {
+		return err
+	}
+	request := catalog.Request{At: r.At, Until: r.Until}
+	if r.Output != "" && r.scratch == "" { // a placeholder must not get the blob directory of another Data.fs
+		if request.Output = []any{r.Output}; r.Blobs.Directory != "" {
+			request.Output = append(request.Output, "--blobs", r.Blobs.Directory)
+		}
+	}
+	if r.plan, err = r.catalog.Plan(ctx, request); r.plan == nil {
+		return err
+	}
+	r.chain, r.increments = r.plan.Chain, r.plan.Increments
+	r.res.At, r.res.Chain, r.res.DryRun, r.res.Output = r.At, r.chain[0].Stamp, r.DryRun, r.Output
+	for _, inc := range r.increments {
+		if r.res.Size = inc.End; !catalog.IsJournal(inc) {
+			r.res.Increments = append(r.res.Increments, inc.Stamp)
+		}
+	}
+	return err
+}
+
 type recovery struct {
 	RecoverOptions
-	repo       *repository.Repository
-	lease      *repository.Lease // on the increments; nil until they are chosen
-	now        time.Time
-	head       history.Ref            // of the log; zero without one
-	lineage    string                 // of its newest increment
-	fulls      []repository.Increment // of all chains, also if none can be chosen
-	increments []repository.Increment
-	chain      []repository.Increment    // that the increments are the beginning of
-	all        []repository.Increment    // of all chains
-	end        int64                     // position after all that is backed up, if the newest chain was chosen
-	ended      filestorage.TID           // last of the chain before, if the full of this one is later than the moment
-	unproven   bool                      // only reading shows whether an exact moment is there
-	spans      map[repository.Stamp]span // of the increments without an entry, which had to be read
+	catalog    *catalog.Catalog
+	plan       *catalog.Plan
+	increments []repository.Increment // that are read: those of the plan, or see rescue and Snapshots
+	chain      []repository.Increment // that they are the beginning of
+	lease      *repository.Lease      // on them
 
 	scratch string // of the drill that this recovery belongs to; "": it is no trial
 
@@ -208,10 +223,10 @@ func (r *recovery) foresee(ctx context.Context) error {
 	incs := r.increments
 	last := incs[len(incs)-1]
 	var live filestorage.Extent
-	if last.Entry == nil && last.Stamp == "" { // the journal, which is in memory
+	if catalog.IsJournal(last) { // it is in memory
 		check := filestorage.NewChecker(last.File, last.Start)
 		check.StopAfter = r.At.TID
-		if err := r.repo.Copy(ctx, last, check); err != nil {
+		if err := r.catalog.Repo.Copy(ctx, last, check); err != nil {
 			return err
 		}
 		live, incs = check.Extent(), incs[:len(incs)-1]

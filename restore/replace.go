@@ -11,7 +11,6 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -120,14 +119,14 @@ func unusedName(output string) string {
 // cannot translate repozo's date into a recovery point.
 func (r *recovery) again(ctx context.Context, option string) fault.Command {
 	command := fault.Run("recover", option)
-	if r.Until == "" {
+	if r.Until == "" || r.plan == nil {
 		return command
 	}
-	s, err := r.survey(ctx, repository.Chain{Increments: r.increments})
+	s, err := r.plan.Survey(ctx, r.increments)
 	if err != nil {
 		return command.With("--at", "MOMENT")
 	}
-	return command.With("--at", s.last)
+	return command.With("--at", s.Last)
 }
 
 // judgeOutput returns what a backup would say of the output, as far as that is quickly known. It words a refusal.
@@ -135,15 +134,17 @@ func (r *recovery) judgeOutput(ctx context.Context, old *filestorage.File) conti
 	c := continuity.Case{File: old, Repository: r.Source, Budget: continuity.Glance}
 	output, err := incremental.ResolveData(r.Output)
 	c.IsStranger = err == nil
-	for _, inc := range r.all {
-		c.IsStranger = c.IsStranger && inc.Entry != nil && inc.Entry.Entry.Path != history.Printable(output)
-		if inc.Entry != nil {
-			c.End = inc.Boundary()
+	for _, chain := range r.catalog.Chains {
+		for _, inc := range chain.Increments {
+			c.IsStranger = c.IsStranger && inc.Entry != nil && inc.Entry.Entry.Path != history.Printable(output)
+			if inc.Entry != nil {
+				c.End = inc.Boundary()
+			}
 		}
 	}
 	lost, _ := finding.Open(ctx, "", r.Source).Get(finding.LostTransactions)
-	newest, _ := r.spanOf(ctx, r.all[len(r.all)-1])
-	c.Newest.TID, c.Refused.TID = newest.last, lost.TID
+	newest, _ := r.catalog.SpanOf(ctx, r.catalog.Newest().Last())
+	c.Newest.TID, c.Refused.TID = newest.Last, lost.TID
 	v, _ := c.Decide(ctx)
 	return v
 }

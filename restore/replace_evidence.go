@@ -47,15 +47,21 @@ func (r *recovery) surplusOf(ctx context.Context, old, result *filestorage.File)
 	if err != nil {
 		return s, err
 	}
-	chains, _, err := r.repo.Chains(ctx)
-	for _, c := range slices.Backward(chains) {
-		incs := c.Increments
+	for _, c := range slices.Backward(r.catalog.Chains) {
+		if len(s.tids) == 0 || r.catalog.Repo.IsAbridged(c.Stamp) && s.tids[0] > c.Last().Entry.Data.LastTID {
+			continue
+		}
+		if c, err = r.catalog.Whole(ctx, c); err != nil {
+			return s, err
+		}
+		// A journal is no lasting copy.
+		incs := slices.DeleteFunc(slices.Clone(c.Increments), catalog.IsJournal)
 		for c.Stamp == r.res.Chain && len(incs) > 0 && incs[0].End <= verified {
 			incs = incs[1:]
 		}
-		s.subtractChain(ctx, r.repo, incs)
+		s.subtractChain(ctx, r.catalog.Repo, incs)
 	}
-	return s, cmp.Or(err, ctx.Err())
+	return s, ctx.Err()
 }
 
 // compare accounts for every byte of old, which has that size. Both files are read at the same time: their headers,

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"slices"
 
@@ -31,6 +32,8 @@ type SnapshotOptions struct {
 	Progress backend.Progress
 	// Announce is called before a chain is read, with the space that it takes in Scratch, in bytes. May be nil.
 	Announce func(chain repository.Stamp, size int64)
+	// Seen, unless it is nil, skips the chains that earlier calls have given in whole.
+	Seen *Seen
 }
 
 // Snapshot is a verified Data.fs of a repository, without blobs, in a temporary file.
@@ -62,48 +65,70 @@ func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more
 	if r.inRepository(o.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", o.Scratch)
 	}
-	if r.repo, err = repository.Open(ctx, o.Source); err != nil {
-		return err
-	}
-	r.repo.Jobs = o.Jobs
 	if err := r.choose(ctx); err != nil {
 		return err
 	}
-	earlier, more := r.earlierChains(), false
+	var earlier []repository.Chain
+	if r.At.TID == 0 {
+		earlier = slices.Clone(r.catalog.Chains[:len(r.catalog.Chains)-1])
+	}
+	more, seen := true, cmp.Or(o.Seen, &Seen{})
 	for {
-		err := r.snapshot(ctx, o, func(s *Snapshot) (err error) {
-			more, err = use(s)
-			earlier = slices.DeleteFunc(earlier, s.continues)
-			return err
-		})
+		if last := r.increments[len(r.increments)-1]; !seen.has(last) {
+			err = r.snapshot(ctx, o, func(s *Snapshot) (err error) {
+				more, err = use(s)
+				if err == nil {
+					seen.add(r.increments...)
+				}
+				for _, c := range earlier {
+					if err == nil && s.continues(c) {
+						seen.add(c.Last())
+					}
+				}
+				return err
+			})
+		}
 		if before := (*replacedError)(nil); errors.As(err, &before) {
 			before.warn(r.Log)
 			o.At = MomentAt(before.had)
 			return Snapshots(ctx, o, use)
 		}
+		earlier = slices.DeleteFunc(earlier, func(c repository.Chain) bool { return seen.has(c.Last()) })
 		if err != nil || !more || len(earlier) == 0 {
 			return err
 		}
-		r.chain, earlier = earlier[len(earlier)-1], earlier[:len(earlier)-1]
-		r.increments = r.chain
+		chain, err := r.catalog.Whole(ctx, earlier[len(earlier)-1])
+		if err != nil {
+			return err
+		}
+		r.chain, r.increments, earlier = chain.Increments, chain.Increments, earlier[:len(earlier)-1]
 	}
 }
 
-// earlierChains returns the increments of each chain before the newest one; none if a moment is given.
-func (r *recovery) earlierChains() (chains [][]repository.Increment) {
-	for rest := r.all; r.At.TID == 0 && len(rest) > 0 && rest[0].File != r.chain[0].File; {
-		n := 1
-		for n < len(rest) && rest[n].Start > 0 {
-			n++
-		}
-		chains, rest = append(chains, rest[:n]), rest[n:]
+// Seen are the states that Snapshots has given, of any copy of one database. The zero value has none.
+type Seen struct{ ends map[seenEnd]bool }
+
+type seenEnd struct {
+	file, md5 string
+	position  int64
+}
+
+func (s *Seen) has(last repository.Increment) bool {
+	return last.MD5 != "" && s.ends[seenEnd{last.File, last.MD5, last.End}]
+}
+
+func (s *Seen) add(incs ...repository.Increment) {
+	if s.ends == nil {
+		s.ends = map[seenEnd]bool{}
 	}
-	return chains
+	for _, inc := range incs {
+		s.ends[seenEnd{inc.File, inc.MD5, inc.End}] = true
+	}
 }
 
 // continues reports whether the snapshot is known to begin with the Data.fs of a chain.
-func (s *Snapshot) continues(chain []repository.Increment) bool {
-	last := chain[len(chain)-1]
+func (s *Snapshot) continues(chain repository.Chain) bool {
+	last := chain.Last()
 	if last.Entry == nil {
 		return false
 	}
@@ -115,7 +140,7 @@ func (s *Snapshot) continues(chain []repository.Increment) bool {
 func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Snapshot) error) (err error) {
 	lease := repository.NewLease(r.Source, r.increments...)
 	defer lease.Release()
-	if r.chain[len(r.chain)-1].File != r.all[len(r.all)-1].File {
+	if r.chain[0].Stamp != r.catalog.Newest().Stamp {
 		lease.Renew(ctx) // the next prune may remove it
 	}
 	unusable := func(err error) error {
@@ -159,11 +184,12 @@ func (s *Snapshot) Describe(ctx context.Context, blobs []blob.Blob) error {
 		blobs[i].State = blob.Elsewhere
 	}
 	// The lists of a later chain may have the content of a blob that those of this one do not.
-	for _, incs := range [][]repository.Increment{s.r.chain, s.r.all} {
+	for _, listed := range []iter.Seq2[blob.Blob, error]{s.r.lists(ctx, s.r.chain),
+		s.r.listsOf(ctx, s.r.catalog.Chains)} {
 		if !slices.ContainsFunc(blobs, isUnknown) {
 			break
 		}
-		for b, err := range repository.AllBlobs(ctx, s.r.Source, incs) {
+		for b, err := range listed {
 			if err != nil {
 				return err
 			}

@@ -22,14 +22,17 @@ import (
 // failedVerification reports whether a recovery into a file has failed with err because of a damaged chain.
 func (r *recovery) failedVerification(err error) bool {
 	_, isProblem := errors.AsType[repository.Problem](err)
-	isDamage := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) && isProblem
-	return isDamage && !errors.Is(err, fault.LaterFormat) && !r.isCopied && r.repo != nil && r.Output != "" &&
-		!r.DryRun && !r.IfMissing && len(r.byName()) > 0
+	return fault.IsDamage(err) && (errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) && isProblem) &&
+		!r.isCopied && r.Output != "" && !r.DryRun && !r.IfMissing
 }
 
 // byName returns the newest full backup that was made up to the moment, and the deltas from there up to the moment.
-func (r *recovery) byName() []repository.Increment {
-	files, until := r.repo.Files(), r.Until
+func (r *recovery) byName(ctx context.Context) []repository.Increment {
+	repo, err := repository.Open(ctx, r.Source)
+	if err != nil {
+		return nil
+	}
+	files, until := repo.Files(), r.Until
 	if until == "" && r.At.TID != 0 {
 		until = repository.StampAt(r.At.TID.Time())
 	}
@@ -45,6 +48,10 @@ func (r *recovery) byName() []repository.Increment {
 
 // rescue writes the output without verification if the options allow that, and otherwise adds that step to the damage.
 func (r *recovery) rescue(ctx context.Context, damage error) error {
+	files := r.byName(ctx)
+	if len(files) == 0 {
+		return damage
+	}
 	if vacant, _ := isVacant(r.Output); !vacant || !r.Unverified {
 		const last = "as a last resort, to get the stored bytes with their damage, recover to a new path with " +
 			"--unverified"
@@ -53,7 +60,6 @@ func (r *recovery) rescue(ctx context.Context, damage error) error {
 		}
 		return fault.New(nil, "").Because(damage).Remedy("%s\n"+last, fault.NextStep(damage))
 	}
-	files := r.byName()
 	r.unverified = fault.New(fault.Corrupt, "%s is an unverified copy of the chain %s", r.Output, files[0].Stamp).
 		Because(damage).
 		Remedy("its content may be wrong or incomplete; examine it before a server uses it: %s",

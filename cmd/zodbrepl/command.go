@@ -76,6 +76,10 @@ type common struct {
 	exactAt      string        // --at as a suggested command repeats it; "": as it was given
 	advisedName  string        // the node name, if a suggested command would not find it in the environment
 	givenTargets []string      // those of the command line
+
+	isRepositoryTyped bool // -r is on the command line
+	isDataTyped       bool // so is -f
+	hasOneAttempt     bool // the run would not fail at a damaged file, or could not take its output back
 }
 
 func (c *common) flags() []cli.Flag { return nil }

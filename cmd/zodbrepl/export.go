@@ -110,6 +110,7 @@ func runExport(ctx context.Context, o *exportOptions, out *console) error {
 	}
 	progress := &exportProgress{out: out}
 	e.Log, e.Progress, e.Tell = out.logger(), progress.set, progress.tell
+	o.hasOneAttempt = o.skipMissingBlobs
 	var res export.Result
 	run := func(source backend.Place, at restore.Moment) (err error) {
 		defer progress.end()
@@ -131,7 +132,8 @@ func runExport(ctx context.Context, o *exportOptions, out *console) error {
 	case o.at != "":
 		err = o.withMoment(ctx, o.at, out, run)
 	default:
-		err = (&copySearch{common: &o.common, run: run, progress: progress}).inEachCopy(ctx)
+		e.Seen = &restore.Seen{}
+		err = o.exportFromAny(ctx, progress, run)
 	}
 	if res.Objects == 0 {
 		return err

@@ -6,62 +6,79 @@ import (
 	"fmt"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/export"
-	"zodbrepl/transport"
 )
 
-// copySearch looks for the newest moment that has an object: in the repository, and then in the other copies, which
-// may keep older chains.
-type copySearch struct {
-	*common
-	run      func(backend.Place, restore.Moment) error
-	progress *exportProgress
-	first    *restore.Location // of the first copy that has backups
-}
-
-// inEachCopy returns the error of the repository if no copy has the object, with the copies that cannot be read.
-func (s *copySearch) inEachCopy(ctx context.Context) error {
-	others := s.otherCopies()
-	isOpen, own := s.try(ctx, s.repository, len(others) > 0)
-	last := own
-	for _, where := range others {
-		if !isOpen || ctx.Err() != nil {
-			break
+// exportFromAny looks for the newest moment that has an object: in the newest copy, and then in the others, which may
+// keep older chains. It returns the first error if no copy has the object, with the copies that cannot be read.
+func (c *common) exportFromAny(ctx context.Context, progress *exportProgress,
+	run func(backend.Place, restore.Moment) error) error {
+	s, err := c.newSearch(progress.out.logger())
+	if err != nil && (errors.Is(err, fault.Usage) || s.copies == nil) {
+		return err
+	}
+	var first *restore.Location // of the first copy that has backups
+	var searched string
+	// With other copies, each must be readable and of the same database: nearly every site has a /Plone/news.
+	try := func(source backend.Place, at restore.Moment) error {
+		if searched = source.String(); s.copies != nil {
+			l, err := restore.Locate(ctx, source, at)
+			if first != nil && err == nil && !first.Admits(l) {
+				return unsearched{errors.New("it is not known to have the same database")}
+			}
+			if first == nil && (err == nil || l.Lineage != "") {
+				first = &l
+			}
+			if err != nil && !catalog.MayHelp(err) {
+				return unsearched{err}
+			}
 		}
-		name := transport.TargetName(where)
-		s.progress.tell(fmt.Sprintf("%s; trying %s", last, name))
-		if isOpen, last = s.try(ctx, where, true); !isOpen {
+		return s.mending(ctx, source, func(source backend.Place) error { return run(source, at) })
+	}
+	all := s.copies
+	if err == nil {
+		defer s.own.Close()
+		if err = s.newest(ctx, try); searched != s.own.String() {
+			all = append([]*otherCopy{{where: c.repository}}, all...)
+		}
+	} else {
+		err = unsearched{err}
+	}
+	last, newest := err, searched
+	for _, other := range all {
+		if !mayBeElsewhere(last) || ctx.Err() != nil {
 			return last
 		}
-		if !errors.Is(last, export.ErrNotFound) {
-			own = fault.New(nil, "%s was not searched (%v)", name, last).Because(own)
+		source, failed := c.openUnsealed(other.where, s.log)
+		if failed == nil {
+			defer source.Close()
+			if source.String() == newest {
+				continue
+			}
+		}
+		progress.tell(fmt.Sprintf("%s; trying %s", last, other))
+		if last = (unsearched{failed}); failed == nil {
+			last = try(source, restore.Moment{})
+		}
+		if errors.As(last, new(unsearched)) {
+			err = fault.New(nil, "%s was not searched (%v)", other, last).Because(err)
 		}
 	}
-	return own
+	if !mayBeElsewhere(last) {
+		return last
+	}
+	return err
 }
 
-// try exports from a copy. isOpen reports that another one may help. With check, the copy must be readable and of the
-// same database as the earlier ones: nearly every site has a /Plone/news.
-func (s *copySearch) try(ctx context.Context, where string, check bool) (isOpen bool, _ error) {
-	source, err := s.openUnsealed(where, s.progress.out.logger())
-	if err != nil {
-		return where != s.repository || !errors.Is(err, fault.Usage), err
-	}
-	defer source.Close()
-	if check {
-		l, err := restore.Locate(ctx, source, restore.Moment{})
-		if s.first != nil && err == nil && !s.first.Admits(l) {
-			return true, errors.New("it is not known to have the same database")
-		}
-		if s.first == nil && (err == nil || l.Lineage != "") {
-			s.first = &l
-		}
-		if err != nil {
-			return true, err
-		}
-	}
-	err = s.run(source, restore.Moment{})
-	return errors.Is(err, export.ErrNotFound), err
+// unsearched is the error of a copy that cannot be searched.
+type unsearched struct{ error }
+
+func (u unsearched) Unwrap() error { return u.error }
+
+func mayBeElsewhere(err error) bool {
+	return errors.Is(err, export.ErrNotFound) || errors.As(err, new(unsearched)) ||
+		errors.Is(err, restore.ErrMomentMissing)
 }

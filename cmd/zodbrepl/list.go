@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -54,11 +56,35 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 		return err
 	}
 	defer source.Close()
-	listing, err := repository.List(ctx, source)
+	c, err := catalog.Read(ctx, source, catalog.Options{Skim: true})
 	if err != nil {
 		return err
 	}
-	all := o.increments
+	var text bytes.Buffer // of the chains, whose increments would take much more memory
+	table := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
+	all := o.increments || o.chain != ""
+	if !all {
+		fmt.Fprintln(table, "CHAIN\tENTRIES\tINCREMENTS\tRAW\tSTORED\tBLOBS\tLAST TID\tLAST TIME")
+	}
+	listing, err := c.Repo.List(ctx, func(chain *repository.ListedChain) {
+		switch {
+		case o.chain != "" && o.chain != string(chain.Chain):
+		case o.json:
+			return
+		case all:
+			plain.Fprintf(&text, "chain %s\n", chain.Chain)
+			printIncrements(&text, chain.Increments)
+		default:
+			printChain(table, *chain)
+		}
+		chain.Increments = nil
+	})
+	if err = cmp.Or(err, table.Flush()); err != nil {
+		return err
+	}
+	for _, p := range c.LeftOut {
+		listing.Problems = append(listing.Problems, p.Error())
+	}
 	if stamp := o.chain; stamp != "" {
 		other := func(l repository.ListedChain) bool { return string(l.Chain) != stamp }
 		if listing.Chains = slices.DeleteFunc(listing.Chains, other); len(listing.Chains) == 0 {
@@ -68,24 +94,18 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 		listing.Names = slices.DeleteFunc(listing.Names, func(n repository.ListedName) bool {
 			return string(n.Chain) != stamp
 		})
-		all = true
 	}
-	return cmp.Or(out.report(listing, func(w io.Writer) { printListing(w, listing, all) }), listing.Later())
+	return cmp.Or(out.report(listing, func(w io.Writer) { printListing(w, listing, &text) }), listing.Later())
 }
 
-func printListing(w io.Writer, l repository.Listing, all bool) {
+func printListing(w io.Writer, l repository.Listing, chains *bytes.Buffer) {
 	if l.Lineage != "" {
 		plain.Fprintf(w, "lineage %s\n", l.Lineage)
 	}
 	if len(l.Chains) == 0 {
 		fmt.Fprintln(w, "no increment")
-	} else if all {
-		for _, chain := range l.Chains {
-			plain.Fprintf(w, "chain %s\n", chain.Chain)
-			printIncrements(w, chain.Increments)
-		}
 	} else {
-		printChains(w, l.Chains)
+		chains.WriteTo(w)
 	}
 	if len(l.Names) > 0 {
 		printNames(w, l.Names)
@@ -111,25 +131,20 @@ func printNames(w io.Writer, names []repository.ListedName) {
 	t.Flush()
 }
 
-func printChains(w io.Writer, chains []repository.ListedChain) {
-	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(t, "CHAIN\tENTRIES\tINCREMENTS\tRAW\tSTORED\tBLOBS\tLAST TID\tLAST TIME")
-	for _, c := range chains {
-		first, last := c.Increments[0], c.Increments[len(c.Increments)-1]
-		entries, tid, at := "-", "-", "made by repozo"
-		if last.Entry != (history.Ref{}) {
-			entries = fmt.Sprintf("%s to %s", first.Entry.Name, last.Entry.Name)
-			tid, at = last.LastTID.String(), tidTimeText(last.LastTID)
-		}
-		stored, blobs := int64(0), int64(0)
-		for _, i := range c.Increments {
-			stored += i.StoredSize
-			blobs += i.BlobBytes
-		}
-		plain.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, entries, len(c.Increments),
-			units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at)
+func printChain(table io.Writer, c repository.ListedChain) {
+	first, last := c.Increments[0], c.Increments[len(c.Increments)-1]
+	entries, tid, at := "-", "-", "made by repozo"
+	if last.Entry != (history.Ref{}) {
+		entries = fmt.Sprintf("%s to %s", first.Entry.Name, last.Entry.Name)
+		tid, at = last.LastTID.String(), tidTimeText(last.LastTID)
 	}
-	t.Flush()
+	stored, blobs := int64(0), int64(0)
+	for _, i := range c.Increments {
+		stored += i.StoredSize
+		blobs += i.BlobBytes
+	}
+	plain.Fprintf(table, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, entries, len(c.Increments),
+		units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at)
 }
 
 func printIncrements(w io.Writer, increments []repository.ListedIncrement) {

@@ -13,6 +13,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 	"zodbrepl/internal/timeout"
@@ -22,8 +24,7 @@ import (
 )
 
 // withMoment calls do with the moment that a value of --at names, and with a repository that has it: that of the
-// command, or else another copy. do may be called again after an error that matches restore.ErrMomentMissing. The
-// newest moment is always that of the command's repository.
+// command, or else another copy. do may be called again after an error that leaves its output unchanged.
 func (c *common) withMoment(ctx context.Context, at string, out *console,
 	do func(source backend.Place, at restore.Moment) error) error {
 	v, err := c.readMoment(ctx, at, out)
@@ -35,21 +36,23 @@ func (c *common) withMoment(ctx context.Context, at string, out *console,
 
 func (c *common) withValue(ctx context.Context, v moment.Value, out *console,
 	do func(source backend.Place, at restore.Moment) error) error {
-	own, err := c.openUnsealed(c.repository, out.logger())
+	s, err := c.newSearch(out.logger())
 	if err != nil {
 		return err
 	}
-	defer own.Close()
-	if v.Latest && !v.Before {
-		return do(own, restore.Moment{})
+	defer s.own.Close()
+	s.do = func(source backend.Place, at restore.Moment) error {
+		return s.mending(ctx, source, func(source backend.Place) error { return do(source, at) })
 	}
-	s := &search{common: c, own: own, log: out.logger(), do: do}
-	for _, where := range c.otherCopies() {
-		s.copies = append(s.copies, &otherCopy{where: where})
+	if v.Latest && !v.Before {
+		return s.newest(ctx, s.do)
 	}
 	switch {
 	case v.Latest:
-		v.TID, err = newestTID(ctx, own)
+		err = s.newest(ctx, func(source backend.Place, _ restore.Moment) (err error) {
+			v.TID, err = newestTID(ctx, source)
+			return err
+		})
 		c.exactAt = moment.Value{TID: v.TID, Before: true}.String()
 	case v.Name != "":
 		v.TID, err = s.findName(ctx, v.Name)
@@ -121,11 +124,21 @@ type search struct {
 	steps    []fault.Step // that use one nevertheless
 }
 
+// newSearch opens the repository of the command, which the caller closes.
+func (c *common) newSearch(log *slog.Logger) (s *search, err error) {
+	s = &search{common: c, log: log}
+	for _, where := range c.otherCopies() {
+		s.copies = append(s.copies, &otherCopy{where: where})
+	}
+	s.own, err = c.openUnsealed(c.repository, log)
+	return s, err
+}
+
 type otherCopy struct {
 	where      string
 	unknown    error // it cannot be read; it is not asked again
 	isReported bool
-	restore.Location
+	catalog.Candidate
 }
 
 func (o *otherCopy) String() string { return transport.TargetName(o.where) }
@@ -141,16 +154,89 @@ func (o *otherCopy) argument() string {
 // isMissing reports whether another copy may help with an error.
 func isMissing(err error) bool { return errors.Is(err, restore.ErrMomentMissing) }
 
+// newest calls do with the copy that has the newest recovery point. The repository of a former master ends at the
+// failover. A repository that was given with -r is the only one that counts.
+func (s *search) newest(ctx context.Context, do func(backend.Place, restore.Moment) error) (failure error) {
+	if s.isRepositoryTyped || s.copies == nil {
+		return do(s.own, restore.Moment{})
+	}
+	if !s.isOvertaken(ctx) {
+		s.warnOfUnknown()
+		if failure = do(s.own, restore.Moment{}); !isMissing(failure) {
+			return failure
+		}
+	}
+	own, err := restore.Locate(ctx, s.own, restore.Moment{})
+	best := s.best(ctx, catalog.Candidate{Location: own, Err: err}, restore.Moment{}, 0)
+	if best != nil && ctx.Err() == nil {
+		return s.use(best, own, err, func(p backend.Place) error { return do(p, restore.Moment{}) })
+	}
+	if failure == nil {
+		s.warnOfUnknown()
+		failure = do(s.own, restore.Moment{})
+	}
+	if !isMissing(failure) {
+		return failure
+	}
+	return s.explain(failure)
+}
+
+// isOvertaken reports whether the log of another copy goes on after that of the repository. That takes a few reads of
+// each copy that is up to date.
+func (s *search) isOvertaken(ctx context.Context) (is bool) {
+	own := repository.ReadLog(s.own).Sight(ctx, history.Line{}, hints.Own(ctx, s.own).Log).Hint()
+	for _, c := range s.copies {
+		_ = s.ask(ctx, c, func(p backend.Place) error { // c.unknown has the error
+			other := repository.ReadLog(p).Sight(ctx, history.Line{}, own)
+			is = is || other.Hint().Head.Compare(own.Head.Name) > 0
+			return other.Err
+		})
+	}
+	return is
+}
+
+// mending calls do with a copy, and again with the files of the others in place of damaged ones if it has met any. The
+// damage is recorded. A repository that was given with -r stands alone: a script may be testing it.
+func (s *search) mending(ctx context.Context, source backend.Place, do func(backend.Place) error) error {
+	if s.isRepositoryTyped || s.copies == nil {
+		return do(source)
+	}
+	if !s.hasOneAttempt {
+		if err := do(source); !catalog.MayHelp(err) || ctx.Err() != nil {
+			return err
+		}
+	}
+	var others []backend.Source
+	if s.own != nil && source.String() != s.own.String() {
+		others = append(others, s.own)
+	}
+	for _, c := range s.copies {
+		if place, err := s.openBriefly(ctx, c.where, nil, s.log); err == nil { // else it was reported as unknown
+			defer place.Close()
+			if place.String() != source.String() && c.unknown == nil {
+				others = append(others, place)
+			}
+		}
+	}
+	union := catalog.NewUnion(source, others, s.log)
+	err := do(union)
+	if damage := union.Damage(); damage != nil {
+		recordDamage(ctx, s.common, s.log, damage)
+	}
+	return err
+}
+
 // run calls do with the first repository that has a moment, and the transaction with a tid unless that is 0.
 func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID) error {
 	at.Exact = tid == at.TID
 	if s.copies == nil && (tid == 0 || at.Exact) {
 		return s.do(s.own, at)
 	}
+	use := func(p backend.Place) error { return s.do(p, at) }
 	own, failure := locate(ctx, s.own, at, tid)
 	if failure == nil && own.Inferred {
 		if c, reason := s.beforeRollback(ctx, own); c != nil {
-			return s.use(c, own, reason, at)
+			return s.use(c, own, reason, use)
 		}
 		s.warnOfUnknown()
 	}
@@ -163,12 +249,12 @@ func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID
 			return failure
 		}
 	}
-	best := s.best(ctx, own, failure == nil, at, tid)
+	best := s.best(ctx, catalog.Candidate{Location: own, Err: failure}, at, tid)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case best != nil:
-		return s.use(best, own, failure, at)
+		return s.use(best, own, failure, use)
 	case failure == nil:
 		s.warnOfUnknown()
 		return s.do(s.own, at)
@@ -189,36 +275,37 @@ func locate(ctx context.Context, src backend.Source, at restore.Moment, tid file
 	return l, err
 }
 
-// best returns the copy to use instead of the repository, or nil. ownEnds: the repository can be used, but its backups
-// end before the moment.
-func (s *search) best(ctx context.Context, own restore.Location, ownEnds bool, at restore.Moment,
+// best returns the copy to use instead of the repository, or nil.
+func (s *search) best(ctx context.Context, own catalog.Candidate, at restore.Moment,
 	tid filestorage.TID) (best *otherCopy) {
 	s.notes, s.steps = nil, nil
 	for _, c := range s.copies {
 		var sealed error
-		err := s.ask(ctx, c, func(p backend.Place) (err error) {
+		c.Err = s.ask(ctx, c, func(p backend.Place) (err error) {
 			sealed = backend.RequireUnsealed(p)
 			c.Location, err = locate(ctx, p, at, tid)
 			return err
 		})
-		switch {
-		case c.unknown != nil:
-		case own.Lineage != "" && c.Lineage != "" && c.Lineage != own.Lineage:
+		switch verdict := catalog.Weigh(own, c.Candidate); {
+		case c.unknown != nil, verdict == catalog.NoBetter:
+		case verdict == catalog.Foreign:
 			s.notes = append(s.notes, fmt.Sprintf("%s has the history of another database", c))
-		case err != nil, at.Exact && own.Entry == c.Entry && c.Entry != history.Name{}: // that increment was read
+		case verdict == catalog.Lacks:
 			s.notes = append(s.notes, fmt.Sprintf("%s does not have it either", c))
-		case ownEnds && (c.Epoch < own.Epoch || c.Upto <= own.Upto):
-		case !own.Admits(c.Location):
-			s.doubt(c, ownEnds)
-		case !ownEnds && c.Ends && !own.Completes(c.Location):
-			s.notes = append(s.notes, fmt.Sprintf("the backups in %s end before it, with transaction %s (%s)", c,
-				c.Upto, tidTimeText(c.Upto)))
+		case verdict == catalog.Unrelated:
+			s.doubt(c, own.Err == nil)
+		case verdict == catalog.EndsBefore:
+			ends := "the backups in %s end before it, with transaction %s (%s)"
+			if at.TID == 0 {
+				ends = "the backups in %s may not be the newest: they end with transaction %s (%s)"
+			}
+			s.notes = append(s.notes, fmt.Sprintf(ends, c, c.Upto, tidTimeText(c.Upto)))
 			s.steps = append(s.steps, fault.Stepf("for the newest recovery point of that copy, give -r %s --at %s",
 				fault.Quote(c.argument()), c.Upto))
 		case sealed != nil:
 			c.unknown = sealed
-		case best == nil || c.Epoch > best.Epoch || c.Epoch == best.Epoch && c.Upto > best.Upto:
-			if best = c; !c.Ends && c.Epoch >= own.Epoch {
+		case best == nil || catalog.Compare(c.Location, best.Location) > 0:
+			if best = c; catalog.IsFinal(own.Location, c.Location) {
 				return best
 			}
 		}
@@ -271,7 +358,7 @@ func (s *search) ask(ctx context.Context, c *otherCopy, read func(backend.Place)
 }
 
 // use calls do with another copy. failure is the error of the repository; nil: its backups end before the moment.
-func (s *search) use(c *otherCopy, own restore.Location, failure error, at restore.Moment) error {
+func (s *search) use(c *otherCopy, own restore.Location, failure error, do func(backend.Place) error) error {
 	place, err := s.open(c.where, s.log)
 	if err != nil {
 		return err
@@ -295,7 +382,7 @@ func (s *search) use(c *otherCopy, own restore.Location, failure error, at resto
 	if c.Ends {
 		s.warnOfUnknown()
 	}
-	err = s.do(place, at)
+	err = do(place)
 	s.isChosen = !isMissing(err)
 	return err
 }

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -157,6 +158,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	if toStdout {
 		r.Stdout = out.stdout
 	}
+	o.hasOneAttempt = toStdout || o.unverified || o.skipMissingBlobs && !o.blobLink
 	var res restore.RecoverResult
 	err = o.withValue(ctx, at, out, func(source backend.Place, at restore.Moment) (err error) {
 		r.Source, r.At = source, at
@@ -189,7 +191,7 @@ func (o *recoverOptions) recovery(out *console) (restore.RecoverOptions, error) 
 // recoverWith recovers, and shows the progress.
 func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptions, out *console) (
 	restore.RecoverResult, error) {
-	if !o.limitRate.given {
+	if _, isUnion := r.Source.(*catalog.Union); !o.limitRate.given && !isUnion {
 		r.Blobs.Local = transport.LocalDir(r.Source.String())
 	}
 	var done func()

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
@@ -36,13 +37,11 @@ func (o *recoverOptions) isAsking(out *console) bool {
 // askMoment shows what can be recovered and returns the moment that a person chooses. An answer that is not understood
 // is asked for again.
 func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment.Value, err error) {
-	source, err := o.openUnsealed(o.repository, out.logger())
-	if err != nil {
-		return at, err
-	}
-	defer source.Close()
-	w := out.resultWriter()
-	m, err := restore.FindMoments(ctx, source, shownMoments)
+	w, m := out.resultWriter(), restore.Moments{}
+	err = o.withValue(ctx, moment.Value{Latest: true}, out, func(source backend.Place, _ restore.Moment) (err error) {
+		m, err = restore.FindMoments(ctx, source, shownMoments)
+		return err
+	})
 	if err != nil {
 		return at, err
 	}

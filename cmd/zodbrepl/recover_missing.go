@@ -6,8 +6,10 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
+	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -78,6 +80,13 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 			"target", r.Source)
 	}
 	res, err := o.recoverWith(ctx, r, out)
+	if chosen := r.Source; catalog.MayHelp(err) && len(all) > 1 {
+		isChosen := func(s backend.Source) bool { return s.String() == chosen.String() }
+		union := catalog.NewUnion(chosen.(backend.Place), slices.DeleteFunc(all, isChosen), r.Log)
+		recordDamage(ctx, &o.common, r.Log, err)
+		r.Source = union
+		res, err = o.recoverWith(ctx, r, out)
+	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)
 	}

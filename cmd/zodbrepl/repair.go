@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"slices"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -28,10 +29,12 @@ are. The overwritten bytes are saved as DATA.FS.overwritten-TIME. Stop the
 ZEO server first, or on a standby watch: repair takes ZODB's lock. With
 --blobs it also reads every blob, and restores those that are missing or
 damaged; for that the server may keep running. If a backup is damaged too,
-repair reads it from --from or from a target.
+repair reads it from an older chain, from --from or from a target.
 
 Without -f, repair replaces the damaged or missing files of the repository by
-those of the copy at --from, and then verifies the repository.
+those of --from and of the targets, and then verifies the repository. With a
+configuration it repairs Data.fs, and before that the repository, if a
+command has found it damaged.
 
 Everything that repair writes is verified by its hash, so it can be killed
 and run again. It lists the damage that it cannot repair, changes nothing
@@ -52,7 +55,7 @@ func (o *repairOptions) flags() []cli.Flag {
 		textFlag(&o.data, "data f", "", "repair `DATA.FS`, of a master or a standby"),
 		o.repositoryFlag(),
 		textFlag(&o.blobs, "blobs", "", "also repair the blobs of DATA.FS in the blob directory `DIR`"),
-		textFlag(&o.from, "from", "", "another copy of the `REPOSITORY`, such as a target, that has the good files"),
+		textFlag(&o.from, "from", "", "a copy of the `REPOSITORY` with the good files, besides the targets"),
 		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
 }
@@ -60,35 +63,46 @@ func (o *repairOptions) flags() []cli.Flag {
 func (o *repairOptions) advisor() advisor { return o.ofComparison() }
 
 func runRepair(ctx context.Context, o *repairOptions, out *console) error {
-	switch {
-	case o.data == "" && o.from == "":
-		return fault.New(fault.Usage, "repair: --data or --from is required").
-			Remedy("to repair a Data.fs, give it with -f\n" +
-				"to repair the repository, give another copy of it with --from")
-	case o.from != "" && transport.TargetName(o.from) == transport.TargetName(o.repository):
+	if o.from != "" && transport.TargetName(o.from) == transport.TargetName(o.repository) {
 		return fault.New(fault.Usage, "repair: --from %s is the repository itself", o.from)
 	}
-	places, err := o.openAll(ctx, out)
+	places, err := o.openAll(out)
 	for _, p := range places {
 		defer p.Close()
 	}
 	if err != nil {
 		return err
 	}
+	if o.data == "" && len(places) == 1 {
+		return fault.New(fault.Usage, "repair: --data or --from is required: no other copy of %s is known", places[0]).
+			Remedy("to repair a Data.fs, give it with -f\n" +
+				"to repair the repository, give another copy of it with --from")
+	}
+	var sources []backend.Source
+	for _, p := range places {
+		sources = append(sources, p)
+	}
 	tell, tellBlobs, done := out.siteProgress("repair")
 	var res repair.Result
-	if o.data == "" {
+	if len(places) > 1 && (o.data == "" || o.includesRepository(ctx, places[0])) {
 		res, err = repair.Repository(ctx, repair.RepositoryOptions{Place: places[0], From: places[1],
-			Local: backend.Dir(transport.LocalDir(o.repository)), DryRun: o.dryRun, Jobs: o.jobs, Progress: tell,
-			BlobProgress: tellBlobs, Log: out.logger()})
-	} else {
-		data := repair.DataOptions{Path: absolute(o.data), DryRun: o.dryRun, Jobs: o.jobs, Progress: tell,
-			BlobProgress: tellBlobs, Log: out.logger()}
-		o.data, data.Blobs = data.Path, absolute(o.blobs)
-		for _, p := range places {
-			data.Sources = append(data.Sources, p)
+			Others: sources[2:], Local: backend.Dir(transport.LocalDir(o.repository)), DryRun: o.dryRun, Jobs: o.jobs,
+			Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
+	} else if !o.isDataTyped {
+		if known, ok := finding.Open(ctx, "", places[0]).Get(finding.DamagedRepository); ok {
+			err = fault.New(fault.Corrupt, "no other copy of %s is known", places[0]).Because(known.Err())
 		}
-		res, err = repair.Data(ctx, data)
+	}
+	if _, lost := os.Stat(o.data); o.data != "" && ctx.Err() == nil && (lost == nil || res.Repository == "") {
+		o.data = absolute(o.data)
+		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.data, Blobs: absolute(o.blobs), Sources: sources,
+			DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
+		if data.Repository != "" {
+			data.Files, data.FileCount = append(res.Files, data.Files...), res.FileCount+data.FileCount
+			data.Problems, data.OK = append(res.Problems, data.Problems...), data.OK && err == nil
+			res = data
+		}
+		res.OK, err = res.OK && failed == nil, cmp.Or(failed, err)
 	}
 	if done(); errors.Is(err, fault.Corrupt) {
 		for _, p := range places {
@@ -104,21 +118,20 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	return cmp.Or(err, out.report(res, func(w io.Writer) { printRepair(w, res) }))
 }
 
-// openAll opens the repository, --from and, for a Data.fs, the targets: those of the configuration, or else those that
-// this host has shipped to. None is connected to before it is needed.
-func (o *repairOptions) openAll(ctx context.Context, out *console) (places []backend.Place, err error) {
-	all := []string{o.repository, o.from}
-	if o.data != "" {
-		for _, target := range o.database().Settings["targets"].Values {
-			all = append(all, o.keyed(target))
-		}
+// includesRepository reports whether the repair of a configured Data.fs is that of its repository too.
+func (o *repairOptions) includesRepository(ctx context.Context, repo backend.Source) bool {
+	if o.isDataTyped {
+		return false
 	}
-	if dir := transport.LocalDir(o.repository); o.data != "" && o.file == nil && dir != "" {
-		all = slices.Concat(all, hints.Targets(ctx, backend.Dir(dir)))
-	}
-	var opened []string
-	for _, where := range all {
-		if where == "" || slices.Contains(opened, transport.TargetName(where)) {
+	_, isDamaged := finding.Open(ctx, "", repo).Get(finding.DamagedRepository)
+	return isDamaged || o.isRepositoryTyped
+}
+
+// openAll opens the repository, --from and the other copies. None is connected to before it is needed.
+func (o *repairOptions) openAll(out *console) (places []backend.Place, err error) {
+	for _, where := range slices.Concat([]string{o.repository, o.from}, o.otherCopies()) {
+		isOpen := func(p backend.Place) bool { return isSamePlace(p.String(), where) }
+		if where == "" || slices.ContainsFunc(places, isOpen) {
 			continue
 		}
 		open := o.open // a target that writer.key seals still has the blob lists
@@ -129,7 +142,7 @@ func (o *repairOptions) openAll(ctx context.Context, out *console) (places []bac
 		if err != nil {
 			return places, err
 		}
-		places, opened = append(places, place), append(opened, transport.TargetName(where))
+		places = append(places, place)
 	}
 	return places, nil
 }

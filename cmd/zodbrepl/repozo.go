@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/journald"
@@ -175,15 +176,11 @@ func (r *repozo) isAboutData(err error) bool {
 
 // newestChainIsGood reads the stored increments of the newest chain. Those with an entry need no decompression.
 func (r *repozo) newestChainIsGood(ctx context.Context) error {
-	repo, err := repository.Open(ctx, r.dir)
-	if err != nil {
+	c, err := catalog.Read(ctx, r.dir, catalog.Options{Skim: true})
+	if err != nil || len(c.Chains) == 0 {
 		return err
 	}
-	chains, _, err := repo.Chains(ctx)
-	if err != nil || len(chains) == 0 {
-		return err
-	}
-	newest := chains[len(chains)-1]
+	newest := c.Newest()
 	for _, p := range newest.Problems {
 		if newFullHelps(p) {
 			return p
@@ -193,7 +190,7 @@ func (r *repozo) newestChainIsGood(ctx context.Context) error {
 		if inc.Entry != nil {
 			err = inc.VerifyStored(ctx, r.dir)
 		} else {
-			err = repo.Copy(ctx, inc, io.Discard)
+			err = c.Repo.Copy(ctx, inc, io.Discard)
 		}
 		if err != nil {
 			return err

@@ -120,6 +120,7 @@ func (r *reflection) value(t reflect.Type) object {
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
+	"catalog.Moment", "restore.Moment",
 	"retention.Result", "incremental.PruneResult", "retention.", "incremental.")
 
 // object adds the definition of a struct, under the name of its package and type.

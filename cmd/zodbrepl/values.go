@@ -41,6 +41,7 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 			return v, err
 		}
 	}
+	shared.isRepositoryTyped, shared.isDataTyped = v.isSet("repository"), v.isSet("data")
 	shared.isKeyTyped, shared.areTargetsTyped = v.isSet("key"), len(v.targets()) > 0
 	if err := checkKeyPath(shared.key); err != nil && shared.isKeyTyped {
 		shared.key = ""

@@ -231,7 +231,7 @@ func (p *put) fetch(ctx context.Context, w wanted) *arrival {
 	if a.err = cmp.Or(p.prepare(), p.hasRoom()); a.err != nil {
 		return a
 	}
-	in, err := p.from.OpenBlob(ctx, w.ID)
+	in, err := OpenListed(ctx, p.from, w.Blob)
 	if errors.Is(err, fs.ErrNotExist) {
 		a.State, a.err = Missing, err
 		return a

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/intact"
 )
 
 // Layout says where a tree has its files.
@@ -47,13 +48,26 @@ type Source interface {
 func In(repository interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 }) Source {
-	return repositoryStore(repository.Open)
+	return repositoryStore{repository}
 }
 
-type repositoryStore func(ctx context.Context, name string) (io.ReadCloser, error)
+type repositoryStore struct {
+	repository interface {
+		Open(ctx context.Context, name string) (io.ReadCloser, error)
+	}
+}
 
 func (r repositoryStore) OpenBlob(ctx context.Context, id ID) (io.ReadCloser, error) {
-	return r(ctx, Store.Path(id.OID, id.TID))
+	return r.repository.Open(ctx, Store.Path(id.OID, id.TID))
+}
+
+// OpenListed opens a blob of a list. If the source is the store of several copies, that is one with the listed content.
+func OpenListed(ctx context.Context, from Source, b Blob) (io.ReadCloser, error) {
+	if store, ok := from.(repositoryStore); ok && b.State == Stored {
+		intact.Choose(ctx, store.repository, Store.Path(b.OID, b.TID),
+			func(one intact.Source) error { return Check(ctx, In(one), b) })
+	}
+	return from.OpenBlob(ctx, b.ID)
 }
 
 // Tree is a local directory of blobs. Several goroutines and processes may use it at once.

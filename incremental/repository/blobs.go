@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/intact"
 	"zodbrepl/internal/streams"
 )
 
@@ -29,6 +30,7 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 			Remedy("%s", fault.FromCopy(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
+		intact.Choose(ctx, src, list.File, func(one intact.Source) error { return CheckBlobs(ctx, one, inc) })
 		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "%s is missing, although %s refers to it", fault.Path(src, list.File),

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/internal/intact"
 )
 
 // comparedBlobs is how many blobs FindLackingBlobs compares at once.
@@ -45,8 +46,17 @@ func FindLackingBlobs(ctx context.Context, src backend.Source, tree *blob.Tree, 
 			known = append(known, blobstore.Expect(b))
 		}
 		err := blobstore.Compare(ctx, src, known, func(k blobstore.Expected, err error) {
-			found.Add(k.ID)
-			why(k.ID, err)
+			name := blob.Store.Path(k.OID, k.TID)
+			isElsewhere := func(one intact.Source) error {
+				if one.String() == src.String() {
+					return err
+				}
+				return opens(ctx, one, name) // its reader verifies it
+			}
+			if k.State() != blob.Stored || !intact.Choose(ctx, src, name, isElsewhere) {
+				found.Add(k.ID)
+				why(k.ID, err)
+			}
 		}, nil)
 		if err != nil {
 			return nil, 0, err

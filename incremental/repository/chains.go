@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/intact"
 )
 
 // Chain is a full and the contiguous deltas after it.
@@ -59,7 +61,7 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 	}
 	for _, name := range r.names {
 		stamp := StampOf(name)
-		if stamp == "" || name != string(stamp)+layout.DatExt || ours[stamp] {
+		if !isDatName(name) || ours[stamp] {
 			continue
 		}
 		c, err := r.chain(ctx, stamp, nil)
@@ -100,6 +102,9 @@ func (r *Repository) FirstNewer(ctx context.Context, unlogged Chain, chains []Ch
 // when ctx is done.
 func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (Chain, error) {
 	c := Chain{Stamp: full}
+	if r.IsAbridged(full) && len(incs) == 2 {
+		return Chain{Stamp: full, Increments: slices.Clip(incs)}, nil
+	}
 	listed, _, err := r.Dat(ctx, full)
 	switch {
 	case ctx.Err() != nil:
@@ -109,7 +114,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 	}
 	if len(incs) == 0 {
 		if slices.ContainsFunc(listed, func(l DatLine) bool { return r.Has(l.File) }) { // else a run died
-			c.build(r, r.listed(listed))
+			c.build(ctx, r, r.listed(listed))
 		}
 		return c, nil
 	}
@@ -133,7 +138,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 					Remedy("%s\notherwise, make a new full backup", fault.FromCopy(r.src.String()))})
 		}
 	}
-	c.build(r, append(incs[:len(incs):len(incs)], r.listed(listed)...))
+	c.build(ctx, r, append(incs[:len(incs):len(incs)], r.listed(listed)...))
 	return c, nil
 }
 
@@ -141,8 +146,8 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 // Call Past first. It leaves out a .dat that cannot be read.
 func (r *Repository) ListedOnly(ctx context.Context) (incs []Increment) {
 	for _, name := range r.names {
-		if stamp := StampOf(name); stamp != "" && name == DatName(stamp) {
-			lines, _, _ := r.Dat(ctx, stamp)
+		if isDatName(name) {
+			lines, _, _ := r.Dat(ctx, StampOf(name))
 			if slices.ContainsFunc(lines, func(l DatLine) bool { return r.Has(l.File) }) { // else a run died
 				incs = append(incs, r.listed(lines)...)
 			}
@@ -165,12 +170,12 @@ func (r *Repository) listed(lines Dat) (incs []Increment) {
 }
 
 // build puts increments together by their positions.
-func (c *Chain) build(r *Repository, incs []Increment) {
+func (c *Chain) build(ctx context.Context, r *Repository, incs []Increment) {
 	slices.SortStableFunc(incs, func(a, b Increment) int { return cmp.Compare(a.Start, b.Start) })
 	c.Increments = make([]Increment, 0, len(incs))
 	broken := false
 	for _, inc := range incs {
-		if err := c.add(r, inc, broken); err != nil {
+		if err := c.add(ctx, r, inc, broken); err != nil {
 			c.Problems = append(c.Problems, Problem{inc.File, err})
 			broken = true
 		}
@@ -178,7 +183,7 @@ func (c *Chain) build(r *Repository, incs []Increment) {
 }
 
 // add adds an increment to the chain that it continues. Otherwise it returns the reason why it cannot be used.
-func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
+func (c *Chain) add(ctx context.Context, r *Repository, inc Increment, broken bool) error {
 	if err := c.follows(inc, broken); err != nil {
 		return err
 	}
@@ -186,7 +191,7 @@ func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
 		c.Increments = append(c.Increments, inc)
 		return nil
 	}
-	if !r.Has(inc.File) {
+	if !r.Has(inc.File) && !r.opens(ctx, inc) {
 		by := string(c.Stamp) + layout.DatExt
 		rest := fault.Text("the files with the stamps that the .dat lists, and the .dat") // prune goes by entries
 		if inc.Entry != nil {
@@ -201,6 +206,20 @@ func (c *Chain) add(r *Repository, inc Increment, broken bool) error {
 	}
 	c.Increments = append(c.Increments, inc)
 	return nil
+}
+
+// opens reports whether an increment can be opened although the listing does not show it: the source has it from
+// another copy, or its entry was published since.
+func (r *Repository) opens(ctx context.Context, inc Increment) bool {
+	return intact.Choose(ctx, r.src, inc.File, inc.check(ctx)) || inc.Entry != nil && opens(ctx, r.src, inc.File) == nil
+}
+
+func opens(ctx context.Context, src backend.Source, name string) error {
+	f, err := src.Open(ctx, name)
+	if err == nil {
+		f.Close()
+	}
+	return err
 }
 
 // CheckRegular refuses what stands in the place of an increment and is no file.
@@ -240,6 +259,9 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 func (r *Repository) Unpublished(ctx context.Context, chains []Chain) (names []string) {
 	listed := make(map[string]bool)
 	for _, c := range chains {
+		if r.IsAbridged(c.Stamp) {
+			continue
+		}
 		lines, _, _ := r.Dat(ctx, c.Stamp) // its error is among the chain's problems
 		for _, l := range lines {
 			listed[l.File] = true

@@ -38,6 +38,10 @@ type Dat []DatLine
 // DatName returns the name of the .dat of the chain that begins with full.
 func DatName(full Stamp) string { return string(full) + layout.DatExt }
 
+func isDatName(name string) bool {
+	return strings.HasSuffix(name, layout.DatExt) && name == DatName(StampOf(name)) && name != layout.DatExt
+}
+
 // Lists reports whether a file has a line.
 func (d Dat) Lists(file string) bool {
 	return slices.ContainsFunc(d, func(l DatLine) bool { return l.File == file })

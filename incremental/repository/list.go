@@ -65,21 +65,38 @@ type ListedName struct {
 // List reads the log, the names and the .dat files of a repository, and no increment. Faults are in the Listing's
 // Problems; the error is that of the listing of src or of ctx.
 func List(ctx context.Context, src backend.Source) (Listing, error) {
-	l := Listing{Repository: src.String(), Chains: []ListedChain{}, Names: []ListedName{}, Problems: []string{}}
 	repo, err := Open(ctx, src)
 	if err != nil {
-		return l, err
+		return emptyListing(src), err
 	}
-	chains, others, err := repo.Chains(ctx)
+	return repo.List(ctx, func(*ListedChain) {})
+}
+
+func emptyListing(src backend.Source) Listing {
+	return Listing{Repository: src.String(), Chains: []ListedChain{}, Names: []ListedName{}, Problems: []string{}}
+}
+
+// List is the function List for a repository that is open. It calls each with every chain, whole, and keeps what that
+// leaves of it.
+func (r *Repository) List(ctx context.Context, each func(*ListedChain)) (Listing, error) {
+	l := emptyListing(r.src)
+	chains, others, err := r.Chains(ctx)
 	if err != nil {
 		return l, err
 	}
-	sizes, err := repo.SizesWithoutEntry(ctx, chains)
+	sizes, err := r.SizesWithoutEntry(ctx, chains)
 	if err != nil {
 		return l, err
 	}
-	for _, c := range chains {
-		lc := ListedChain{Chain: c.Stamp, Increments: []ListedIncrement{}}
+	for n, c := range chains {
+		c, faults, err := r.Whole(ctx, c)
+		if err != nil {
+			return l, err
+		}
+		if others = append(others, faults...); r.IsAbridged(c.Stamp) {
+			chains[n] = c.Abridged()
+		}
+		lc := ListedChain{Chain: c.Stamp, Increments: make([]ListedIncrement, 0, len(c.Increments))}
 		for _, i := range c.Increments {
 			li := ListedIncrement{Stamp: i.Stamp, File: i.File, Kind: i.Kind, Codec: i.Codec(), Start: i.Start,
 				End: i.End, StoredSize: sizes[i.File]}
@@ -94,6 +111,7 @@ func List(ctx context.Context, src backend.Source) (Listing, error) {
 			}
 			lc.Increments = append(lc.Increments, li)
 		}
+		each(&lc)
 		l.Chains = append(l.Chains, lc)
 		for _, p := range c.Problems {
 			l.Problems = append(l.Problems, p.Error())
@@ -103,16 +121,16 @@ func List(ctx context.Context, src backend.Source) (Listing, error) {
 		l.Problems = append(l.Problems, p.Error())
 	}
 	if l.later = FirstLater(others); l.later == nil {
-		if l.later = RefuseLaterJournals(ctx, src, repo.past.Head.Name); l.later != nil {
+		if l.later = RefuseLaterJournals(ctx, r.src, r.past.Head.Name); l.later != nil {
 			l.Problems = append(l.Problems, l.later.Error())
 		}
 	}
-	for _, name := range repo.Unpublished(ctx, chains) {
-		if len(repo.past.Listing.Entries) == 0 {
+	for _, name := range r.Unpublished(ctx, chains) {
+		if len(r.past.Listing.Entries) == 0 {
 			l.Problems = append(l.Problems, name+": no .dat lists it; recover uses it if it continues a chain")
 		}
 	}
-	l.addNames(ctx, repo, chains)
+	l.addNames(ctx, r, chains)
 	return l, ctx.Err()
 }
 

@@ -79,28 +79,32 @@ func MarkHole(ctx context.Context, p backend.Place, behind history.Name) error {
 
 // List ignores names that are no entries, such as the temporary file of an entry that is being created.
 func (p logPlace) List(ctx context.Context) (l history.Listing, err error) {
-	names, err := p.names(ctx, history.Dir)
+	files, err := p.files(ctx, history.Dir)
 	if err != nil {
 		return l, err
 	}
-	for _, n := range names {
-		if name, err := history.ParseName(n); err == nil {
+	var others []string
+	l.Entries = slices.Grow(l.Entries, len(files))
+	for _, f := range files {
+		if name, err := history.ParseName(f.Name()); err == nil {
 			l.Entries = append(l.Entries, name)
+		} else {
+			others = append(others, f.Name())
 		}
 	}
 	slices.SortFunc(l.Entries, history.Name.Compare)
 	if l.Pruned, err = p.pruned(ctx); err != nil {
 		return l, err
 	}
-	l.Entries, err = legacy.List(ctx, refusingEncrypted{p.Source}, l, names) // lists the root if the log is empty
+	l.Entries, err = legacy.List(ctx, refusingEncrypted{p.Source}, l, others) // lists the root if the log is empty
 	return l, err
 }
 
 // pruned returns the marks in pruned/, in their order.
 func (p logPlace) pruned(ctx context.Context) (marks []history.Range, err error) {
-	names, err := p.names(ctx, layout.PrunedDir)
-	for _, n := range names {
-		first, last, _ := strings.Cut(n, "_")
+	files, err := p.files(ctx, layout.PrunedDir)
+	for _, f := range files {
+		first, last, _ := strings.Cut(f.Name(), "_")
 		a, err1 := history.ParseName(first)
 		b, err2 := history.ParseName(last)
 		if err1 == nil && err2 == nil {
@@ -110,16 +114,12 @@ func (p logPlace) pruned(ctx context.Context) (marks []history.Range, err error)
 	return marks, err
 }
 
-func (p logPlace) names(ctx context.Context, dir string) ([]string, error) {
+func (p logPlace) files(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	entries, err := refusingEncrypted{p.Source}.List(ctx, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // a repository that has no such directory yet
 	}
-	names := make([]string, 0, len(entries))
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	return names, err
+	return entries, err
 }
 
 // PrunedSince reports whether retention may have removed something from a repository since a time.

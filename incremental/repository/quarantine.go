@@ -51,11 +51,12 @@ func QuarantineStale(ctx context.Context, p backend.Place, log *history.Log, for
 // A shipment uploads an entry before it renames the data into place. The content is compared, because the next epoch
 // may use the same file name.
 func shippedWithoutEntry(ctx context.Context, src backend.Source, fork history.Ref) (files []string, err error) {
-	names, err := logPlace{Source: src}.names(ctx, history.Dir)
+	listed, err := logPlace{Source: src}.files(ctx, history.Dir)
 	if err != nil {
 		return nil, err
 	}
-	for _, temporary := range names {
+	for _, f := range listed {
+		temporary := f.Name()
 		stem, _, _ := strings.Cut(temporary, ".")
 		name, err := history.ParseName(stem)
 		if err != nil || !strings.HasSuffix(temporary, durable.TempSuffix) || name.Epoch != fork.Epoch ||

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/intact"
 	"zodbrepl/internal/streams"
 )
 
@@ -111,7 +112,20 @@ func (i Increment) Fetch(ctx context.Context, src backend.Source, jobs int) func
 	}
 }
 
+// check returns the test of a copy for the intact file.
+func (i Increment) check(ctx context.Context) func(intact.Source) error {
+	return func(src intact.Source) error {
+		if i.Entry != nil {
+			return i.VerifyStored(ctx, src)
+		}
+		return i.Copy(ctx, src, io.Discard, 0)
+	}
+}
+
 func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser, error) {
+	if i.MD5 != "" { // else nothing shows which copy is right
+		intact.Choose(ctx, src, i.File, i.check(ctx))
+	}
 	stored, err := src.Open(ctx, i.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

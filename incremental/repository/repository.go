@@ -30,7 +30,12 @@ type Repository struct {
 	odd   map[string]bool // those that are directories, links or the like
 
 	quarantined []string // directories: see QuarantineDir
+	begun       *Past    // what the listing of the log and its newest entries tell; nil until begin
 	past        *Past    // nil until the log was read
+
+	abridged []ends         // oldest first
+	listing  []fs.DirEntry  // with the files of the abridged chains; nil if there is none
+	entries  []history.Name // that Past reads; nil: all
 
 	dats    map[Stamp]datFile
 	surplus int // the sum of those in dats
@@ -74,21 +79,30 @@ func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Repository{src: src, log: ReadLog(src), dats: make(map[Stamp]datFile), odd: make(map[string]bool)}
+	r := newRepository(src)
+	r.setListed(entries)
+	return r, nil
+}
+
+func newRepository(src backend.Source) *Repository {
+	return &Repository{src: src, log: ReadLog(src), dats: make(map[Stamp]datFile), odd: make(map[string]bool)}
+}
+
+func (r *Repository) setListed(entries []fs.DirEntry) {
 	r.names, r.files = make([]string, 0, len(entries)), make([]Increment, 0, len(entries))
 	for _, e := range entries {
-		r.names = append(r.names, e.Name())
-		if inc, ok := ParseFileName(e.Name()); ok {
+		name := e.Name()
+		r.names = append(r.names, name)
+		if inc, ok := ParseFileName(name); ok {
 			if r.files = append(r.files, inc); !e.Type().IsRegular() {
 				r.odd[inc.File] = true
 			}
 		}
-		if strings.HasPrefix(e.Name(), layout.QuarantinePrefix) && e.IsDir() {
-			r.quarantined = append(r.quarantined, e.Name())
+		if strings.HasPrefix(name, layout.QuarantinePrefix) && e.IsDir() {
+			r.quarantined = append(r.quarantined, name)
 		}
 	}
 	r.setFiles(r.files)
-	return r, nil
 }
 
 // setFiles sets the stored increments, and the index of the fulls among them.
@@ -120,7 +134,7 @@ func (r *Repository) QuarantineDirs() []string { return r.quarantined }
 // Has reports whether the listing shows a file.
 func (r *Repository) Has(name string) bool {
 	_, found := slices.BinarySearch(r.names, name)
-	return found
+	return found || r.endsAround(StampOf(name)) != nil && r.isListed(name)
 }
 
 // fullOf returns the stamp of the newest full up to a stamp, "" when there is none: so repozo finds the chain of a
@@ -204,7 +218,9 @@ type Past struct {
 	Problems []Problem
 
 	lineage string
-	named   map[string]bool // files that an entry names, also one that is being removed
+	// passed are the errors of the newest entries that cannot be read.
+	passed map[history.Name]error
+	named  map[string]bool // files that an entry names, also one that is being removed
 	// strays are stale too, and have no entry: files that a master of the first release has added after a migration.
 	strays []string
 	// unjoined are the promotions on the timeline that follow an entry which this log does not have.
@@ -244,9 +260,8 @@ func (p *Past) add(problem Problem) {
 }
 
 // findTimeline finds the timeline of the newest entry. One that cannot be read is passed over: if it is not the first
-// of its epoch, it hides no promotion, and what was backed up before it can still be recovered. passed gets the errors
-// of those entries.
-func (r *Repository) findTimeline(ctx context.Context, p *Past, passed map[history.Name]error) error {
+// of its epoch, it hides no promotion, and what was backed up before it can still be recovered.
+func (r *Repository) findTimeline(ctx context.Context, p *Past) error {
 	entries := p.Listing.Entries
 	if len(entries) == 0 {
 		return nil
@@ -257,7 +272,7 @@ func (r *Repository) findTimeline(ctx context.Context, p *Past, passed map[histo
 		damaged := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Diverged)
 		switch {
 		case damaged && entries[i].Number > 0 && i > 0:
-			passed[entries[i]] = err
+			p.passed[entries[i]] = err
 			continue
 		case err != nil:
 			return err
@@ -270,30 +285,43 @@ func (r *Repository) findTimeline(ctx context.Context, p *Past, passed map[histo
 	}
 }
 
+// begin lists the log and finds its timeline, once.
+func (r *Repository) begin(ctx context.Context) (err error) {
+	if r.begun != nil {
+		return nil
+	}
+	p := &Past{passed: map[history.Name]error{}}
+	if p.Listing, err = r.log.Listing(ctx); err != nil {
+		return err
+	}
+	if err := r.findTimeline(ctx, p); err != nil {
+		return err
+	}
+	if err = r.checkPruned(ctx, p); err == nil {
+		r.begun = p
+	}
+	return err
+}
+
 // Past reads the log, once. Faults of entries are in its Problems; err is that of listing the log, of finding the
 // timeline, or of ctx.
 func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	if r.past != nil {
 		return r.past, nil
 	}
-	listing, err := r.log.Listing(ctx)
-	if err != nil {
+	if err := r.begin(ctx); err != nil {
 		return nil, err
 	}
-	p := &Past{Listing: listing, named: make(map[string]bool)}
-	passed := map[history.Name]error{}
-	if err := r.findTimeline(ctx, p, passed); err != nil {
-		return nil, err
+	p, listing, entries := new(*r.begun), r.begun.Listing, r.entries
+	if entries == nil {
+		entries = listing.Entries
 	}
-	if err := r.checkPruned(ctx, p); err != nil {
-		return nil, err
-	}
-	p.Increments = make([]Increment, 0, len(listing.Entries))
+	p.Increments, p.named = make([]Increment, 0, len(entries)), make(map[string]bool)
 	var before history.Ref
 	ends := map[history.Ref]bool{} // the last entries of the timeline's epochs that were read
-	for read := range r.log.Entries(ctx, listing.Entries) {
+	for read := range r.log.Entries(ctx, entries) {
 		// An entry that was passed over stays damaged: if this read succeeded, it would count as stale.
-		name, e, err := read.Name, read.Record, cmp.Or(read.Err, passed[read.Name])
+		name, e, err := read.Name, read.Record, cmp.Or(read.Err, p.passed[read.Name])
 		removed := listing.Removed(name)
 		switch {
 		case ctx.Err() != nil:

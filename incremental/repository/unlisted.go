@@ -72,7 +72,7 @@ func (r *Repository) measured(ctx context.Context, full Stamp, names []string) (
 		}
 	}
 	c := Chain{Stamp: full}
-	c.build(r, r.listed(lines))
+	c.build(ctx, r, r.listed(lines))
 	c.Problems = append(c.Problems, damaged...)
 	return c, nil
 }

@@ -1,8 +1,10 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -77,48 +79,42 @@ func (a Age) Before(t time.Time) time.Time {
 		Add(-time.Duration(a.Hours) * time.Hour).Add(-time.Duration(a.Minutes) * time.Minute)
 }
 
-// keeps returns for each of several moments, the newest first, the words that keep it.
-func (k Keep) keeps(moments []time.Time) [][]string {
-	words := []struct {
-		name   string
-		left   int
-		period func(time.Time) string
-		last   string
-	}{
-		{name: "last", left: k.Last},
-		{name: "hourly", left: k.Hourly, period: func(t time.Time) string { return t.Format("2006-01-02 15") }},
-		{name: "daily", left: k.Daily, period: func(t time.Time) string { return t.Format("2006-01-02") }},
-		{name: "weekly", left: k.Weekly, period: func(t time.Time) string {
-			year, week := t.ISOWeek()
-			return fmt.Sprint(year, week)
-		}},
-		{name: "monthly", left: k.Monthly, period: func(t time.Time) string { return t.Format("2006-01") }},
-		{name: "yearly", left: k.Yearly, period: func(t time.Time) string { return t.Format("2006") }},
+// words is a set of the words of Keep, by their places in wordNames.
+type words uint8
+
+var wordNames = [...]string{"last", "hourly", "daily", "weekly", "monthly", "yearly", "within"}
+
+func (w words) names() (names []string) {
+	for i, name := range wordNames {
+		if w&(1<<i) != 0 {
+			names = append(names, name)
+		}
 	}
-	kept := make([][]string, len(moments))
-	pause, skipped := longestPause(moments), time.Duration(0)
-	for i, at := range moments {
-		if at = at.Local(); i > 0 {
-			skipped += max(moments[i-1].Sub(at)-pause, 0)
+	return names
+}
+
+// keeps returns for each of n moments, the newest first, the words that keep it.
+func (k Keep) keeps(n int, moment func(int) time.Time) []words {
+	left := [...]int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
+	var last [len(left)]int // the period of the moment that each has kept last
+	kept := make([]words, n)
+	pause, skipped := longestPause(n, moment), time.Duration(0)
+	for i := range n {
+		at := moment(i).Local()
+		if i > 0 {
+			skipped += max(moment(i-1).Sub(at)-pause, 0)
 		}
-		for w := range words {
-			word := &words[w]
-			if word.left == 0 {
-				continue
+		year, month, day := at.Date()
+		weekYear, week := at.ISOWeek()
+		date := (year*100+int(month))*100 + day
+		for w, period := range [...]int{i + 1, date*100 + at.Hour(), date, weekYear*100 + week, date / 100, year} {
+			if left[w] != 0 && (period != last[w] || i == n-1) {
+				last[w], left[w] = period, max(left[w]-1, -1) // -1 stays
+				kept[i] |= 1 << w
 			}
-			period := fmt.Sprint(i)
-			if word.period != nil {
-				period = word.period(at)
-			}
-			if period == word.last && i < len(moments)-1 {
-				continue
-			}
-			word.last = period
-			word.left = max(word.left-1, -1) // -1 stays
-			kept[i] = append(kept[i], word.name)
 		}
-		if k.Within != (Age{}) && at.Add(skipped).After(k.Within.Before(moments[0].Local())) {
-			kept[i] = append(kept[i], "within")
+		if k.Within != (Age{}) && at.Add(skipped).After(k.Within.Before(moment(0).Local())) {
+			kept[i] |= 1 << len(left)
 		}
 	}
 	return kept
@@ -126,10 +122,10 @@ func (k Keep) keeps(moments []time.Time) [][]string {
 
 // longestPause returns the longest pause between moments that --keep-within counts whole: the second longest, at least
 // a day. If a clock is a year ahead, the first moment with that time must not make all others old.
-func longestPause(moments []time.Time) time.Duration {
+func longestPause(n int, moment func(int) time.Time) time.Duration {
 	first, second := 24*time.Hour, 24*time.Hour
-	for i := 1; i < len(moments); i++ {
-		if gap := moments[i-1].Sub(moments[i]); gap > first {
+	for i := 1; i < n; i++ {
+		if gap := moment(i - 1).Sub(moment(i)); gap > first {
 			first, second = gap, first
 		} else {
 			second = max(second, gap)
@@ -138,32 +134,56 @@ func longestPause(moments []time.Time) time.Duration {
 	return second
 }
 
+// file is a stored increment as its name tells it.
+type file struct {
+	stamp  int64 // seconds since 1970
+	isFull bool
+}
+
+func (f file) compare(stamp int64) int { return cmp.Compare(f.stamp, stamp) }
+
+// filesIn returns the increments among sorted names.
+func filesIn(names iter.Seq[string]) (files []file) {
+	for name := range names {
+		if inc, ok := repository.ParseFileName(name); ok {
+			files = append(files, file{inc.Stamp.Time().Unix(), inc.Kind == history.Full})
+		}
+	}
+	return files
+}
+
+// keepsFiles is keeps for files, which are given with the oldest first.
+func (k Keep) keepsFiles(files []file) []words {
+	return k.keeps(len(files), func(i int) time.Time { return time.Unix(files[len(files)-1-i].stamp, 0) })
+}
+
 // nothingIsOld reports whether every chain stays, as far as the names of the files tell. Increments without a file are
 // no moments then, so that a chain may go a little later.
-func (p *prune) nothingIsOld(r *repository.Repository) bool {
-	if p.Orphans || p.Quarantine != (Age{}) && (p.Local != "" || isBucket(r.Source()) || len(r.QuarantineDirs()) > 0) {
+func (p *prune) nothingIsOld(names iter.Seq[string]) bool {
+	expires := p.Quarantine != Age{}
+	if p.Orphans || expires && (p.Local != "" || isBucket(p.removal.place)) {
 		return false
 	}
-	if p.isFarAhead(r.LastStamp()) {
-		return false // the names tell no age
-	}
-	files, data := r.Files(), make(map[repository.Stamp]bool)
-	var moments []time.Time
-	for _, f := range slices.Backward(files) {
-		data[f.Stamp], moments = true, append(moments, f.Stamp.Time())
-	}
-	if slices.ContainsFunc(r.Names(), func(name string) bool {
-		return strings.HasSuffix(name, layout.BlobsExt) && !data[repository.StampOf(name)]
-	}) {
-		return false // a run may have died that was removing blobs
-	}
-	kept, newest, stays := p.Keep.keeps(moments), true, false
-	for i, f := range slices.Backward(files) {
-		stays = stays || newest || len(kept[len(files)-1-i]) > 0
-		if !stays && (p.CutChains || f.Kind == history.Full) {
+	files := filesIn(names)
+	for name := range names {
+		stamp := repository.StampOf(name)
+		_, hasData := slices.BinarySearchFunc(files, stamp.Time().Unix(), file.compare)
+		switch {
+		case expires && strings.HasPrefix(name, layout.QuarantinePrefix):
+			return false
+		case p.isFarAhead(stamp.Time()): // the names tell no age
+			return false
+		case strings.HasSuffix(name, layout.BlobsExt) && !hasData: // a run may have died that was removing blobs
 			return false
 		}
-		if f.Kind == history.Full {
+	}
+	kept, newest, stays := p.Keep.keepsFiles(files), true, false
+	for i, f := range slices.Backward(files) {
+		stays = stays || newest || kept[len(files)-1-i] != 0
+		if !stays && (p.CutChains || f.isFull) {
+			return false
+		}
+		if f.isFull {
 			newest, stays = false, false
 		}
 	}
@@ -195,7 +215,7 @@ func (p *prune) isNewest(i int) bool {
 	if i == len(p.chains)-1 || i == p.inLog {
 		return true
 	}
-	return !p.isUnplaced(p.chains[i].Increments[0]) && p.isUnplaced(p.chains[i+1].Increments[0])
+	return !p.isUnplaced(momentOf(p.chains[i].Increments[0])) && p.isUnplaced(momentOf(p.chains[i+1].Increments[0]))
 }
 
 // decide fills keep and the result.
@@ -203,26 +223,25 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 	kept := p.kept()
 	var good history.Name // the oldest chain with good records of a damaged one that stays; zero: there is none
 	for i, c := range slices.Backward(p.chains) {
+		digest := p.digestOf(c)
+		count := len(digest.moments)
 		d := PrunedChain{Chain: c.Stamp, First: c.Increments[0].Made(p.now), Last: c.Last().Made(p.now),
-			Increments: len(c.Increments), Reasons: []string{}}
+			Increments: count, Stored: digest.stored, Reasons: []string{}}
 		because := func(reason string, increments int) {
 			if !slices.Contains(d.Reasons, reason) {
 				d.Reasons = append(d.Reasons, reason)
 			}
 			p.keep[i] = max(p.keep[i], increments)
 		}
+		cuts := func() bool { return p.keep[i] == 0 || p.CutChains && p.keep[i] < count }
 		if p.isNewest(i) {
-			because("newest", len(c.Increments))
+			because("newest", count)
 		}
 		if p.Keep == (Keep{}) {
-			because("all", len(c.Increments))
+			because("all", count)
 		}
-		for n := len(c.Increments); n > 0; n-- {
-			d.Stored += p.sizes[c.Increments[n-1].File]
-			if entry := c.Increments[n-1].Entry; entry != nil {
-				d.Stored += entry.Data.StoredSize
-			}
-			for _, word := range kept[0] {
+		for n := count; n > 0; n-- {
+			for _, word := range kept[0].names() {
 				because(word, n)
 			}
 			kept = kept[1:]
@@ -234,40 +253,45 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		}
 		for _, f := range p.forks {
 			if f.chain == c.Stamp {
-				because(f.reason(), len(c.Increments))
+				because(f.reason(), count)
 			}
 		}
 		for _, o := range p.orphans {
 			if o.stays != "" && o.of == c.Stamp {
-				because(o.stays, len(c.Increments))
+				because(o.stays, count)
 			}
 		}
 		for _, s := range standbys {
 			if last := c.Last().Entry; last != nil && last.Name.Compare(s.Entry.Name) > 0 && !p.isNewest(i) {
-				because("standby "+s.Host, len(c.Increments))
+				because("standby "+s.Host, count)
 			}
 		}
 		for _, reader := range p.readers.reasons(c) {
-			because(reader, len(c.Increments))
+			because(reader, count)
 		}
 		first := firstEntry(c.Increments)
 		if good != (history.Name{}) && (good.Number == 0 || first != nil && first.Compare(good) >= 0) {
-			because("good records of a damaged chain", len(c.Increments))
+			because("good records of a damaged chain", count)
 		}
-		if file := p.unlisted[c.Stamp]; file != "" && p.cuts(i) {
-			because("unlisted "+file, len(c.Increments))
+		if file := p.unlisted[c.Stamp]; file != "" && cuts() {
+			because("unlisted "+file, count)
 		}
-		if f, ok := p.damage.needing(d.First); ok && p.cuts(i) {
-			because(p.keptFor(f), len(c.Increments))
+		if f, ok := p.damage.needing(d.First); ok && cuts() {
+			because(p.keptFor(f), count)
 		}
 		older, isDamaged := c.Increments[0].GoodChain()
 		if isDamaged && p.keep[i] > 0 && (good == history.Name{} || older.Compare(good) < 0) {
 			good = older
 		}
 		if p.keep[i] > 0 && !p.CutChains {
+			p.keep[i] = count
+		}
+		if d.Removed = count - p.keep[i]; p.repo.IsAbridged(c.Stamp) {
+			if d.Removed > 0 {
+				p.later[c.Stamp] = p.keep[i]
+			}
 			p.keep[i] = len(c.Increments)
 		}
-		d.Removed = len(c.Increments) - p.keep[i]
 		p.res.Chains = append(p.res.Chains, d)
 	}
 	slices.Reverse(p.res.Chains)
@@ -346,9 +370,12 @@ func (p *prune) loose(ctx context.Context) (files []string) {
 				add(inc.File)
 			}
 		}
+		if len(going) == 0 {
+			continue
+		}
 		lines, _, _ := p.repo.Dat(ctx, c.Stamp) // its error is among the chain's problems
 		for _, l := range lines {               // a delta of no bytes is no increment, but has a file
-			if len(going) > 0 && l.Start == l.End && l.Start > going[0].Start && p.repo.Has(l.File) &&
+			if l.Start == l.End && l.Start > going[0].Start && p.repo.Has(l.File) &&
 				repository.IsKnownName(l.File) && !p.past.Mentions(l.File) {
 				add(l.File)
 			}

@@ -41,7 +41,7 @@ func TestWhatAWordKeeps(t *testing.T) {
 				moments = append(moments, newest.Add(-time.Duration(h)*time.Hour))
 			}
 			var got []int
-			for i, words := range c.keep.keeps(moments) {
+			for i, words := range keptOf(c.keep, moments) {
 				if len(words) > 0 {
 					got = append(got, i)
 				}
@@ -83,14 +83,21 @@ func TestAClockThatIsAheadDoesNotMakeTheHistoryOld(t *testing.T) {
 			for n := range 10 {
 				moments = append(moments, night.AddDate(0, 0, -n))
 			}
-			kept := Keep{Within: Age{Days: 14}}.keeps(moments)
+			kept := keptOf(Keep{Within: Age{Days: 14}}, moments)
 			for i := range kept {
 				require.NotEmpty(t, kept[i], "%d days ahead, %s", ahead, moments[i])
 			}
 		}
 	}
 	// Backups that are regular but rare become old as always.
-	kept := Keep{Within: Age{Days: 14}}.keeps([]time.Time{night, night.AddDate(0, 0, -7), night.AddDate(0, 0, -14),
+	kept := keptOf(Keep{Within: Age{Days: 14}}, []time.Time{night, night.AddDate(0, 0, -7), night.AddDate(0, 0, -14),
 		night.AddDate(0, 0, -21)})
 	require.Equal(t, []int{1, 1, 0, 0}, []int{len(kept[0]), len(kept[1]), len(kept[2]), len(kept[3])})
+}
+
+func keptOf(k Keep, moments []time.Time) (kept [][]string) {
+	for _, w := range k.keeps(len(moments), func(i int) time.Time { return moments[i] }) {
+		kept = append(kept, w.names())
+	}
+	return kept
 }

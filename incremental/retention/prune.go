@@ -93,7 +93,8 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 	if err != nil {
 		return res, err
 	}
-	p := &prune{Options: o, removal: removal{place: place, log: o.Log}, res: &res, now: now}
+	p := &prune{Options: o, removal: removal{place: place, log: o.Log}, res: &res, now: now,
+		digests: map[history.Ref]digest{}}
 	if err := p.requireDeletion(ctx, place); err != nil {
 		return res, err
 	}
@@ -101,54 +102,79 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, err
 	}
 	defer p.unlock()
-	if err = p.confirmedPlan(ctx); err != nil {
-		kept := "nothing was removed"
-		if len(p.dropped) > 0 && !o.DryRun {
-			kept = "the names were dropped, and " + kept
+	isNews, err := p.round(ctx, place)
+	for more := isNews; err == nil && !o.DryRun && p.batch != nil; isNews = isNews || more {
+		before := res
+		if p.batched, p.batch = append(p.batched, p.batch...), nil; p.nextBatch() == nil {
+			break
 		}
-		return res, fault.New(nil, "prune").Because(err).Keeping("%s", kept).
-			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf("see %s", fault.Run("verify"))))
+		more, err = p.round(ctx, place)
+		res = before.with(res, p.batch)
 	}
-	if f := p.damage.retains; f != nil {
+	if f := p.damage.retains; f != nil && err == nil {
 		warnOfDamage(o.Log, place, *f)
 	}
-	if o.DryRun {
-		return res, nil
+	if err == nil && o.Local != "" && !o.DryRun {
+		hints.Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)
+	}
+	return res, err
+}
+
+// with adds the result of a later round, which has examined a batch.
+func (r Result) with(later Result, batch []repository.Stamp) Result {
+	r.Freed, r.Blobs, r.Expired = r.Freed+later.Freed, r.Blobs+later.Blobs, r.Expired+later.Expired
+	for _, c := range later.Chains {
+		i := slices.IndexFunc(r.Chains, func(o PrunedChain) bool { return o.Chain == c.Chain })
+		if i >= 0 && slices.Contains(batch, c.Chain) {
+			r.Chains[i] = c
+		}
+	}
+	return r
+}
+
+// round plans and removes, and reports whether there was anything to remove.
+func (p *prune) round(ctx context.Context, place backend.Place) (isNews bool, err error) {
+	if err = p.confirmedPlan(ctx); err != nil {
+		kept := "nothing was removed"
+		switch {
+		case p.batched != nil:
+			kept = "only the oldest of the expired increments were removed"
+		case len(p.dropped) > 0 && !p.DryRun:
+			kept = "the names were dropped, and " + kept
+		}
+		return false, fault.New(nil, "prune").Because(err).Keeping("%s", kept).
+			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Stepf("see %s", fault.Run("verify"))))
+	}
+	if p.DryRun {
+		return false, nil
 	}
 	p.readers.forgetDead(ctx, place)
 	if p.repo != nil && !isBucket(place) { // a brief run that finds nothing old reads no more
 		sweep(ctx, place)
 	}
-	if err := p.removeJournals(ctx, place); err != nil {
-		return res, err
+	if err := p.removeJournals(ctx, place); err != nil || p.removal.empty() {
+		return false, err
 	}
-	isNews := !p.removal.empty()
-	if isNews {
-		if p.held != nil {
-			p.held.Announce()
-		}
-		if err = legacy.Migrate(ctx, place, p.Log); err == nil || isFull(err) { // a prune makes room
-			err = p.removal.run(ctx)
-		}
+	if p.held != nil {
+		p.held.Announce()
 	}
-	if err == nil && o.Local != "" {
-		hints.Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)
+	if err = legacy.Migrate(ctx, place, p.Log); err == nil || isFull(err) { // a prune makes room
+		err = p.removal.run(ctx)
 	}
-	return res, err
+	return true, err
 }
 
 // confirmedPlan plans until the chains that stay are verified, and the plan before confirms the last one. So the last
 // plan also has the leases, names and findings that were added during the verification.
 func (p *prune) confirmedPlan(ctx context.Context) error {
 	var before extent
-	var proven []repository.Stamp
 	var provenRetained bool
 	for range maxPlans {
 		if err := p.plan(ctx); err != nil || p.DryRun || p.removal.empty() {
 			return err
 		}
 		planned := p.removal.extent()
-		isProven := slices.Equal(proven, p.newest()) && (provenRetained || !p.doubtsRetained())
+		isProven := slices.Equal(p.proven, p.newest()) && (provenRetained || !p.doubtsRetained())
 		if isProven && before.confirms(planned) {
 			return nil
 		}
@@ -157,7 +183,7 @@ func (p *prune) confirmedPlan(ctx context.Context) error {
 		}
 		p.unlock() // it takes long, and backups may continue the chain meanwhile
 		err := p.proveNewest(ctx)
-		if proven, provenRetained = p.newest(), p.doubtsRetained(); err == nil && provenRetained {
+		if p.proven, provenRetained = p.newest(), p.doubtsRetained(); err == nil && provenRetained {
 			err = p.proveRetained(ctx)
 		}
 		if err != nil {
@@ -197,30 +223,36 @@ func (p *prune) plan(ctx context.Context) error {
 	// A long history takes much memory, and this may be the second plan.
 	p.repo, p.past, p.chains, p.orphans = nil, nil, nil, nil
 	p.removal = removal{place: p.removal.place, log: p.Log}
-	repo, err := repository.Open(ctx, p.removal.place)
-	if err != nil {
-		return err
+	if p.Brief {
+		if names, err := repository.ListFiles(ctx, p.removal.place); err != nil || p.nothingIsOld(names) {
+			return err
+		}
+		p.Brief = false
 	}
-	if p.Brief && p.nothingIsOld(repo) {
-		return nil
+	repo, err := p.open(ctx)
+	for err == nil {
+		if err = p.load(ctx, repo); err != nil {
+			return err
+		}
+		// Such a journal may refer to any blob.
+		if err = repository.RefuseLaterJournals(ctx, p.removal.place, p.past.Head.Name); err == nil {
+			err = p.judge(ctx)
+		}
+		p.removal.abridged = slices.DeleteFunc(slices.Clone(p.chains), func(c repository.Chain) bool {
+			return !p.repo.IsAbridged(c.Stamp)
+		})
+		switch {
+		case err != nil:
+		case p.damage.ofRepository && len(p.removal.abridged) > 0:
+			repo, err = p.open(ctx)
+		case p.batch == nil && p.nextBatch() != nil:
+			p.batch = p.nextBatch()
+			repo = p.repo.Unabridged(p.batch...)
+			p.repo, p.past, p.chains = nil, nil, nil
+		default:
+			return p.choose(ctx, &p.removal)
+		}
 	}
-	chains, others, err := repo.Chains(ctx)
-	if err != nil {
-		return err
-	}
-	if p.past, err = repo.Past(ctx); err != nil {
-		return err
-	}
-	if err := repository.RefuseLaterJournals(ctx, p.removal.place, p.past.Head.Name); err != nil {
-		return err // it may refer to any blob
-	}
-	p.removal.repo, p.removal.past = repo, p.past
-	p.repo, p.chains, p.keep = repo, chains, make([]int, len(chains))
-	p.res.Chains, p.res.Expired = []PrunedChain{}, 0
-	if err = p.understand(others); err == nil {
-		err = p.choose(ctx, &p.removal)
-	}
-	p.res.Freed, p.res.Blobs = p.removal.bytes, p.removal.blobs
 	return err
 }
 
@@ -248,22 +280,17 @@ func (o Options) time() (time.Time, error) {
 	return clock.Now()
 }
 
-// Outlook returns what a Prune would do with the chains of r now, without orphans. chains and problems are those of
-// r.Chains. It reads the statuses of the standbys, and takes no lock.
-func Outlook(ctx context.Context, r *repository.Repository, chains []repository.Chain, problems []repository.Problem,
+// Outlook returns what a Prune would do with the chains of r now, without orphans. It reads the statuses of the
+// standbys, and takes no lock. The chains and their problems are taken from r.
+func Outlook(ctx context.Context, r *repository.Repository, _ []repository.Chain, _ []repository.Problem,
 	o Options) ([]PrunedChain, error) {
 	now, err := o.time()
 	if err != nil {
 		return nil, err
 	}
-	past, err := r.Past(ctx)
-	if err != nil {
-		return nil, err
-	}
 	o.Orphans = false
-	p := &prune{Options: o, repo: r, past: past, chains: chains, keep: make([]int, len(chains)), now: now,
-		res: &Result{}}
-	if err = p.understand(problems); err == nil {
+	p := &prune{Options: o, now: now, res: &Result{}, digests: map[history.Ref]digest{}}
+	if err = p.load(ctx, r); err == nil {
 		err = p.judge(ctx)
 	}
 	return p.res.Chains, err
@@ -301,10 +328,10 @@ func (p *prune) judge(ctx context.Context) error {
 
 // choose finds all that is to be removed.
 func (p *prune) choose(ctx context.Context, r *removal) error {
-	if err := p.judge(ctx); err != nil {
-		return err
+	defer func() { p.res.Freed, p.res.Blobs = r.bytes, r.blobs }()
+	if r.repo, r.past, r.keepBlobs = p.repo, p.past, p.keepsUnlisted(); p.DryRun {
+		r.foreseen = p.later
 	}
-	r.keepBlobs = p.keepsUnlisted()
 	if err := p.collect(ctx, r); err != nil {
 		if *r = r.findUnreadable(ctx, p.goes); len(r.unreadable) == 0 {
 			return err
@@ -333,6 +360,17 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 		for _, inc := range c.Increments[p.keep[i]:] {
 			r.bytes += p.sizes[inc.File]
 		}
+		if stay, ok := r.foreseen[c.Stamp]; ok && stay == 0 {
+			r.bytes += p.digestOf(c).stored
+		} else if ok {
+			whole, _, err := p.repo.Whole(ctx, c)
+			if err != nil {
+				return err
+			}
+			for _, inc := range whole.Increments[stay:] {
+				r.bytes += inc.Entry.Data.StoredSize
+			}
+		}
 	}
 	if p.Orphans && len(p.forks) == 0 { // no list has the blobs of a stale journal
 		defer p.spareLeftovers(r, *r)
@@ -359,6 +397,12 @@ type prune struct {
 	sizes   map[string]int64 // of the increments without an entry
 	res     *Result
 	now     time.Time
+
+	proven  []repository.Stamp       // the newest chains, once they are verified
+	digests map[history.Ref]digest   // of abridged chains, by their last entry
+	later   map[repository.Stamp]int // how many increments are to stay of the abridged chains that lose some
+	batch   []repository.Stamp       // the old chains that this round holds whole
+	batched []repository.Stamp       // those of the rounds before
 
 	quarantined     map[history.Name]bool // see findStale
 	damage          damage

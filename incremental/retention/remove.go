@@ -39,6 +39,11 @@ type removal struct {
 	// unnamed are the blob lists without an entry, and how many blobs were read of each.
 	unnamed map[string]int
 
+	// abridged are the chains of which past has only the ends. foreseen has, in a dry run, how many increments would
+	// stay of those that lose some.
+	abridged []repository.Chain
+	foreseen map[repository.Stamp]int
+
 	names  []history.Name
 	listed []repository.Increment // of them
 	loose  []string
@@ -117,7 +122,7 @@ func (r *removal) entry(ctx context.Context, name history.Name) (history.Record,
 // removed as orphans. While the increment stays, all blobs do.
 func (r *removal) findUnreadable(ctx context.Context, goes func(history.Name) bool) removal {
 	again := removal{place: r.place, repo: r.repo, past: r.past, log: r.log, keepBlobs: r.keepBlobs,
-		unreadable: make(map[history.Name]bool)}
+		abridged: r.abridged, foreseen: r.foreseen, unreadable: make(map[history.Name]bool)}
 	for _, inc := range slices.Concat(r.past.Increments, r.past.Stale) {
 		err := repository.CheckBlobs(ctx, r.repo.Source(), inc)
 		if errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
@@ -152,19 +157,28 @@ func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 			theirs = append(theirs, inc)
 		}
 	}
-	if len(theirs) == 0 || r.keepBlobs {
+	if len(theirs)+len(r.foreseen) == 0 || r.keepBlobs {
 		return none
 	}
 	for _, inc := range slices.Concat(r.past.Increments, r.past.Stale) {
-		if !going[inc.Entry.Name] {
+		isEnd := slices.ContainsFunc(r.abridged, func(c repository.Chain) bool { // see withoutAbridged
+			return c.Increments[0].Entry == inc.Entry || c.Last().Entry == inc.Entry
+		})
+		if !going[inc.Entry.Name] && !isEnd {
 			others = append(others, inc)
 		}
 	}
 	kept, err := r.allLists(ctx, others)
+	only := blob.InStore(blob.Without(repository.AllBlobs(ctx, r.repo.Source(), theirs), kept))
+	if err == nil && len(r.abridged) > 0 {
+		var rest []blob.Blob
+		rest, err = r.withoutAbridged(ctx, only, kept)
+		only = blob.Each(rest)
+	}
 	if err != nil {
 		return func(yield func(blob.Blob, error) bool) { yield(blob.Blob{}, err) }
 	}
-	return blob.InStore(blob.Without(repository.AllBlobs(ctx, r.repo.Source(), theirs), kept))
+	return only
 }
 
 // run removes what find has found.

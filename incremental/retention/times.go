@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -11,20 +12,44 @@ import (
 // as well be this clock that is wrong, and the difference passes by itself.
 const farAhead = 30 * 24 * time.Hour
 
-func (p *prune) isFarAhead(s repository.Stamp) bool { return s.Time().After(p.now.Add(farAhead)) }
+func (p *prune) isFarAhead(t time.Time) bool { return t.After(p.now.Add(farAhead)) }
+
+// moment has the times of an increment, in seconds since 1970.
+type moment struct {
+	stamp   int64
+	created int64 // noEntry: repozo has made it
+}
+
+const noEntry = math.MinInt64
+
+func momentOf(inc repository.Increment) moment {
+	if inc.Entry == nil {
+		return moment{inc.Stamp.Time().Unix(), noEntry}
+	}
+	return moment{inc.Stamp.Time().Unix(), inc.Entry.Created.Unix()}
+}
+
+// written returns the time in the entry, or else the stamp.
+func (m moment) written() time.Time {
+	if m.created == noEntry {
+		return time.Unix(m.stamp, 0)
+	}
+	return time.Unix(m.created, 0)
+}
 
 // kept returns for each moment, the newest first, the words that keep it.
-func (p *prune) kept() [][]string {
-	var incs []repository.Increment
+func (p *prune) kept() []words {
+	var chains [][]moment
 	for _, c := range p.chains {
-		incs = append(incs, c.Increments...)
+		chains = append(chains, p.digestOf(c).moments)
 	}
-	slices.Reverse(incs)
-	kept := p.keptByAnyClock(incs)
+	moments := slices.Concat(chains...)
+	slices.Reverse(moments)
+	kept := p.keptByAnyClock(moments)
 	// The place of these in the history is not known, so they must not use up what the words keep.
-	if n := slices.IndexFunc(incs, func(inc repository.Increment) bool { return !p.isUnplaced(inc) }); n > 0 {
-		for i, words := range p.keptByAnyClock(incs[n:]) {
-			kept[n+i] = append(kept[n+i], words...)
+	if n := slices.IndexFunc(moments, func(m moment) bool { return !p.isUnplaced(m) }); n > 0 {
+		for i, words := range p.keptByAnyClock(moments[n:]) {
+			kept[n+i] |= words
 		}
 	}
 	return kept
@@ -32,8 +57,8 @@ func (p *prune) kept() [][]string {
 
 // isUnplaced reports whether repozo has made an increment with a clock that was ahead. Its stamp sorts last, but
 // repozo ignores it, and has continued with the stamps of the right clock.
-func (p *prune) isUnplaced(inc repository.Increment) bool {
-	return inc.Entry == nil && repository.IsAhead(inc.Stamp.Time(), p.now)
+func (p *prune) isUnplaced(m moment) bool {
+	return m.created == noEntry && repository.IsAhead(time.Unix(m.stamp, 0), p.now)
 }
 
 // keptByAnyClock returns the words that keep each of some increments, the newest first. A wrong clock spoils stamps
@@ -44,30 +69,28 @@ func (p *prune) isUnplaced(inc repository.Increment) bool {
 //	          by a second for each backup and tell nothing: then the entry's time stands in.
 //	ordered   The entries' times, none later than now or than the next backup. They outlast a clock that was ahead.
 //	written   The entries' times as they are: the backups of a wrong clock keep their own days. They tell no age.
-func (p *prune) keptByAnyClock(incs []repository.Increment) [][]string {
-	var stamps, ordered, written []time.Time
-	next := p.now
-	for _, inc := range incs {
-		stamp := inc.Stamp.Time()
-		created := stamp
-		if inc.Entry != nil {
-			created = inc.Entry.Created
-		}
-		if created.Before(next) {
-			next = created
-		}
-		if inc.Entry != nil && p.isFarAhead(inc.Stamp) {
-			if stamp = created; created.After(p.now.Add(farAhead)) {
-				stamp = next
-			}
-		}
-		stamps, ordered, written = append(stamps, stamp), append(ordered, next), append(written, created)
+func (p *prune) keptByAnyClock(moments []moment) []words {
+	order, next := make([]int64, len(moments)), p.now.Unix()
+	for i, m := range moments {
+		next = min(next, m.written().Unix())
+		order[i] = next
 	}
-	counting := p.Keep
+	ordered := func(i int) time.Time { return time.Unix(order[i], 0) }
+	written := func(i int) time.Time { return moments[i].written() }
+	stamps := func(i int) time.Time {
+		switch stamp := time.Unix(moments[i].stamp, 0); {
+		case moments[i].created == noEntry || !p.isFarAhead(stamp):
+			return stamp
+		case p.isFarAhead(written(i)):
+			return ordered(i)
+		}
+		return written(i)
+	}
+	counting, n := p.Keep, len(moments)
 	counting.Within = Age{}
-	kept, byOrdered, byWritten := p.Keep.keeps(stamps), p.Keep.keeps(ordered), counting.keeps(written)
+	kept, byOrdered, byWritten := p.Keep.keeps(n, stamps), p.Keep.keeps(n, ordered), counting.keeps(n, written)
 	for i := range kept {
-		kept[i] = slices.Concat(kept[i], byOrdered[i], byWritten[i])
+		kept[i] |= byOrdered[i] | byWritten[i]
 	}
 	return kept
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -15,7 +14,7 @@ import (
 // damaged is the error of one that was read, and cannot be used.
 func checkDats(ctx context.Context, repo *repository.Repository) (damaged, err error) {
 	for _, f := range repo.Files() {
-		if f.Kind != history.Full || !repo.Has(repository.DatName(f.Stamp)) {
+		if f.Kind != history.Full || !repo.Has(repository.DatName(f.Stamp)) || repo.IsAbridged(f.Stamp) {
 			continue
 		}
 		if _, _, err := repo.Dat(ctx, f.Stamp); errors.Is(err, fault.Corrupt) {
@@ -36,17 +35,18 @@ func (p *prune) findUnlisted(ctx context.Context) error {
 	if p.hidesIncrements = damaged != nil && len(names) > 0; err != nil || len(names) == 0 {
 		return err
 	}
-	files := p.repo.Files()
-	moments := make([]time.Time, 0, len(files))
-	for _, f := range slices.Backward(files) {
-		moments = append(moments, f.Stamp.Time())
-	}
-	kept, full := p.Keep.keeps(moments), repository.Stamp("")
-	for i, f := range files {
+	files := filesIn(p.repo.AllNames())
+	kept, full := p.Keep.keepsFiles(files), repository.Stamp("")
+	for _, f := range p.repo.Files() {
 		if _, isUnlisted := slices.BinarySearch(names, f.File); f.Kind == history.Full {
 			full = f.Stamp
-		} else if isUnlisted && len(kept[len(files)-1-i]) > 0 && !isBucket(p.repo.Source()) {
-			p.unlisted[full] = f.File
+		} else if isUnlisted && !isBucket(p.repo.Source()) {
+			i, _ := slices.BinarySearchFunc(files, f.Stamp.Time().Unix(), file.compare)
+			for ; i < len(files) && files[i].stamp == f.Stamp.Time().Unix(); i++ {
+				if kept[len(files)-1-i] != 0 {
+					p.unlisted[full] = f.File
+				}
+			}
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -20,47 +21,22 @@ import (
 	"zodbrepl/internal/gentle"
 )
 
-// Chains returns the chains of a repository as its log has them, the oldest first, whether their files are there or
-// not. The newest one ends with the journal. Without a log, they are the chains of repozo. unread are the entries that
-// cannot be read.
+// Chains returns the chains of a repository, the oldest first, whether their files are there or not. The newest one
+// ends with the journal. unread are the entries that cannot be read.
 func Chains(ctx context.Context, src backend.Source) (chains [][]repository.Increment, unread []repository.Problem,
 	err error) {
-	repo, err := repository.Open(ctx, src)
+	c, err := catalog.Read(ctx, src, catalog.Options{})
 	if err != nil {
 		return nil, nil, err
 	}
-	past, err := repo.Past(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	for i, inc := range past.Increments {
-		if i == 0 || inc.Entry.Data.Chain != past.Increments[i-1].Entry.Data.Chain {
-			chains = append(chains, nil)
+	for chain, err := range c.Recorded(ctx) {
+		if err != nil {
+			return nil, nil, err
 		}
-		chains[len(chains)-1] = append(chains[len(chains)-1], inc)
+		chains = append(chains, chain)
 	}
-	if n := len(chains); n > 0 {
-		// One that cannot be read leaves its bytes uncompared.
-		if inc, err := past.Journal(ctx, src); err == nil && !inc.Empty() && inc.Start == lastOf(chains[n-1]).End {
-			chains[n-1] = append(chains[n-1], inc)
-		}
-		return chains, past.Problems, nil
-	}
-	listed, _, err := repo.Chains(ctx)
-	for _, c := range listed {
-		chains = append(chains, c.Increments)
-	}
-	return chains, past.Problems, err
-}
-
-// refuseLaterJournals refuses a journal of a later format after the newest chain: its bytes cannot be compared.
-func refuseLaterJournals(ctx context.Context, src backend.Source, chain []repository.Increment) error {
-	for _, inc := range slices.Backward(chain) {
-		if inc.Entry != nil {
-			return repository.RefuseLaterJournals(ctx, src, inc.Entry.Name)
-		}
-	}
-	return nil
+	slices.Reverse(chains)
+	return chains, c.Past.Problems, nil
 }
 
 func lastOf(chain []repository.Increment) repository.Increment { return chain[len(chain)-1] }
@@ -89,6 +65,9 @@ type Result struct {
 	file  *os.File
 }
 
+// Original returns Data.fs as it was compared.
+func (r Result) Original() filestorage.Reader { return r.data }
+
 // Close frees the good bytes, and closes Data.fs.
 func (r Result) Close() error { return errors.Join(r.Report.Close(), r.file.Close()) }
 
@@ -96,15 +75,22 @@ func (r Result) Close() error { return errors.Join(r.Report.Close(), r.file.Clos
 // kind fault.Diverged and matches ErrOther. Close the Result unless its Report is nil.
 func File(ctx context.Context, o FileOptions) (res Result, err error) {
 	// The log is read first: a commit and its backup meanwhile must not look like a rollback.
-	chains, unread, err := Chains(ctx, o.Sources[0])
-	if err = cmp.Or(err, repository.FirstLater(unread)); err == nil && len(chains) == 0 {
-		err = fault.New(fault.Gap, "repository %s holds no increment", o.Sources[0]).
-			Remedy("make a backup: %s", fault.Run("backup"))
-	}
+	c, err := catalog.Read(ctx, o.Sources[0], catalog.Options{Jobs: o.Jobs})
 	if err != nil {
 		return res, err
 	}
-	if err := refuseLaterJournals(ctx, o.Sources[0], chains[len(chains)-1]); err != nil {
+	var newest []repository.Increment
+	for newest, err = range c.Recorded(ctx) {
+		break
+	}
+	if err = cmp.Or(err, repository.FirstLater(c.Past.Problems)); err == nil && newest == nil {
+		err = fault.New(fault.Gap, "repository %s holds no increment", o.Sources[0]).
+			Remedy("make a backup: %s", fault.Run("backup"))
+	}
+	if err == nil { // the bytes of such a journal cannot be compared
+		err = repository.RefuseLaterJournals(ctx, o.Sources[0], c.Past.Head.Name)
+	}
+	if err != nil {
 		return res, err
 	}
 	if res.file, err = durable.Open(o.Path, os.O_RDONLY, 0); err != nil {
@@ -115,11 +101,11 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 		now, _ := clock.Now() // without it, a round in turns clears no finding
 		o.turn = readTurn(o.Path, now.UTC().Truncate(time.Second), o.MaxTime)
 	}
-	if res.Report, err = o.compare(ctx, chains); err != nil {
+	if res.Report, err = o.compare(ctx, c, newest); err != nil {
 		res.file.Close()
 		return Result{}, err
 	}
-	res.Gap, res.Behind = gapIn(res.Increments, unread), o.behind(ctx, res.Report, chains[len(chains)-1])
+	res.Gap, res.Behind = gapIn(res.Increments, c.Past.Problems), o.behind(ctx, res.Report, newest)
 	if t := o.turn; t != nil {
 		if res.Partial = t.cut; !t.Began.Equal(t.now) {
 			res.began = t.Began
@@ -130,11 +116,15 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 }
 
 // compare tries the chains from the newest to the oldest; for a standby, from the one that it has applied.
-func (o FileOptions) compare(ctx context.Context, chains [][]repository.Increment) (*Report, error) {
+func (o FileOptions) compare(ctx context.Context, c *catalog.Catalog, newest []repository.Increment) (*Report, error) {
 	var first error
-	for i, chain := range slices.Backward(chains) {
-		isLater := chain[0].Entry != nil && chain[0].Entry.Name.Compare(o.Applied.Entry.Name) > 0
-		if o.Applied.Position > 0 && isLater && i > 0 {
+	for chain, err := range c.Recorded(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		e := chain[0].Entry
+		isLater := e != nil && e.Name.Compare(o.Applied.Entry.Name) > 0 && e.Name != c.Past.Increments[0].Entry.Name
+		if o.Applied.Position > 0 && isLater {
 			continue
 		}
 		o.Chain = chain
@@ -144,7 +134,7 @@ func (o FileOptions) compare(ctx context.Context, chains [][]repository.Incremen
 		}
 		first = cmp.Or(first, err)
 	}
-	return nil, o.explain(ctx, chains[len(chains)-1], first)
+	return nil, o.explain(ctx, newest, first)
 }
 
 // gapIn returns why some increments do not cover all bytes up to their end, or may not be the last ones.
@@ -156,7 +146,11 @@ func gapIn(incs []repository.Increment, unread []repository.Problem) error {
 		}
 	}
 	end := int64(0)
-	for _, inc := range incs {
+	isLogged := func(inc repository.Increment) bool { return inc.Entry != nil }
+	for i, inc := range incs {
+		if !isLogged(inc) && slices.ContainsFunc(incs[i:], isLogged) {
+			continue // the .dat has its md5, but its blobs are not known
+		}
 		if inc.Start != end {
 			return fault.New(fault.Gap, "the positions %d to %d were not compared: their entries are missing", end,
 				inc.Start).Remedy("%s", step)

@@ -51,6 +51,9 @@ func (c *comparison) goodChains(ctx context.Context) ([][]repository.Increment, 
 			return e == nil || e.Lineage != c.Chain[0].Entry.Lineage || e.Name.Compare(good) < 0 ||
 				e.Name.Compare(c.Chain[0].Entry.Name) >= 0
 		})
+		for i, chain := range chains {
+			chains[i] = slices.DeleteFunc(chain, func(inc repository.Increment) bool { return inc.Entry == nil })
+		}
 		if len(chains) > 0 && chains[0][0].Entry.Name == good {
 			return chains, nil
 		}

@@ -1,16 +1,7 @@
-// Package catalog answers what the increments of a repository contain.
-//
-// The hash of an increment is known only after its last byte, so a scan sees bytes that may prove to be damaged. Fold
-// promises that no result of such bytes reaches its caller. Only its results are evidence that a backup has something.
-//
-//	count, err := catalog.Fold(ctx, repo, inc, func(scan *filestorage.Checker) func() int {
-//		n := 0
-//		scan.OnRecord = func(filestorage.Record, []byte) error { n++; return nil }
-//		return func() int { return n }
-//	})
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -48,6 +39,12 @@ type Visitor[T any] func(scan *filestorage.Checker) (result func() T)
 
 // Fold scans an increment, and returns the visitor's result once the whole increment is verified, also if the visitor
 // had enough before. On any error the result is zero.
+//
+//	count, err := catalog.Fold(ctx, repo, inc, func(scan *filestorage.Checker) func() int {
+//		n := 0
+//		scan.OnRecord = func(filestorage.Record, []byte) error { n++; return nil }
+//		return func() int { return n }
+//	})
 func Fold[T any](ctx context.Context, from Reader, inc repository.Increment, visit Visitor[T]) (T, error) {
 	scan := filestorage.NewChecker(inc.File, inc.Start)
 	result := visit(scan)
@@ -84,6 +81,14 @@ func PastDamage[T any](visit Visitor[T]) Visitor[T] {
 type Span struct {
 	First, Last filestorage.TID
 	Packed      filestorage.TID // the last transaction that a pack touched
+}
+
+// From returns the first transaction whose state can be recovered.
+func (s Span) From() filestorage.TID { return max(s.First, s.Packed) }
+
+// then returns the span with a later one.
+func (s Span) then(t Span) Span {
+	return Span{cmp.Or(s.First, t.First), max(s.Last, t.Last), max(s.Packed, t.Packed)}
 }
 
 // SpanUpTo is the visitor of the transactions before the first one with a tid after limit; 0 is no limit.

@@ -5,7 +5,8 @@ import "cmp"
 // FromCopy returns the step that restores the damaged or missing files of a repository. where is "" if the repository
 // is not known.
 func FromCopy(where string) Step {
-	return Stepf("if another copy of the repository has the file, restore it from there: %s", fromCopy(where))
+	return Stepf("if another copy has the file, restore it from there (add --from for a copy that is no target): %s",
+		fromCopy(where))
 }
 
 // InRepository returns the next step of an error, with where in the place of a repository that FromCopy did not know.
@@ -18,6 +19,4 @@ func InRepository(err error, where string) Step {
 	})
 }
 
-func fromCopy(where string) Command {
-	return Run("repair", "-r", cmp.Or(where, "REPOSITORY"), "--from", "OTHER")
-}
+func fromCopy(where string) Command { return Run("repair", "-r", cmp.Or(where, "REPOSITORY")) }

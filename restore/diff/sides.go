@@ -1,6 +1,7 @@
 package diff
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -60,70 +62,42 @@ func OpenFileSide(ctx context.Context, path string) (*Side, error) {
 	return s, nil
 }
 
-// OpenRepository opens the newest chain of a repository's timeline as a Side. It returns fault.Gap when the
-// repository holds no chain, or when an increment of the chain is missing or corrupt.
+// OpenRepository opens the newest recovery point of a repository as a Side. It returns fault.Gap when the repository
+// holds no chain, or when an increment of the newest one is missing.
 func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 	if err := backend.RequireUnsealed(src); err != nil {
 		return nil, err
 	}
-	repo, err := repository.Open(ctx, src)
+	c, err := catalog.Read(ctx, src, catalog.Options{})
 	if err != nil {
 		return nil, err
 	}
-	chains, others, err := repo.Chains(ctx)
-	if err != nil {
-		return nil, err
-	}
-	s := &Side{name: src.String(), kind: "repository", repo: repo}
-	for _, c := range chains { // those of the log are in its order; repozo's alone count only without a log
-		lineage, epoch := "", 0
-		for _, inc := range c.Increments {
-			if inc.Entry != nil {
-				lineage, epoch = inc.Entry.Lineage, inc.Entry.Epoch
-			}
-		}
-		if epoch >= s.epoch {
-			s.chain, s.lineage, s.epoch = c, lineage, epoch
-		}
-	}
-	if len(s.chain.Increments) == 0 {
+	if len(c.Chains) == 0 {
 		e := fault.New(fault.Gap, "%s holds no chain to compare", src).
-			Remedy("check the path; zodbrepl list and zodbrepl verify print its contents")
-		if len(others) > 0 {
-			e = e.Because(others[0])
+			Remedy("check the path, and see its contents: %s", fault.Run("verify", "-r", src))
+		if len(c.Others) > 0 {
+			e = e.Because(c.Others[0])
 		}
 		return nil, e
 	}
-	hidden, err := hiddenAfter(ctx, repo, chains)
-	if err != nil {
+	hidden, err := c.Hidden(ctx)
+	if err = cmp.Or(c.Usable(), err); err != nil {
 		return nil, err
 	}
-	for _, p := range slices.Concat(s.chain.Problems, hidden) {
-		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
-			return nil, fault.New(fault.Gap, "%s: the chain %s %s after position %d", src, s.chain.Stamp, p.Effect(),
-				s.chain.End()).
-				Because(p).
-				Remedy("%s", fault.UnlessLater(p, fault.FromCopy(src.String())))
+	s := &Side{name: src.String(), kind: "repository", repo: c.Repo, chain: c.Newest()}
+	if len(hidden) > 0 {
+		return nil, fault.New(fault.Gap, "%s: the chain %s %s after position %d", src, s.chain.Stamp,
+			hidden[0].Effect(), s.chain.End()).
+			Because(hidden[0]).
+			Remedy("%s", fault.UnlessLater(hidden[0], fault.FromCopy(src.String())))
+	}
+	for _, inc := range s.chain.Increments {
+		if s.last = inc.LastJournalTID(); inc.Entry != nil {
+			s.lineage, s.epoch, s.last = inc.Entry.Lineage, inc.Entry.Epoch, inc.Entry.Data.LastTID
 		}
 	}
-	s.lease = repository.NewLease(src, s.chain.Increments...)
-	last := s.chain.Last()
-	s.ext = filestorage.Extent{End: last.End}
-	if last.Entry != nil {
-		s.last = last.Entry.Data.LastTID
-	}
+	s.ext, s.lease = filestorage.Extent{End: s.chain.End()}, repository.NewLease(src, s.chain.Increments...)
 	return s, nil
-}
-
-// hiddenAfter returns why the repository may have transactions after its newest chain that cannot be read.
-func hiddenAfter(ctx context.Context, repo *repository.Repository, chains []repository.Chain) ([]repository.Problem,
-	error) {
-	past, err := repo.Past(ctx)
-	if err != nil {
-		return nil, err
-	}
-	lost, err := repository.JournalProblems(ctx, repo.Source(), past.Head)
-	return append(past.Hidden(chains), lost...), err
 }
 
 // Close closes the file, or the source registered with AlsoClose.

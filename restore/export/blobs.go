@@ -182,7 +182,7 @@ func (b *blobs) fetch(ctx context.Context, id blob.ID) *bytes.Buffer {
 
 // copyBlob copies a blob, and verifies it if its hash is known.
 func copyBlob(ctx context.Context, to *streams.Sink, from blob.Source, one blob.Blob) (size int64, err error) {
-	f, err := from.OpenBlob(ctx, one.ID)
+	f, err := blob.OpenListed(ctx, from, one)
 	if err != nil {
 		return 0, err
 	}

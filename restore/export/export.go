@@ -43,6 +43,9 @@ type Options struct {
 	Progress backend.Progress
 	// Tell receives what a waiting person should know: the scratch space, and how far the search is. May be nil.
 	Tell func(line string)
+
+	// Seen, unless it is nil, skips the chains that were searched in another copy of the repository.
+	Seen *restore.Seen
 }
 
 // Result describes the export that was written, or with DryRun would be written.
@@ -158,7 +161,7 @@ func (e *exporter) moment() restore.Moment {
 func (e *exporter) fromRepository(ctx context.Context) error {
 	done := false
 	o := restore.SnapshotOptions{Source: e.Source, At: e.moment(), Scratch: e.Scratch, Jobs: e.Jobs, Log: e.Log,
-		Progress: e.Progress, Announce: e.announce}
+		Progress: e.Progress, Announce: e.announce, Seen: e.Seen}
 	err := restore.Snapshots(ctx, o, func(s *restore.Snapshot) (more bool, err error) {
 		e.res.Chain, e.damage = s.Chain, s.Damage
 		done, err = e.exportFrom(ctx, history{s.File, graph.NewView(s.File, s.Index, s.End), s})

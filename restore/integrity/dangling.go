@@ -6,7 +6,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/catalog"
 )
 
@@ -14,14 +13,14 @@ import (
 // to and does not have.
 func AlwaysMissing(ctx context.Context, src backend.Source, missing *filestorage.Index) (func(filestorage.OID) bool,
 	error) {
-	chains, _, err := scrub.Chains(ctx, src)
+	c, err := catalog.Read(ctx, src, catalog.Options{})
 	if err != nil {
 		return nil, err
 	}
-	if len(chains) == 0 {
+	if len(c.Chains) == 0 {
 		return func(filestorage.OID) bool { return false }, nil
 	}
-	return catalog.Fold(ctx, catalog.From(src, 0), chains[0][0], dangling(missing))
+	return catalog.Fold(ctx, catalog.From(src, 0), c.Chains[0].Increments[0], dangling(missing))
 }
 
 // dangling is the visitor of those of some objects that are referred to and do not exist.

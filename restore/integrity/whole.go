@@ -10,14 +10,12 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/catalog"
 )
 
@@ -25,13 +23,16 @@ import (
 // unpickled, and has its blob. It reads the chains from the newest to the oldest, until it has found all. The error is
 // that of the first chain that could not be read; older ones are still searched.
 func FindWhole(ctx context.Context, src backend.Source, problems []objects.Problem) error {
-	chains, _, first := scrub.Chains(ctx, src)
+	c, first := catalog.Read(ctx, src, catalog.Options{})
+	if first != nil {
+		return first
+	}
 	wanted := map[filestorage.OID]*objects.Problem{}
 	for i := range problems {
 		wanted[problems[i].OID] = &problems[i]
 	}
-	for _, chain := range slices.Backward(chains) {
-		if len(wanted) == 0 || ctx.Err() != nil {
+	for chain, err := range c.Recorded(ctx) {
+		if first = cmp.Or(first, err); err != nil || len(wanted) == 0 || ctx.Err() != nil {
 			break
 		}
 		s := &search{wanted: wanted, whole: map[int64]bool{}, is: map[filestorage.OID]bool{},

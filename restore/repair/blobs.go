@@ -166,8 +166,7 @@ func (r *dataRepair) restoreBlobs(ctx context.Context, tree *blob.Tree, bad []bl
 	for _, b := range bad {
 		r.res.leave(fault.New(nil, "%s is missing or damaged, and so is its backup", tree.Path(b.ID)).
 			Because(why[b.ID]).
-			Remedy("if another copy of the repository has the blob: %s",
-				fault.Run("repair", "-f", r.Path, "-r", r.Sources[0], "--blobs", r.Blobs, "--from", "OTHER")))
+			Remedy("if a further copy of the repository has the blob, give that with --from"))
 	}
 	return nil
 }

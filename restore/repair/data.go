@@ -43,7 +43,8 @@ type dataRepair struct {
 	res      *Result
 	findings *finding.Record
 	compare  scrub.FileOptions
-	busy     error // why the lock could not be taken
+	busy     error           // why the lock could not be taken
+	older    []*scrub.Report // the comparisons with older chains that have given good bytes
 }
 
 // Data restores the damaged ranges of a Data.fs, and its missing or damaged blobs. A server may be running if only
@@ -69,6 +70,11 @@ func Data(ctx context.Context, o DataOptions) (res Result, err error) {
 		return res, err
 	}
 	defer found.Close()
+	defer func() {
+		for _, report := range r.older {
+			report.Close()
+		}
+	}()
 	if err = r.run(ctx, found); err != nil && !errors.Is(err, fault.Busy) {
 		return res, err
 	}
@@ -93,7 +99,6 @@ func (r *dataRepair) examine(ctx context.Context) (scrub.Result, error) {
 }
 
 func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
-	mended := filestorage.NewPart(found.Mended(), r.Path, filestorage.MagicSize)
 	var ranges []scrub.Range
 	for _, damage := range found.All() {
 		if damage.Problem == "" {
@@ -102,6 +107,11 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 		}
 		r.res.leave(fault.New(nil, "%s, %s", r.Path, damage).Remedy("%s", r.fromElsewhere()))
 	}
+	good, ranges, err := r.bestBytes(ctx, found, ranges)
+	if err != nil {
+		return err
+	}
+	mended := filestorage.NewPart(good, r.Path, filestorage.MagicSize)
 	if found.Gap != nil {
 		r.res.leave(found.Gap)
 	}
@@ -119,7 +129,7 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 		found.Settle(ctx, r.Log, r.findings, r.Path)
 	}
 	if len(ranges) > 0 && r.busy == nil {
-		if err := r.restore(ctx, found, ranges, structure); err != nil {
+		if err := r.restore(ctx, good, ranges, structure); err != nil {
 			return err
 		}
 	}
@@ -135,10 +145,9 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 }
 
 func (r *dataRepair) fromElsewhere() fault.Step {
-	return fault.Stepf("if another copy of the repository has the good backup: %s\n"+
+	return fault.Stepf("if a further copy of the repository has the good backup, give that with --from\n"+
 		"otherwise find the objects that cannot be loaded, and the recovery points that have them: %s\n"+
 		"to continue with the master's Data.fs as it is: %s",
-		fault.Run("repair", "-f", r.Path, "-r", r.Sources[0], "--from", "OTHER"),
 		fault.Run("check-fs", "-f", r.Path, "-r", r.Sources[0], "--objects"), fault.Run("backup", "--replaced"))
 }
 
@@ -164,18 +173,28 @@ func (r *dataRepair) checkRest(ctx context.Context, f *filestorage.File, end int
 	if structure.End <= end {
 		return nil
 	}
+	return eachBroken(ctx, f, end, structure.End, func(rec filestorage.Record, err error) {
+		r.res.leave(fault.New(nil, "no backup has transaction %s, whose record of oid %s at position %d cannot "+
+			"be unpickled", rec.TID, rec.OID, rec.Pos).Because(err).Remedy("%s", r.findWhole()))
+	})
+}
+
+func (r *dataRepair) findWhole() fault.Step {
+	return fault.Stepf("for a recovery point that has the object: %s",
+		fault.Run("check-fs", "-f", r.Path, "-r", r.Sources[0], "--objects"))
+}
+
+// eachBroken calls found with the records between two commit boundaries that cannot be unpickled.
+func eachBroken(ctx context.Context, f *filestorage.File, from, to int64, found func(filestorage.Record, error)) error {
 	var parser objects.Parser
-	check := filestorage.NewChecker(r.Path, max(end, filestorage.MagicSize))
+	check := filestorage.NewChecker(f.Name(), max(from, filestorage.MagicSize))
 	objects.Gather(check, hasData, func(rec filestorage.Record, data []byte, _ error) error {
 		if _, err := parser.Parse(data, nil); err != nil && data != nil && !errors.Is(err, objects.ErrNotExamined) {
-			r.res.leave(fault.New(nil, "no backup has transaction %s, whose record of oid %s at position %d cannot "+
-				"be unpickled", rec.TID, rec.OID, rec.Pos).Because(err).
-				Remedy("for a recovery point that has the object: %s",
-					fault.Run("check-fs", "-f", r.Path, "-r", r.Sources[0], "--objects")))
+			found(rec, err)
 		}
 		return nil
 	})
-	return f.Feed(ctx, check, structure.End)
+	return f.Feed(ctx, check, to)
 }
 
 func hasData(r filestorage.Record) bool { return r.DataLen > 0 }
@@ -186,7 +205,7 @@ func hasData(r filestorage.Record) bool { return r.DataLen > 0 }
 //	indexed    the same, with the index of the undamaged file
 //	writing    some of the good bytes; the next run finds the other ranges, and saves those again
 //	repaired   all of them; the next run clears the finding
-func (r *dataRepair) restore(ctx context.Context, found scrub.Result, ranges []scrub.Range,
+func (r *dataRepair) restore(ctx context.Context, good filestorage.Reader, ranges []scrub.Range,
 	structure filestorage.FileReport) error {
 	for _, damage := range ranges {
 		r.res.Bytes += damage.End - damage.Start
@@ -203,7 +222,6 @@ func (r *dataRepair) restore(ctx context.Context, found scrub.Result, ranges []s
 		return r.unwritable(r.res.Saved, err).Keeping("Data.fs is unchanged")
 	}
 	crashpoint.At(ctx, "saved")
-	good := found.Mended()
 	if err := r.reindex(ctx, good, structure); err != nil {
 		return r.unwritable(r.Path+".index", err).Keeping("Data.fs is unchanged")
 	}
@@ -220,6 +238,9 @@ func (r *dataRepair) restore(ctx context.Context, found scrub.Result, ranges []s
 		return r.unwritable(r.Path, err)
 	}
 	crashpoint.At(ctx, "repaired")
+	if len(r.older) > 0 {
+		return r.confirmOlder(f, good, ranges)
+	}
 	return r.confirm(ctx)
 }
 
@@ -237,6 +258,8 @@ func (r *dataRepair) reindex(ctx context.Context, good filestorage.Reader, struc
 	return filestorage.SaveIndex(r.Path+".index", &index, structure.End)
 }
 
+const failingDisk = "the disk or the memory is failing: copy Data.fs to another disk or host, and repair it there"
+
 // confirm compares Data.fs again.
 func (r *dataRepair) confirm(ctx context.Context) error {
 	now, err := scrub.File(ctx, r.compare)
@@ -247,7 +270,7 @@ func (r *dataRepair) confirm(ctx context.Context) error {
 	defer now.Close()
 	if now.Settle(ctx, r.Log, r.findings, r.Path); now.IsDamaged() && r.res.left == 0 {
 		r.res.leave(fault.New(nil, "after the repair").Because(now.Err()).
-			Remedy("the disk or the memory is failing: copy Data.fs to another disk or host, and repair it there"))
+			Remedy(failingDisk))
 	}
 	return nil
 }

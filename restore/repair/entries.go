@@ -86,7 +86,7 @@ func (r *repositoryRepair) missingEntry(ctx context.Context, listing history.Lis
 	}
 	if next.Kind != history.Delta {
 		other, err := readEntry(ctx, r.From, ref.Name)
-		if err != nil && !isDamage(err) {
+		if err != nil && !isLost(err) {
 			return history.Record{}, err
 		}
 		isInChain := slices.ContainsFunc(listing.Entries, func(n history.Name) bool { return n.Next() == ref.Name })
@@ -117,7 +117,7 @@ func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (hi
 	}
 	other, err := readEntry(ctx, r.From, name)
 	for _, err := range []error{damage, err} {
-		if err != nil && !isDamage(err) {
+		if err != nil && !isLost(err) {
 			return history.Record{}, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"slices"
-	"syscall"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -27,6 +26,8 @@ type RepositoryOptions struct {
 	Place backend.Place
 	Local backend.Dir // the repository if it is a directory of this host: no backup runs while a file is replaced
 	From  backend.Source
+	// Others are further copies, which are asked in turn while damage is left. One that cannot be read is passed over.
+	Others []backend.Source
 
 	DryRun       bool
 	Jobs         int                            // pieces at once; 0: one for each core
@@ -53,27 +54,42 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	if o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler)); o.Progress == nil {
 		o.Progress = func(int64, int64) {}
 	}
-	if err := cmp.Or(backend.RequireUnsealed(o.Place), backend.RequireUnsealed(o.From)); err != nil {
+	if err := backend.RequireUnsealed(o.Place); err != nil {
 		return res, err
-	}
-	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
-	r := &repositoryRepair{RepositoryOptions: o, res: &res, view: &view{o.Place, o.From, map[string]bool{}}}
-	if _, err := o.From.List(ctx, ""); err != nil {
-		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	head := repository.ReadLog(o.Place).Sight(ctx, history.Line{}, history.Hint{}).Hint().Head // zero if it is damaged
 	if err := repository.RefuseLaterJournals(ctx, o.Place, head.Name); err != nil {
-		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
+		return res, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
-	for _, step := range []func(context.Context) error{r.entries, r.files, r.names} {
-		if err := step(ctx); err != nil || r.unread != nil {
-			return Result{}, cmp.Or(err, r.unread)
+	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
+	var unread error // of the first copy, while none was read
+	var own backend.Source = o.Place
+	for _, o.From = range append([]backend.Source{o.From}, o.Others...) {
+		_, err := o.From.List(ctx, "")
+		if err = cmp.Or(backend.RequireUnsealed(o.From), err); err != nil {
+			if unread = cmp.Or(unread, err); len(o.Others) > 0 {
+				o.Log.Warn("it is not known whether another copy has the damaged files", "target", o.From, "err", err)
+			}
+			continue
 		}
+		res.Problems, res.left = nil, 0
+		r := &repositoryRepair{RepositoryOptions: o, res: &res, view: &view{own, o.From, map[string]bool{}}}
+		for _, step := range []func(context.Context) error{r.entries, r.files, r.names} {
+			if err := step(ctx); err != nil || r.unread != nil {
+				return Result{}, cmp.Or(err, r.unread)
+			}
+		}
+		if own = r.view; res.left == 0 {
+			break
+		}
+	}
+	if _, isRead := own.(*view); !isRead {
+		return Result{}, fault.New(nil, "").Because(unread).Keeping("nothing was changed")
 	}
 	if !o.DryRun {
 		checked, err := verify.Repository(ctx, o.Place,
 			verify.Options{Local: o.Local, Jobs: o.Jobs, Progress: o.Progress, Record: true, Log: o.Log})
-		if err != nil && (checked.Repository == "" || !isDamage(err)) {
+		if err != nil && (checked.Repository == "" || !isLost(err)) {
 			return Result{}, err
 		}
 		if err != nil && res.left == 0 {
@@ -84,20 +100,19 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	return res, err
 }
 
-// isDamage reports whether the error of a read shows a damaged or missing file.
-func isDamage(err error) bool {
-	return !errors.Is(err, fault.LaterFormat) && (errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) ||
-		errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EIO))
+// isLost reports whether the error of a read shows a damaged or missing file.
+func isLost(err error) bool {
+	return fault.IsDamage(err) || errors.Is(err, fs.ErrNotExist)
 }
 
 // confirmed returns the error of a read, which it repeats if that shows damage. It is for the evidence against a file
 // whose replacement no hash vouches for: one wrong read must not destroy it.
 func (r *repositoryRepair) confirmed(read func() error) error {
 	err := read()
-	if isDamage(err) {
+	if isLost(err) {
 		err = read()
 	}
-	if !isDamage(err) {
+	if !isLost(err) {
 		r.unread = cmp.Or(r.unread, err)
 	}
 	return err
@@ -162,9 +177,9 @@ func (r *repositoryRepair) blobs(ctx context.Context, incs []repository.Incremen
 		total += n
 	}
 	var bad []blob.Blob
-	own := func(_ context.Context, b blob.Blob) error { return check(r.Place, b) }
+	own := func(_ context.Context, b blob.Blob) error { return check(r.view.Source, b) }
 	for b, err := range blob.Parallel(ctx, repository.AllBlobs(ctx, r.view, incs), blobJobs, own) {
-		if err != nil && (!isDamage(err) || b.State != blob.Stored) {
+		if err != nil && (!isLost(err) || b.State != blob.Stored) {
 			return err
 		} else if err != nil {
 			bad = append(bad, b)
@@ -198,7 +213,7 @@ func (r *repositoryRepair) dats(ctx context.Context, repo *repository.Repository
 			}
 			return err
 		})
-		if err != nil && !isDamage(err) {
+		if err != nil && !isLost(err) {
 			return err
 		}
 		n := min(len(lines), len(want)) // a run may be between an entry and its line, in either order
@@ -222,11 +237,11 @@ func (r *repositoryRepair) dats(ctx context.Context, repo *repository.Repository
 // file replaces a file that fails its check, if that of From passes it. ok: the file is good now.
 func (r *repositoryRepair) file(ctx context.Context, name string, check func(backend.Source) error) (ok bool,
 	err error) {
-	damage := check(r.Place)
-	if damage == nil || !isDamage(damage) || ctx.Err() != nil {
+	damage := check(r.view.Source)
+	if damage == nil || !isLost(damage) || ctx.Err() != nil {
 		return damage == nil, cmp.Or(ctx.Err(), damage)
 	}
-	if err = check(r.From); isDamage(err) {
+	if err = check(r.From); isLost(err) {
 		r.leaveFile(name, damage, err)
 		return false, nil
 	}
@@ -241,7 +256,7 @@ func (r *repositoryRepair) file(ctx context.Context, name string, check func(bac
 
 func (r *repositoryRepair) leaveFile(name string, damage, other error) {
 	r.res.leave(fault.New(nil, "%s; and in the other copy: %s", repository.Problem{File: name, Err: damage}, other).
-		Remedy("if a third copy has the file, give that with --from\n"+
+		Remedy("if a further copy has the file, give that with --from\n"+
 			"otherwise make a new full backup on the master: %s", fault.Run("backup", "--full")))
 }
 

@@ -1,6 +1,8 @@
 package repair
 
 import (
+	"slices"
+
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
 )
@@ -27,6 +29,9 @@ type Result struct {
 }
 
 func (r *Result) restored(file string) {
+	if slices.Contains(r.Files, file) { // a dry run finds it with each copy
+		return
+	}
 	if r.FileCount++; r.FileCount <= listed {
 		r.Files = append(r.Files, file)
 	}

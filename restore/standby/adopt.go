@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -18,23 +19,20 @@ import (
 // adopt gives a state to a Data.fs that has none, if it is a prefix of the newest chain of the repository. It reads
 // the whole file: no record vouches for its bytes.
 func (s *follower) adopt(ctx context.Context) error {
-	repo, err := repository.Open(ctx, s.src)
-	if err != nil {
-		return node.Unreadable(err)
-	}
-	chains, others, err := repo.Chains(ctx)
+	c, err := catalog.Read(ctx, s.src, catalog.Options{})
 	if err == nil && !s.ignoresLater {
-		err = repository.FirstLater(others)
+		err = repository.FirstLater(c.Others)
 	}
 	if err != nil {
 		return node.Unreadable(err)
 	}
-	if len(chains) == 0 {
+	if len(c.Chains) == 0 {
 		return fault.New(fault.Gap, "%s has no backup chain to compare with %s, which has no state file",
-			repo.Source(), s.data).
+			s.src, s.data).
 			Keeping("Data.fs is unchanged").Remedy("run on the master: zodbrepl backup, then zodbrepl ship")
 	}
-	chain := chains[len(chains)-1]
+	chain := c.Newest()
+	chain.Increments = slices.DeleteFunc(chain.Increments, catalog.IsJournal) // a state names an entry
 	master, err := node.OfMaster(ctx, s.data, repository.ReadLog(s.src))
 	switch {
 	case err != nil:
@@ -88,7 +86,7 @@ func (s *follower) adopt(ctx context.Context) error {
 		same.Pos = last.End
 	}
 	for _, inc := range next {
-		if err := repo.Copy(ctx, inc, streams.ToEnd(same)); err != nil { // only an intact one can be applied again
+		if err := c.Repo.Copy(ctx, inc, streams.ToEnd(same)); err != nil { // only an intact one can be applied again
 			return err
 		}
 		if same.Pos < ext.End {

@@ -42,7 +42,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
 	{"internal/salvage", "internal/fault filestorage"},
-	{"internal/catalog", "internal/salvage internal/streams filestorage incremental/backend incremental/repository"},
+	{"internal/catalog", "internal/clock internal/durable internal/fault internal/intact internal/salvage " +
+		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
 		"incremental/backend incremental/repository"},
 	{"internal/steady", "internal/fault"},
@@ -96,7 +97,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
 		"filestorage/objects incremental/codec " + onlyForCompat},
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
-		"incremental/repository incremental/scrub internal/catalog"},
+		"incremental/repository internal/catalog"},
 	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
 		"restore restore/internal/graph"},
 	{"restore/internal/graph", "internal/... filestorage filestorage/objects"},
@@ -122,11 +123,8 @@ var allowed = []struct{ from, to string }{
 		"restore/internal/abandoned " +
 		"restore/standby incremental/blob incremental/journal restore/internal/page"},
 	{"restore/internal/page", "internal/... filestorage incremental/backend incremental/history " +
-		"incremental/repository incremental/retention restore/node restore/internal/search restore/internal/timeline"},
-	{"restore/internal/timeline", "internal/... filestorage incremental/backend incremental/history " +
-		"incremental/repository"},
-	{"restore/internal/search", "internal/... filestorage incremental/backend incremental/repository " +
-		"restore/internal/timeline"},
+		"incremental/repository incremental/retention restore/node restore/internal/search"},
+	{"restore/internal/search", "internal/... filestorage incremental/backend incremental/repository"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +

@@ -175,9 +175,9 @@ func (k Expected) compare(src backend.Source, e fs.DirEntry) error {
 		odd := backend.NotFile(src, blob.Store.Path(k.OID, k.TID), fi.Mode(), "regular file")
 		return fault.New(nil, "").Because(odd).Remedy("%s", k.restore(src))
 	case err == nil && k.size >= 0 && fi.Size() != k.size:
-		return fault.New(fault.Corrupt, "%s has %d bytes, but its blob list records %d",
+		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s has %d bytes, but its blob list records %d",
 			fault.Path(src, blob.Store.Path(k.OID, k.TID)), fi.Size(), k.size).
-			Remedy("%s", k.restore(src))
+			Remedy("%s", k.restore(src)))
 	}
 	return err
 }

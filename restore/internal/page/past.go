@@ -3,6 +3,7 @@ package page
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -10,9 +11,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/triage"
-	"zodbrepl/restore/internal/timeline"
 )
 
 // Past is what a repository and the end of a Data.fs tell of the time before now, for the page.
@@ -32,10 +33,10 @@ type Past struct {
 
 // recoveryPoints are the moments that a repository has, and the events between them.
 type recoveryPoints struct {
-	ranges     []timeline.Range // the oldest first
-	hidden     bool             // it may have later transactions that cannot be read
-	packs      []timeline.Pack
-	promotions []timeline.Promotion
+	ranges     []catalog.Range // the oldest first
+	hidden     bool            // it may have later transactions that cannot be read
+	packs      []catalog.Pack
+	promotions []catalog.Promotion
 	names      []namedPoint
 }
 
@@ -95,18 +96,15 @@ func ReadPast(ctx context.Context, recent []Commit, unread error, src backend.So
 
 func (p *Past) readChains(ctx context.Context, src backend.Source, next retention.Options,
 	now time.Time) error {
-	repo, err := repository.Open(ctx, src)
+	stored, err := catalog.Read(ctx, src, catalog.Options{Skim: true})
 	if err != nil {
 		return err
 	}
-	chains, problems, err := repo.Chains(ctx)
-	if err != nil {
-		return err
-	}
+	var problems []repository.Problem
 	removed := map[repository.Stamp]int{}
 	if p.Prunes = next.Keep != (retention.Keep{}); p.Prunes {
 		next.Now = func() time.Time { return now }
-		planned, err := retention.Outlook(ctx, repo, chains, problems, next)
+		planned, err := retention.Outlook(ctx, stored.Repo, stored.Stored, stored.Others, next)
 		if err != nil {
 			problems, p.Prunes = append(problems, repository.Problem{File: "the next prune", Err: err}), false
 		}
@@ -115,8 +113,11 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		}
 	}
 	var before *history.Record
-	for _, c := range chains {
-		span := ChainSpan{Removed: removed[c.Stamp]}
+	for c, err := range stored.Each(ctx, stored.Stored) {
+		if err != nil {
+			return err
+		}
+		span := ChainSpan{Removed: removed[c.Stamp], Increments: make([]Made, 0, len(c.Increments))}
 		for _, i := range c.Increments {
 			made := Made{At: i.Made(now)}
 			if e := i.Entry; e != nil {
@@ -134,7 +135,8 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		p.Chains = append(p.Chains, span)
 		problems = append(problems, c.Problems...)
 	}
-	t, err := timeline.Read(ctx, repo, src)
+	problems = slices.Concat(stored.Others, problems)
+	t, err := stored.Timeline(ctx)
 	if err != nil {
 		return err
 	}

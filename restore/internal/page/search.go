@@ -14,11 +14,11 @@ import (
 	"unicode"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/internal/search"
-	"zodbrepl/restore/internal/timeline"
 )
 
 // OpenRepository opens the repository of a database for a search, which closes it. options select that repository in
@@ -140,7 +140,8 @@ func (p *Search) search(q *http.Request, repositories map[string]OpenRepository,
 }
 
 func (v *searchView) fail(err error) {
-	v.Error = &problem{Level: triage.Unknown, Findings: []found{{Text: line(err.Error())}}, Next: stepsOf(fault.Next(err))}
+	v.Error = &problem{Level: triage.Unknown, Findings: []found{{Text: line(err.Error())}},
+		Next: stepsOf(fault.Next(err))}
 }
 
 func (v *searchView) show(r search.Result) {
@@ -216,7 +217,7 @@ func (v *searchView) showScope(r search.Result) {
 			v.Caveats = append(v.Caveats, "Not searched, with the rest of its chain: "+line(h.Err.Error()))
 		case h.Err != nil:
 			v.Caveats = append(v.Caveats, when+" was not searched: "+line(h.Err.Error()))
-		case h.Kind == timeline.Packed:
+		case h.Kind == catalog.Packed:
 			v.Caveats = append(v.Caveats, when+": the repository has only the transactions that a pack has left.")
 		default:
 			v.Caveats = append(v.Caveats, when+": the repository has no usable backup of this time.")
@@ -241,9 +242,9 @@ func rowOfSearch(row search.Row, options []string) commitView {
 	before, r := "before:"+v.TID, search.RequestOf(row.Description)
 	object, file := objectOf(r), exportName(r.Path)+"-"+v.TID+".zexp"
 	switch {
-	case row.Before == timeline.Damaged:
+	case row.Before == catalog.Damaged:
 		v.Note = "The state before it is in a backup of a damaged Data.fs."
-	case row.Before == timeline.Unexamined:
+	case row.Before == catalog.Unexamined:
 		v.Note = "The state before it may be in a backup of repozo."
 	case !row.Before.Recoverable():
 		v.Note = "The repository does not have the state before it. A target may have it."

@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore/internal/timeline"
 )
 
 // timelineView is the picture of what can be recovered, in UTC.
@@ -37,8 +37,8 @@ var (
 	looks = []look{lookStored, lookJournal, lookLater, lookUnexamined, lookGap, lookDamaged}
 )
 
-var lookOfKind = map[timeline.Kind]look{timeline.Stored: lookStored, timeline.Journal: lookJournal,
-	timeline.Unexamined: lookUnexamined, timeline.Gap: lookGap, timeline.Damaged: lookDamaged}
+var lookOfKind = map[catalog.Kind]look{catalog.Stored: lookStored, catalog.Journal: lookJournal,
+	catalog.Unexamined: lookUnexamined, catalog.Gap: lookGap, catalog.Damaged: lookDamaged}
 
 // stretch is a time with one look.
 type stretch struct {
@@ -152,7 +152,7 @@ func stretchesOf(p Past, isMaster bool, now time.Time) (all []stretch) {
 }
 
 // summaryOf says in one line what can be recovered.
-func summaryOf(ranges []timeline.Range) string {
+func summaryOf(ranges []catalog.Range) string {
 	var first, last filestorage.TID
 	gaps, pending := 0, 0
 	for _, r := range ranges {

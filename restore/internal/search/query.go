@@ -8,9 +8,9 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
-	"zodbrepl/restore/internal/timeline"
 )
 
 // Form is a search as a person has typed it. An empty field matches every transaction.
@@ -43,7 +43,7 @@ type query struct {
 }
 
 func (f Form) parse(now time.Time) (q query, err error) {
-	q = query{user: fold(f.User), paths: []string{fold(strings.TrimRight(f.Path, "/"))}, to: timeline.End}
+	q = query{user: fold(f.User), paths: []string{fold(strings.TrimRight(f.Path, "/"))}, to: catalog.End}
 	if unescaped, err := url.PathUnescape(q.paths[0]); err == nil && unescaped != q.paths[0] {
 		q.paths = append(q.paths, fold(unescaped))
 	}

@@ -11,7 +11,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/restore/internal/timeline"
+	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/fault"
 )
 
 // scan is a search in its goroutine, which reads only while a call has given it a budget.
@@ -39,7 +40,7 @@ func start(name string, open func(context.Context) (Repository, error), f Form, 
 	ctx, cancel := context.WithCancel(context.Background()) // it outlives the call
 	s := &scan{name: name, form: f, query: q, cancel: cancel, upper: q.to, done: make(chan struct{}),
 		wake: make(chan struct{}, 1), idle: make(chan struct{}, 1),
-		found: Result{Begun: time.Now(), Asked: timeline.Range{From: q.from, To: q.to}}}
+		found: Result{Begun: time.Now(), Asked: catalog.Range{From: q.from, To: q.to}}}
 	go func() {
 		defer close(s.done)
 		defer cancel()
@@ -96,7 +97,7 @@ func (s *scan) work(ctx context.Context, budget int64) Result {
 	if !isOver && ctx.Err() == nil { // else nobody gets the rows that are taken here
 		s.next = r.Next
 	}
-	s.budget, s.found.Rows, s.found.Holes, s.found.Searched = 0, nil, nil, timeline.Range{}
+	s.budget, s.found.Rows, s.found.Holes, s.found.Searched = 0, nil, nil, catalog.Range{}
 	if s.expiry = time.AfterFunc(pauseTime, s.cancel); s.next == nil {
 		s.expiry.Stop()
 		s.cancel()
@@ -141,7 +142,7 @@ func (m meter) Write(p []byte) (int, error) {
 }
 
 // begin announces that a part is read. lower is its first tid that is searched, 0 if that is not known.
-func (s *scan) begin(ctx context.Context, p *timeline.Part, lower filestorage.TID) (meter, error) {
+func (s *scan) begin(ctx context.Context, p *catalog.Part, lower filestorage.TID) (meter, error) {
 	r := &Reading{File: p.File, Size: p.End - p.Start}
 	if lower > s.query.from {
 		r.Skip = s.formAt(lower - 1)
@@ -171,7 +172,7 @@ func (s *scan) advance(lower filestorage.TID, rows []Row, holes ...Hole) (isFull
 		}
 	}
 	if lower <= s.upper {
-		f.Searched, s.upper = timeline.Range{From: lower, To: cmp.Or(f.Searched.To, s.upper)}, lower-1
+		f.Searched, s.upper = catalog.Range{From: lower, To: cmp.Or(f.Searched.To, s.upper)}, lower-1
 	}
 	return len(f.Rows) == maxRows || len(f.Holes) >= maxHoles
 }
@@ -183,39 +184,42 @@ func (s *scan) run(ctx context.Context, open func(context.Context) (Repository, 
 	}
 	defer src.Place.Close()
 	s.update(func() { s.found.Options = src.Options })
-	repo, err := repository.Open(ctx, src.Place)
+	// The process may be a standby or a live backup, which come first.
+	c, err := catalog.Read(ctx, src.Place, catalog.Options{Skim: true, Jobs: 1})
 	if err != nil {
 		return err
 	}
-	repo.Jobs = 1 // the process may be a standby or a live backup, which come first
-	t, err := timeline.Read(ctx, repo, src.Place)
+	t, err := c.Timeline(ctx)
 	for isFull := false; err == nil && !isFull; {
 		s.update(func() { s.found.Last, s.found.Hidden = t.Last(), t.Hidden })
 		if s.upper < s.query.from {
 			break
 		}
-		isFull, err = s.step(ctx, repo, t)
+		isFull, err = s.step(ctx, c.Repo, t)
 	}
 	return err
 }
 
 // step searches the newest part that remains.
-func (s *scan) step(ctx context.Context, repo *repository.Repository, t *timeline.Timeline) (isFull bool, _ error) {
+func (s *scan) step(ctx context.Context, repo *repository.Repository, t *catalog.Timeline) (isFull bool, _ error) {
+	if err := t.Unabridge(ctx, s.upper); err != nil {
+		return false, err
+	}
 	r, p := t.At(s.upper)
-	if r.Kind == timeline.Unexamined {
+	if r.Kind == catalog.Unexamined {
 		return s.examine(ctx, t, t.Unexamined(r.From)[0])
 	}
 	var rows []Row
 	var holes []Hole
 	lower := max(r.From, s.query.from)
-	if r.Kind == timeline.Gap && r.From == 1 { // the result shows that the repository has nothing older
+	if r.Kind == catalog.Gap && r.From == 1 { // the result shows that the repository has nothing older
 		lower = 1
 	}
 	if p != nil && p.Last >= lower {
 		lower = max(lower, p.First)
 		var err error
-		if rows, err = s.read(ctx, repo, p, lower); timeline.IsDamage(err) && ctx.Err() == nil {
-			holes = append(holes, Hole{timeline.Range{From: lower, To: min(s.upper, p.Last)}, err})
+		if rows, err = s.read(ctx, repo, p, lower); fault.IsDamage(err) && ctx.Err() == nil {
+			holes = append(holes, Hole{catalog.Range{From: lower, To: min(s.upper, p.Last)}, err})
 		} else if err != nil {
 			return false, err
 		}
@@ -224,19 +228,19 @@ func (s *scan) step(ctx context.Context, repo *repository.Repository, t *timelin
 		before, _ := t.At(rows[i].TID - 1)
 		rows[i].Before = before.Kind
 	}
-	if r.Kind == timeline.Packed || r.Kind == timeline.Gap && r.From > 1 && r.To < timeline.End {
-		holes = append(holes, Hole{Range: timeline.Range{Kind: r.Kind, From: lower, To: s.upper}})
+	if r.Kind == catalog.Packed || r.Kind == catalog.Gap && r.From > 1 && r.To < catalog.End {
+		holes = append(holes, Hole{Range: catalog.Range{Kind: r.Kind, From: lower, To: s.upper}})
 	}
 	return s.advance(lower, rows, holes...), nil
 }
 
 // examine reads an increment of repozo, which has no entry, for the range of its transactions.
-func (s *scan) examine(ctx context.Context, t *timeline.Timeline, p *timeline.Part) (isFull bool, _ error) {
+func (s *scan) examine(ctx context.Context, t *catalog.Timeline, p *catalog.Part) (isFull bool, _ error) {
 	m, err := s.begin(ctx, p, 0)
 	if err == nil {
 		err = t.Examine(ctx, p, m)
 	}
-	if timeline.IsDamage(err) && ctx.Err() == nil {
+	if fault.IsDamage(err) && ctx.Err() == nil {
 		s.update(func() {
 			if len(s.found.Holes) < maxHoles {
 				s.found.Holes = append(s.found.Holes, Hole{Err: err})
@@ -251,7 +255,7 @@ func (s *scan) examine(ctx context.Context, t *timeline.Timeline, p *timeline.Pa
 var errEnough = errors.New("the rest is not needed")
 
 // read returns the newest matches in a part from lower on, the newest first.
-func (s *scan) read(ctx context.Context, repo *repository.Repository, p *timeline.Part,
+func (s *scan) read(ctx context.Context, repo *repository.Repository, p *catalog.Part,
 	lower filestorage.TID) (rows []Row, _ error) {
 	m, err := s.begin(ctx, p, lower)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/restore/internal/timeline"
+	"zodbrepl/internal/catalog"
 )
 
 // The limits of a call. docs/limits.md lists them.
@@ -39,13 +39,13 @@ var ErrBusy = errors.New("another search is running, or is still waiting for its
 type Row struct {
 	TID               filestorage.TID
 	User, Description string
-	Before            timeline.Kind // of the last state before it
+	Before            catalog.Kind // of the last state before it
 }
 
 // Hole is a range whose transactions were not searched, or not all of them.
 type Hole struct {
-	timeline.Range       // zero: it is not known
-	Err            error // why an increment cannot be read; nil: the repository does not have them
+	catalog.Range       // zero: it is not known
+	Err           error // why an increment cannot be read; nil: the repository does not have them
 }
 
 // Reading is the increment in which a search has paused.
@@ -62,8 +62,8 @@ type Result struct {
 	Options  []string        // of the Repository
 	Last     filestorage.TID // the newest transaction of the repository; 0: none, or not known
 	Hidden   error           // why it may have later ones
-	Asked    timeline.Range  // the times of the form
-	Searched timeline.Range  // the part of them that this call has searched; zero: none
+	Asked    catalog.Range   // the times of the form
+	Searched catalog.Range   // the part of them that this call has searched; zero: none
 	Rows     []Row           // the newest first
 	Holes    []Hole          // the newest first
 

@@ -18,9 +18,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/internal/search"
-	"zodbrepl/restore/internal/timeline"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -231,10 +231,10 @@ func TestWhatWasNotReadIsStated(t *testing.T) {
 	require.Equal(t, []filestorage.TID{s.tids[1], s.tids[2], s.tids[6], s.tids[7]}, found)
 	r := results[0]
 	require.ErrorIs(t, r.Hidden, fault.Gap)
-	require.Equal(t, timeline.Gap, r.Rows[1].Before, "the pack has removed that state")
+	require.Equal(t, catalog.Gap, r.Rows[1].Before, "the pack has removed that state")
 	require.Len(t, r.Holes, 2)
-	require.Equal(t, search.Hole{Range: timeline.Range{From: s.tids[4] + 1, To: s.tids[2] - 1}}, r.Holes[0])
-	require.Equal(t, timeline.Range{From: s.tids[5], To: s.tids[4]}, r.Holes[1].Range)
+	require.Equal(t, search.Hole{Range: catalog.Range{From: s.tids[4] + 1, To: s.tids[2] - 1}}, r.Holes[0])
+	require.Equal(t, catalog.Range{From: s.tids[5], To: s.tids[4]}, r.Holes[1].Range)
 	require.ErrorIs(t, r.Holes[1].Err, fault.Corrupt)
 
 	require.NoError(t, os.RemoveAll(string(s.Repo)))

@@ -1,4 +1,4 @@
-package timeline_test
+package catalog_test
 
 import (
 	"io"
@@ -14,17 +14,17 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
-	"zodbrepl/restore/internal/timeline"
 	"zodbrepl/restore/restoretest"
 )
 
-func read(t *testing.T, src backend.Source) *timeline.Timeline {
+func read(t *testing.T, src backend.Source) *catalog.Timeline {
 	t.Helper()
-	repo, err := repository.Open(t.Context(), src)
+	c, err := catalog.Read(t.Context(), src, catalog.Options{Skim: true})
 	require.NoError(t, err)
-	line, err := timeline.Read(t.Context(), repo, src)
+	line, err := c.Timeline(t.Context())
 	require.NoError(t, err)
 	return line
 }
@@ -50,7 +50,7 @@ func pack(v *restoretest.Vault, to filestorage.TID) {
 	v.Backup()
 }
 
-func kinds(line *timeline.Timeline) (all []timeline.Kind) {
+func kinds(line *catalog.Timeline) (all []catalog.Kind) {
 	for _, r := range line.Ranges() {
 		all = append(all, r.Kind)
 	}
@@ -59,7 +59,7 @@ func kinds(line *timeline.Timeline) (all []timeline.Kind) {
 
 // requireTrue requires that a recovery succeeds at the ends of the recoverable ranges and at each of the tids in them,
 // and that it fails in the gaps.
-func requireTrue(t *testing.T, src backend.Source, line *timeline.Timeline, tids ...filestorage.TID) {
+func requireTrue(t *testing.T, src backend.Source, line *catalog.Timeline, tids ...filestorage.TID) {
 	t.Helper()
 	ranges := line.Ranges()
 	for _, r := range ranges {
@@ -70,7 +70,7 @@ func requireTrue(t *testing.T, src backend.Source, line *timeline.Timeline, tids
 		for _, r := range ranges {
 			isDrawn = isDrawn || r.Kind.Recoverable() && r.From <= tid && tid <= r.To
 		}
-		if r, _ := line.At(tid); r.Kind != timeline.Unexamined && tid <= line.Last() {
+		if r, _ := line.At(tid); r.Kind != catalog.Unexamined && tid <= line.Last() {
 			_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: src, Stdout: io.Discard,
 				At: restore.MomentAt(tid)})
 			require.Equal(t, isDrawn, err == nil, "%s in %v: %v", tid, ranges, err)
@@ -80,7 +80,7 @@ func requireTrue(t *testing.T, src backend.Source, line *timeline.Timeline, tids
 }
 
 func TestARangeIsRecoverableExactlyIfARecoveryGivesIt(t *testing.T) {
-	seen := map[timeline.Kind]bool{}
+	seen := map[catalog.Kind]bool{}
 	seed := testkit.Seed(t)
 	for life := range testkit.Size(6, 200) {
 		rng := rand.New(rand.NewPCG(seed, uint64(life)))
@@ -120,7 +120,7 @@ func TestARangeIsRecoverableExactlyIfARecoveryGivesIt(t *testing.T) {
 			seen[k] = true
 		}
 	}
-	require.Equal(t, map[timeline.Kind]bool{timeline.Stored: true, timeline.Gap: true, timeline.Journal: true}, seen)
+	require.Equal(t, map[catalog.Kind]bool{catalog.Stored: true, catalog.Gap: true, catalog.Journal: true}, seen)
 }
 
 func TestAPackedFullBackupHoldsNoMomentBeforeItsPack(t *testing.T) {
@@ -135,9 +135,9 @@ func TestAPackedFullBackupHoldsNoMomentBeforeItsPack(t *testing.T) {
 	v.Backup()
 	v.Backup(restoretest.AsFull)
 	line := read(t, v.Repo)
-	require.Equal(t, []timeline.Range{{Kind: timeline.Stored, From: first, To: backedUp},
-		{Kind: timeline.Gap, From: backedUp + 1, To: packed - 1},
-		{Kind: timeline.Stored, From: packed, To: v.G.LastTID()}}, line.Ranges())
+	require.Equal(t, []catalog.Range{{Kind: catalog.Stored, From: first, To: backedUp},
+		{Kind: catalog.Gap, From: backedUp + 1, To: packed - 1},
+		{Kind: catalog.Stored, From: packed, To: v.G.LastTID()}}, line.Ranges())
 	require.Len(t, line.Packs(), 1, "two full backups show the same pack")
 	require.Equal(t, packed, line.Packs()[0].To)
 	require.NoError(t, line.Hidden)
@@ -171,10 +171,10 @@ func TestIncrementsWithoutEntriesAreUnexaminedUntilTheyAreRead(t *testing.T) {
 	}
 	require.NoError(t, os.RemoveAll(filepath.Join(string(v.Repo), "log")))
 	line := read(t, v.Repo)
-	require.Equal(t, []timeline.Kind{timeline.Unexamined}, kinds(line))
+	require.Equal(t, []catalog.Kind{catalog.Unexamined}, kinds(line))
 	for parts := line.Unexamined(1); len(parts) > 0; parts = line.Unexamined(1) {
 		require.NoError(t, line.Examine(t.Context(), parts[0], io.Discard))
 	}
-	require.Equal(t, []timeline.Kind{timeline.Stored, timeline.Gap, timeline.Stored}, kinds(line))
+	require.Equal(t, []catalog.Kind{catalog.Stored, catalog.Gap, catalog.Stored}, kinds(line))
 	requireTrue(t, v.Repo, line)
 }

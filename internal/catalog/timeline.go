@@ -1,26 +1,15 @@
-// Package timeline determines from the log of a repository which moments can be recovered, and which increment holds
-// the transactions of a moment.
-//
-//	t, err := timeline.Read(ctx, repo, src)
-//	for _, r := range t.Ranges() { ... }
-//
-// It promises: a range is recoverable only if restore.Recover finds each of its moments. It reads no increment unless
-// it is asked to, so damage inside a stored file is left to verify, and what repozo has written is Unexamined.
-package timeline
+package catalog
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"math"
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
 
@@ -60,15 +49,18 @@ type Part struct {
 // chain is the parts of a chain, the oldest first.
 type chain []*Part
 
-// Timeline is the history that a repository holds.
+// Timeline divides the history into ranges of moments, and knows which increment holds the transactions of each. A
+// range is recoverable only if a Plan finds each of its moments. It reads no increment unless it is asked to, so damage
+// inside a stored file is left to verify, and what repozo has written is Unexamined. An abridged chain counts as
+// complete until Catalog.Whole has read it.
 type Timeline struct {
 	// Hidden is why the repository may have later transactions that cannot be read; nil: it has none.
 	Hidden error
 
-	repo   *repository.Repository
-	past   *repository.Past
-	chains []chain // the oldest first
-	ranges []held  // from tid 1 to End
+	catalog *Catalog
+	chains  []chain          // the oldest first
+	ranges  []held           // from tid 1 to End
+	whole   repository.Stamp // of the abridged chain that Unabridge has read last
 }
 
 // held is a range with the chain that has its transactions, if one does.
@@ -77,53 +69,24 @@ type held struct {
 	chain chain
 }
 
-// Read reads the log and the journal of repo, which is the repository in src.
-func Read(ctx context.Context, repo *repository.Repository, src backend.Source) (*Timeline, error) {
-	chains, others, err := repo.Chains(ctx)
-	if err != nil {
+// Timeline returns that of the chains.
+func (c *Catalog) Timeline(ctx context.Context) (*Timeline, error) {
+	hidden, err := c.Hidden(ctx)
+	if err = cmp.Or(c.twoDatabases(), err); err != nil {
 		return nil, err
 	}
-	for _, p := range others {
-		if errors.Is(p, fault.Diverged) { // of two databases, nothing is recovered
-			return nil, p
-		}
-	}
-	t := &Timeline{repo: repo}
-	if t.past, err = repo.Past(ctx); err != nil {
-		return nil, err
-	}
-	hidden, err := repository.JournalProblems(ctx, src, t.past.Head)
-	if err != nil {
-		return nil, err
-	}
-	if n := len(chains); n > 0 {
-		newest := &chains[n-1]
-		if newest.Last().Entry != nil {
-			// A journal that is no part of the history is left out, as in a recovery.
-			inc, err := t.past.Journal(ctx, src)
-			if err != nil && !errors.Is(err, fault.Diverged) && !errors.Is(err, fault.Corrupt) &&
-				!errors.Is(err, backend.ErrSealed) {
-				return nil, err
-			}
-			if !inc.Empty() && inc.Start == newest.End() {
-				newest.Increments = append(newest.Increments, inc)
-			}
-		}
-		hidden = slices.Concat(newest.Problems, hidden)
-	} else {
-		hidden = append(hidden, others...)
-	}
-	if hidden = append(hidden, t.past.Hidden(chains)...); len(hidden) > 0 {
+	t := &Timeline{catalog: c}
+	if len(hidden) > 0 {
 		t.Hidden = hidden[0]
 	}
-	for _, c := range chains {
-		t.chains = append(t.chains, chainOf(c.Increments, t.past.Head.Epoch))
+	for _, chain := range c.Chains {
+		t.chains = append(t.chains, chainOf(chain.Increments))
 	}
 	t.divide()
-	return t, ctx.Err()
+	return t, nil
 }
 
-func chainOf(incs []repository.Increment, epoch int) (c chain) {
+func chainOf(incs []repository.Increment) (c chain) {
 	logged := -1
 	for i, inc := range incs {
 		p := &Part{Increment: inc}
@@ -141,9 +104,6 @@ func chainOf(incs []repository.Increment, epoch int) (c chain) {
 			p.First, p.Last, p.isKnown = inc.After(history.Boundary{}), inc.LastJournalTID(), true
 		}
 		c = append(c, p)
-	}
-	if logged >= 0 && incs[logged].Entry.Epoch != epoch && c[len(c)-1].Stamp != "" {
-		return c[:logged+1] // a stale master has listed the others, and could not publish them
 	}
 	return c
 }
@@ -227,13 +187,13 @@ func (t *Timeline) Unexamined(from filestorage.TID) (parts []*Part) {
 // chain, and the error is returned.
 func (t *Timeline) Examine(ctx context.Context, p *Part, w io.Writer) error {
 	both := func(ctx context.Context, inc repository.Increment, scan io.Writer) error {
-		return t.repo.Copy(ctx, inc, io.MultiWriter(scan, w))
+		return t.catalog.Repo.Copy(ctx, inc, io.MultiWriter(scan, w))
 	}
-	s, err := catalog.Fold(ctx, catalog.ReaderFunc(both), p.Increment, catalog.SpanUpTo(0))
+	s, err := Fold(ctx, ReaderFunc(both), p.Increment, SpanUpTo(0))
 	switch {
 	case err == nil:
 		p.First, p.Last, p.packed, p.isKnown = s.First, s.Last, s.Packed, true
-	case IsDamage(err):
+	case fault.IsDamage(err):
 		for i, c := range t.chains {
 			if at := slices.Index(c, p); at >= 0 {
 				t.chains[i] = c[:at]
@@ -245,10 +205,27 @@ func (t *Timeline) Examine(ctx context.Context, p *Part, w io.Writer) error {
 	return err
 }
 
-// IsDamage reports whether an error of reading a part concerns that part alone.
-func IsDamage(err error) bool {
-	return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) ||
-		errors.Is(err, filestorage.ErrNotFileStorage) || errors.As(err, new(*filestorage.CorruptError))
+// Unabridge reads the chain that has a tid, so that At can return each of its parts, and abridges the one that it has
+// read before.
+func (t *Timeline) Unabridge(ctx context.Context, tid filestorage.TID) error {
+	for {
+		_, p := t.At(tid)
+		at := slices.IndexFunc(t.chains, func(c chain) bool { return slices.Contains(c, p) })
+		if at < 0 || t.chains[at][0].Stamp == t.whole || !t.catalog.Repo.IsAbridged(t.chains[at][0].Stamp) {
+			return nil
+		}
+		whole, err := t.catalog.Whole(ctx, repository.Chain{Stamp: t.chains[at][0].Stamp})
+		if err != nil {
+			return err
+		}
+		for i, c := range t.chains {
+			if c[0].Stamp == t.whole && len(c) > 2 {
+				t.chains[i] = chain{c[0], c[len(c)-1]}
+			}
+		}
+		t.chains[at], t.whole = chainOf(whole.Increments), whole.Stamp
+		t.divide() // a gap in it may give the tid to another chain
+	}
 }
 
 // At returns a range that has a tid, and the newest part that may have transactions of this range up to that tid. The

@@ -1,4 +1,4 @@
-package timeline
+package catalog
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 )
 
@@ -41,15 +40,9 @@ type Promotion struct {
 // Promotions returns those that led to the present, the oldest first. An entry that cannot be read is left out: it is
 // among the problems of the repository's chains.
 func (t *Timeline) Promotions(ctx context.Context) (promotions []Promotion) {
-	epoch := 0
-	for _, name := range t.past.Listing.Entries {
-		if name.Epoch == epoch || !t.past.Timeline.Has(name) {
-			continue
-		}
-		epoch = name.Epoch
-		if e, err := t.repo.Log().Read(ctx, name); err == nil && e.Kind == history.Promoted {
-			promotions = append(promotions, Promotion{e.Created, e.Host, e.Epoch, e.Promotion.Boundary.LastTID})
-		}
+	entries, _ := t.catalog.promotions(ctx)
+	for _, e := range entries {
+		promotions = append(promotions, Promotion{e.Created, e.Host, e.Epoch, forkOf(e)})
 	}
 	return promotions
 }

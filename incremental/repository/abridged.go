@@ -1,0 +1,225 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"io/fs"
+	"iter"
+	"slices"
+	"sort"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+)
+
+// A year of backups has half a million entries, and most commands need one chain. An abridged chain is represented by
+// its full backup and its last increment: the entries and files between them are left out of Past, Chains, Names and
+// Files. Only a chain that names alone show to be regular is abridged; see abridgeable.
+
+// ends are those of an abridged chain.
+type ends struct {
+	full, last history.Name
+	from, to   Stamp
+}
+
+// OpenAbridged is Open, with the old chains abridged. The newest chain is never abridged, nor one that has any of the
+// last recent entries. It also returns the errors of Past.
+func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repository, err error) {
+	r = newRepository(src)
+	listed := make(chan error)
+	go func() {
+		var err error
+		r.listing, err = refusingEncrypted{src}.List(ctx, "")
+		listed <- err
+	}()
+	err = r.begin(ctx)
+	if err = cmp.Or(<-listed, err); err != nil {
+		return nil, err
+	}
+	for r = r.view(r.abridgeable(ctx, recent)); ; {
+		past, err := r.Past(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var shared []Stamp // a stale master, or a wrong clock, has used the stamps of these chains
+		for _, inc := range slices.Concat(past.Increments, past.Stale) {
+			if e := r.endsAround(inc.Stamp); e != nil && inc.Entry.Name != e.full && inc.Entry.Name != e.last {
+				shared = append(shared, e.from)
+			}
+		}
+		if shared == nil {
+			return r, nil
+		}
+		r = r.Unabridged(shared...)
+	}
+}
+
+// abridgeable returns the old chains that lie within one epoch of the timeline, that have all their entries and the
+// files of both ends, and among whose stamps no other chain begins. It reads two entries of each.
+func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
+	p, dats, newer := r.begun, []Stamp(nil), Stamp("")
+	entries := p.Listing.Entries
+	if len(entries) <= recent {
+		return nil
+	}
+	for _, e := range r.listing {
+		if name := e.Name(); isDatName(name) {
+			dats = append(dats, StampOf(name))
+		}
+	}
+	read := func(name history.Name) (inc Increment, ok bool) {
+		if !p.Timeline.Has(name) || p.Listing.Removed(name) {
+			return inc, false
+		}
+		e, err := r.log.Read(ctx, name) // Past reports the error
+		if err == nil {
+			inc, err = IncrementOf(e)
+		}
+		return inc, err == nil
+	}
+	for i := len(entries) - 1; i > 0 && ctx.Err() == nil; i-- {
+		last, ok := read(entries[i])
+		if !ok {
+			continue
+		}
+		e, at := ends{full: last.Entry.Data.Chain, last: entries[i], to: last.Stamp}, i
+		i, _ = slices.BinarySearchFunc(entries[:at], e.full, history.Name.Compare)
+		full, ok := read(e.full)
+		if e.from = full.Stamp; !ok || full.Kind != history.Full {
+			continue
+		}
+		dat, _ := slices.BinarySearch(dats, e.from+"\x00") // the first one after that of the chain
+		switch {
+		case at >= len(entries)-recent || at-i < 2 || e.from >= e.to || e.to >= newer:
+		case e.full.Epoch != e.last.Epoch || e.last.Number-e.full.Number != int64(at-i):
+		case slices.Contains(p.Timeline, last.Entry.Ref()) || full.Entry.IsMigrated() || full.Entry.Data.FirstTID == 0:
+		case slices.ContainsFunc(p.Listing.Pruned, func(m history.Range) bool {
+			return e.full.Compare(m.First) < 0 && m.First.Compare(e.last) < 0
+		}):
+		case dat < len(dats) && dats[dat] <= e.to || !r.isListed(full.File) || !last.Empty() && !r.isListed(last.File):
+		default:
+			all = append(all, e)
+		}
+		newer = min(cmp.Or(newer, e.from), e.from)
+	}
+	slices.Reverse(all)
+	return all
+}
+
+// from returns the index of the first name in the listing that is not before a text.
+func (r *Repository) from(text string) int {
+	return sort.Search(len(r.listing), func(i int) bool { return r.listing[i].Name() >= text })
+}
+
+// after returns the index of the first name in the listing after those with a stamp.
+func (r *Repository) after(s Stamp) int { return r.from(string(s) + "/") } // it sorts after the dot
+
+func (r *Repository) isListed(name string) bool {
+	i := r.from(name)
+	return i < len(r.listing) && r.listing[i].Name() == name
+}
+
+// view returns the repository of the same listings with these chains abridged.
+func (r *Repository) view(abridged []ends) *Repository {
+	v, entries := r.sibling(), r.begun.Listing.Entries
+	var files []fs.DirEntry
+	next := 0
+	for _, e := range abridged {
+		files, next = append(files, r.listing[next:r.after(e.from)]...), r.from(string(e.to))
+		full, _ := slices.BinarySearchFunc(entries, e.full, history.Name.Compare)
+		v.entries, entries = append(v.entries, entries[:full+1]...), entries[full+int(e.last.Number-e.full.Number):]
+	}
+	v.abridged, v.entries = abridged, append(v.entries, entries...)
+	if v.setListed(append(files, r.listing[next:]...)); len(abridged) > 0 {
+		v.listing = r.listing
+	}
+	return v
+}
+
+func (r *Repository) sibling() *Repository {
+	v := newRepository(r.src)
+	v.Jobs, v.log, v.begun = r.Jobs, r.log, r.begun
+	return v
+}
+
+// endsAround returns the abridged chain whose stamps enclose one, or nil.
+func (r *Repository) endsAround(s Stamp) *ends {
+	i := sort.Search(len(r.abridged), func(i int) bool { return r.abridged[i].to >= s })
+	if i == len(r.abridged) || s < r.abridged[i].from {
+		return nil
+	}
+	return &r.abridged[i]
+}
+
+// IsAbridged reports whether the chain with that stamp is abridged.
+func (r *Repository) IsAbridged(chain Stamp) bool {
+	e := r.endsAround(chain)
+	return e != nil && e.from == chain
+}
+
+// Unabridged returns the repository, as it was listed, with these chains whole too.
+func (r *Repository) Unabridged(chains ...Stamp) *Repository {
+	if !slices.ContainsFunc(chains, r.IsAbridged) {
+		return r
+	}
+	return r.view(slices.DeleteFunc(slices.Clone(r.abridged), func(e ends) bool {
+		return slices.Contains(chains, e.from)
+	}))
+}
+
+// Alone returns the repository, as it was listed, with nothing but the whole of an abridged chain.
+func (r *Repository) Alone(chain Stamp) *Repository {
+	e, v, begun := r.endsAround(chain), r.sibling(), *r.begun
+	full, _ := slices.BinarySearchFunc(begun.Listing.Entries, e.full, history.Name.Compare)
+	v.entries = begun.Listing.Entries[full:][:1+e.last.Number-e.full.Number]
+	begun.Listing.Entries, v.begun = v.entries, &begun
+	v.setListed(r.listing[r.from(string(e.from)):r.after(e.to)])
+	return v
+}
+
+// Whole returns one of the Chains with all its increments, and the faults of its entries. r keeps none of them.
+func (r *Repository) Whole(ctx context.Context, c Chain) (Chain, []Problem, error) {
+	if !r.IsAbridged(c.Stamp) {
+		return c, nil, nil
+	}
+	chains, others, err := r.Alone(c.Stamp).Chains(ctx)
+	if err == nil && (len(chains) == 0 || chains[0].Stamp != c.Stamp) {
+		err = fault.New(fault.Gap, "%s: the chain %s changed while it was read", r.src, c.Stamp).
+			Remedy("run the command again")
+	}
+	if err != nil {
+		return c, nil, err
+	}
+	return chains[0], others, nil
+}
+
+// Abridged returns the chain with only its first and its last increment.
+func (c Chain) Abridged() Chain {
+	c.Increments = []Increment{c.Increments[0], c.Last()}[:min(2, len(c.Increments))]
+	return c
+}
+
+// AllNames yields the sorted names of the listing, also those of abridged chains.
+func (r *Repository) AllNames() iter.Seq[string] {
+	if r.listing == nil {
+		return slices.Values(r.names)
+	}
+	return namesOf(r.listing)
+}
+
+// ListFiles is Open for a caller that needs only AllNames.
+func ListFiles(ctx context.Context, src backend.Source) (iter.Seq[string], error) {
+	listing, err := refusingEncrypted{src}.List(ctx, "")
+	return namesOf(listing), err
+}
+
+func namesOf(listing []fs.DirEntry) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, e := range listing {
+			if !yield(e.Name()) {
+				return
+			}
+		}
+	}
+}
