@@ -63,7 +63,8 @@ func (b *backup) runLive(ctx context.Context) error {
 			Because(err).Remedy("give a size of up to 32MiB, and a duration such as 5m")
 	}
 	log, repo := b.out.serviceLogger(), b.base.Repository
-	observer := &monitor.Live{MaxLag: b.maxLag, Places: 1 + len(b.targets)}
+	observer := &monitor.Live{MaxLag: b.maxLag, Places: 1 + len(b.targets),
+		Complete: b.completion("", b.targets).complete}
 	b.base.Log, b.base.Moved = log, observer.Moved
 	hooks := b.out.notifier.Hooks.Trail(ctx)
 	defer hooks.End()

@@ -61,16 +61,17 @@ func pointToDamage(ctx context.Context, c *common, log *slog.Logger, err error) 
 }
 
 // damageObserver records the damage that a running watch meets. Its condition reports that only until a new full
-// backup leads past it.
+// backup leads past it. The observer below it gets errors with complete next steps.
 type damageObserver struct {
 	standby.Observer
+	steps  completion
 	record func(error)
 	last   *problem.Tracker
 }
 
 // Polled implements standby.Observer.
 func (o damageObserver) Polled(st node.State, err error) {
-	o.Observer.Polled(st, err)
+	o.Observer.Polled(st, o.steps.explain(err))
 	if o.last.IsNew("poll", problem.Of(err)) && err != nil {
 		o.record(err)
 	}

@@ -114,7 +114,14 @@ func (o observed) read(ctx context.Context) (checked, error) {
 			s.KeepFindings(ctx, o.log, backend.Dir(dir))
 		}
 	}
-	result.MapCommands(o.advisor().complete)
+	from := o.from
+	if s := result.status; s != nil && s.Role == string(node.Standby) {
+		from, _ = o.followed() // the status has read the state
+	}
+	complete := o.completion(from, o.targets).complete
+	if result.MapCommands(complete); result.status != nil {
+		result.status.MapCommands(complete)
+	}
 	return result, nil
 }
 

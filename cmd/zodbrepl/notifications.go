@@ -61,7 +61,7 @@ func (c console) notifying(ctx context.Context, o options, byCron bool) *console
 			Silent: m.plan || s.command == "check"}, // its options are for tryNotifications
 		Service: m.service, NoStart: s.command == "watch", Terminal: isTerminal(c.stderr), Cron: byCron,
 		Stores: s.reportedStores(), Shared: s.sharedPing}
-	config.Finding = standingFinding(o, func() *slog.Logger { return config.Hooks.Log })
+	config.Finding = unclearedFinding(o, func() *slog.Logger { return config.Hooks.Log })
 	if c.logFormat == "json" {
 		config.JSONLog = func(w io.Writer) slog.Handler { return newHandler(w, "json", slog.LevelWarn) }
 	}

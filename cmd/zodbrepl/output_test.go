@@ -48,7 +48,7 @@ func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 		{"promote", promoted.String(), "  next: "},
 		{"rejoin", rejoined.String(), "next: "},
 		{"a finding of status", screen{}.text(findingRows(found)), "next       "},
-		{"a condition of status", screen{}.text(conditionRows(node.Condition{Next: next}, monitor.Verdict{},
+		{"a condition of status", screen{}.text(conditionRows(node.Condition{Next: next}, false,
 			time.Time{})), "next       "},
 	} {
 		require.Contains(t, c.text, "\n"+c.label+"first '/a'$'\\n''OK'\n"+c.label+"second\n", c.name)

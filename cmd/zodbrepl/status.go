@@ -155,7 +155,7 @@ func statusOf(ctx context.Context, databases []observed) ([]row, error) {
 		switch {
 		case r.status == nil:
 		case len(all) == 1:
-			rows = append(rows, nodeRows(*r.status, r.Verdict, now)...)
+			rows = append(rows, nodeRows(*r.status, !databases[0].offline, now)...)
 		default:
 			rows = append(rows, lineRows(r.label, *r.status, now)...)
 		}

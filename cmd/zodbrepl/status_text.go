@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -66,11 +65,8 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 	}
 	rows := []row{{name, text, bold}}
 	for _, c := range s.Copies {
-		text := copyText(c, "for "+units.Duration(now.Sub(c.Since)))
-		if s.Role == string(node.Standby) {
-			text = appliedText(s, c, now)
-		}
-		if room := roomText(c, now); room != "" {
+		text := s.Describe(c, "for "+units.Duration(now.Sub(c.Since)), now)
+		if room := c.Space(now); room != "" {
 			text += "; " + room
 		}
 		if !c.Verified.IsZero() {
@@ -124,61 +120,6 @@ func copyLabel(s monitor.Status, c monitor.Copy) string {
 	return "copy"
 }
 
-// copyText tells how much of a master's Data.fs a copy has, and since when it lacks something.
-func copyText(c monitor.Copy, since string) string {
-	text := "has everything"
-	switch {
-	case c.Problem != "":
-		text = c.Problem
-	case c.Missing > 0:
-		text = fmt.Sprintf("is missing %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
-	case !c.Since.IsZero():
-		text = "is missing the newest full backup, " + since
-	}
-	if c.BlobsOut {
-		text += "; the last backup did not include the blobs"
-	}
-	return text
-}
-
-// appliedText tells how much a standby has of the repository that it follows.
-func appliedText(s monitor.Status, repo monitor.Copy, now time.Time) string {
-	switch {
-	case repo.Problem != "":
-		return repo.Problem
-	case s.Pending > 0:
-		text := fmt.Sprintf("%s, %s, not applied", fault.Count(s.Pending, "entry"), units.Bytes(s.PendingBytes))
-		if !s.BehindSince.IsZero() {
-			text += " for " + units.Duration(now.Sub(s.BehindSince))
-		}
-		return text
-	case !s.BehindSince.IsZero():
-		return s.Unapplied() + " for " + units.Duration(now.Sub(s.BehindSince))
-	case !s.Follows():
-		return "is not followed now: " + s.Condition.Name
-	}
-	return "everything is applied"
-}
-
-// roomText tells how large a repository is, how much room its disk has, and for how long that is enough.
-func roomText(c monitor.Copy, now time.Time) string {
-	if c.Free == nil {
-		return ""
-	}
-	text := ""
-	if c.Size != nil {
-		text = "size " + units.Bytes(*c.Size) + ", "
-	}
-	if c.Daily != nil && *c.Daily > 0 {
-		text += fmt.Sprintf("grows by %s a day, ", units.Bytes(*c.Daily))
-	}
-	text += units.Bytes(*c.Free) + " free"
-	if !c.FullAt.IsZero() {
-		text += ", full in about " + units.Duration(c.FullAt.Sub(now))
-	}
-	return text
-}
-
 // timeWithAge returns a time as the clock of this host shows it, and how long ago it was.
 func timeWithAge(t, now time.Time) string {
 	if t.IsZero() {
@@ -200,8 +141,8 @@ func tidClock(tid filestorage.TID) string {
 	return localTime(tid.Time())
 }
 
-// nodeRows are everything that is known of one database. v has the problems that were told.
-func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
+// nodeRows are everything that is known of one database. hasProblems: the rows of its problems precede them.
+func nodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []row) {
 	add := func(label, format string, args ...any) {
 		rows = append(rows, row{label: label, text: fmt.Sprintf(format, args...)})
 	}
@@ -252,12 +193,8 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 			s.Newest.LastTID)
 	}
 	for _, c := range s.Copies {
-		text := copyText(c, "since "+timeWithAge(c.Since, now))
-		if s.Role == string(node.Standby) {
-			text = appliedText(s, c, now)
-		}
-		add(copyLabel(s, c), "%s: %s", c.Where, text)
-		if room := roomText(c, now); room != "" {
+		add(copyLabel(s, c), "%s: %s", c.Where, s.Describe(c, "since "+timeWithAge(c.Since, now), now))
+		if room := c.Space(now); room != "" {
 			add("", "%s", room)
 		}
 		if !c.Verified.IsZero() {
@@ -286,7 +223,7 @@ func nodeRows(s monitor.Status, v monitor.Verdict, now time.Time) (rows []row) {
 		add("other", "%s", text)
 	}
 	if s.Data != "" && (role != "master" || s.Condition.Name != "none") {
-		rows = append(rows, conditionRows(s.Condition, v, now)...)
+		rows = append(rows, conditionRows(s.Condition, hasProblems && !s.InOrder(), now)...)
 	}
 	return append(rows, promotionRows(s.Promotion, now)...)
 }
@@ -321,14 +258,14 @@ func blobsText(b node.Blobs) string {
 	return b.Directory + ": copying blobs for transactions already applied"
 }
 
-// conditionRows are the condition of a node, with what was not told as a problem.
-func conditionRows(c node.Condition, v monitor.Verdict, now time.Time) []row {
+// conditionRows are the condition of a node, with its message unless that is shown as a problem.
+func conditionRows(c node.Condition, isShown bool, now time.Time) []row {
 	text := c.Name
 	if !c.Since.IsZero() {
 		text += " since " + timeWithAge(c.Since, now)
 	}
 	rows := []row{{label: "condition", text: text}}
-	if slices.ContainsFunc(v.Findings, func(f monitor.Finding) bool { return strings.Contains(f.Text, c.Message) }) {
+	if isShown {
 		return rows
 	}
 	if c.Message != "" {

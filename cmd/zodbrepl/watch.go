@@ -139,7 +139,7 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	w.Source, w.Log, w.Observer = place, log, replays
 	if !o.once { // else its error is recorded like that of any command
 		record := func(err error) { recordDamage(ctx, &o.common, log, err) }
-		w.Observer = damageObserver{replays, record, new(problem.Tracker)}
+		w.Observer = damageObserver{replays, o.completion(o.from, nil), record, new(problem.Tracker)}
 	}
 	if o.beforeReplay != "" {
 		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.beforeReplay) }

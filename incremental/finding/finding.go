@@ -5,6 +5,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 )
 
 // Kind is what an examination looks for. A record of a later release may have kinds that this one does not know.
@@ -55,9 +56,7 @@ func (k Kind) IsOfNode() bool {
 }
 
 // IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.
-func (k Kind) IsWarning() bool {
-	return k == IncompleteEnd || k == UnorderedTIDs || k == BlobsLeftOut || k == DanglingReferences
-}
+func (k Kind) IsWarning() bool { return triage.Recorded(string(k)).Level == triage.Warning }
 
 // Depth is how much of its subject an examination covers. Only depths of the same kind are compared.
 type Depth int
@@ -94,7 +93,7 @@ type Master struct {
 
 // New returns the finding for an error, with its next step.
 func New(kind Kind, depth Depth, subject string, err error) Finding {
-	return Finding{Kind: kind, Subject: subject, Depth: depth, Problem: err.Error(), next: fault.NextStep(err)}
+	return Finding{Kind: kind, Subject: subject, Depth: depth, Problem: fault.Line(err), next: fault.NextStep(err)}
 }
 
 // Err returns the problem as an error with its next step.

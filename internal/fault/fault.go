@@ -165,7 +165,7 @@ func Explain(err error) string {
 	return text
 }
 
-// Line returns the message of err for a list with one line for each problem: joined errors are separated by semicolons.
+// Line returns the message of err on one line, with semicolons between joined errors.
 func Line(err error) string {
 	if message := err.Error(); !strings.Contains(message, "\n") {
 		return message

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
@@ -72,16 +73,18 @@ func (b *Board) Sites(now time.Time) Sites {
 	all := Sites{Databases: slices.Clone(b.sites)}
 	for i := range all.Databases {
 		s := &all.Databases[i]
-		if b.Live != nil {
-			s.Findings = append(append([]Finding{}, b.Live.Findings()...), s.Findings...)
-			s.conclude()
-		}
+		var first triage.List
 		if old := b.old(*s, now); old != "" {
-			f := Finding{Level: Unknown, Text: old,
-				Next: "if this continues, check whether a disk or mount of this host is unresponsive"}
-			s.Findings, s.isOld = append([]Finding{f}, s.Findings...), true
-			if s.Level = Worst(s.Level, Unknown); s.Level == Unknown {
-				s.Summary = old
+			first.Add(triage.OldStatus, "", "%s", old)
+			s.isOld = true
+		}
+		if b.Live != nil {
+			first = append(first, listOf(b.Live.Findings())...)
+		}
+		if first != nil {
+			v := verdictOf(append(first, listOf(s.Findings)...), s.Summary)
+			if s.Findings = v.Findings; Worst(v.Level, s.Level) == v.Level {
+				s.Level, s.Summary = v.Level, v.Summary
 			}
 		}
 		all.Level = Worst(all.Level, s.Level)

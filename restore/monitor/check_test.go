@@ -491,3 +491,36 @@ func TestACheckOfAMasterShowsTheDamageThatAStandbyHasFound(t *testing.T) {
 	level, texts = check()
 	require.Equal(t, monitor.OK, level, texts)
 }
+
+// The notifications ask Uncleared.
+func TestWhatIsUnclearedIsWhatACheckFindsCritical(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind     finding.Kind
+		depth    finding.Depth
+		inTarget bool
+		want     monitor.Level
+	}{
+		"a damaged repository":         {finding.DamagedRepository, finding.Broad, false, monitor.Critical},
+		"a damaged target":             {finding.DamagedRepository, finding.Broad, true, monitor.Critical},
+		"blobs of this node":           {finding.DamagedBlobs, finding.Broad, false, monitor.Critical},
+		"blobs of another node":        {finding.DamagedBlobs, finding.Broad, true, monitor.OK},
+		"what another host has sent":   {finding.DamagedObjects, finding.Recent, false, monitor.OK},
+		"a backup without blobs warns": {finding.BlobsLeftOut, finding.Recent, false, monitor.Warning},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := restoretest.Following(t)
+			places := []monitor.Place{{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped}}
+			record := finding.Open(t.Context(), "", places[map[bool]int{true: 1}[c.inTarget]].Source)
+			require.NoError(t, record.Add(t.Context(), finding.New(c.kind, c.depth, "/x", fault.New(nil, "bad"))))
+			_, v := checkMaster(t, p, 0)
+			require.Equal(t, c.want, v.Level)
+			err := monitor.Uncleared(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: places})
+			if c.want != monitor.Critical {
+				require.NoError(t, err)
+				return
+			}
+			require.EqualError(t, err, v.Findings[0].Text)
+			require.Equal(t, v.Findings[0].Next, fault.Next(err))
+		})
+	}
+}

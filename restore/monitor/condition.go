@@ -17,9 +17,9 @@ func newCondition(name, message string, next fault.Step) condition {
 	return condition{Condition: node.Condition{Name: name, Message: message, Next: next.String()}, step: next}
 }
 
-// conditionOf is node.ConditionOf with the commands of the error.
+// conditionOf is node.ConditionOf for an error that is not nil, with its commands.
 func conditionOf(err error) condition {
-	return condition{Condition: node.ConditionOf(err), step: fault.NextStep(err)}
+	return newCondition(node.ConditionOf(err).Name, fault.Line(err), fault.NextStep(err))
 }
 
 // condition returns s.Condition with its values.
@@ -39,4 +39,18 @@ func (s *Status) set(c condition) {
 		c.Since = s.Condition.Since
 	}
 	s.replace(c)
+}
+
+// MapCommands is Verdict.MapCommands for the next steps of the condition and of the copies.
+func (s *Status) MapCommands(change func(fault.Command) fault.Command) {
+	if c := s.condition(); c.Next != "" {
+		c.step = c.step.Map(change)
+		c.Next = c.step.String()
+		s.replace(c)
+	}
+	for i := range s.Copies {
+		c := &s.Copies[i]
+		c.step = c.nextStep().Map(change)
+		c.Next = c.step.String()
+	}
 }

@@ -71,8 +71,11 @@ type Copy struct {
 	newest    repository.Boundary // that it has
 	locks     hints.Locks         // that this host sets there
 	step      fault.Step          // Next with its commands
-	repeats   string              // the message of the recorded condition that the Problem confirms in other words
-	unlogged  unlogged            // the Problem, if it is that the repository has no logged increment
+	cause     string              // of the Problem, if a record or the recorded condition has it in other words
+	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for
+	// others. Only such a drill shows that somebody still has recovery.key.
+	keyDrilled *time.Time
+	unlogged   unlogged // the Problem, if it is that the repository has no logged increment
 }
 
 // unlogged is the content of a repository without a logged increment. The zero value: it has one, or another problem.
@@ -86,20 +89,20 @@ const (
 
 // setProblem replaces the problem of a copy.
 func (c *Copy) setProblem(problem string, next fault.Step) {
-	c.Problem, c.Next, c.step, c.unlogged, c.repeats = problem, next.String(), next, 0, ""
+	c.Problem, c.Next, c.step, c.unlogged, c.cause = problem, next.String(), next, 0, ""
 }
 
 // isCondition reports whether the problem of a copy is the condition of the node, which is reported by itself.
 func (s Status) isCondition(c Copy) bool {
-	return c.Problem != "" && cmp.Or(c.repeats, c.Problem) == s.Condition.Message
+	return c.Problem != "" && cmp.Or(c.cause, c.Problem) == s.Condition.Message
 }
 
 // fail makes an error the problem of a copy.
-func (c *Copy) fail(err error) { c.setProblem(err.Error(), fault.NextStep(err)) }
+func (c *Copy) fail(err error) { c.setProblem(fault.Line(err), fault.NextStep(err)) }
 
 // setUnreadable makes an error the reason why a copy is not known. next is for an error without a next step.
 func (c *Copy) setUnreadable(err error, next fault.Step) {
-	c.setProblem(err.Error(), cmp.Or(fault.NextStep(err), next))
+	c.setProblem(fault.Line(err), cmp.Or(fault.NextStep(err), next))
 	c.Unknown = true
 }
 
@@ -115,6 +118,10 @@ func (c *Copy) setUnlogged(holds unlogged, next fault.Step) {
 
 func (c Copy) nextStep() fault.Step { return stepOf(c.Next, c.step) }
 
+func (c Copy) verifyStep() fault.Step {
+	return fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where))
+}
+
 func runBackup() fault.Step { return fault.Stepf("run %s", fault.Run("backup")) }
 
 // isCounted reports whether Missing tells how much a copy lacks. One without transactions lacks all that were
@@ -128,54 +135,51 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 	if err != nil {
 		return err
 	}
-	own := s.condition()
-	var repository history.Sight
+	var repo history.Sight
 	for i, p := range places {
-		s.Condition = node.Condition{}
 		var sight history.Sight
+		var refusal condition
 		switch {
 		case i == 0:
-			st, repository = s.findOthers(ctx, p.Source, st, false)
-			if sight = repository; sight.Known && p.Local != "" { // else it may not answer
+			st, sight, refusal = s.judgeLog(ctx, p.Source, st, false)
+			if repo = sight; sight.Known && p.Local != "" { // else it may not answer
 				s.readRuns(ctx, p, hints.Remembered...)
 				s.readLive(backend.Dir(p.Local))
 			}
 			if s.Role == roleNone && st.Epoch() > 0 { // it has no state, but its log knows it
 				s.Role, s.Lineage, s.Epoch = roleMaster, st.Lineage, st.Epoch()
 			}
-		case own.Name == conditionUndelivered, // the repository would take this node's promotion for another one's
-			len(repository.Epochs) == 0: // it was lost, or is not readable now, and tells nothing
-			_, sight = s.findOthers(ctx, p.Source, st, true)
+		case s.Condition.Name == conditionUndelivered, // the repository would take this promotion for another one's
+			len(repo.Epochs) == 0: // it was lost, or is not readable now, and tells nothing
+			_, sight, refusal = s.judgeLog(ctx, p.Source, st, true)
 		default:
-			sight = s.judgeTarget(ctx, places[0].Source, repository, p.Source, st)
+			sight, refusal = s.judgeTarget(ctx, places[0].Source, repo, p.Source, st)
 		}
-		if own.Next == "" && concernsMaster(s.Condition.Name, i == 0) {
-			own = s.condition()
+		if s.Condition.Next == "" && concernsMaster(refusal.Name, i == 0) {
+			s.replace(refusal)
 		}
 		// A stale master, perhaps this host, may have gone on where a promotion is not recorded. Its entries, journals
 		// and hints are no part of this history.
 		head := sight.Line().At
-		outdated := head.Epoch < st.Epoch()
-		if s.Condition.Name == conditionUndelivered { // that keeps nothing from arriving
-			outdated, s.Condition = true, node.Condition{}
-		}
+		outdated := head.Epoch < st.Epoch() || refusal.Name == conditionUndelivered
 		if outdated {
 			head = lastShared(sight.Line(), st.Line())
 		}
 		c := Copy{place: p.Source, Where: p.Source.String(), Unknown: !sight.Known}
-		c.setProblem(s.Condition.Message, s.condition().step)
-		if i > 0 && c.Unknown && sight.Err != nil { // whether it is this host's is no question
-			c.setUnreadable(sight.Err, c.step)
-		} else if s.Condition.Name == own.Name && !slices.ContainsFunc(s.Copies, s.isCondition) {
-			c.repeats = own.Message
-		}
-		if c.Problem == "" {
+		switch {
+		case i > 0 && c.Unknown && sight.Err != nil: // whether it is this host's is no question
+			c.setUnreadable(sight.Err, refusal.step)
+		case refusal.Name != "" && refusal.Name != conditionUndelivered: // that keeps nothing from arriving
+			c.setProblem(refusal.Message, refusal.step)
+			if refusal.Name == s.Condition.Name && !slices.ContainsFunc(s.Copies, s.isCondition) {
+				c.cause = s.Condition.Message
+			}
+		default:
 			if err := s.measure(ctx, &c, p, head); err != nil {
 				return err
 			}
-			if dir := places[0].Local; dir != "" && repository.Known && c.isCounted() && !outdated {
-				live := hints.Delivered(ctx, backend.Dir(dir), head.Name, c.Where)
-				c.LastTID = max(c.LastTID, live)
+			if dir := places[0].Local; dir != "" && repo.Known && c.isCounted() && !outdated {
+				c.LastTID = max(c.LastTID, hints.Delivered(ctx, backend.Dir(dir), head.Name, c.Where))
 			}
 			if c.isCounted() && !outdated && (s.Live == nil || !*s.Live) {
 				c.readJournal(ctx, head.Name)
@@ -184,21 +188,25 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 				s.explainEmpty(ctx, &c, places, i)
 			}
 		}
-		if dir := places[0].Local; dir != "" && repository.Known && c.Problem == "" {
+		if dir := places[0].Local; dir != "" && repo.Known && c.Problem == "" {
 			c.locks = hints.LocksOf(ctx, backend.Dir(dir), p.Source)
 		}
-		if s.Copies = append(s.Copies, c); !c.Unknown {
-			s.readEvidence(ctx, p, i == 0)
-			s.readStandbys(ctx, p.Source, host)
-		}
+		s.addCopy(ctx, c, p, i == 0, host)
 	}
-	s.replace(own)
 	return nil
+}
+
+// addCopy adds a repository of a master with its records, and the standbys that follow it, except that of host.
+func (s *Status) addCopy(ctx context.Context, c Copy, p Place, isOwn bool, host string) {
+	if s.Copies = append(s.Copies, c); !c.Unknown {
+		s.readRecords(ctx, &s.Copies[len(s.Copies)-1], p, isOwn)
+		s.readStandbys(ctx, p.Source, host)
+	}
 }
 
 // judgeTarget finds out whether a target can continue with what the repository has.
 func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own history.Sight,
-	target backend.Source, st node.State) history.Sight {
+	target backend.Source, st node.State) (history.Sight, condition) {
 	log, line := repository.ReadLog(target), own.Line()
 	v := history.View{Log: log.Sight(ctx, line, history.Hint{}), Node: history.Node{Lineage: own.Lineage,
 		Role: history.Master, Line: line}}
@@ -219,11 +227,10 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 	if d.Rule == history.WentBack { // or a backup was made and shipped since the repository was read
 		head := v.Log.Hint().Head
 		if now, err := repository.ReadLog(repo).Read(ctx, head.Name); err == nil && now.Ref() == head {
-			return v.Log
+			return v.Log, condition{}
 		}
 	}
-	s.explain(ctx, target, log, d, st)
-	return v.Log
+	return v.Log, s.explain(ctx, target, log, d, st)
 }
 
 // concernsMaster reports whether what keeps a place from being written is a condition of the master, too.
@@ -299,7 +306,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 		c.findRepozo(ctx, own)
 	} else {
 		c.setUnlogged(noBackupYet, fault.Stepf("if the target should have backups, check its path and its mount\n"+
-			"if the target is new, fill it: %s", fault.Run("backup")))
+			"if the target is new, fill it: %s", fault.Run("ship", "--to", c.Where)))
 		var entries []fs.DirEntry
 		if entries, err = places[i].Source.List(ctx, ""); err == nil {
 			err = repository.CheckUnlogged(ctx, own, c.Where, entries)
@@ -314,7 +321,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 // and also if its mount or that of its blobs is missing: then nothing is written there.
 func (s *Status) measure(ctx context.Context, c *Copy, p Place, head history.Ref) error {
 	if err := c.measure(ctx, p, head); err != nil {
-		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
+		c.setUnreadable(err, c.verifyStep())
 	} else if c.hasDamage && c.Problem == "" {
 		c.setProblem("its newest full backup was made of a damaged Data.fs",
 			fault.Stepf("repair Data.fs, then back up: %s", fault.Run("repair", "-f", s.Data, "-r", c.Where)))

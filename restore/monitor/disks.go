@@ -35,13 +35,14 @@ const (
 // disks is the state of the disks of the node itself.
 type disks struct {
 	exhausted []string // directories on a disk with fewInodes
-	blobs     error    // of the blob directory
+	dir       string   // the blob directory; "": none is known
+	blobs     error    // of that
 }
 
 // readDisks reads the inodes of the node's disks, and calls examine for its blob directory, unless dir is "".
 func (s *Status) readDisks(ctx context.Context, dir string, examine func() error) {
 	s.disks.readInodes(filepath.Dir(s.Data))
-	if dir == "" {
+	if s.disks.dir = dir; dir == "" {
 		return
 	}
 	found, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}, func() (disks, error) {
@@ -57,24 +58,6 @@ func (d *disks) readInodes(dir string) {
 	if unix.Statfs(dir, &disk) == nil && disk.Files > 0 && disk.Ffree < fewInodes { // Btrfs has no limit
 		d.exhausted = append(d.exhausted, dir)
 	}
-}
-
-func (s Status) checkDisks(v *Verdict) {
-	for _, dir := range s.disks.exhausted {
-		v.noInodes(dir)
-	}
-	switch err := s.disks.blobs; {
-	case err == nil:
-	case errors.Is(err, fault.Unreachable), errors.Is(err, fs.ErrPermission):
-		v.advise(Unknown, fault.Advice(err), "cannot examine the blob directory: %s", err)
-	case s.Condition.Message != err.Error():
-		v.advise(Critical, fault.Advice(err), "%s", err)
-	}
-}
-
-func (v *Verdict) noInodes(where string) {
-	v.advise(Critical, fault.Stepf("remove files that are not needed; df -i shows the inodes of each disk"),
-		"%s: its disk has fewer than %d free inodes", where, fewInodes)
 }
 
 // readStandbyDisks is readDisks for a standby.

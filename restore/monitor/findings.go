@@ -1,13 +1,10 @@
 package monitor
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
@@ -16,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/unrepaired"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
@@ -34,10 +32,10 @@ type unreadRecord struct {
 	err   error
 }
 
-// readEvidence adds the drills and the findings in the repository that is the last of the Copies. isOwn: this node
-// backs up into it. In any other repository, the findings about Data.fs and its blobs are those of another node.
-func (s *Status) readEvidence(ctx context.Context, p Place, isOwn bool) {
-	s.readDrills(ctx, p.Source)
+// readRecords adds the drills and the findings in a repository. isOwn: this node backs up into it. In any other
+// repository, the findings about Data.fs and its blobs are those of another node.
+func (s *Status) readRecords(ctx context.Context, c *Copy, p Place, isOwn bool) {
+	s.readDrills(ctx, c, p.Source)
 	record := finding.Open(ctx, "", p.Source)
 	if p.Local != "" {
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
@@ -46,10 +44,28 @@ func (s *Status) readEvidence(ctx context.Context, p Place, isOwn bool) {
 	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool {
 		return isOwn && !unrepaired.IsForwarded(f) || !f.Kind.IsOfNode()
 	})
-	c := &s.Copies[len(s.Copies)-1]
 	_, c.BlobsOut = record.Get(finding.BlobsLeftOut)
 	if f, ok := record.Get(finding.UnsavedBlobs); ok && isOwn && c.Problem == "" {
 		c.fail(fault.New(nil, "the last backup has failed").Because(f.Err()))
+		c.cause = f.Problem
+	}
+}
+
+// readDrills adds the evidence of a repository. A fault in one repository is not over because another one was
+// recovered since.
+func (s *Status) readDrills(ctx context.Context, c *Copy, src backend.Source) {
+	last, proven, err := repository.ReadDrills(ctx, src)
+	if err != nil {
+		s.addUnread(src.String(), fault.New(nil, "cannot read the results of the drills in %s", src).Because(err))
+	}
+	if last != nil && (s.Drill == nil || s.Drill.OK && (!last.OK || last.Started.After(s.Drill.Started))) {
+		s.Drill, s.drillIn = last, c.Where
+	}
+	if err == nil && backend.AbilitiesOf(src).Has(backend.IsEncrypted) {
+		c.keyDrilled = &proven
+	}
+	if proven.After(s.Drilled) {
+		s.Drilled = proven
 	}
 }
 
@@ -157,88 +173,29 @@ func (s Status) recorded(kind finding.Kind) RecordedFinding {
 	return RecordedFinding{}
 }
 
-// checkFindings reports the recorded findings, except those that the verdict has found again by itself.
-func (s Status) checkFindings(v *Verdict) {
-	for _, u := range s.unread {
-		v.about(u.where, func() { v.advise(Unknown, fault.Advice(u.err), "%s", u.err) })
+// Uncleared returns the gravest of the problems that commands have recorded about a node and its places, unless that
+// is a warning: a finding, a drill that has failed, or a record that cannot be read. It reads nothing else. Without
+// Data it leaves out the findings about the node. The first place is the master's own repository if it is Local.
+func Uncleared(ctx context.Context, o StatusOptions) error {
+	a := assessment{Status: Status{Data: o.Data, blobs: o.Blobs}, List: new(triage.List)}
+	if o.Data != "" {
+		st, _, _ := node.ReadState(o.Data) // the role only selects the next step
+		a.Role = string(st.Role)
+		a.readDataFindings(ctx)
 	}
-	for i, f := range s.Findings {
-		if i > 0 && f.Kind == finding.DamagedData && s.Findings[i-1].Kind == f.Kind {
-			continue // a deeper examination has found the first damage
+	for i, p := range o.Places {
+		isOwn := i == 0 && o.Data != "" && p.Local != ""
+		if isOwn {
+			a.Epoch = hints.Own(ctx, p.Source).Log.Head.Epoch
 		}
-		isShown := slices.ContainsFunc(v.Findings, func(o Finding) bool { return strings.Contains(o.Text, f.Problem) })
-		if isShown || f.Kind == finding.LostTransactions && s.Condition.Name == node.ConditionDiverged {
-			continue
-		}
-		level, text := Critical, f.Problem
-		if f.Kind.IsWarning() {
-			level = Warning
-		}
-		if f.Kind == finding.DamagedRepository {
-			text = fmt.Sprintf("%s is damaged: %s", f.Repository, f.Problem)
-		}
-		if f.Depth > finding.Recent && !f.Found.IsZero() {
-			text += fmt.Sprintf(" (found at %s)", fault.Time(f.Found))
-		}
-		v.about(f.about(), func() { v.advise(level, f.nextStep(s), "%s", text) })
+		c := Copy{Where: p.Source.String(), place: p.Source}
+		a.readRecords(ctx, &c, p, isOwn)
+		a.Copies = append(a.Copies, c)
 	}
-}
-
-// about returns the copy that a finding concerns, or "".
-func (f RecordedFinding) about() string {
-	if f.Kind == finding.DamagedRepository || f.Kind == finding.BlobsLeftOut {
-		return f.Repository
+	a.assessDrill()
+	a.assessRecords()
+	if all := a.Distinct(); len(all) > 0 && all[0].Level != Warning {
+		return fault.New(nil, "%s", all[0].Text).About(all[0].About).Remedy("%s", all[0].Next)
 	}
-	return ""
-}
-
-// nextStep returns the repair, and the examination that clears the finding unless every backup makes it.
-func (f RecordedFinding) nextStep(s Status) fault.Step {
-	repair := fault.InRepository(f.Err(), f.Repository)
-	var clears fault.Command
-	if f.Kind == finding.DamagedBlobs && f.Repository == "" { // of a standby
-		if f.Repository = "REPOSITORY"; len(s.Copies) > 0 {
-			f.Repository = s.Copies[0].Where
-		}
-	}
-	switch isStandby := s.Role == string(node.Standby); {
-	case f.Kind == finding.DamagedRepository && f.Depth > finding.Recent:
-		clears = fault.Run("verify", "-r", f.Repository)
-	case f.Kind == finding.DamagedBlobs && f.Depth == finding.Thorough:
-		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject)
-	case f.Kind == finding.DamagedBlobs:
-		clears = fault.Run("verify", "-r", f.Repository, "--blobs", f.Subject, "--quick")
-	case f.Kind == finding.AlteredData: // the repair clears it
-		return repair
-	case f.Kind == finding.DamagedObjects && f.Depth == finding.Thorough:
-		clears = fault.Run("check-fs", "-f", s.Data, "--objects", "--blobs", cmp.Or(s.blobs, "DIR"))
-	case f.Kind == finding.DamagedObjects || f.Kind == finding.DanglingReferences:
-		clears = fault.Run("check-fs", "-f", s.Data, "--objects")
-	case f.Kind.IsOfData() && f.Repository == "" && (isStandby || f.Depth > finding.Recent):
-		clears = fault.Run("check-fs", "-f", s.Data)
-	case f.Kind == finding.DamagedData && f.Depth > finding.Recent:
-		clears = fault.Run("backup", "--deep")
-	default:
-		return repair
-	}
-	isSealed := func(c Copy) bool {
-		return c.Where == f.Repository && backend.AbilitiesOf(c.place).Has(backend.IsSealed)
-	}
-	if clears.Name == "verify" && slices.ContainsFunc(s.Copies, isSealed) {
-		clears = clears.With("--key", "recovery.key")
-	}
-	step := fault.Stepf("%s\nafter the repair, clear this finding: %s",
-		cmp.Or(repair, fault.Stepf("repair %s", f.Subject)), clears)
-	switch {
-	case f.Kind == finding.DamagedData && f.Depth > finding.Recent && s.Role != string(node.Standby):
-		return fault.Stepf("do not restart the ZEO server: it may cut Data.fs off at the damage\n%s", step)
-	case f.Kind == finding.DamagedRepository:
-		accept := "remove the files " + string(f.Kind) + ".* from " + fault.Path(f.Repository, "findings")
-		if filepath.IsAbs(f.Repository) {
-			accept = "rm " + fault.Quote(filepath.Join(f.Repository, "findings", string(f.Kind))) + ".*"
-		}
-		return fault.Stepf("%s\nif no copy has the file, verify finds the damage until prune has removed that chain; "+
-			"to accept it until then, after each verify: %s", step, accept)
-	}
-	return step
+	return nil
 }

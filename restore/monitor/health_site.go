@@ -1,13 +1,14 @@
 package monitor
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"slices"
 	"time"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 )
 
 // lateFrom is the lag from which on it is remembered: a picture of a day shows no shorter one.
@@ -45,20 +46,20 @@ func (h *Health) site() Site {
 		st.Clients = &c
 	}
 	s := Site{Storage: h.Storage, Read: time.Now(), Status: &st, Late: h.lately()}
-	s.Summary = fmt.Sprintf("%s, position %d, transaction %s", r.Reason, r.Position, r.LastTID)
+	var problems triage.List
 	if !r.Healthy {
-		s.Level, s.Summary = Critical, r.Reason+": "+r.Message
+		kind := triage.WatchFails
 		switch {
 		case r.Reason == ReasonStarting, r.Reason == ReasonStopping:
-			s.Level = Unknown
+			kind = triage.WatchUnknown
 		case r.Reason == ReasonBehind && r.Lag == nil: // it has begun, and has much to apply
-			s.Level = Warning
+			kind = kind.Early()
 		}
-		s.find(s.Level, cmp.Or(r.Next, "check the log messages of watch"), "%s", s.Summary)
+		problems.Add(kind.With(fault.Text(r.Next)), "", "%s: %s", r.Reason, r.Message)
 		s.isUnpolled = r.Reason != ReasonQuiet
 	} else if c := r.Condition; !st.Follows() { // /healthz waits for MaxLag
-		s.Level, s.Summary = Warning, c.Name+": "+c.Message
-		s.find(s.Level, cmp.Or(c.Next, "check the log messages of watch"), "%s", s.Summary)
+		problems.Add(triage.WatchFails.Early().With(fault.Text(c.Next)), "", "%s: %s", c.Name, c.Message)
 	}
+	s.Verdict = verdictOf(problems, fmt.Sprintf("%s, position %d, transaction %s", r.Reason, r.Position, r.LastTID))
 	return s
 }

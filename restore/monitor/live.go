@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 )
 
@@ -27,6 +28,8 @@ type Live struct {
 	MaxLag time.Duration
 	// Places is the number of repositories that get the commits.
 	Places int
+	// Complete is given each command of a next step, as by Verdict.MapCommands; nil: they stay as they are.
+	Complete func(fault.Command) fault.Command
 
 	mu     sync.Mutex
 	moved  time.Time // when the backup was last seen at work, apart from the sending
@@ -107,8 +110,8 @@ func (l *Live) Paused(yes bool) {
 		var err error
 		if yes {
 			err = fault.New(nil, "nothing is backed up while the role of this master is handed over").
-				Remedy("to finish the handover, run zodbrepl handover again\n" +
-					"to withdraw the offer, run zodbrepl handover --cancel")
+				Remedy("to finish the handover, run %s again\nto withdraw the offer, run %s", fault.Run("handover"),
+					fault.Run("handover", "--cancel"))
 		}
 		l.paused.set(err)
 	})
@@ -148,38 +151,34 @@ func (l *Live) Arrives(place string, why error) {
 func (l *Live) Findings() []Finding {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var v Verdict
+	var problems triage.List
 	now, limit := time.Now(), cmp.Or(l.MaxLag, DefaultMaxLag)
-	find := func(since time.Time, next fault.Step, format string, args ...any) {
-		level := Warning
-		if now.Sub(since) > limit {
-			level = Critical
+	add := func(o obstacle, about, prefix string) {
+		kind := triage.LiveFails.With(fault.NextStep(o.err))
+		if now.Sub(o.since) <= limit {
+			kind = kind.Early()
 		}
-		v.advise(level, next, format, args...)
+		if o.err != nil {
+			problems.Add(kind, about, "%s%s", prefix, o.err)
+		}
 	}
-	if e := l.paused.err; e != nil {
-		find(l.paused.since, fault.NextStep(e), "%s", e)
-	}
-	if e := l.backup.err; e != nil {
-		find(l.backup.since, fault.NextStep(e), "the backup fails: %s", e)
-	}
+	add(l.paused, "", "")
+	add(l.backup, "", "the backup fails: ")
 	if !l.moved.IsZero() && now.Sub(l.moved) > max(limit, stillAtMost) {
-		v.find(Critical, "check whether a disk or mount of this host is unresponsive",
-			"the live backup has made no progress for %s", units.Elapsed(now.Sub(l.moved)))
+		problems.Add(triage.LiveHangs, "", "the live backup has made no progress for %s",
+			units.Elapsed(now.Sub(l.moved)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.places)) {
-		switch p := l.places[name]; {
-		case p.trouble.err != nil:
-			next := cmp.Or(fault.NextStep(p.trouble.err), fault.Text("check the log messages of the live backup"))
-			v.about(name, func() {
-				find(p.trouble.since, next, "commits are not copied to %s immediately: %s", name, p.trouble.err)
-			})
-		case !p.lacks.IsZero() && now.Sub(p.lacks) > limit:
-			v.about(name, func() {
-				v.find(Critical, "check whether the disk or connection is slow, or a large increment is being copied",
-					"%s has been missing commits for %s", name, units.Elapsed(now.Sub(p.lacks)))
-			})
+		p := l.places[name]
+		add(p.trouble, name, "commits are not copied to "+name+" immediately: ")
+		if p.trouble.err == nil && !p.lacks.IsZero() && now.Sub(p.lacks) > limit {
+			problems.Add(triage.LiveLag, name, "%s has been missing commits for %s", name,
+				units.Elapsed(now.Sub(p.lacks)))
 		}
+	}
+	v := verdictOf(problems, "")
+	if l.Complete != nil {
+		v.MapCommands(l.Complete)
 	}
 	return v.Findings
 }
@@ -243,6 +242,6 @@ func (s *Status) readLive(repo backend.Dir) {
 func (c *Copy) readJournal(ctx context.Context, after history.Name) {
 	last, err := repository.LastInJournal(ctx, c.place, after)
 	if c.journaled = last; err != nil {
-		c.setUnreadable(err, fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where)))
+		c.setUnreadable(err, c.verifyStep())
 	}
 }

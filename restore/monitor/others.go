@@ -38,12 +38,11 @@ const (
 	conditionUndelivered = "undelivered"
 )
 
-// findOthers asks the log of the source whether this master may still back up there. What keeps it from that is the
-// condition, and so is an unreadable source: it may hold the promotion of another host. It returns what it has seen of
-// the log, and the state; that of a master that has none of its own is in the log. adopt: the log may be that of
-// another host.
-func (s *Status) findOthers(ctx context.Context, src backend.Source, st node.State, adopt bool) (node.State,
-	history.Sight) {
+// judgeLog asks a log whether this master may still back up there. It returns the state, what it has seen of the log,
+// and what keeps it from that. So does an unreadable log: it may hold the promotion of another host. The state of a
+// master that has none of its own is in the log. adopt: the log may be that of another host.
+func (s *Status) judgeLog(ctx context.Context, src backend.Source, st node.State, adopt bool) (node.State,
+	history.Sight, condition) {
 	log := repository.ReadLog(src)
 	vouches, err := st.Vouches(s.Data, adopt)
 	if err == nil && !vouches { // as for a backup, the log shows what it has written
@@ -57,13 +56,14 @@ func (s *Status) findOthers(ctx context.Context, src backend.Source, st node.Sta
 	if err != nil {
 		sight.Err = err
 	}
-	s.explain(ctx, src, log, history.Judge(history.Backup, history.View{Node: self, Log: sight, Adopt: adopt}), st)
-	return st, sight
+	v := history.Judge(history.Backup, history.View{Node: self, Log: sight, Adopt: adopt})
+	return st, sight, s.explain(ctx, src, log, v, st)
 }
 
-// explain makes a verdict on what this master may write to a log its condition, unless it may. It adds the host that
-// has taken its place to the others.
-func (s *Status) explain(ctx context.Context, src backend.Source, log *history.Log, v history.Verdict, st node.State) {
+// explain returns a verdict on what this master may write to a log as a condition, the zero one if it may. It adds the
+// host that has taken its place to the others.
+func (s *Status) explain(ctx context.Context, src backend.Source, log *history.Log, v history.Verdict,
+	st node.State) condition {
 	relation, next := "", v.NextStep()
 	if can := backend.AbilitiesOf(src); can.Has(backend.IsEncrypted) || !can.Has(backend.CanRename) {
 		next = v.NextStepWithoutQuarantine()
@@ -74,29 +74,27 @@ func (s *Status) explain(ctx context.Context, src backend.Source, log *history.L
 	case history.TwoHistories:
 		relation = conditionSplit
 	case history.HandedOver:
-		s.set(newCondition(node.ConditionHanded, v.Text(),
-			fault.Text("run zodbrepl handover again to make this host a standby")))
-		return
+		return newCondition(node.ConditionHanded, v.Text(),
+			fault.Stepf("to make this host a standby, run %s again", fault.Run("handover")))
 	case history.MustClose, history.MustPromote:
 		c := newCondition(conditionUndelivered, fmt.Sprintf("the promotion of this host is not yet recorded in %s, "+
 			"so a split brain cannot be ruled out", log),
 			fault.Text("wait for the next backup or ship, which records the promotion there"))
 		c.about = log.String()
-		s.set(c)
-		return
+		return c
 	default:
-		if err := standby.Refusal(v, st); err != nil {
-			c := conditionOf(err)
-			if v.Rule == history.Unreadable {
-				c = newCondition(c.Name, c.Message, fault.Stepf(
-					"%s\nif that repository is lost, give the repository that this host backs up to: %s", c.step,
-					fault.Run("status", "--from", "DIR")))
-			} else if next != v.NextStep() {
-				c = newCondition(c.Name, c.Message, next)
-			}
-			s.set(c)
+		err := standby.Refusal(v, st)
+		if err == nil {
+			return condition{}
 		}
-		return
+		c := conditionOf(err)
+		if v.Rule == history.Unreadable {
+			next = fault.Stepf("%s\nif that repository is lost, give the repository that this host backs up to "+
+				"with --from", c.step)
+		} else if next == v.NextStep() {
+			return c
+		}
+		return newCondition(c.Name, c.Message, next)
 	}
 	o := OtherMaster{Host: cmp.Or(v.Host, history.Unrecorded), Epoch: v.Entry.Epoch, Relation: relation}
 	if zero, err := log.Read(ctx, v.Entry.Zero()); err == nil && zero.Kind == history.Promoted {
@@ -117,8 +115,8 @@ func (s *Status) explain(ctx context.Context, src backend.Source, log *history.L
 		text += fmt.Sprintf("; both hosts have the same history up to transaction %s", o.CommonTID)
 	}
 	rival := newCondition(relation, text, next)
-	s.set(rival)
 	s.rival = cmp.Or(s.rival, rival)
+	return rival
 }
 
 // countOnlyHere counts what only this host has, for each other master. It costs as much as there is. If a pack has

@@ -2,12 +2,10 @@ package monitor
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
@@ -29,11 +27,7 @@ func Page(host string, all Sites, now time.Time) ([]byte, error) {
 // forPage puts a site into the words of the page.
 func (s Site) forPage(now time.Time) page.Database {
 	d := page.Database{Storage: s.Storage, Level: s.Level, Role: "Role not known", Read: s.Read, Past: s.Past,
-		Late: s.Late, IsSearchable: s.isSearchable}
-	for _, f := range s.Findings {
-		d.Problems = append(d.Problems, triage.Problem{Level: f.Level, About: f.about, Text: f.Text,
-			Next: f.nextStep()})
-	}
+		Problems: listOf(s.Findings), Late: s.Late, IsSearchable: s.isSearchable}
 	if s.Level == OK {
 		d.Notes = append(d.Notes, s.Summary)
 	}
@@ -54,10 +48,10 @@ func (s Site) forPage(now time.Time) page.Database {
 	if st.Live != nil {
 		d.Notes = append(d.Notes, map[bool]string{true: "a", false: "no"}[*st.Live]+" live backup is running")
 	}
-	if d.IsStandby = st.Role == string(node.Standby); d.IsStandby {
+	if d.IsStandby = st.isStandby(); d.IsStandby {
 		d.Facts = standbyFacts(st, s.isUnpolled, at)
 	} else {
-		d.Facts, d.IsMaster = masterFacts(st, at), st.isInOrder()
+		d.Facts, d.IsMaster = masterFacts(st, at), st.InOrder()
 	}
 	d.Facts = append(d.Facts, drillFact(st, at))
 	if c := st.Clients; c != nil {
@@ -66,7 +60,16 @@ func (s Site) forPage(now time.Time) page.Database {
 		d.Clients = c.Connected
 	}
 	for _, c := range st.Copies {
-		d.Copies = append(d.Copies, copyOf(c, st, at))
+		shown := page.Copy{Kind: "repository", Where: c.Where, Has: st.Describe(c, "since "+at(c.Since).String(), now),
+			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero(),
+			IsStuck: c.Problem != "" || d.IsStandby && !st.Follows()}
+		if c.Standby {
+			shown.Kind = "standby"
+		}
+		if d.IsStandby && !shown.IsStuck && st.LockedBy == 0 {
+			shown.Has = "this standby does not follow it: watch is not running"
+		}
+		d.Copies = append(d.Copies, shown)
 	}
 	if len(st.Copies) > 0 && st.Copies[0].Missing > 0 {
 		d.Waiting = st.Copies[0].Since
@@ -77,13 +80,6 @@ func (s Site) forPage(now time.Time) page.Database {
 		}
 	}
 	return d
-}
-
-// isInOrder reports whether nothing keeps a node from being the master.
-func (s Status) isInOrder() bool {
-	var v Verdict
-	s.checkRole(&v)
-	return len(v.Findings) == 0
 }
 
 // roleText returns the role that a host has, as its repository shows it.
@@ -97,7 +93,7 @@ func roleText(s Status) string {
 	switch {
 	case s.Data == "":
 		return "Seen from the repository"
-	case s.Role == string(node.Standby):
+	case s.isStandby():
 		return "Standby"
 	case s.Role == string(node.Promoted), s.Role == roleMaster, len(s.Copies) > 0 && s.Copies[0].LastTID != 0:
 		return "Master"
@@ -180,39 +176,4 @@ func drillFact(s Status, at func(time.Time) page.Moment) page.Fact {
 		f.Detail = "it took " + units.Duration(time.Duration(d.Moments[0].Seconds*float64(time.Second)))
 	}
 	return f
-}
-
-func copyOf(c Copy, s Status, at func(time.Time) page.Moment) page.Copy {
-	isStandby := s.Role == string(node.Standby)
-	shown := page.Copy{Kind: "repository", Where: c.Where, Has: "has everything",
-		IsStuck: c.Problem != "" || isStandby && !s.Follows()}
-	if c.Standby {
-		shown.Kind = "standby"
-	}
-	switch {
-	case c.Problem != "":
-		shown.Has = c.Problem
-	case isStandby && !s.Follows():
-		shown.Has = "this standby cannot follow it: " + s.Condition.Name
-	case isStandby && s.LockedBy == 0:
-		shown.Has = "this standby does not follow it: watch is not running"
-	case isStandby:
-		shown.Has = "this standby follows it"
-	case c.Missing > 0:
-		shown.IsBehind = true
-		shown.Has = fmt.Sprintf("is missing %s, %s, since %s", fault.Count(c.Missing, "transaction"),
-			units.Bytes(c.Bytes), at(c.Since))
-	}
-	var room []string
-	if c.Size != nil {
-		room = append(room, "size "+units.Bytes(*c.Size))
-	}
-	if c.Daily != nil && *c.Daily > 0 {
-		room = append(room, "grows by "+units.Bytes(*c.Daily)+" a day")
-	}
-	if c.Free != nil {
-		room = append(room, units.Bytes(*c.Free)+" free")
-	}
-	shown.Detail = strings.Join(room, ", ")
-	return shown
 }

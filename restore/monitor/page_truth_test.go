@@ -176,3 +176,11 @@ func TestTheTimelineHasEachRangeAndEvent(t *testing.T) {
 	p.FailOver(1).Continue(1)
 	require.Contains(t, show(p.Data, "promoted"), "promoted to epoch 2")
 }
+
+func TestThePageDescribesACopyAsStatusDoes(t *testing.T) {
+	now := time.Now()
+	for shown, c := range map[string]monitor.Copy{"is missing the newest full backup": {Since: now},
+		"did not include the blobs": {BlobsOut: true}} {
+		require.Contains(t, pageOf(t, monitor.Site{Status: &monitor.Status{Copies: []monitor.Copy{c}}}, now), shown)
+	}
+}

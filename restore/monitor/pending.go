@@ -29,8 +29,8 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 		if c.unlogged == noIncrement { // a standby cannot back up; its condition shows whether it can follow
 			c.setProblem("", fault.Step{})
 		}
+		s.readRecords(ctx, &c, p, false)
 		s.Copies = append(s.Copies, c)
-		s.readEvidence(ctx, p, false)
 		s.sampleStandbyBlobs(ctx, src, st)
 	}
 	s.Newest = st.Applied.Boundary

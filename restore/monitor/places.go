@@ -31,10 +31,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		if i == 0 && !c.Unknown && p.Local != "" {
 			s.readRuns(ctx, p, hints.Remembered...)
 		}
-		if s.Copies = append(s.Copies, c); !c.Unknown {
-			s.readEvidence(ctx, p, i == 0)
-			s.readStandbys(ctx, p.Source, "")
-		}
+		s.addCopy(ctx, c, p, i == 0, "")
 	}
 	if len(places) == 0 || s.Newest.LastTID == 0 {
 		return nil

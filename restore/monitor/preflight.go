@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/triage"
 	"zodbrepl/restore/node"
 )
 
@@ -36,16 +38,17 @@ type PreflightOptions struct {
 // nothing, except that it writes a probe into each repository and removes it.
 func Preflight(ctx context.Context, o PreflightOptions) Verdict {
 	p := &preflight{PreflightOptions: o}
-	v := Verdict{Findings: slices.Clone(o.Known)}
-	if v.within(o.Limit, o.Data, func(v *Verdict) { p.checkNode(ctx, v) }) {
+	v := new(listOf(o.Known))
+	if within(v, o.Limit, o.Data, func(v *triage.List) { p.checkNode(ctx, v) }) {
 		p.sites = p.uses()
-		p.checkSites(ctx, &v)
-		v.within(2*o.Limit, "one of the repositories", func(v *Verdict) { p.checkHistory(ctx, v) })
+		p.checkSites(ctx, v)
+		within(v, 2*o.Limit, "one of the repositories", func(v *triage.List) { p.checkHistory(ctx, v) })
 	}
-	if v.conclude(); v.Level == OK {
-		v.Summary = fmt.Sprintf("ready to be %s, repositories %d", p.role(), len(p.sites))
+	verdict := verdictOf(*v, "")
+	if verdict.Level == OK {
+		verdict.Summary = fmt.Sprintf("ready to be %s, repositories %d", p.role(), len(p.sites))
 	}
-	return v
+	return verdict
 }
 
 // preflight is a run of Preflight.
@@ -104,47 +107,45 @@ func (p *preflight) uses() (sites []*site) {
 }
 
 // checkSites checks all repositories at the same time.
-func (p *preflight) checkSites(ctx context.Context, v *Verdict) {
-	found := make([]chan Verdict, len(p.sites))
+func (p *preflight) checkSites(ctx context.Context, v *triage.List) {
+	found := make([]triage.List, len(p.sites))
+	var checks sync.WaitGroup
 	for i, s := range p.sites {
-		found[i] = make(chan Verdict, 1)
-		go func() {
-			var v Verdict
-			s.works = v.within(p.Limit, s.where, func(v *Verdict) { p.checkSite(ctx, v, s) }) && s.works
-			found[i] <- v
-		}()
+		checks.Go(func() {
+			s.works = within(&found[i], p.Limit, s.where, func(v *triage.List) { p.checkSite(ctx, v, s) }) && s.works
+		})
 	}
+	checks.Wait()
 	for i, s := range p.sites {
-		for _, f := range (<-found[i]).Findings {
+		for _, f := range found[i] {
 			if s.later != "" && f.Level > Warning {
 				f.Level, f.Text = Warning, fmt.Sprintf("%s (this host needs it when it is %s)", f.Text, s.later)
 			}
-			v.Findings = append(v.Findings, f)
+			*v = append(*v, f)
 		}
 	}
 }
 
 // within adds the findings of a check that may hang. If it has not ended within the limit, within adds that what does
 // not answer is UNKNOWN, and returns false.
-func (v *Verdict) within(limit time.Duration, what string, check func(*Verdict)) bool {
+func within(v *triage.List, limit time.Duration, what string, check func(*triage.List)) bool {
 	l := timeout.Limit{Where: timeout.Path(what), After: limit}
-	findings, err := timeout.Get(context.Background(), l, func() ([]Finding, error) {
-		var found Verdict
+	findings, err := timeout.Get(context.Background(), l, func() (found triage.List, _ error) {
 		check(&found)
-		return found.Findings, nil
+		return found, nil
 	}, nil)
 	if err != nil {
-		v.find(Unknown, "check the mount and its server, then run the check again", "%s is unresponsive", what)
+		v.Note(Unknown, "check the mount and its server, then run the check again", "%s is unresponsive", what)
 	}
-	v.Findings = append(v.Findings, findings...)
+	*v = append(*v, findings...)
 	return err == nil
 }
 
 // fail adds an error. What cannot be reached is not known.
-func (v *Verdict) fail(err error) {
-	level := Critical
+func fail(v *triage.List, err error) {
+	kind := triage.Failure
 	if errors.Is(err, fault.Unreachable) {
-		level = Unknown
+		kind = triage.Unreadable
 	}
-	v.advise(level, fault.NextStep(err), "%s", err)
+	v.Add(kind.With(fault.NextStep(err)), "", "%s", err)
 }

@@ -13,10 +13,11 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/triage"
 )
 
 // checkBlobs finds out whether the blob directory can be used, and on a master how large it is.
-func (p *preflight) checkBlobs(ctx context.Context, v *Verdict) {
+func (p *preflight) checkBlobs(ctx context.Context, v *triage.List) {
 	if p.Blobs == "" {
 		return
 	}
@@ -24,7 +25,7 @@ func (p *preflight) checkBlobs(ctx context.Context, v *Verdict) {
 	switch {
 	case p.follows && errors.Is(err, fs.ErrNotExist): // watch makes it
 	case err != nil:
-		v.find(Critical, "check that the blob directory is mounted, and that the user who runs ZEO may read it",
+		v.Note(Critical, "check that the blob directory is mounted, and that the user who runs ZEO may read it",
 			"the blob directory cannot be read: %s", err)
 	case p.follows:
 		checkWritable(v, p.Blobs)
@@ -35,7 +36,7 @@ func (p *preflight) checkBlobs(ctx context.Context, v *Verdict) {
 
 // openBlobs opens the blobs, as many as it can within a part of the limit, and adds up their size. It adds a finding
 // for the first one that cannot be read, or else one that says how many it has opened.
-func (p *preflight) openBlobs(ctx context.Context, v *Verdict) {
+func (p *preflight) openBlobs(ctx context.Context, v *triage.List) {
 	root, end, opened, some := p.Blobs+"/", time.Now().Add(p.Limit/4), 0, "all" // the slash follows a link
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		name := filepath.Base(path)
@@ -57,27 +58,27 @@ func (p *preflight) openBlobs(ctx context.Context, v *Verdict) {
 	})
 	switch {
 	case err != nil:
-		v.find(Critical, "run the backup as the user that runs ZEO, or as one who may read all blobs",
+		v.Note(Critical, "run the backup as the user that runs ZEO, or as one who may read all blobs",
 			"a blob cannot be read: %s", err)
 	case opened == 0 && some == "all":
 		p.checkNoBlobs(ctx, v)
 	default:
-		v.find(OK, "", "%s: %s blobs can be read (%d)", p.Blobs, some, opened)
+		v.Note(OK, "", "%s: %s blobs can be read (%d)", p.Blobs, some, opened)
 	}
 }
 
 // checkNoBlobs finds out whether Data.fs explains that the blob directory is empty: so is a mount point.
-func (p *preflight) checkNoBlobs(ctx context.Context, v *Verdict) {
+func (p *preflight) checkNoBlobs(ctx context.Context, v *triage.List) {
 	ctx, cancel := context.WithTimeout(ctx, p.Limit/4)
 	defer cancel()
 	switch has, known := hasBlobs(ctx, p.Data); {
 	case has:
-		v.find(Critical, "check the path of the blob directory, and whether its file system is mounted",
+		v.Note(Critical, "check the path of the blob directory, and whether its file system is mounted",
 			"%s has no blob, but Data.fs refers to blobs", p.Blobs)
 	case known:
-		v.find(OK, "", "%s has no blob yet", p.Blobs)
+		v.Note(OK, "", "%s has no blob yet", p.Blobs)
 	default:
-		v.find(OK, "", "%s has no blob; it is not known whether Data.fs refers to any", p.Blobs)
+		v.Note(OK, "", "%s has no blob; it is not known whether Data.fs refers to any", p.Blobs)
 	}
 }
 

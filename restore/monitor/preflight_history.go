@@ -12,13 +12,14 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
 
 // checkHistory finds out whether the repositories have the history of this Data.fs.
-func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
+func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 	if p.follows {
 		p.checkFollowed(ctx, v)
 		p.checkLater(ctx, v)
@@ -34,11 +35,11 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 	}
 	s, err := ReadStatus(ctx, StatusOptions{Data: p.Data, Blobs: p.Blobs, Places: places})
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 		return
 	}
 	if !p.known && p.From != "" && s.Condition.Name == node.ConditionRefused {
-		v.find(OK, "", "%s: this host is checked as a standby with a copy of Data.fs", s.Condition.Message)
+		v.Note(OK, "", "%s: this host is checked as a standby with a copy of Data.fs", s.Condition.Message)
 		p.follows = true
 		p.checkServer(v)
 		p.checkFollowed(ctx, v)
@@ -56,58 +57,56 @@ func (p *preflight) checkHistory(ctx context.Context, v *Verdict) {
 			}
 		}
 	}
-	s.checkRole(v)
+	a := assessment{Status: s, List: v}
+	a.assessCondition()
 	for i, c := range s.Copies {
 		switch {
 		case another[c.Where]:
 			p.checkShared(ctx, v, c.Where)
 		case c.unlogged == onlyRepozo:
-			v.find(OK, "", "%s has repozo backups, which the next backup continues", c.Where)
+			v.Note(OK, "", "%s has repozo backups, which the next backup continues", c.Where)
 		case c.unlogged == noBackupYet:
-			v.find(OK, "", "%s is empty, and will get a full backup", c.Where)
-		case c.Problem != "" && s.isCondition(c): // checkRole has found it
-		case c.Problem != "" && c.Unknown:
-			v.advise(Unknown, c.nextStep(), "%s: %s", c.Where, c.Problem)
+			v.Note(OK, "", "%s is empty, and will get a full backup", c.Where)
 		case c.Problem != "":
-			v.advise(Critical, c.nextStep(), "%s: %s", c.Where, c.Problem)
+			a.assessProblem(c)
 		case c.Standby:
-			v.find(OK, "", "%s follows as a standby", c.Where)
+			v.Note(OK, "", "%s follows as a standby", c.Where)
 		case i == 0 || s.Copies[0].unlogged == noBackupYet: // nothing has compared it
 			p.checkShared(ctx, v, c.Where)
 		default:
-			v.find(OK, "", "%s has the same history", c.Where)
+			v.Note(OK, "", "%s has the same history", c.Where)
 		}
 	}
 	if _, err := os.ReadDir(p.Blobs); err != nil && p.Blobs != "" { // checkBlobs has reported it
-		s.disks.blobs = nil
+		a.disks.blobs = nil
 	}
-	s.checkDisks(v)
-	s.checkFindings(v)
+	a.assessDisks()
+	a.assessRecords()
 }
 
 // checkShared compares the history in a repository with Data.fs.
-func (p *preflight) checkShared(ctx context.Context, v *Verdict, where string) {
+func (p *preflight) checkShared(ctx context.Context, v *triage.List, where string) {
 	shares, err := p.Shares(ctx, where)
 	switch {
 	case err != nil && !(shares && p.follows): // a standby only reads there
-		v.fail(err)
+		fail(v, err)
 	case shares:
-		v.find(OK, "", "%s has the history of %s", where, p.Data)
+		v.Note(OK, "", "%s has the history of %s", where, p.Data)
 	default:
 		unused := "an empty directory"
 		if strings.HasPrefix(where, "s3://") {
 			unused = "an unused prefix"
 		}
-		v.find(Critical, "give the repository of this database, or "+unused,
+		v.Note(Critical, "give the repository of this database, or "+unused,
 			"%s has the history of another database than %s", where, p.Data)
 	}
 }
 
 // checkFollowed finds out whether a standby can follow its repository.
-func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
+func (p *preflight) checkFollowed(ctx context.Context, v *triage.List) {
 	i := slices.IndexFunc(p.sites, func(s *site) bool { return s.where == p.From })
 	if i < 0 {
-		v.find(Critical, "give the repository with --from, or in the configuration",
+		v.Note(Critical, "give the repository with --from, or in the configuration",
 			"no repository is configured for this standby to follow")
 		return
 	}
@@ -116,17 +115,18 @@ func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
 	}
 	from := p.sites[i].place
 	if backend.AbilitiesOf(from).Has(backend.IsSealed) {
-		v.find(Critical, "give this host recovery.key", "%s cannot be followed: %s", from, backend.ErrSealed)
+		v.Note(Critical, "give this host recovery.key", "%s cannot be followed: %s", from, backend.ErrSealed)
 		return
 	}
 	if backend.AbilitiesOf(from).Has(backend.IsArchive) {
-		v.find(Warning, "for a failover, follow a target that creates files exclusively",
+		v.Note(Warning, "for a failover, follow a target that creates files exclusively",
 			"%s is an archive: no promotion is decided there", from)
 	}
 	verdict, sight := standby.Look(ctx, from, p.state)
 	err := standby.Refusal(verdict, p.state)
 	if sight.Known && len(sight.Epochs) == 0 && p.state.Applied.Position == 0 {
-		v.advise(Warning, fault.NextStep(err), "%s is empty: there is nothing to follow yet", from)
+		v.Add(triage.Failure.Early().With(fault.NextStep(err)), "",
+			"%s is empty: there is nothing to follow yet", from)
 		return
 	}
 	if err == nil && p.known {
@@ -138,18 +138,18 @@ func (p *preflight) checkFollowed(ctx context.Context, v *Verdict) {
 	}
 	switch {
 	case err != nil:
-		v.fail(err)
+		fail(v, err)
 		return
 	case p.exists && !p.known:
 		p.checkShared(ctx, v, from.String())
 	default:
-		v.find(OK, "", "%s can be followed", from)
+		v.Note(OK, "", "%s can be followed", from)
 	}
 	p.checkRoom(ctx, v, repository.ReadLog(from), sight.Line().At)
 }
 
 // checkLater finds out whether a standby could write to its own repositories if it were promoted.
-func (p *preflight) checkLater(ctx context.Context, v *Verdict) {
+func (p *preflight) checkLater(ctx context.Context, v *triage.List) {
 	n := p.state.View("")
 	n.Role = history.Master
 	for _, s := range p.sites {
@@ -159,23 +159,24 @@ func (p *preflight) checkLater(ctx context.Context, v *Verdict) {
 		log := repository.ReadLog(s.place).Sight(ctx, n.Line, history.Hint{})
 		d := history.Judge(history.Backup, history.View{Node: n, Log: log})
 		if errors.Is(d.Error(), fault.Diverged) {
-			v.advise(Warning, d.NextStep(), "%s (this host needs it when it is %s)", d.Text(), s.later)
+			v.Add(triage.Failure.Early().With(d.NextStep()), "",
+				"%s (this host needs it when it is %s)", d.Text(), s.later)
 		}
 	}
 }
 
 // checkRoom finds out whether a full has room beside the Data.fs of a standby.
-func (p *preflight) checkRoom(ctx context.Context, v *Verdict, log *history.Log, head history.Ref) {
+func (p *preflight) checkRoom(ctx context.Context, v *triage.List, log *history.Log, head history.Ref) {
 	newest, ok, err := log.NewestIncrement(ctx, head)
 	if err != nil || !ok {
 		return // Look has found out why
 	}
 	facts, err := backend.Dir(filepath.Dir(p.Data)).Facts(ctx, ".")
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 	} else if facts.Free < newest.Data.Position {
 		free, full := units.CompareBytes(facts.Free, newest.Data.Position)
-		v.find(Critical, "free some space on that disk",
+		v.Note(Critical, "free some space on that disk",
 			"the disk of %s has %s free, but a full backup needs %s", p.Data, free, full)
 	}
 }

@@ -19,14 +19,15 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 	"zodbrepl/restore/node"
 )
 
 // checkNode finds out the role of the node, and whether this account can do its work on this host.
-func (p *preflight) checkNode(ctx context.Context, v *Verdict) {
+func (p *preflight) checkNode(ctx context.Context, v *triage.List) {
 	var err error
 	if p.state, p.known, err = node.ReadState(p.Data); err != nil {
-		v.fail(err)
+		fail(v, err)
 	}
 	f, err := durable.Open(p.Data, os.O_RDONLY, 0)
 	if p.exists = !errors.Is(err, fs.ErrNotExist); err == nil {
@@ -34,7 +35,7 @@ func (p *preflight) checkNode(ctx context.Context, v *Verdict) {
 		f.Close()
 	}
 	if err != nil && p.exists {
-		v.fail(fault.New(nil, "Data.fs cannot be read").Because(err).
+		fail(v, fault.New(nil, "Data.fs cannot be read").Because(err).
 			Remedy("run the check as the user that runs ZEO, who needs permission to read Data.fs"))
 	}
 	p.follows = p.state.Role == node.Standby || !p.known && !p.exists || p.Repository == "" && p.From != ""
@@ -46,7 +47,7 @@ func (p *preflight) checkNode(ctx context.Context, v *Verdict) {
 		if p.From == "" {
 			p.From = followed
 		} else if followed != "" && followed != p.From {
-			v.find(Warning, "check which repository is correct, and give it to both watch and check with --from",
+			v.Note(Warning, "check which repository is correct, and give it to both watch and check with --from",
 				"watch last followed %s, but the configured repository is %s", p.state.Source, p.From)
 		}
 		p.checkServer(v)
@@ -56,28 +57,28 @@ func (p *preflight) checkNode(ctx context.Context, v *Verdict) {
 }
 
 // checkServer finds out whether a server has the Data.fs of a standby open for writing.
-func (p *preflight) checkServer(v *Verdict) {
+func (p *preflight) checkServer(v *triage.List) {
 	pid, held, err := filestorage.LockHolder(p.Data)
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 	}
 	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if held && strings.TrimSpace(string(name)) != "zodbrepl" { // such as a watch
 		e := &filestorage.LockedError{Path: p.Data + ".lock", PID: pid}
-		v.find(Critical, "stop that process and disable its automatic start: no ZEO server may run on a "+
+		v.Note(Critical, "stop that process and disable its automatic start: no ZEO server may run on a "+
 			"standby (to identify the process: "+e.Find()+")", "%s", e)
 	}
 }
 
 // checkAccount finds out whether this account owns the database, and whether a standby may write it.
-func (p *preflight) checkAccount(v *Verdict) {
+func (p *preflight) checkAccount(v *triage.List) {
 	path := p.Data
 	if !p.exists {
 		path = filepath.Dir(path)
 	}
 	fi, err := os.Stat(path)
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 		return
 	}
 	if owner := int(fi.Sys().(*syscall.Stat_t).Uid); owner != os.Geteuid() {
@@ -85,7 +86,7 @@ func (p *preflight) checkAccount(v *Verdict) {
 		if u, err := user.LookupId(name); err == nil {
 			name = u.Username
 		}
-		v.find(Warning, "run the check as "+name, "%s belongs to %s, but the permissions of another user were checked",
+		v.Note(Warning, "run the check as "+name, "%s belongs to %s, but the permissions of another user were checked",
 			path, name)
 	}
 	if p.follows {
@@ -96,10 +97,10 @@ func (p *preflight) checkAccount(v *Verdict) {
 }
 
 // checkWritable adds a finding if something exists to which this account may not write.
-func checkWritable(v *Verdict, path string) {
+func checkWritable(v *triage.List, path string) {
 	err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK, unix.AT_EACCESS)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		v.find(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path,
+		v.Note(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path,
 			err)
 	}
 }

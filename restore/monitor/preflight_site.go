@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 )
 
@@ -34,10 +35,10 @@ var without = map[string]string{
 }
 
 // checkSite writes, reads and removes a probe in a repository, and judges what the place tells about it.
-func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
+func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 	place, local, err := p.Open(s.where)
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 		return
 	}
 	s.place = place
@@ -46,12 +47,12 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 	if onlyFollowed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true
-			v.find(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)
+			v.Note(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)
 			return
 		}
 	}
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 		return
 	}
 	s.works = true
@@ -64,40 +65,40 @@ func (p *preflight) checkSite(ctx context.Context, v *Verdict, s *site) {
 		if backend.AbilitiesOf(place).Has(backend.StoresObjects) {
 			clocks = "the clock of this host"
 		}
-		v.find(Warning, "synchronize "+clocks+" with NTP, for example with chrony",
+		v.Note(Warning, "synchronize "+clocks+" with NTP, for example with chrony",
 			"%s: its clock is %s %s that of this host", place, units.Elapsed(ahead.Abs()), side)
 	}
 	if facts.Apart {
-		v.find(Warning, "make new files inherit the group of the directory: chmod g+s",
+		v.Note(Warning, "make new files inherit the group of the directory: chmod g+s",
 			"%s: new files of this account do not get the group of the directory, so its members cannot read them",
 			place)
 	}
 	for _, extension := range facts.Lacks {
-		v.find(Warning, "use the sshd of OpenSSH on that server", "%s: the server does not support %s: %s", place,
+		v.Note(Warning, "use the sshd of OpenSSH on that server", "%s: the server does not support %s: %s", place,
 			extension, without[extension])
 	}
 	p.checkFree(v, place, facts, p.nextFull+p.newBlobs(ctx, place, local))
 	if local != "" {
 		p.checkDirectory(v, s, local)
 	}
-	if !slices.ContainsFunc(v.Findings, func(f Finding) bool { return f.Level != OK }) {
-		v.find(OK, "", "%s can be written and read", place)
+	if !slices.ContainsFunc(*v, func(f triage.Problem) bool { return f.Level != OK }) {
+		v.Note(OK, "", "%s can be written and read", place)
 	}
 }
 
 // checkFree finds out whether the disk of a repository has room for the next backup.
-func (p *preflight) checkFree(v *Verdict, place backend.Place, facts backend.Facts, need int64) {
-	room := makeRoom()
+func (p *preflight) checkFree(v *triage.List, place backend.Place, facts backend.Facts, need int64) {
+	where := place.String()
 	if facts.Files >= 0 && facts.Files < fewInodes {
-		v.noInodes(place.String())
+		v.Add(triage.NoInodes, where, noInodes, where, fewInodes)
 	}
 	switch {
 	case facts.Free < 0: // the server does not tell
 	case facts.Free < p.Free:
-		v.advise(Critical, room, "%s: %s are free", place, units.Bytes(facts.Free))
+		v.Add(triage.NoSpace, where, "%s: %s are free", place, units.Bytes(facts.Free))
 	case facts.Free < need:
 		free, full := units.CompareBytes(facts.Free, need)
-		v.advise(Critical, room, "%s: %s are free, but the next full backup may need %s", place, free, full)
+		v.Add(triage.NoSpace, where, "%s: %s are free, but the next full backup may need %s", place, free, full)
 	}
 }
 
@@ -119,13 +120,13 @@ func isSameDisk(a, b string) bool {
 }
 
 // checkDirectory finds out whether all accounts that use a repository on this host can do so.
-func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
+func (p *preflight) checkDirectory(v *triage.List, s *site, dir string) {
 	if err := durable.MustBeMounted(filepath.Join(dir, "blobs")); err != nil {
-		v.advise(Critical, fault.NextStep(err), "%s", err)
+		fail(v, err)
 	}
 	if s.where == p.Repository {
 		if err := repository.TryLock(backend.Dir(dir)); err != nil {
-			v.advise(Warning, fault.NextStep(err), "%s", err)
+			v.Add(triage.Failure.Early().With(fault.NextStep(err)), "", "%s", err)
 		}
 	}
 	for _, name := range []string{"log", "hints", "blobs", "standby", "pruned", "drills", "findings"} {
@@ -133,7 +134,7 @@ func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
 	}
 	fi, err := os.Stat(dir)
 	if err != nil {
-		v.fail(err)
+		fail(v, err)
 		return
 	}
 	owner := fi.Sys().(*syscall.Stat_t)
@@ -147,11 +148,11 @@ func (p *preflight) checkDirectory(v *Verdict, s *site, dir string) {
 	groups, err := other.GroupIds()
 	switch {
 	case fi.Mode()&0o070 != 0o070 || fi.Mode()&fs.ModeSetgid == 0:
-		v.find(Warning, "chmod 2775 "+fault.Quote(dir),
+		v.Note(Warning, "chmod 2775 "+fault.Quote(dir),
 			"%s: %s and this account both write there, which its mode %s does not allow", dir, other.Username,
 			fi.Mode())
 	case err == nil && !slices.Contains(groups, strconv.Itoa(int(owner.Gid))):
-		v.find(Warning, fmt.Sprintf("add the owner to the group: usermod --append --groups %d %s", owner.Gid,
+		v.Note(Warning, fmt.Sprintf("add the owner to the group: usermod --append --groups %d %s", owner.Gid,
 			fault.Quote(other.Username)),
 			"%s belongs to %s, who is not in the directory's group and cannot read the files of this account", dir,
 			other.Username)

@@ -68,8 +68,6 @@ type Status struct {
 	// not known to be over. Drilled is when the newest one without a fault began.
 	Drill   *repository.Drill `json:"last_drill,omitempty"`
 	Drilled time.Time         `json:"drilled_at,omitzero"`
-	// encryptedDrills has an element for each encrypted repository whose drills could be read.
-	encryptedDrills []encryptedDrill
 	// Runs are the last runs that have succeeded, as far as they are known: for the first repository of a master, or
 	// the one that a standby follows, if it is on this host. A standby has none of backup and ship.
 	Runs []hints.Run `json:"last_runs,omitempty"`
@@ -81,6 +79,7 @@ type Status struct {
 
 	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations
+	drillIn string                          // the repository that has Drill, as this host names it
 	growth  growth
 	left    abandoned.Result
 	disks   disks
@@ -95,6 +94,8 @@ const (
 	roleNone   = "none"
 	roleMaster = "master"
 )
+
+func (s Status) isStandby() bool { return s.Role == string(node.Standby) }
 
 // ReadStatus reads a node and, if one is given, its source. It changes nothing but this host's cache of a bucket. An
 // unreadable source is a condition of the Status, not an error. The error reports a Data.fs, state file or lock that
@@ -207,7 +208,10 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 	known := func(p Place) bool { return p.Source.String() == o.Source.String() }
 	if o.Source != nil && !slices.ContainsFunc(o.Places, known) {
 		recorded := s.condition()
-		then, sight := s.findOthers(ctx, o.Source, st, true)
+		then, sight, refusal := s.judgeLog(ctx, o.Source, st, true)
+		if refusal.Name != "" {
+			s.set(refusal)
+		}
 		s.judgeFormerSource(ctx, o, st, sight, recorded)
 		if st.Lineage == "" {
 			st = then
@@ -295,22 +299,4 @@ func (s Status) Run(of hints.Operation) hints.Run {
 		}
 	}
 	return hints.Run{}
-}
-
-// readDrills adds the evidence of a repository. A fault in one repository is not over because another one was
-// recovered since.
-func (s *Status) readDrills(ctx context.Context, src backend.Source) {
-	last, proven, err := repository.ReadDrills(ctx, src)
-	if err != nil {
-		s.addUnread(src.String(), fault.New(nil, "cannot read the results of the drills in %s", src).Because(err))
-	}
-	if last != nil && (s.Drill == nil || s.Drill.OK && (!last.OK || last.Started.After(s.Drill.Started))) {
-		s.Drill = last
-	}
-	if err == nil && backend.AbilitiesOf(src).Has(backend.IsEncrypted) {
-		s.encryptedDrills = append(s.encryptedDrills, encryptedDrill{src.String(), proven})
-	}
-	if proven.After(s.Drilled) {
-		s.Drilled = proven
-	}
 }

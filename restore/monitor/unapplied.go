@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -32,15 +31,4 @@ func (s *Status) countJournal(ctx context.Context, src backend.Source, head hist
 		return // watch applies it
 	}
 	s.PendingBytes, s.BehindSince = journal.End-st.Applied.Position, earlier(first.Time(), time.Now()).UTC()
-}
-
-// Unapplied describes what a standby has not applied.
-func (s Status) Unapplied() string {
-	switch s.Pending {
-	case 0:
-		return "the newest commits of a live backup are not applied"
-	case 1:
-		return "1 entry is not applied"
-	}
-	return fmt.Sprintf("%d entries are not applied", s.Pending)
 }

@@ -85,7 +85,7 @@ func ReadPast(ctx context.Context, recent []Commit, unread error, src backend.So
 			err = p.readChains(ctx, src, next, now)
 		}
 		if err := errors.Join(unread, err); err != nil {
-			p.Problem, p.damaged = err.Error(), p.damaged && unread == nil
+			p.Problem, p.damaged = fault.Line(err), p.damaged && unread == nil
 		}
 		if !p.damaged {
 			break
@@ -160,10 +160,9 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 // problem returns the Problem with its level.
 func (p Past) problem() triage.Problem {
 	if p.damaged {
-		return triage.Problem{Level: triage.Warning, About: p.where, Text: p.Problem,
-			Next: fault.Stepf("for details: %s", fault.Run("verify", "-r", p.where))}
+		return *new(triage.List).Add(triage.BadHistory, p.where, "%s", p.Problem)
 	}
-	return triage.Problem{Level: triage.Unknown, About: p.where, Text: "cannot read the history: " + p.Problem}
+	return *new(triage.List).Add(triage.Unreadable, p.where, "cannot read the history: %s", p.Problem)
 }
 
 // delay returns how long the first transaction waited that an increment has brought; its Since is zero if there is

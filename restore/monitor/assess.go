@@ -1,0 +1,253 @@
+package monitor
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/node"
+)
+
+// assessment turns the facts of a Status into the list of its problems. It reads nothing, not even the clock.
+type assessment struct {
+	Status
+	limits Limits
+	now    time.Time
+
+	*triage.List
+	measures []Measure
+}
+
+// The labels of measures that are no lag of a copy.
+const (
+	drillLabel  = "drill"
+	verifyLabel = "verify"
+)
+
+// Check judges a status.
+func (s Status) Check(l Limits, now time.Time) Verdict {
+	a := assessment{Status: s, limits: l, now: now, List: new(triage.List)}
+	if a.assessCondition(); s.isStandby() {
+		a.assessStandby()
+	} else {
+		a.assessMaster()
+	}
+	a.assessDrill()
+	a.assessDisks()
+	a.assessRecords()
+	v := verdictOf(*a.List, s.summary())
+	v.Measures = a.measures
+	return v
+}
+
+// summary describes a node without problems.
+func (s Status) summary() string {
+	last := fault.Time(s.LastTime.Truncate(time.Second))
+	if s.isStandby() {
+		text := fmt.Sprintf("standby in epoch %d, has everything up to transaction %s (%s)", s.Epoch, s.LastTID, last)
+		if s.LastTID == 0 {
+			text = "standby, has no transaction yet"
+		}
+		if b := s.Blobs; b != nil && b.Lacking > 0 {
+			text += fmt.Sprintf(", except for %s that no backup had", fault.Count(b.Lacking, "blob"))
+		}
+		return text
+	}
+	role := "master"
+	if s.Data == "" {
+		role = "seen from here"
+	}
+	if last = "last transaction " + last; s.LastTime.IsZero() {
+		last = "no transaction yet"
+	}
+	repositories := len(slices.DeleteFunc(slices.Clone(s.Copies), func(c Copy) bool { return c.Standby }))
+	text := fmt.Sprintf("%s, %s, repositories %d, standbys %d", role, last, repositories, len(s.Copies)-repositories)
+	if s.ServerUnexamined {
+		text += "; Data.fs is a new file, and this user cannot see whether the server writes to it"
+	}
+	return text
+}
+
+// InOrder reports whether the condition lets a node do the work of its role. Any other one is a problem.
+func (s Status) InOrder() bool {
+	if s.isStandby() {
+		return s.Follows()
+	}
+	return slices.Contains([]string{"", "none", string(node.Promoted)}, s.Condition.Name)
+}
+
+func (a *assessment) assessCondition() {
+	switch c := a.condition(); {
+	case a.InOrder():
+	case c.Name == node.ConditionNoSource && a.isStandby():
+		a.Add(triage.Unreadable.With(c.step), "", "%s", c.Message).Cause = c.Message
+	case c.Name == conditionUndelivered:
+		a.Add(triage.Undelivered.With(c.step), c.about, "%s", c.Message)
+	default:
+		a.Add(triage.Failure.With(c.step), "", "%s: %s%s", c.Name, c.Message, a.onlyHere()).Cause = c.Message
+	}
+}
+
+func (a *assessment) assessStandby() {
+	for _, c := range a.Copies {
+		if c.unlogged == 0 && a.Follows() { // else the condition reports it
+			a.assessProblem(c)
+		}
+		a.assessSpace(c)
+	}
+	if a.LockedBy == 0 {
+		a.Add(triage.WatchStopped, "", "this standby is not updated: watch is not running")
+	}
+	a.assessAge(triage.WatchFails, "", "behind", a.BehindSince, a.limits.Lag, a.Unapplied())
+}
+
+func (a *assessment) assessMaster() {
+	if len(a.Copies) == 0 && a.Condition.Name != node.ConditionFailed { // else no copy was read
+		a.Add(triage.NoCopy, "", "no copy of %s is known", cmp.Or(a.Data, "the database"))
+	}
+	for _, c := range a.Copies {
+		a.assessProblem(c)
+		if c.reports != "" {
+			a.Add(triage.StandbyUnfit, c.Where, "%s is current, but reports a problem: %s", c.Where, c.reports)
+		}
+		a.assessLag(c)
+		a.assessSpace(c)
+		a.assessLocks(c)
+		if c.names >= dirlimit.Many { // long before the history is too long to be listed over a connection
+			a.Add(triage.LongHistory, c.Where, "%s has %d files: a recovery needs much memory, and over SFTP or from "+
+				"a bucket it fails at %d", c.Where, c.names, dirlimit.MaxRemote)
+		}
+	}
+	a.assessProof(triage.DrillDue, "", drillLabel, a.Drilled, a.limits.Drill, "no drill has succeeded")
+	for _, c := range a.Copies {
+		if proven := c.keyDrilled; proven != nil && a.limits.Drill != 0 && a.now.Sub(*proven) > a.limits.Drill {
+			when := "since " + fault.Time(*proven)
+			if proven.IsZero() {
+				when = "yet"
+			}
+			a.Add(triage.KeyDrillDue, c.Where, "%s: no drill with recovery.key has succeeded %s", c.Where, when)
+		}
+	}
+	if len(a.Copies) > 0 && a.Copies[0].Free != nil { // it is on this host, which remembers that
+		own := a.Copies[0]
+		a.assessProof(triage.VerifyDue, own.Where, verifyLabel, own.Verified, a.limits.Verified,
+			own.Where+" was not verified")
+	}
+}
+
+// assessProblem adds the Problem of a copy.
+func (a *assessment) assessProblem(c Copy) {
+	kind := triage.Failure
+	if c.Unknown {
+		kind = triage.Unreadable
+	}
+	if c.Unknown || c.Problem != "" {
+		a.Add(kind.With(c.nextStep()), c.Where, "%s: %s", c.Where, c.Problem).Cause = cmp.Or(c.cause, c.Problem)
+	}
+}
+
+// assessLag judges how long a copy of a master has been missing transactions.
+func (a *assessment) assessLag(c Copy) {
+	kind, limit := triage.BackupLag, a.limits.Age
+	if c.Standby {
+		limit = a.limits.Lag
+		if !slices.ContainsFunc(a.Copies, func(r Copy) bool { // else its repository lags
+			return !r.Standby && r.Where == c.follows && r.LastTID != 0 && r.LastTID <= c.LastTID
+		}) {
+			kind = triage.StandbyLag.With(fault.Stepf("%s%s", triage.StandbyLag.Next, fault.Text(c.over)))
+		}
+	}
+	if c.isCounted() {
+		a.assessAge(kind, c.Where, c.Where, c.Since, limit,
+			fmt.Sprintf("%s has been missing %s", c.Where, fault.Count(c.Missing, "transaction")))
+	}
+}
+
+// assessAge adds a measure, and a problem from half of its limit on. What lasts since a time of the future, as a clock
+// was ahead, may last for long: it counts as if it lasted since as far in the past.
+func (a *assessment) assessAge(kind triage.Kind, about, label string, since time.Time, limit time.Duration,
+	what string) {
+	age := time.Duration(0)
+	if !since.IsZero() {
+		age = max(a.now.Sub(since), 0).Round(time.Second)
+	}
+	if repository.IsAhead(since, a.now) {
+		age = since.Sub(a.now).Round(time.Second)
+	}
+	a.measures = append(a.measures, Measure{label, age.Seconds(), limit.Seconds() / 2, limit.Seconds()})
+	if age <= limit {
+		kind = kind.Early()
+	}
+	if age > limit/2 {
+		a.Add(kind, about, "%s for %s", what, units.Elapsed(age))
+	}
+}
+
+// assessProof is assessAge for something that is to be proven from time to time, unless limit is 0.
+func (a *assessment) assessProof(kind triage.Kind, about, label string, since time.Time, limit time.Duration,
+	what string) {
+	switch {
+	case limit == 0:
+	case since.IsZero():
+		a.Add(kind, about, "%s yet", what)
+	default:
+		a.assessAge(kind, about, label, since, limit, what)
+	}
+}
+
+// assessSpace judges the disk of a copy.
+func (a *assessment) assessSpace(c Copy) {
+	if c.Inodes != nil && *c.Inodes < fewInodes {
+		a.Add(triage.NoInodes, c.Where, noInodes, c.Where, fewInodes)
+	}
+	switch {
+	case c.Free == nil:
+	case *c.Free < a.limits.Free:
+		a.Add(triage.NoSpace, c.Where, "%s: %s are free", c.Where, units.Bytes(*c.Free))
+	case *c.Free < c.Full:
+		free, full := units.CompareBytes(*c.Free, c.Full)
+		a.Add(triage.NoSpace.Early(), c.Where, "%s: %s are free, but a full backup needs %s", c.Where, free, full)
+	case !c.FullAt.IsZero() && c.FullAt.Sub(a.now) < a.limits.Full:
+		a.Add(triage.NoSpace.Early(), c.Where, "%s: %s are free, and the repository grows by %s a day", c.Where,
+			units.Bytes(*c.Free), units.Bytes(*c.Daily))
+	}
+}
+
+const noInodes = "%s: its disk has fewer than %d free inodes"
+
+// assessLocks warns unless the shipments of this host have kept the object locks of a target extended. A lock is
+// longer than lock= says, so there is time left to act.
+func (a *assessment) assessLocks(c Copy) {
+	switch l := c.locks; {
+	case l.Days == 0:
+	case l.Failure != "":
+		a.Add(triage.LocksDue, c.Where, "%s: not all object locks were extended: %s", c.Where, l.Failure)
+	case l.Done.Since.IsZero():
+		a.Add(triage.LocksDue, c.Where, "%s: not all object locks are set yet", c.Where)
+	case a.now.After(l.Done.Since.AddDate(0, 0, l.Days)):
+		a.Add(triage.LocksDue, c.Where, "%s: the object locks were last extended at %s, more than %s ago", c.Where,
+			fault.Time(l.Done.Since.Truncate(time.Second)), fault.Count(l.Days, "day"))
+	}
+}
+
+// assessDisks judges the disks of the node itself.
+func (a *assessment) assessDisks() {
+	for _, dir := range a.disks.exhausted {
+		a.Add(triage.NoInodes, "", noInodes, dir, fewInodes)
+	}
+	switch err := a.disks.blobs; {
+	case err == nil:
+	case errors.Is(err, fault.Unreachable), errors.Is(err, fs.ErrPermission):
+		a.Add(triage.Unreadable.With(fault.Advice(err)), "", "cannot examine the blob directory: %s", err)
+	default:
+		a.Add(triage.Failure.With(fault.Advice(err)), "", "%s", err).Cause = fault.Line(err)
+	}
+}

@@ -1,0 +1,100 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/triage"
+	"zodbrepl/restore/node"
+)
+
+func (a *assessment) assessDrill() {
+	d, kind := a.Drill, triage.DrillFailed
+	if d == nil || d.OK {
+		return
+	}
+	where := cmp.Or(a.drillIn, d.Repository)
+	if d.Next != "" {
+		kind.Next = fault.Stepf("%s\nafter the repair, clear this result: %s", fault.Text(d.Next),
+			a.withKey(kind.Clears[0], where))
+	}
+	a.Add(kind, where, "%s: the last drill has failed: %s", d.Repository, d.Problem)
+}
+
+// assessRecords adds the recorded findings.
+func (a *assessment) assessRecords() {
+	for _, u := range a.unread {
+		a.Add(triage.Unreadable.With(fault.Advice(u.err)), u.where, "%s", u.err)
+	}
+	for i, f := range a.Findings {
+		switch {
+		case f.Kind == finding.DamagedData && i > 0 && a.Findings[i-1].Kind == f.Kind:
+			continue // a deeper examination has found the first damage
+		case f.Kind == finding.LostTransactions && a.Condition.Name == node.ConditionDiverged,
+			f.Kind == finding.ReplacedUnderServer && a.server.Astray:
+			continue // the condition has the present state of it
+		}
+		text, about := f.Problem, ""
+		if f.Kind == finding.DamagedRepository {
+			text = fmt.Sprintf("%s is damaged: %s", f.Repository, f.Problem)
+		}
+		if f.Depth > finding.Recent && !f.Found.IsZero() {
+			text += fmt.Sprintf(" (found at %s)", fault.Time(f.Found))
+		}
+		if f.Kind == finding.DamagedRepository || f.Kind == finding.BlobsLeftOut {
+			about = f.Repository
+		}
+		a.Add(triage.Recorded(string(f.Kind)).With(a.stepFor(f)), about, "%s", text).Cause = f.Problem
+	}
+}
+
+// stepFor returns the repair of a finding, and the examination that clears it.
+func (s Status) stepFor(f RecordedFinding) fault.Step {
+	repair, repo, blobs := fault.InRepository(f.Err(), f.Repository), f.Repository, cmp.Or(s.blobs, s.disks.dir)
+	depth := min(max(f.Depth, finding.Recent), finding.Thorough)
+	if s.isStandby() && f.Kind.IsOfData() { // no backup examines its Data.fs
+		depth = max(depth, finding.Broad)
+	}
+	clears := triage.Recorded(string(f.Kind)).Clears[depth]
+	switch {
+	case clears.Name == "":
+		return repair
+	case f.Kind == finding.DamagedBlobs:
+		if blobs = f.Subject; repo == "" && len(s.Copies) > 0 { // of a standby
+			repo = s.Copies[0].Where
+		}
+	case f.Kind == finding.DamagedData && repo != "": // a backup could not write beside Data.fs
+		clears = fault.Run("backup", "--deep")
+	}
+	step := triage.Fill(fault.Stepf("%s\nafter the repair, clear this finding: %s",
+		cmp.Or(repair, fault.Stepf("repair %s", f.Subject)), s.withKey(clears, repo)),
+		map[string]string{triage.Copy: cmp.Or(repo, "REPOSITORY"), triage.Data: cmp.Or(s.Data, f.Subject),
+			triage.Blobs: cmp.Or(blobs, "DIR")})
+	switch {
+	case f.Kind == finding.DamagedData && !s.isStandby():
+		return fault.Stepf("do not restart the ZEO server: it may cut Data.fs off at the damage\n%s", step)
+	case f.Kind == finding.DamagedRepository:
+		accept := "remove the files " + string(f.Kind) + ".* from " + fault.Path(repo, "findings")
+		if filepath.IsAbs(repo) {
+			accept = "rm " + fault.Quote(filepath.Join(repo, "findings", string(f.Kind))) + ".*"
+		}
+		return fault.Stepf("%s\nif no copy has the file, verify finds the damage until prune has removed that chain; "+
+			"to accept it until then, after each verify: %s", step, accept)
+	}
+	return step
+}
+
+// withKey gives recovery.key to a command that reads a repository which this host has opened with writer.key.
+func (s Status) withKey(c fault.Command, repo string) fault.Command {
+	if slices.Contains(c.Args(), triage.Copy) && slices.ContainsFunc(s.Copies, func(o Copy) bool {
+		return o.Where == repo && backend.AbilitiesOf(o.place).Has(backend.IsSealed)
+	}) {
+		return c.With("--key", "recovery.key")
+	}
+	return c
+}

@@ -1,0 +1,78 @@
+package monitor
+
+import (
+	"fmt"
+	"time"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/units"
+)
+
+// Describe says how much of a master's Data.fs a copy has, or how much of it a standby has applied. since is
+// Copy.Since in words: "for 5m".
+func (s Status) Describe(c Copy, since string, now time.Time) string {
+	if s.isStandby() {
+		return s.describeApplied(c, now)
+	}
+	text := "has everything"
+	switch {
+	case c.Problem != "":
+		text = c.Problem
+	case c.Missing > 0:
+		text = fmt.Sprintf("is missing %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
+	case !c.Since.IsZero():
+		text = "is missing the newest full backup, " + since
+	}
+	if c.BlobsOut {
+		text += "; the last backup did not include the blobs"
+	}
+	return text
+}
+
+func (s Status) describeApplied(repo Copy, now time.Time) string {
+	switch {
+	case repo.Problem != "":
+		return repo.Problem
+	case s.Pending > 0:
+		text := fmt.Sprintf("%s, %s, not applied", fault.Count(s.Pending, "entry"), units.Bytes(s.PendingBytes))
+		if !s.BehindSince.IsZero() {
+			text += " for " + units.Duration(now.Sub(s.BehindSince))
+		}
+		return text
+	case !s.BehindSince.IsZero():
+		return s.Unapplied() + " for " + units.Duration(now.Sub(s.BehindSince))
+	case !s.Follows():
+		return "is not followed now: " + s.Condition.Name
+	}
+	return "everything is applied"
+}
+
+// Space says how large a local repository is, how much free space its disk has, and for how long that is enough.
+func (c Copy) Space(now time.Time) string {
+	if c.Free == nil {
+		return ""
+	}
+	text := ""
+	if c.Size != nil {
+		text = "size " + units.Bytes(*c.Size) + ", "
+	}
+	if c.Daily != nil && *c.Daily > 0 {
+		text += fmt.Sprintf("grows by %s a day, ", units.Bytes(*c.Daily))
+	}
+	text += units.Bytes(*c.Free) + " free"
+	if !c.FullAt.IsZero() {
+		text += ", full in about " + units.Duration(c.FullAt.Sub(now))
+	}
+	return text
+}
+
+// Unapplied describes what a standby has not applied.
+func (s Status) Unapplied() string {
+	switch s.Pending {
+	case 0:
+		return "the newest commits of a live backup are not applied"
+	case 1:
+		return "1 entry is not applied"
+	}
+	return fmt.Sprintf("%d entries are not applied", s.Pending)
+}
