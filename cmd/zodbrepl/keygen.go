@@ -24,9 +24,11 @@ but cannot decrypt a transaction or a blob. recovery.key decrypts everything:
 a recovery, a drill and a standby need it. Keep it away from the master, in
 two places. Without it, nobody can recover from an encrypted target.
 
+With --recovery-key, it writes only the writer.key that belongs to that key.
+
 Select a key with the setting key, with --key, or with ?key=FILE in a URL.`,
 		example: "zodbrepl keygen -o keys",
-		usual:   "output",
+		usual:   "output recovery-key",
 		options: func() options { return &keygenOptions{} },
 		run:     each(runKeygen),
 	}
@@ -34,12 +36,14 @@ Select a key with the setting key, with --key, or with ?key=FILE in a URL.`,
 
 type keygenOptions struct {
 	common
-	output string
+	output, recovery string
 }
 
 func (o *keygenOptions) flags() []cli.Flag {
 	return []cli.Flag{
 		needed{textFlag(&o.output, "output o", "", "write writer.key and recovery.key into `DIR`, which is created")},
+		textFlag(&o.recovery, "recovery-key", "",
+			"make no new keys, but derive writer.key again from the recovery.key in `FILE`"),
 		o.jsonFlag(),
 	}
 }
@@ -56,6 +60,9 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 		return fault.New(fault.Usage, "keygen: --output is a URL").Remedy("give a directory of this host")
 	}
 	dir := absolute(o.output)
+	if o.given["recovery-key"] {
+		return deriveWriterKey(o.recovery, dir, out)
+	}
 	key, err := encrypted.Generate(dir)
 	if err != nil {
 		return err
@@ -67,5 +74,23 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 			"  path in the setting key. It cannot decrypt transactions or blobs.\n", doc.Writer)
 		plain.Fprintf(w, "%s\n  Keep it in two safe places, and not on the master. A recovery, a drill and\n"+
 			"  a standby need it. If it is lost, so are the encrypted backups.\n", doc.Recovery)
+	})
+}
+
+func deriveWriterKey(recovery, dir string, out *console) error {
+	key, err := encrypted.ReadKey(recovery)
+	if err != nil {
+		return err
+	}
+	if !key.CanRecover() {
+		return fault.New(fault.Usage, "keygen: %s is a writer.key", recovery).Keeping("nothing was written").
+			Remedy("use that file on the master as it is, or give the recovery.key")
+	}
+	if err := key.DeriveWriter(dir); err != nil {
+		return err
+	}
+	doc := keygenDocument{key.ID(), filepath.Join(dir, encrypted.WriterFile), absolute(recovery)}
+	return out.report(doc, func(w io.Writer) {
+		plain.Fprintf(w, "derived %s, with the id %s; the file is secret\n", doc.Writer, doc.ID)
 	})
 }

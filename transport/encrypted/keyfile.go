@@ -43,11 +43,8 @@ const writerText = `# zodbrepl writer.key, id %s
 // Generate writes a new recovery.key and its writer.key to dir, which it makes if necessary, and returns the recovery
 // key. It refuses if either file exists. A crash leaves none, recovery.key or both, and perhaps a temporary file.
 func Generate(dir string) (*Key, error) {
-	for _, name := range []string{RecoveryFile, WriterFile} {
-		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
-			return nil, fault.New(fault.Usage, "%s exists", filepath.Join(dir, name)).Keeping("nothing was written").
-				Remedy("give another directory; keep the existing key as long as a target is encrypted with it")
-		}
+	if err := refuseExisting(dir, RecoveryFile, WriterFile); err != nil {
+		return nil, err
 	}
 	metadata, err1 := age.GenerateX25519Identity()
 	data, err2 := age.GenerateX25519Identity()
@@ -60,13 +57,44 @@ func Generate(dir string) (*Key, error) {
 		err = writeNew(dir, RecoveryFile, fmt.Sprintf(recoveryText, k.ID(), metadata, data))
 	}
 	if err == nil {
-		err = writeNew(dir, WriterFile, fmt.Sprintf(writerText, k.ID(), metadata, k.dataTo))
+		err = k.writeWriter(dir)
 	}
 	if err != nil {
 		return nil, fault.Unwritable("keys to "+dir, err, "generate the keys in an empty directory").
 			Keeping("no existing key was changed")
 	}
 	return k, nil
+}
+
+// DeriveWriter writes the writer.key that belongs to k to dir, which it makes if necessary. It refuses if the file
+// exists.
+func (k *Key) DeriveWriter(dir string) error {
+	if err := refuseExisting(dir, WriterFile); err != nil {
+		return err
+	}
+	err := durable.MakeDirs(filepath.Clean(dir))
+	if err == nil {
+		err = k.writeWriter(dir)
+	}
+	if err != nil {
+		return fault.Unwritable(WriterFile+" to "+dir, err, "give another directory").
+			Keeping("no existing key was changed")
+	}
+	return nil
+}
+
+func (k *Key) writeWriter(dir string) error {
+	return writeNew(dir, WriterFile, fmt.Sprintf(writerText, k.ID(), k.metadata, k.dataTo))
+}
+
+func refuseExisting(dir string, names ...string) error {
+	for _, name := range names {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			return fault.New(fault.Usage, "%s exists", filepath.Join(dir, name)).Keeping("nothing was written").
+				Remedy("give another directory; keep the existing key as long as a target is encrypted with it")
+		}
+	}
+	return nil
 }
 
 // writeNew creates a file exclusively, whole and durable, for its owner only.
