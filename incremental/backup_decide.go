@@ -57,7 +57,7 @@ func (b *backup) decide(ctx context.Context) error {
 		return err
 	}
 	isInherited := b.inherited != history.Name{}
-	isDue := b.Due.Reason != "" && b.last.Kind == history.Delta
+	isDue := b.Due.Reason != "" && (b.last.Kind == history.Delta || b.last.Entry.Epoch < b.head.Epoch)
 	// The hashes of such a chain vouch for its damage. If no finding says that it is still there, it was repaired.
 	b.suspect = b.suspect || isInherited && (b.Full || isDue || b.broken != "" || !b.isKnownAltered())
 	why, err := b.whyNoDelta(ctx)
