@@ -9,6 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -30,6 +31,17 @@ type ContinueOptions struct {
 	Replaced   bool         // Data.fs may be missing commits that only the journal of a target has
 	Promoted   int          // the epoch that this node was promoted to, 0 for none
 	Log        *slog.Logger // nil: discarded
+	// Node is the promoted node by its state, if known. Its id and its promotions identify its entries.
+	Node history.Node
+	// TakeOver continues the newest epoch in the place of its master, which is lost: Data.fs was recovered.
+	TakeOver bool
+}
+
+func (o ContinueOptions) withDefaults() ContinueOptions {
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Connect = o.Connect.or(o.Options)
+	o.Connect.Log, o.Connect.MayBegin = o.Log, true
+	return o
 }
 
 // Continue lets a repository that was lost, or has lost its log, continue the history that its targets hold, and the
@@ -41,45 +53,20 @@ type ContinueOptions struct {
 // history of this Data.fs. An error means that nothing was begun: a target cannot be read, has transactions that
 // Data.fs lacks, or another host or path writes there (Refused).
 func Continue(ctx context.Context, o ContinueOptions) (continued string, err error) {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	o.Connect = o.Connect.or(o.Options)
-	o.Connect.Log, o.Connect.MayBegin = o.Log, true
-	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{},
-		hints.Read(ctx, o.Repository, sourceHint).Log)
-	if own.Err != nil || len(own.Epochs) > 0 {
-		return "", own.Err
-	}
-	f, closer, err := filestorage.Open(o.Data)
-	if err != nil {
+	o = o.withDefaults()
+	if has, err := o.hasLog(ctx); has || err != nil {
 		return "", err
 	}
-	defer closer.Close()
-	var newest *past
-	for _, where := range o.Targets {
-		p, err := readPast(ctx, o, where, f)
-		if err != nil {
-			return "", fault.New(nil, "the repository %s has no log, and %s may hold its history", o.Repository,
-				where).Because(err).Keeping("nothing was backed up").
-				Remedy("%s\nif that target is lost: remove it from the targets; its history is then not continued",
-					cmp.Or(fault.NextStep(err), fault.Text("make that target readable")))
-		}
-		if p == nil || p.head().Epoch < o.Promoted { // that target gets the promotion
-			continue
-		}
-		if newest == nil || newest.head().Compare(p.head()) < 0 {
-			newest = p
-		}
-	}
-	if newest == nil {
-		return "", nil
+	newest, err := o.newestPast(ctx)
+	if err != nil || newest == nil || newest.head().Epoch < o.Promoted { // the targets get the promotion
+		return "", err
 	}
 	if err := newest.mayContinue(o); err != nil {
 		return "", err
 	}
 	if dir := LocalDir(newest.where); dir != "" && o.Promoted > 0 {
-		if begun, err := o.fetch(ctx, dir); begun || err != nil {
+		o.fetch(ctx, dir)
+		if has, err := o.hasLog(ctx); has || err != nil {
 			return newest.where, err
 		}
 	}
@@ -91,25 +78,47 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 	return newest.where, nil
 }
 
-// fetch brings the newest chain of a promoted node's own history to its first repository: so the next backup is a
-// delta, and the former master need not build its Data.fs anew. It only saves time. If it fails or dies, the next
-// backup is a full: the state of a promoted node knows its epoch, whatever part of the log is there. begun reports
-// whether any is.
-func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, err error) {
-	_, failed := Ship(ctx, ShipOptions{Repository: backend.Dir(from), Targets: []string{o.Repository.String()},
-		Connect: o.Connect, Log: o.Log})
-	if ctx.Err() != nil {
-		return false, ctx.Err()
+func (o ContinueOptions) hasLog(ctx context.Context) (bool, error) {
+	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, hints.Read(ctx, o.Repository, sourceHint).Log)
+	return len(own.Epochs) > 0, cmp.Or(own.Err, ctx.Err())
+}
+
+// newestPast returns the longest history that a target holds, nil for none. A target that cannot be read may hold a
+// longer one, and is an error. Not so before the first backup of a promoted node, which must not wait for a target
+// that may have gone down with the old master.
+func (o ContinueOptions) newestPast(ctx context.Context) (newest *past, unread error) {
+	for _, where := range o.Targets {
+		p, err := readPast(ctx, o, where)
+		if err != nil && unread == nil {
+			unread = fault.New(nil, "the repository %s has no log, and %s may hold its history", o.Repository,
+				where).Because(err).Keeping("nothing was backed up").
+				Remedy("%s\nif that target is lost: remove it from the targets; its history is then not continued",
+					cmp.Or(fault.NextStep(err), fault.Text("make that target readable")))
+		}
+		if p != nil && p.isAfter(newest) {
+			newest = p
+		}
 	}
-	if failed == nil {
-		o.Log.Info("the repository was empty: copied the newest chain from a target", "repository", o.Repository,
-			"target", from)
-		return true, nil
+	isFirst := newest != nil && newest.head().Compare(history.Name{Epoch: o.Promoted}) <= 0
+	if isFirst && !hasBackedUp(ctx, o.Repository) {
+		return newest, ctx.Err()
 	}
-	o.Log.Warn("the newest chain of a target could not be copied: the next backup is a full backup",
-		"repository", o.Repository, "target", from, "err", failed)
-	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, history.Hint{})
-	return len(own.Epochs) > 0, own.Err
+	return newest, unread
+}
+
+// fetch copies the newest chain of a promoted node's own history to its repository: so the next backup is a delta, a
+// target that lags gets what it is missing of that chain, and the former master need not build its Data.fs anew. It
+// only saves time. If it fails or dies, the next backup is a full: the state of a promoted node knows its epoch,
+// whatever part of the log is there.
+func (o ContinueOptions) fetch(ctx context.Context, from string) {
+	_, err := Ship(ctx, ShipOptions{Repository: backend.Dir(from), Targets: []string{o.Repository.String()},
+		Connect: o.Connect, Log: o.Log, onlyNewest: true})
+	if err == nil {
+		o.Log.Info("copied the newest chain from a target", "repository", o.Repository, "target", from)
+	} else if ctx.Err() == nil {
+		o.Log.Warn("the newest chain of a target could not be copied: the next backup is a full backup",
+			"repository", o.Repository, "target", from, "err", err)
+	}
 }
 
 // Shares reports whether a place has the history of o.Data, and changes nothing. For a target, the error may also be
@@ -117,16 +126,11 @@ func (o ContinueOptions) fetch(ctx context.Context, from string) (begun bool, er
 func Shares(ctx context.Context, o ContinueOptions, where string) (bool, error) {
 	o.Connect = o.Connect.or(o.Options)
 	o.Connect.MayBegin = true
-	f, closer, err := filestorage.Open(o.Data)
-	if err != nil {
-		return false, err
-	}
-	defer closer.Close()
-	p, err := readPast(ctx, o, where, f)
+	p, err := readPast(ctx, o, where)
 	if err != nil || p == nil {
 		return false, err
 	}
-	if where == o.Repository.String() {
+	if where == o.Repository.String() || p.head().Epoch < o.Promoted {
 		return true, nil
 	}
 	return true, p.mayContinue(o)
@@ -138,14 +142,18 @@ type past struct {
 	sight  history.Sight
 	node   history.Node   // this one, as far as the log and o.Promoted tell
 	needed []history.Name // the entries that the next backup needs
+	family codec.Family   // of the newest chain
 	lost   error          // Data.fs is missing commits of the journal
 	lacks  bool           // Data.fs lacks the newest transactions
 }
 
 func (p *past) head() history.Name { return p.sight.Line().At.Name }
 
-// readPast reads what a target holds of the history of f, nil for none.
-func readPast(ctx context.Context, o ContinueOptions, where string, f *filestorage.File) (*past, error) {
+// isAfter reports whether p is longer than another, which may be nil.
+func (p *past) isAfter(other *past) bool { return other == nil || other.head().Compare(p.head()) < 0 }
+
+// readPast reads what a target holds of the history of o.Data, nil for none.
+func readPast(ctx context.Context, o ContinueOptions, where string) (*past, error) {
 	target, err := OpenWith(where, o.Connect)
 	if err != nil {
 		return nil, err
@@ -183,12 +191,15 @@ func readPast(ctx context.Context, o ContinueOptions, where string, f *filestora
 	if p.node, err = o.node(ctx, log, p.sight); err != nil {
 		return nil, err
 	}
-	shares, err := p.compare(ctx, f, newest, full, zeros)
+	shares, err := p.compare(ctx, o.Data, newest, full, zeros)
 	if err != nil || !shares {
 		return nil, err
 	}
 	if !o.Replaced && head.Epoch >= o.Promoted && where != o.Repository.String() {
 		p.lost = repository.LeftJournals{Data: o.Data, Blobs: o.Blobs}.Before(ctx, target, head.Name)
+	}
+	if inc, err := repository.IncrementOf(full); err == nil {
+		p.family = inc.Family()
 	}
 	p.needed = []history.Name{full.Name, newest.Name, head.Name}
 	for _, e := range zeros {
@@ -197,10 +208,16 @@ func readPast(ctx context.Context, o ContinueOptions, where string, f *filestora
 	return p, nil
 }
 
-// compare reports whether f is of the history, and sets lacks. A file that was packed since has other positions, and
-// the same last transactions. A file that lacks the newest ones, as that of a stale master, has an older boundary.
-func (p *past) compare(ctx context.Context, f *filestorage.File, newest, full history.Record, zeros history.Zeros) (
+// compare reports whether a Data.fs is of the history, and sets lacks. A file that was packed since has other
+// positions, and the same last transactions. One that lacks the newest ones, as that of a stale master, has an older
+// boundary.
+func (p *past) compare(ctx context.Context, data string, newest, full history.Record, zeros history.Zeros) (
 	bool, error) {
+	f, closer, err := filestorage.Open(data)
+	if err != nil {
+		return false, err
+	}
+	defer closer.Close()
 	if holds, err := (repository.Boundary{Boundary: newest.Data.Boundary}).Holds(f); err != nil || holds {
 		return holds, err
 	}
@@ -246,7 +263,10 @@ func (o ContinueOptions) node(ctx context.Context, log *history.Log, s history.S
 	}
 	n = history.Node{Role: history.Master, Host: history.Printable(host), Path: history.Printable(path)}
 	if o.Promoted > 0 {
-		n.At.Name.Epoch = o.Promoted
+		n.ID, n.Turns, n.At.Name.Epoch = o.Node.ID, o.Node.Turns, o.Promoted
+		return n, nil
+	}
+	if o.TakeOver {
 		return n, nil
 	}
 	return n, log.Identify(ctx, s, &n)
@@ -254,17 +274,24 @@ func (o ContinueOptions) node(ctx context.Context, log *history.Log, s history.S
 
 // mayContinue asks the judge whether this host and path may write the next entry.
 func (p *past) mayContinue(o ContinueOptions) error {
-	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt, Node: p.node})
-	switch {
+	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt || o.TakeOver, Node: p.node})
+	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
+	takeOver := fault.Run("backup", "--take-over")
+	switch host := p.sight.Epochs[len(p.sight.Epochs)-1].Host; {
+	case o.Promoted == 0 && v.Rule == history.OtherWriter:
+		return fault.New(nil, "").Because(v.Error()).Remedy(orLost+"\n"+
+			"if this host is a copy of the master, stop its zodbrepl jobs\n"+
+			"if this is the master in a new container, set node-name to %s", host, takeOver, host)
+	case o.Promoted == 0 && v.Rule == history.Superseded && !p.lacks:
+		return fault.New(nil, "").Because(v.Error()).Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
 	case v.Step != history.RecordHead && v.Step != history.CreateNext:
 		return incremental.Refusal(v)
-	case p.lacks:
+	case p.lacks && !o.Replaced:
 		return fault.New(fault.Diverged, "%s has transactions of this database that are missing from %s", p.where,
 			o.Data).Keeping("nothing was backed up").
-			Remedy("to see these transactions: zodbrepl diff\n"+
-				"to keep them: recover a Data.fs from that target\n"+
-				"to give them up, and move the target's history to quarantine: %s, then %s",
-				fault.Run("backup", "-f", o.Data, "-r", o.Repository), fault.Run("ship", "--anew"))
+			Remedy("to see these transactions: zodbrepl diff\n" +
+				"to keep them: recover a Data.fs from that target\n" +
+				"to continue without them (the target keeps its recovery points), run this command with --replaced")
 	}
 	return p.lost
 }

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -108,7 +109,7 @@ func TestAnotherHostsHistoryIsContinuedOnlyWhenAdopted(t *testing.T) {
 	require.ErrorIs(t, err, fault.Refused)
 	require.ErrorContains(t, err, "bms9")
 	require.ErrorContains(t, err, hostname(t))
-	require.Contains(t, fault.Next(err), "--adopt")
+	require.Contains(t, fault.Next(err), "--take-over")
 	require.Empty(t, tree(t, string(m.repo)))
 	o.Adopt = true
 	from, err := Continue(t.Context(), o)
@@ -144,7 +145,13 @@ func TestAStaleMasterWithoutARepositoryContinuesNothing(t *testing.T) {
 			require.ErrorIs(t, err, fault.Refused)
 			require.ErrorContains(t, err, "bms2 was promoted")
 			require.Contains(t, fault.Next(err), "zodbrepl rejoin")
+			require.Equal(t, !lacks, strings.Contains(fault.Next(err), "--take-over"))
 			require.Empty(t, tree(t, string(m.repo)))
+		}
+		if o := m.continuing(dir); lacks {
+			o.TakeOver = true
+			_, err = Continue(t.Context(), o)
+			require.ErrorIs(t, err, fault.Diverged)
 		}
 	}
 }
@@ -162,8 +169,16 @@ func TestADataThatLacksTransactionsIsNotContinued(t *testing.T) {
 	require.NoError(t, os.WriteFile(o.Data, old, 0o644))
 	_, err = Continue(t.Context(), o)
 	require.ErrorIs(t, err, fault.Diverged)
-	require.NotEmpty(t, fault.Next(err))
+	require.Contains(t, fault.Next(err), "--replaced")
 	require.Empty(t, tree(t, string(m.repo)))
+
+	m.goBack(int64(len(old)))
+	o.Replaced = true
+	_, err = Continue(t.Context(), o)
+	require.NoError(t, err)
+	m.backup(func(o *incremental.BackupOptions) { o.Replaced = true })
+	m.ship(dir)
+	m.requireRecovered(dir)
 }
 
 // A promoted node delivers its promotion to a target that ends before it, and continues one that has it.

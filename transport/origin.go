@@ -3,19 +3,17 @@ package transport
 import (
 	"context"
 
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/origin"
 )
 
-// origin returns what the own log shows of the target's head.
+// origin returns how the target's head stands in the repository, and from which full the target continues if not with
+// the next entry.
 func (s *shipment) origin(ctx context.Context, line history.Line, head history.Ref) (history.Origin, error) {
-	o, err := s.own.Origin(ctx, line, head)
-	if o.Head == history.Absent && head == s.sent {
-		o.Head = history.Same // retention has removed it here since
-	}
-	if o.Head == history.Absent && o.Chain.Compare(head.Name) > 0 && isMigrated(ctx, s.log, head) {
-		o.Head = history.Same // it was removed here by hand, and the next chain does not depend on it
-	}
-	if s.lacks == head.Next() {
+	o, err := origin.Source{Repository: s.Repository, Log: s.own, Line: line, Data: s.data,
+		Hint: hints.Hint{Log: history.Hint{Head: s.sent}, Told: s.hint.Told}}.Of(ctx, s.log, s.there)
+	if s.lacks == head.Next() || s.onlyNewest && o.Chain.Compare(head.Next()) > 0 {
 		o.Next = ""
 	}
 	if head == line.At || err != nil || !s.All && !(o.Next == "" && isMigrated(ctx, s.log, head)) {

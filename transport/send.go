@@ -91,7 +91,14 @@ func (s *shipment) settleJournals(ctx context.Context) func() error {
 	left := repository.LeftJournals{Data: s.data, Blobs: s.Blobs, Repository: s.Repository, Replaced: s.Replaced,
 		Log: s.Log}
 	done, head := make(chan error, 1), s.hint.Log.Head.Name
-	go func() { done <- orNewTarget(left.Before(ctx, s.target, head)) }()
+	hasEnded := head.Epoch < s.from.Line().At.Epoch
+	go func() {
+		err := left.Before(ctx, s.target, head)
+		if left.Replaced = hasEnded && errors.Is(err, repository.ErrWentBack); left.Replaced {
+			err = left.Before(ctx, s.target, head) // the promoted host did not have these commits: they are stale
+		}
+		done <- orNewTarget(err)
+	}()
 	return sync.OnceValue(func() error { return <-done })
 }
 

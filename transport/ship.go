@@ -45,6 +45,10 @@ type ShipOptions struct {
 	// Progress receives the progress of each target: one call at a time for a target, but several at once for
 	// different targets. nil: none.
 	Progress func(ShipProgress)
+	// AfterBackup: the targets are those of the backups, and none is to become the repository. See RefuseTarget.
+	AfterBackup bool
+
+	onlyNewest bool // a target that lags gets no chain before the newest
 }
 
 // TargetResult is the outcome for one target.

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/origin"
 	"zodbrepl/internal/problem"
 )
 
@@ -232,6 +233,8 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.sendNames(ctx, s.dat.full)
 	s.fetchNames(ctx)
 	s.forwardDamage(ctx)
+	s.noteSource(ctx)
+	s.reported().IsNewReason(origin.Refused, "")
 	if err := s.extendLocks(ctx); err != nil {
 		return err
 	}

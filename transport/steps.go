@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/origin"
 )
 
 // maxAgain is how often a run takes the same step: another host may be faster.
@@ -151,6 +152,11 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
+		s.reported().IsNewReason(origin.Refused, string(v.Rule))
+	case history.Incomparable:
+		s.reported().IsNewReason(origin.Refused, string(v.Rule))
+	case history.NeedsFull:
+		return true, s.askForFull(ctx, v)
 	}
 	if err = explained(v); err != nil && isOther(v) && v.Rule != history.Unreadable && s.checkAnew() != nil {
 		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+

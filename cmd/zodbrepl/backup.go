@@ -78,6 +78,7 @@ type backupOptions struct {
 	fullOptions
 	liveOptions
 	deep, adopt, replaced   bool
+	takeOver                bool
 	codec, nice             string
 	level                   int
 	requireAddress, targets []string
@@ -99,6 +100,8 @@ func (o *backupOptions) flags() []cli.Flag {
 		o.jobsFlag(), niceFlag(&o.nice),
 		boolFlag(&o.adopt, "adopt",
 			"continue the history of another host or path, once: this host was renamed, or Data.fs moved"),
+		boolFlag(&o.takeOver, "take-over",
+			"continue the history of a master that is lost, once: Data.fs was recovered, and the repository is new"),
 		boolFlag(&o.replaced, "replaced",
 			"back up a Data.fs in which backed-up transactions are missing or changed, once: it was replaced, rolled "+
 				"back or edited"),
@@ -151,6 +154,7 @@ type backup struct {
 	out  *console
 	base incremental.BackupOptions // of each increment
 	to   transport.Options
+	site transport.ContinueOptions // of each increment
 }
 
 func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, error) {
@@ -174,7 +178,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	if b.base.Policy, err = o.policy(); err != nil {
 		return nil, err
 	}
-	st, _, err := node.ReadState(o.data)
+	st, hasState, err := node.ReadState(o.data)
 	if err != nil {
 		return nil, err
 	}
@@ -186,13 +190,30 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 		return nil, err
 	}
 	b.to.MayBegin = true
-	if len(o.targets) > 0 { // the history of a lost repository goes on, as its targets have it
-		b.base.RestoreLog = func(ctx context.Context) error {
-			_, err := transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: o.data,
-				Targets: o.targets, Connect: b.to, Adopt: o.adopt, Replaced: o.replaced, Promoted: st.Epoch(),
-				Blobs: b.base.Blobs.Directory, Log: log})
-			return keeping(err, "nothing was backed up")
-		}
-	}
+	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
+		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState})
 	return b, node.RequireAddresses(ctx, o.requireAddress)
+}
+
+// asPromoted adds what the state of a promoted node knows.
+func asPromoted(st node.State, c transport.ContinueOptions) transport.ContinueOptions {
+	if st.Role == node.Promoted {
+		c.Promoted, c.Node = st.Epoch(), st.View("")
+	}
+	return c
+}
+
+// increment makes one increment, which the targets can take.
+func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (incremental.BackupResult, error) {
+	site := b.site
+	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
+	o, err := transport.Prepare(ctx, site, o)
+	if err != nil {
+		return incremental.BackupResult{}, keeping(err, "nothing was backed up")
+	}
+	res, err := node.Backup(ctx, o)
+	if err == nil {
+		b.site.TakeOver = false
+	}
+	return res, err
 }

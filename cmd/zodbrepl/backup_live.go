@@ -108,7 +108,8 @@ func (b *backup) liveShipments(where string) func(context.Context, bool) error {
 	var reported problem.Tracker
 	return func(ctx context.Context, known bool) error {
 		_, err := transport.Ship(ctx, transport.ShipOptions{Repository: b.base.Repository, Targets: []string{where},
-			Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known})
+			Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known,
+			AfterBackup: true})
 		if err != nil && !errors.Is(err, transport.ErrNames) {
 			return err
 		}
@@ -133,7 +134,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 				o.Replaced, o.Adopt = false, false
 			}
 			o.Claim = nodename.IsConfigured() && !begun.Load()
-			res, err := node.Backup(ctx, o)
+			res, err := b.increment(ctx, o)
 			if ctx.Err() == nil {
 				hooks.Add(hook.Spec{Name: "after", Operation: "backup", Command: b.after,
 					Result: backupDocument{BackupResult: res}, Err: err})
@@ -146,9 +147,10 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 			}
 			begun.Store(true)
 			tellFull(o.Log, res)
-			if res.Due.Reason != "" && o.Due.Reason == "" {
-				o.Due = res.Due
-				continue
+			if o.Due.Reason == "" {
+				if o.Due = cmp.Or(res.Due, transport.Bridge(ctx, o.Repository)); o.Due.Reason != "" {
+					continue
+				}
 			}
 			if pruning.TryLock() {
 				go func() { // the journal goes on meanwhile

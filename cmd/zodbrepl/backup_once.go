@@ -13,7 +13,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
-	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -61,7 +60,7 @@ func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (do
 	o.Progress, o.Blobs.Progress, done = b.out.siteProgress("backup")
 	o.Due = due
 	err = b.patiently(ctx, func() (err error) {
-		doc.BackupResult, err = node.Backup(ctx, o)
+		doc.BackupResult, err = b.increment(ctx, o)
 		return err
 	})
 	done()
@@ -74,13 +73,20 @@ func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (do
 	if len(b.targets) > 0 {
 		doc.Ship, err = b.shipAll(ctx)
 	}
+	if bridge := transport.Bridge(ctx, o.Repository); bridge.Reason != "" && due.Reason == "" && unnamed == nil {
+		// It is made also if another target has failed, and waits neither for --full-at nor for other databases.
+		var full backupDocument
+		if full, err = b.backUpAndShip(ctx, bridge); full.Action != "" {
+			doc = full
+		}
+	}
 	return doc, cmp.Or(doc.Damage, unnamed, err)
 }
 
 func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult, err error) {
 	err = b.patiently(ctx, func() (err error) {
 		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
-			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory})
+			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true})
 		return err
 	})
 	return results, err

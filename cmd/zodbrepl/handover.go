@@ -98,6 +98,9 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
+	if err := transport.RefuseTarget(ctx, dir, o.data); err != nil {
+		return nil, err
+	}
 	repo := dir.String()
 	log := out.logger()
 	to, err := o.connect(log)

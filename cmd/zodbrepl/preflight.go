@@ -74,8 +74,8 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 		return place, transport.LocalDir(where), err
 	}
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
-		return transport.Shares(ctx, transport.ContinueOptions{Repository: backend.Dir(p.Repository), Data: data,
-			Connect: to}, where)
+		return transport.Shares(ctx, asPromoted(st, transport.ContinueOptions{Repository: backend.Dir(p.Repository),
+			Data: data, Connect: to}), where)
 	}
 	p.Known = append(configFindings(ctx, &o.common), tryNotifications(ctx, &o.common)...)
 	result.Verdict = monitor.Preflight(ctx, p)

@@ -33,6 +33,10 @@ served at the same time: a slow or dead target does not delay the others. The
 output shows the status of each standby that follows a target. If a target
 is known to be damaged, ship sends what is new, and exits with code 4.
 
+A target that is missing increments which this repository does not have
+continues with a full backup. If there is none that it can take, ship exits
+with code 6, and the next backup makes one.
+
 If another host was promoted, the log of the target shows it. Then ship
 copies the promotion into this repository, which refuses backups from then
 on.

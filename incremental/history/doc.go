@@ -68,6 +68,11 @@
 // old master included. A promotion is also the way on when the begin of the newest epoch belongs to a node that has
 // forgotten it.
 //
+// A target follows every change of master, whatever entries the new master has. An epoch that began alike in both logs
+// and has ended is closed where the target stands, and a full bridges the gap. Within the newest epoch a target may
+// hold another branch of the same master, so there a bridge needs evidence: the database has the target's last
+// transaction, or a pack explains its absence. A target gets no delta that it could not apply (NeedsFull).
+//
 // A repository on a dead history is begun anew: its whole log and data are renamed to quarantine. It is a named
 // operation, never a consequence of a verdict.
 //

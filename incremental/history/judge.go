@@ -249,6 +249,8 @@ func (v View) shipNext() Verdict {
 		return v.shipEpoch(e)
 	case log.Here == Same && e.Head == n.At && v.Origin.Next == Taken:
 		return v.about(MustSend, CopyNext, follows(e))
+	case log.Here == Same && e.Head == n.At && v.Origin.Head == Unjoined:
+		return v.about(NeedsFull, Stop, e.Head)
 	case log.Here == Same && e.Head == n.At:
 		return v.say(NothingNew, Stop)
 	case log.Here == Same && e.Kind == Taken && v.Origin.Head == Same:
@@ -284,25 +286,27 @@ func (v View) shipEpoch(e Epoch) Verdict {
 	return v.deliver()
 }
 
-// sendAfter answers for a target that ends with the head of e. A source that lacks what follows, since it was
-// removed there or never arrived, sends from its chain on, or only what began later. So does every source to a target
-// that has no increment yet.
+// sendAfter answers for a target that ends with the head of e. It gets the entry that follows, if the source has that
+// and the target can use it. Otherwise a full bridges the gap: that of the source's chain, in this epoch or a later
+// one, or else a new one. A target that has no increment yet begins with that chain, too.
 func (v View) sendAfter(e Epoch) Verdict {
 	from := v.Origin
 	later := from.Chain.Compare(e.Head.Name) > 0
+	isUsable := from.Head == Same && from.Next != "" && !from.Next.Closes() ||
+		from.Head == Unjoined && from.Next == Full
 	switch {
 	case from.Head == Other:
 		return v.by(TwoHistories, Stop, e.Head, e)
-	case from.Head != Same:
+	case from.Head != Same && from.Head != Unjoined && from.Head != Covered && !v.Node.hasEnded(e):
 		return v.about(Incomparable, Stop, e.Head)
-	case from.Next != "" && !from.Next.Closes() && !(later && bare(v.Log.Epochs)):
+	case isUsable && !(later && bare(v.Log.Epochs)):
 		return v.about(MustSend, CopyNext, follows(e))
 	case later && from.Chain.Epoch == e.Head.Epoch:
 		return v.about(MustSend, CopyNext, Ref{Name: from.Chain})
 	case e.Head.Epoch < v.Node.At.Epoch:
 		return v.deliver()
 	}
-	return v.about(Incomparable, Stop, e.Head)
+	return v.about(NeedsFull, Stop, e.Head)
 }
 
 func (v View) handover() Verdict {

@@ -160,7 +160,8 @@ func fieldsOf(words []string) fields {
 func (f fields) has(key string) bool { _, ok := f[key]; return ok }
 
 func (f fields) standing(key string) Standing {
-	return Standing(max(0, slices.Index([]string{"", "absent", "same", "other", "closing"}, f[key])))
+	return Standing(max(0, slices.Index([]string{"", "absent", "same", "other", "closing", "unjoined",
+		"covered"}, f[key])))
 }
 
 func (f fields) ref(t *testing.T, key string) Ref { return ref(t, f[key]) }
@@ -204,7 +205,7 @@ func TestTheJudgeAnswersEveryView(t *testing.T) {
 			e.Fork.Epoch = min(e.Fork.Epoch, i) // as Decode requires
 			v.Log.Epochs = append(v.Log.Epochs, e)
 		}
-		v.Origin = Origin{Standing(rapid.IntRange(0, 4).Draw(t, "there")), kind.Draw(t, "behind"),
+		v.Origin = Origin{Standing(rapid.IntRange(0, 6).Draw(t, "there")), kind.Draw(t, "behind"),
 			refs.Draw(t, "chain").Name}
 		for q := Backup; q <= Rejoin; q++ {
 			d := Judge(q, v)

@@ -84,6 +84,7 @@ const (
 	NotShipped     Rule = "not shipped"
 	NothingApplied Rule = "nothing applied"
 	Incomparable   Rule = "incomparable"
+	NeedsFull      Rule = "needs a full"
 )
 
 // Verdict is the answer to a question.
@@ -279,10 +280,16 @@ var sentences = map[Rule]sentence{
 	NothingApplied: {kind: fault.Refused, what: "this node has applied nothing", kept: "nothing was changed",
 		next: advise("let watch catch up first\notherwise recover a Data.fs")},
 	Incomparable: {kind: fault.Gap,
-		what: "{place} ends at {entry}, which this repository cannot continue: the target may hold another history",
+		what: "{place} ends at {entry}, which this repository does not have, and nothing shows that this database " +
+			"continues it: the target may hold another history",
 		kept: "nothing was sent there",
-		next: advise("if another repository has this entry, ship from that repository\n" +
-			"otherwise ship with --anew, which quarantines the contents of {place}")},
+		next: advise("see who wrote the last entries there: %s\n"+
+			"if the history of this host is right, ship to a new, empty target, and keep that one",
+			fault.Run("log", "-r", "{place}"))},
+	NeedsFull: {kind: fault.Gap,
+		what: "{place} ends at {entry}, and is missing increments that it cannot get any more: it needs a full backup",
+		kept: "its recovery points are unchanged",
+		next: advise("the next backup on the master makes one; to make it now: %s", fault.Run("backup", "--full"))},
 }
 
 // OK reports whether the verdict is no failure.
@@ -306,7 +313,7 @@ func (v Verdict) NextStep() fault.Step { return v.step(sentences[v.Rule].next) }
 func (v Verdict) NextStepWithoutQuarantine() fault.Step {
 	next := sentences[v.Rule].next
 	switch v.Rule {
-	case TwoHistories, WentBack, Outdated, Incomparable: // their last alternative is the quarantine
+	case TwoHistories, WentBack, Outdated: // their last alternative is the quarantine
 		kept := next.format[:strings.LastIndex(next.format, "\n")]
 		next = advise(kept+"\nto keep this host's history, ship to a new prefix or directory: a bucket or an "+
 			"encrypted target holds only one", next.commands[:strings.Count(kept, "%s")]...)

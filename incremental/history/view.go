@@ -12,6 +12,11 @@ const (
 	Same                    // the log has this very entry: everything before it is the same as well
 	Other                   // the log has another entry of that name
 	Closing                 // the log has an entry of that name that closes the epoch there
+
+	// Only of the head of a target, in the log that is shipped there:
+
+	Unjoined // as Same, but the target is missing the chain that leads there, so no delta can follow
+	Covered  // the log does not have the entry, but the database continues it
 )
 
 // Epoch is one epoch as a log shows it.
@@ -139,6 +144,19 @@ func (l Line) Anchor(newest int) Ref {
 		return Ref{}
 	}
 	return at
+}
+
+// NeedsEvidence reports whether only the database can show that the line continues a log, if the log of the line does
+// not have the head of e, its newest epoch. An epoch that began alike and has ended needs none: whatever its master
+// wrote is on the line, or stale. And no evidence helps if the head is not before the end of the line.
+func (l Line) NeedsEvidence(e Epoch) bool {
+	return !l.hasEnded(e) && e.Head.Compare(l.Anchor(e.Head.Epoch).Name) < 0
+}
+
+// hasEnded reports whether an epoch of a log of the same lineage is one that a promotion on the line has ended.
+func (l Line) hasEnded(e Epoch) bool {
+	isShared := func(t Turn) bool { return t.Zero == e.Zero }
+	return e.Head.Epoch < l.At.Epoch && (e.Head.Epoch == 1 || slices.ContainsFunc(l.Turns, isShared))
 }
 
 // Line returns the timeline of a log's head, for shipping from it.

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/origin"
 	"zodbrepl/restore/node"
 )
 
@@ -217,7 +218,8 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 			if v.Node.ID, v.Node.Kind = at.Node, at.Kind; st.Node != "" && at.Node != st.Node {
 				v.Node.Role = history.Standby // as ship does: another host has written what is there last
 			}
-			v.Origin, err = from.Origin(ctx, line, v.Log.Hint().Head)
+			v.Origin, err = origin.Source{Repository: repo, Log: from, Line: line, Data: s.Data,
+				Hint: hints.OfTarget(ctx, repo, target.String())}.Of(ctx, log, v.Log)
 		}
 		if err != nil {
 			v.Log.Err = err

@@ -29,6 +29,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository internal/fault"},
 	{"internal/stale", "internal/durable incremental/backend incremental/history incremental/journal " +
 		"incremental/repository"},
+	{"internal/origin", "filestorage incremental/backend incremental/hints incremental/history " +
+		"incremental/repository"},
 	{"internal/dirlimit", "internal/fault"},
 	{"internal/readtest", "internal/fault incremental/backend"},
 	{"internal/zconfig", "internal/fault"},
@@ -81,7 +83,7 @@ var allowed = []struct{ from, to string }{
 
 	{"transport", "internal/... filestorage incremental incremental/backend incremental/blob incremental/hints " +
 		"incremental/history incremental/repository incremental/retention transport/sftp transport/ssh " +
-		"incremental/finding transport/s3 transport/encrypted transport/internal/segments"},
+		"incremental/codec incremental/finding transport/s3 transport/encrypted transport/internal/segments"},
 	{"transport/s3", "internal/... incremental/backend incremental/blob"},
 	{"transport/encrypted", "internal/... incremental/backend incremental/blob incremental/history " +
 		"incremental/repository"},

@@ -14,7 +14,7 @@ import (
 const segmentEvery = time.Second
 
 // errJournalTaken is why follow ends when a target cannot take the journal after the newest entry.
-var errJournalTaken = errors.New("a target has the journal of an earlier run")
+var errJournalTaken = errors.New("a target needs the next increment")
 
 func (t Target) hasSegments() bool { return t.Abilities().Has(backend.SegmentsJournals) }
 

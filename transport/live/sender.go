@@ -18,13 +18,14 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/origin"
 	"zodbrepl/internal/problem"
 )
 
 // stream is the journal behind the newest entry, in memory. Each place gets it at its own pace.
 type stream struct {
 	observer Observer
-	taken    atomic.Pointer[history.Name] // a target has another journal after this entry, and needs the next entry
+	taken    atomic.Pointer[history.Name] // a target cannot take the journal after this entry, and needs the next one
 	mu       sync.Mutex
 	streamed
 }
@@ -203,6 +204,10 @@ func (s *sender) run(ctx context.Context) {
 			}
 			if s.Ship == nil {
 				s.stream.change(func() { s.stream.fails = true })
+			}
+			if errors.Is(err, origin.ErrNeedsFull) {
+				entry := s.stream.now().entry
+				s.stream.taken.Store(&entry)
 			}
 			s.beside, stuck = false, s.has
 			s.stream.observer.Arrives(s.String(), err)

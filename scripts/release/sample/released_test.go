@@ -149,6 +149,17 @@ func TestReleasedNodesContinueInPlace(t *testing.T) {
 	forEachSample(t, true, func(c check) func(*site) { return c.resume })
 }
 
+// The standby was promoted by the first release, and is upgraded before its first backup into its own repository.
+func TestANodeThatTheFirstReleasePromotedBeginsItsRepository(t *testing.T) {
+	t.Parallel()
+	needNamespaces(t)
+	s := openSample(t, filepath.Join(released, "aa0274d", sampleDir), "first-promoted", true)
+	s.mkdir("own")
+	s.commit("bms2", "today", small)
+	s.run("bms2", s.cronLine("bms2", "own", "bms2/repo"))
+	s.requireHolds("bms2/repo", "today")
+}
+
 // The files were moved to another host and path, where a master needs --adopt. This works without namespaces.
 func TestReleasedNodesContinueAfterAMove(t *testing.T) {
 	if probeNamespaces(binary) == nil {

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/testkit"
+)
+
+// The hosts share a directory, and each handover leaves the off-site target without the last increments.
+func TestOffsiteFollowsAHandoverAndBack(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		require.NoError(t, os.Mkdir("share", 0o750))
+		// Nothing is fetched from an encrypted directory.
+		s.words["SHARE"] = "file://" + absolute("share") + "?key=" + absolute("keys/recovery.key")
+		a, b := s.blobSite, blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
+		const onA, onB = " A --node-name a ", " B --node-name b "
+		s.run(0, "backup"+onA+"-r repo --ship SHARE --ship WRITE")
+		for i, turn := range []struct {
+			from, to         string
+			old, next        blobSite
+			oldRepo, newRepo string
+		}{{onA, onB, a, b, "-r repo", "-r b/repo"}, {onB, onA, b, a, "-r b/repo", "-r repo"}} {
+			turn.old.upload(filestorage.OID(2+2*i), "second")
+			watch := s.start("watch" + turn.to + "--from SHARE --accept-handover --interval 50ms")
+			s.run(0, "backup"+turn.from+turn.oldRepo+" --ship SHARE --wait-for 1")
+			s.run(0, "handover"+turn.from+turn.oldRepo+" --target SHARE --target WRITE --to SHARE")
+			s.printed.WriteString(watch.stderr.String())
+			s.run(0, "watch --once"+turn.from+"--from SHARE")
+			turn.next.upload(filestorage.OID(3+2*i), "second")
+			s.run(0, "backup"+turn.to+turn.newRepo+" --ship SHARE --ship WRITE")
+			s.run(0, "check"+turn.to+turn.newRepo+" --target SHARE --target WRITE")
+			s.blobSite = turn.next
+			s.requireRecovered("-r READ")
+		}
+		s.run(0, "verify -r READ")
+	}, testkit.Size([]string{"encrypted bucket"}, append([]string{"sftp"}, offsiteKinds...))...)
+}
+
+// The promotion reaches the target from a repository without the last increment, which can then never arrive.
+func TestOffsiteGetsTheFullBackupThatItNeeds(t *testing.T) {
+	const onB = " B --node-name b -r b/repo "
+	for name, backUp := range map[string]func(s *offsite){
+		"from cron": func(s *offsite) { s.run(0, "backup"+onB+"--ship WRITE") },
+		"from ship": func(s *offsite) {
+			require.Contains(s.t, s.run(6, "ship --node-name b -r b/repo --to WRITE"), "needs a full backup")
+			s.run(0, "backup"+onB)
+			s.run(0, "ship --node-name b -r b/repo --to WRITE")
+		},
+		"live": func(s *offsite) {
+			live := s.start("backup --live" + onB + "--ship WRITE")
+			until(s.t, "a second full backup", func() bool { return len(s.stored(`\.fsz$`)) == 2 })
+			s.stop(live)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffsite(t, "encrypted directory")
+			s.backup()
+			s.upload(2, "second")
+			s.run(0, "backup A -r repo")
+			s.run(0, "ship -r repo --to b/repo")
+			s.run(0, "watch --once B --node-name b --from b/repo")
+			s.run(0, "promote B --node-name b")
+			require.NoError(t, errors.Join(os.MkdirAll("out/log", 0o750),
+				os.Link("b/repo/log/00002-0000000000", "out/log/00002-0000000000")))
+			s.run(0, "ship -r out --to WRITE")
+			s.blobSite = blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
+			s.upload(3, "second")
+			s.run(0, "backup"+onB)
+			require.Contains(t, s.run(2, "check"+onB+"--target WRITE"), "needs a full backup")
+			backUp(s)
+			s.run(0, "check"+onB+"--target WRITE")
+			s.requireRecovered("-r READ")
+		})
+	}
+}
+
+// The master had handed over, and its successor had made no commit. The new host has the name and the path of either,
+// or of none.
+func TestOffsiteIsAllThatIsLeft(t *testing.T) {
+	for _, host := range testkit.Size([]string{"a"}, []string{"a", "b", "c"}) {
+		t.Run(host, func(t *testing.T) {
+			s := newOffsite(t, "encrypted bucket")
+			s.run(0, "backup A -r repo --ship WRITE --node-name a")
+			s.run(0, "watch --once B --from READ --node-name b")
+			s.run(0, "promote B --node-name b")
+			s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
+			s.run(3, "backup A -r repo --ship WRITE --node-name a --take-over") // a stale master
+			s.run(3, "backup A -r repo --ship WRITE --node-name a --take-over")
+			writer := s.read("keys/writer.key")
+			for _, lost := range []string{"a", "b", "repo", "keys/writer.key"} {
+				require.NoError(t, os.RemoveAll(lost))
+			}
+
+			s.run(0, "keygen --recovery-key keys/recovery.key -o keys")
+			require.Equal(t, writer, s.read("keys/writer.key"))
+			require.Contains(t, s.run(2, "keygen --recovery-key keys/recovery.key -o keys"), "exists")
+			require.Contains(t, s.run(2, "keygen --recovery-key keys/writer.key -o out"), "is a writer.key")
+			require.NoError(t, os.Mkdir("a", 0o750))
+			s.run(0, "recover -r READ -o a/Data.fs --blobs a/blobs")
+			conf := fmt.Sprintf("<zeo>\naddress 8100\n</zeo>\n<filestorage 1>\npath %s\nblob-dir %s\n</filestorage>\n",
+				absolute(s.data), absolute(s.blobs))
+			require.NoError(t, os.WriteFile("zeo.conf", []byte(conf), 0o600))
+			require.NoError(t, os.WriteFile("site.yaml", []byte("node-name: "+host+"\n"), 0o600))
+			t.Setenv("ZODBREPL_CONFIG", absolute("site.yaml"))
+			s.run(1, "init zeo.conf -r repo --target TARGET --key keys/writer.key")
+			refusal := s.run(3, "backup")
+			require.Contains(t, refusal, "backup --take-over")
+			require.NotRegexp(t, "--adopt|--anew", refusal)
+			s.run(0, "backup --take-over")
+			s.upload(2, "second")
+			s.run(0, "backup")
+			s.run(0, "check")
+			s.requireRecovered("-r READ")
+		})
+	}
+}

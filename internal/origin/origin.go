@@ -1,0 +1,105 @@
+// Package origin finds out how the head of a target stands in the repository that is shipped there. That is the fact
+// by which history.Judge decides what the target gets next, for ship and for check alike.
+//
+// A repository need not have the entries that a target lags at: another master made them, or retention removed them.
+// Then other evidence shows that the target has no other history, and a full backup bridges the gap.
+package origin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+)
+
+// Refused is the topic in the hint about a target that was found to hold another history, until a shipment succeeds.
+const Refused = "another history"
+
+// ErrNeedsFull is a kind of the error of a shipment with the verdict history.NeedsFull.
+var ErrNeedsFull = errors.New("a target needs a full backup")
+
+// Source is the repository that is shipped.
+type Source struct {
+	Repository backend.Source
+	Log        *history.Log
+	Line       history.Line
+	Data       string     // path of the live Data.fs; "": it is on another host
+	Hint       hints.Hint // about the target, as the last shipment left it
+}
+
+// Of returns how the head of a target stands in the source. there is the sight of its log, which has an entry.
+func (s Source) Of(ctx context.Context, target *history.Log, there history.Sight) (history.Origin, error) {
+	e := there.Epochs[len(there.Epochs)-1]
+	o, err := s.Log.Origin(ctx, s.Line, e.Head)
+	if err != nil || o.Head == history.Other || e.Kind.Closes() {
+		return o, err
+	}
+	if o.Head == history.Absent && e.Head == s.Hint.Log.Head {
+		o.Head = history.Same // retention has removed it since it was shipped
+	}
+	switch {
+	case o.Head == history.Same && !e.Kind.Increment() && o.Chain != history.Name{}:
+		if isJoined, err := hasChain(ctx, target, e.Head); err != nil || isJoined {
+			return o, err
+		}
+		o.Head = history.Unjoined
+	case o.Head != history.Same && s.Line.NeedsEvidence(e):
+		if isCovered, err := s.covers(ctx, target, e); err != nil || !isCovered {
+			return o, err
+		}
+		o.Head = history.Covered
+	}
+	return o, nil
+}
+
+// hasChain reports whether a log has the increment that a delta after its head would continue, and the full of that.
+func hasChain(ctx context.Context, log *history.Log, head history.Ref) (bool, error) {
+	newest, ok, err := log.NewestIncrement(ctx, head)
+	if ok {
+		_, ok, err = log.FullOf(ctx, newest)
+	}
+	return ok, err
+}
+
+// covers reports whether the database continues the newest epoch of the target, whose head the source does not have.
+func (s Source) covers(ctx context.Context, target *history.Log, e history.Epoch) (bool, error) {
+	first, err := s.Log.Read(ctx, s.Line.Turns[0].Zero.Name)
+	if err != nil {
+		return false, err
+	}
+	if p := first.Promotion; p != nil { // the log begins later, and this entry lists the promotions before it
+		if i := slices.IndexFunc(p.Led, func(r history.Ref) bool { return r.Epoch == e.Head.Epoch }); i >= 0 {
+			return p.Led[i] == e.Zero, nil
+		}
+	}
+	newest, ok, err := target.NewestIncrement(ctx, e.Head)
+	if err != nil || !ok {
+		return false, err
+	}
+	has, isPacked, err := s.keeps(ctx, newest.Data.LastTID)
+	// A pack would also explain the transactions of another history, so it cancels no refusal.
+	return has || isPacked && s.Hint.Told[Refused] == "", err
+}
+
+// keeps reports whether the database has a transaction, or a pack may have removed it. It prefers Data.fs, of which it
+// reads only the headers since that transaction.
+func (s Source) keeps(ctx context.Context, tid filestorage.TID) (has, isPacked bool, err error) {
+	if data, closer, err := filestorage.Open(s.Data); err == nil {
+		defer closer.Close()
+		return repository.Keeps(ctx, data, tid)
+	}
+	newest, ok, err := s.Log.NewestIncrement(ctx, s.Line.At)
+	if ok {
+		newest, ok, err = s.Log.FullOf(ctx, newest)
+	}
+	if err != nil || ok && tid <= newest.Data.PackedTo {
+		return false, err == nil, err
+	}
+	_, has, err = repository.FindTransaction(ctx, s.Repository, tid)
+	return has, false, err
+}

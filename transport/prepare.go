@@ -1,0 +1,179 @@
+package transport
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/origin"
+	"zodbrepl/internal/timeout"
+)
+
+// Prepare readies a repository for a backup whose entry the targets can take, and returns the options for that backup:
+//
+//   - It refuses a directory that is itself a target: see RefuseTarget.
+//   - A repository without a log continues the history of the targets: see Continue.
+//   - The repository of a host that is the master again gets the newest chain from a target that is a plain directory.
+//   - With TakeOver, this host continues the newest epoch, whoever wrote it.
+//
+// It reads no target when the repository has a log that reaches the epoch of this node.
+func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
+	c = c.withDefaults()
+	if err := RefuseTarget(ctx, c.Repository, c.Data); err != nil {
+		return o, err
+	}
+	// A host that has a state, or has backed up here, is known to the judge, and must not pass for another.
+	c.TakeOver = c.TakeOver && c.Promoted == 0 && !hasBackedUp(ctx, c.Repository)
+	if len(c.Targets) > 0 {
+		o.RestoreLog = func(ctx context.Context) error {
+			_, err := Continue(ctx, c)
+			if err != nil && fault.Kept(err) == "" {
+				return fault.New(nil, "").Because(err).Keeping("nothing was backed up")
+			}
+			return err
+		}
+	}
+	if !c.TakeOver {
+		return o, c.catchUp(ctx)
+	}
+	if _, err := Continue(ctx, c); err != nil {
+		return o, err
+	}
+	own := repository.ReadLog(c.Repository).Sight(ctx, history.Line{}, history.Hint{})
+	o.Adopt, o.Node = true, history.Node{ID: uuid.NewString(), Line: own.Line()}
+	return o, own.Err
+}
+
+// hasBackedUp reports whether this host has written an entry of its own to a repository, which it tests first.
+func hasBackedUp(ctx context.Context, repo backend.Dir) bool {
+	return hints.Own(ctx, repo).Exclusive != ""
+}
+
+// catchUp gives a repository that ends before the promotion of this node what other masters have backed up since. It
+// only saves time, as fetch does, so it passes over a target that cannot be read, and leaves refusals to the backup.
+func (o ContinueOptions) catchUp(ctx context.Context) error {
+	if o.Promoted < 2 {
+		return nil
+	}
+	log := repository.ReadLog(o.Repository)
+	own := log.Sight(ctx, history.Line{}, hints.Own(ctx, o.Repository).Log)
+	if len(own.Epochs) == 0 || own.Hint().Head.Epoch >= o.Promoted {
+		return nil
+	}
+	repo, err := repository.Open(ctx, o.Repository)
+	if err != nil {
+		return nil
+	}
+	var newest *past
+	for _, where := range o.Targets {
+		if LocalDir(where) == "" {
+			continue
+		}
+		p, err := readPast(ctx, o, where)
+		if err != nil || p == nil || p.head().Epoch != o.Promoted || p.mayContinue(o) != nil {
+			continue
+		}
+		families := repo.Families()
+		if delete(families, p.family); len(families) == 0 && p.isAfter(newest) { // a repository holds only one family
+			newest = p
+		}
+	}
+	if newest != nil {
+		o.fetch(ctx, LocalDir(newest.where))
+	}
+	return ctx.Err()
+}
+
+// Shipments leave two notes for backups. Each is a hint: without it, the next shipment writes it again.
+const (
+	// sourceNote, in a target that is a plain directory, names the repository from which this host ships there.
+	sourceNote = "shipped-from"
+	// bridgeNote, in the repository, names a target that cannot continue the newest chain.
+	bridgeNote = "bridge"
+)
+
+// noteSource tells backups of this host that the target is no place for them. A target that is filled once may be
+// meant to become the repository, and so may one that gets the whole history.
+func (s *shipment) noteSource(ctx context.Context) {
+	isRegular := s.AfterBackup || !s.All && s.sent != history.Ref{}
+	about := s.from.Hint().Head.Zero().String() + s.data // the master of another epoch replaces the note
+	if !isRegular || s.data == "" || LocalDir(s.where) == "" || !s.isNew && s.hint.Told[sourceNote] == about {
+		return
+	}
+	if !hasBackedUp(ctx, s.Repository) { // it is itself a copy
+		return
+	}
+	note, err := json.Marshal(hints.Hint{Host: s.hint.Host,
+		Told: map[string]string{"repository": s.Repository.String(), "data": s.data}})
+	if err == nil && backend.WriteFile(ctx, s.target, "hints/"+sourceNote, note) == nil {
+		s.reported().IsNewReason(sourceNote, about)
+	}
+}
+
+// RefuseTarget refuses a backup of a Data.fs into a directory to which this host ships its backups. The directory and
+// the repository would give the next number to different entries, and no shipment could follow. It allows the backup
+// if the repository is empty, or ends in an earlier epoch: Prepare then continues what the directory has.
+func RefuseTarget(ctx context.Context, dir backend.Dir, data string) error {
+	note := hints.Read(ctx, dir, sourceNote).Told
+	source := backend.Dir(note["repository"])
+	if path, err := incremental.ResolveData(data); source == "" || err != nil ||
+		note["data"] != history.Printable(path) || errors.Is(checkPlace(ctx, source, dir.String()), fault.Usage) {
+		return nil // the last: the target was moved to the path of the repository
+	}
+	here := repository.ReadLog(dir).Sight(ctx, history.Line{}, history.Hint{})
+	own, err := timeout.Get(ctx, timeout.Limit{Where: source, After: defaultTimeout}, func() (history.Sight, error) {
+		s := repository.ReadLog(source).Sight(ctx, history.Line{}, history.Hint{})
+		return s, s.Err
+	}, nil)
+	if err == nil && (own.Lineage != here.Lineage || own.Hint().Head.Epoch < here.Hint().Head.Epoch) {
+		return nil
+	}
+	return fault.New(fault.Refused, "%s is a target of the repository %s, and would take no more shipments after a "+
+		"backup of its own", dir, source).Keeping("nothing was backed up").
+		Remedy("back up into the repository, and ship: %s\n"+
+			"for a separate backup, give an empty directory\n"+
+			"if the target is to replace the repository for good: rm %s",
+			fault.Run("backup", "-f", data, "-r", source, "--ship", dir), fault.Quote(dir.Path("hints/"+sourceNote)))
+}
+
+// askForFull makes Bridge ask for a full backup, and returns the error of the verdict.
+func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {
+	if s.data != "" {
+		note := hints.Read(ctx, s.Repository, bridgeNote)
+		note.Log, note.Seen = s.from.Hint(), time.Now().UTC()
+		note.Told = map[string]string{"target": TargetName(s.where)}
+		remember(ctx, s.ShipOptions, bridgeNote, note)
+	}
+	return fault.New(origin.ErrNeedsFull, "").Because(v.Error())
+}
+
+// bridgeAgain is how long after the begin of a full backup that failed another one is tried for a target.
+const bridgeAgain = time.Hour
+
+// Bridge returns the full backup that a shipment has asked for, because a target cannot continue the newest chain.
+// Usually there is none, which costs one look. Call it after a backup, so that a full that fails delays no delta.
+func Bridge(ctx context.Context, repo backend.Dir) incremental.DueFull {
+	note := hints.Read(ctx, repo, bridgeNote)
+	if note.Seen.IsZero() {
+		return incremental.DueFull{}
+	}
+	own, log := hints.Own(ctx, repo), repository.ReadLog(repo)
+	newest, ok, err := log.NewestIncrement(ctx, log.Sight(ctx, history.Line{}, own.Log).Line().At)
+	switch {
+	case err != nil || !ok:
+	case newest.Data.Chain.Compare(note.Log.Head.Name) > 0:
+		_ = repo.Remove(ctx, "hints/"+bridgeNote) // else the next run does
+	case own.Chain.Chain != newest.Data.Chain || time.Since(own.Chain.Tried).Abs() > bridgeAgain:
+		return incremental.DueFull{Reason: note.Told["target"] + " cannot continue the chain", Since: note.Seen}
+	}
+	return incremental.DueFull{}
+}
