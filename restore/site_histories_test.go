@@ -29,7 +29,8 @@ import (
 // backups that are killed while increments are on their way, shipments that are cut, replays, promotions, handovers
 // and rejoins that die at any point, lines that are cut, clocks apart, servers that are started where they must not
 // be. After each step every host is held to the promises of the design; at the end of a history the site is put in
-// order as the runbooks say, and all hosts must have the same Data.fs.
+// order as the runbooks say, and all hosts must have the same Data.fs. So must a second target, which no standby
+// follows, and which gets only some of the shipments.
 //
 // The histories are the same ones each time, unless TEST_SEED says otherwise; make walk makes thousands of new ones.
 // With -v it prints the number of histories, of their steps, and of each outcome.
@@ -67,10 +68,12 @@ func walk(t *testing.T, cases int, prepare func(*site)) {
 		dir, err := os.MkdirTemp(base, "site")
 		require.NoError(t, err)
 		defer os.RemoveAll(dir)
-		s := newSite(t, dir, rapid.Uint64().Draw(t, "seed"), "a", "b", "c")
+		seed := rapid.Uint64().Draw(t, "seed")
+		s := newSite(t, dir, seed, "a", "b", "c")
 		defer s.close()
 		s.test = test
 		prepare(s)
+		s.addSecond(seed)
 		s.begin()
 		histories++
 		s.outcomes = outcomes
@@ -86,6 +89,7 @@ func walk(t *testing.T, cases int, prepare func(*site)) {
 		for name, do := range actions {
 			actions[name] = func(t *rapid.T) {
 				do(t)
+				s.maybeShipSecond()
 				s.closePlaces()
 				steps++
 			}

@@ -43,6 +43,7 @@ type site struct {
 	clock  time.Time
 	hosts  []*siteHost
 	shared *sharedTarget // nil: the hosts ship to each other
+	second *secondTarget // nil: there is none
 	// histories has the hash of the bytes before the end of each increment that was ever made.
 	histories map[history.Boundary]map[[32]byte]bool
 	outcomes  map[string]int // how often what ended how

@@ -63,6 +63,7 @@ func (s *site) settle() {
 			}
 		}
 	}
+	s.requireSecondFollows(m)
 }
 
 // begunAnew gives a host an empty repository.
@@ -178,7 +179,7 @@ func (s *site) follow(m, h *siteHost) {
 		require.NoError(s.t, err)
 		err = s.shipPatiently(m, h)
 	}
-	if errors.Is(err, fault.Diverged) || errors.Is(err, fault.Gap) {
+	if errors.Is(err, fault.Diverged) {
 		_, err = s.ship(m, h, 0, func(o *transport.ShipOptions) { o.Anew = true })
 		h.kept = map[string][32]byte{}
 	}
@@ -230,10 +231,16 @@ func (s *site) moveAway(h *siteHost) {
 	h.own, h.epoch, h.touched = nil, 0, false
 }
 
-// shipPatiently ships, and again after the ten minutes for which a file of another master, whose shipment was cut
-// before its entry, keeps the name of an increment.
-func (s *site) shipPatiently(from, to *siteHost) error {
-	_, err := s.ship(from, to, 0)
+// shipPatiently ships, and again after the full backup that a target needs, and after the ten minutes for which a file
+// of another master, whose shipment was cut before its entry, keeps the name of an increment.
+func (s *site) shipPatiently(from, to *siteHost, change ...func(*transport.ShipOptions)) error {
+	_, err := s.ship(from, to, 0, change...)
+	if due := transport.Bridge(context.Background(), from.repo); due.Reason != "" {
+		s.outcomes["ship: a full backup bridges a gap"]++
+		_, err = s.backup(from, func(o *incremental.BackupOptions) { o.Due = due })
+		require.NoError(s.t, err)
+		_, err = s.ship(from, to, 0, change...)
+	}
 	for range 10 {
 		if !errors.Is(err, fault.Busy) {
 			break
@@ -246,7 +253,7 @@ func (s *site) shipPatiently(from, to *siteHost) error {
 				require.NoError(s.t, hints.Write(context.Background(), from.repo, name, note))
 			}
 		}
-		_, err = s.ship(from, to, 0)
+		_, err = s.ship(from, to, 0, change...)
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -39,7 +40,8 @@ func (s *site) settleShared() {
 			s.requireSameFile(m, h)
 		}
 	}
-	s.requireRecovery(m)
+	s.requireRecovery(m, s.source(m))
+	s.requireSecondFollows(m)
 	if s.shared.bucket != nil && s.rng.IntN(2) == 0 {
 		s.moveToNewPrefix(m)
 	}
@@ -57,7 +59,7 @@ func (s *site) moveToNewPrefix(m *siteHost) {
 	s.requirePromises()
 	s.newPrefix()
 	require.NoError(s.t, s.deliver(m))
-	s.requireRecovery(m)
+	s.requireRecovery(m, s.source(m))
 	for _, h := range s.hosts {
 		if h != m {
 			s.catchUp(m, h)
@@ -67,16 +69,17 @@ func (s *site) moveToNewPrefix(m *siteHost) {
 	s.outcomes["a new prefix"]++
 }
 
-// requireRecovery: the target alone recovers the master's Data.fs and blobs.
-func (s *site) requireRecovery(m *siteHost) {
-	fresh := &siteHost{name: "a new host", data: filepath.Join(s.dir, s.shared.prefix+".fs"),
-		seen: map[string]remembered{}}
-	o := restore.RecoverOptions{Source: s.source(m), Output: fresh.data}
+// requireRecovery: a target alone recovers the master's Data.fs and blobs.
+func (s *site) requireRecovery(m *siteHost, target backend.Source) {
+	dir, err := os.MkdirTemp(s.dir, "fresh")
+	require.NoError(s.t, err)
+	fresh := &siteHost{name: "a new host", data: filepath.Join(dir, "Data.fs"), seen: map[string]remembered{}}
+	o := restore.RecoverOptions{Source: target, Output: fresh.data}
 	if m.blobs != "" {
 		fresh.blobs = fresh.data + "-blobs"
 		o.Blobs.Directory = fresh.blobs
 	}
-	_, err := restore.Recover(context.Background(), o)
+	_, err = restore.Recover(context.Background(), o)
 	require.NoError(s.t, err)
 	s.requireSameFile(m, fresh)
 	s.requireBlobs(fresh)
