@@ -1,172 +1,161 @@
 package incremental
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"syscall"
+	"time"
 
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/salvage"
 )
 
-// choose decides between a delta and a full, and refuses a full that would lose transactions. Before a full it saves
-// what Data.fs.old has.
-func (b *backup) choose(ctx context.Context) (err error) {
-	if err := b.decide(ctx); err != nil || b.last == nil {
-		return err
-	}
-	if b.Replaced {
-		left := repository.LeftJournals{Data: b.Data, Blobs: b.Blobs.Directory, Replaced: true, Log: b.Log}
-		return left.Before(ctx, b.Repository, b.head.Name)
-	}
-	// A live backup may have brought more in a journal, of which this run makes an increment.
-	newest, err := repository.LastInJournal(ctx, b.Repository, b.head.Name)
-	if err != nil {
-		return err
-	}
-	newest = max(newest, b.journaled.LastJournalTID())
-	if b.prev != nil {
-		return b.mustContinue(ctx, newest)
-	}
-	if b.broken == "" {
-		b.old = b.saveOld(ctx)
-	}
-	newest = max(newest, b.last.Entry.Data.LastTID)
-	if err := b.mustContinue(ctx, newest); err != nil || b.likeness != continuity.Unlike {
-		return err
-	}
-	defer b.recordAltered(ctx)
-	return b.scrubPacked(ctx)
+// plan is how the next increment is made.
+type plan struct {
+	comparison
+	codec    codec.Codec
+	now      time.Time
+	prev     *repository.Increment // that it continues; nil for a full backup
+	reason   string                // of a full backup
+	unasked  bool                  // Data.fs was packed, or the chain is broken
+	isDue    bool                  // a FullPolicy has asked for the full backup
+	isBroken bool                  // the newest chain is, or may be
+	oldFile  string                // the delta that saveOld has made before the full backup
 }
 
-// decide sets prev for a delta, and the reason for a full.
-func (b *backup) decide(ctx context.Context) error {
-	b.prev, b.reason, b.unasked = nil, "asked for", false
-	if b.last == nil {
-		if !b.Full {
-			b.reason = "the repository has no increment of this history"
-		}
-		return b.mustHaveMagic()
-	}
-	if err := b.readMark(ctx); err != nil {
-		return err
-	}
-	isInherited := b.inherited != history.Name{}
-	isDue := b.Due.Reason != "" && (b.last.Kind == history.Delta || b.last.Entry.Epoch < b.head.Epoch)
-	// The hashes of such a chain vouch for its damage. If no finding says that it is still there, it was repaired.
-	b.suspect = b.suspect || isInherited && (b.Full || isDue || b.broken != "" || !b.isKnownAltered())
-	why, err := b.whyNoDelta(ctx)
-	if b.recordAltered(ctx); err != nil {
-		return err
-	}
-	isCurable := isInherited && b.likeness >= continuity.Intact && b.good == history.Name{}
+// decide chooses between a delta and a full backup. It reads and changes nothing.
+func (r *run) decide(seen observation, c comparison) plan {
+	p := plan{comparison: c, codec: seen.codec, now: r.now, isBroken: seen.broken != "" || r.Full}
+	last := seen.tip.last
+	isCompared := c.likeness == continuity.Intact || c.likeness == continuity.Altered
+	isCurable := c.isInherited() && isCompared && !c.keepsEarlier
 	switch {
-	case b.likeness == continuity.Altered && why == "" && !isCurable:
-		b.prev, b.reason = b.last, ""
-	case b.Full:
-	case why != "":
-		b.reason, b.unasked = why, true
-	case b.Replaced && (isInherited || b.isKnownAltered()):
-		b.reason = "Data.fs was accepted as it is"
+	case c.likeness == continuity.Altered && c.noDelta == "" && !isCurable:
+		p.prev = last
+	case r.Full:
+		p.reason = "asked for"
+	case last == nil:
+		p.reason = "the repository has no increment of this history"
+	case c.noDelta != "":
+		p.reason, p.unasked = c.noDelta, true
+	case r.Replaced && (c.isInherited() || c.wasAltered):
+		p.reason = "Data.fs was accepted as it is"
 	case isCurable:
-		b.reason = "the chain has damage, of which the good bytes are known"
-	case isDue:
-		b.reason = b.Due.Reason
-		return b.beginDue(ctx)
+		p.reason = "the chain has damage, of which the good bytes are known"
+	case r.isDue(seen.tip):
+		p.reason, p.isDue = r.Due.Reason, true
 	default:
-		b.prev, b.reason = b.last, ""
+		p.prev = last
 	}
-	return nil
+	return p
 }
 
-// whyNoDelta returns why no delta can continue the chain, "" if one can.
-func (b *backup) whyNoDelta(ctx context.Context) (why string, err error) {
-	if why, err = b.changed(ctx); err == nil {
-		err = b.mustHaveMagic()
-	}
-	if why = cmp.Or(b.broken, why); why != "" || err != nil || b.Full && b.likeness != continuity.Altered {
-		return why, err
-	}
-	if same, why, err := b.sameMagic(ctx); !same || err != nil {
-		return why, err
-	}
-	if same, err := b.continuesJournal(); !same || err != nil {
-		return fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: it was packed "+
-			"or replaced", b.last.End), err
-	}
-	return "", nil
+// isDue reports whether the full backup of Due is still to be made. One of an earlier epoch does not count: a target
+// that does not have it can only continue with a new one.
+func (r *run) isDue(at *tip) bool {
+	return r.Due.Reason != "" && (at.last.Kind == history.Delta || at.last.Entry.Epoch < at.head.Epoch)
 }
 
-// changed returns why Data.fs does not begin with what is backed up, "" if it does, and sets likeness. The cheap proof
-// takes constant time: the same inode, no shorter than it was, the last transaction where it was, and the same bytes
-// before its end. An inode that another file had before is as good when a run has compared that file whole. Without
-// this proof, or with Deep, every increment of the chain is compared; a full backup does that on the way.
-func (b *backup) changed(ctx context.Context) (why string, err error) {
-	b.likeness = continuity.Unlike
-	last, boundary := *b.last, b.last.Boundary()
-	size, err := b.data.Size()
-	if err != nil {
-		return "", err
+// mustKeepHistory refuses a plan that would lose transactions. Before a full backup it saves what a pack has removed,
+// and adds to the plan what is needed to keep damage out.
+func (r *run) mustKeepHistory(ctx context.Context, seen observation, p plan) (plan, error) {
+	at := seen.tip
+	if at.last == nil {
+		return p, nil
 	}
-	if size < last.End {
-		return fmt.Sprintf("Data.fs has %d bytes, %d were backed up: it was packed or replaced", size, last.End), nil
+	if r.Replaced {
+		left := repository.LeftJournals{Data: r.Data, Blobs: r.Blobs.Directory, Replaced: true, Log: r.Log}
+		return p, left.Before(ctx, r.Repository, at.head.Name)
 	}
-	holds, err := b.holdsEnd()
-	if err != nil && !errors.Is(err, syscall.EIO) {
-		return "", fmt.Errorf("%s: %w", b.Data, err)
+	// A live backup may have copied more into a journal, of which this run makes an increment.
+	newest, err := repository.LastInJournal(ctx, r.Repository, at.head.Name)
+	if newest = max(newest, at.journal.LastJournalTID()); err != nil || p.prev != nil && newest == 0 {
+		return p, err
 	}
-	// The device is not asked for: its number changes when a host starts, on LVM and NFS say.
-	read := last.Entry.Data.Source
-	known := read != nil && read.Inode == b.src.Inode && b.wrote(last.Entry.Host, last.Entry.Entry.Path)
-	compared := b.hint.Boundary == boundary && b.hint.Compared.Inode == b.src.Inode &&
-		b.hint.Compared.Path == b.src.Path
-	if holds && !b.suspect && ((known || compared) && !b.Deep || b.Full || b.broken != "") {
-		b.likeness = continuity.Presumed
-		return "", nil
+	if p.prev == nil {
+		if seen.broken == "" {
+			p.oldFile = r.saveOld(ctx, seen, p.source)
+		}
+		newest = max(newest, at.last.Entry.Data.LastTID)
 	}
-	if why, err = b.scrub(ctx); err != nil {
-		return "", err
-	}
-	if holds, err = boundary.Holds(b.data); err != nil {
-		return "", fmt.Errorf("%s: %w", b.Data, err)
-	}
-	if !holds {
-		return fmt.Sprintf("the bytes of Data.fs before position %d are not those that were backed up: it was "+
-			"packed or replaced", last.End), nil
-	}
-	if b.likeness == continuity.Intact {
-		b.hint.Compared, b.hint.Boundary = b.src, boundary
-	}
-	return why, nil
-}
-
-// holdsEnd reports whether Data.fs has the end of the last increment, and the journal after it.
-func (b *backup) holdsEnd() (bool, error) {
-	if holds, err := b.last.Boundary().Holds(b.data); !holds || err != nil {
-		return false, err
-	}
-	return b.continuesJournal()
-}
-
-// continuesJournal reports whether Data.fs has what a live backup has brought behind its last increment. A pack may
-// leave everything as it was that the increments have, and change the rest: a standby that has the journal cannot take
-// a delta then.
-func (b *backup) continuesJournal() (bool, error) {
-	if b.Delivered.Position > b.last.End {
-		if holds, err := (repository.Boundary{Boundary: b.Delivered}).Holds(b.data); err != nil || !holds {
-			return false, err
+	switch p.comparison, err = r.mustContinue(ctx, seen, p, newest); {
+	case err != nil || p.prev != nil:
+	case p.likeness == continuity.Unlike:
+		p.comparison, err = r.comparePacked(ctx, seen, p.comparison)
+	case p.likeness == continuity.Presumed:
+		var missing string
+		if p.guard, missing, err = r.chain(ctx, seen); missing != "" {
+			r.warnUncompared(&p.comparison, errors.New(missing))
 		}
 	}
-	journaled := b.journaled.JournalBytes()
-	own := make([]byte, len(journaled))
-	n, err := b.data.ReadAt(own, b.last.End)
-	if errors.Is(err, io.EOF) {
-		err = nil
+	return p, err
+}
+
+// mustContinue refuses a Data.fs that is missing a backed-up transaction up to newest, unless a pack explains it.
+// Every standby would refuse what follows.
+//
+// The refusal is remembered: a pack that follows it would seem to explain what is missing.
+func (r *run) mustContinue(ctx context.Context, seen observation, p plan, newest filestorage.TID) (comparison, error) {
+	at, c := seen.tip, p.comparison
+	refused, _ := r.dir.Findings.Get(finding.LostTransactions)
+	k := continuity.Case{File: c.File, End: at.last.Boundary(), Repository: r.Repository, Jobs: r.Jobs, Log: r.Log,
+		Moved: r.Moved}
+	k.Newest.TID, k.Refused.TID, k.Bytes, k.Tried = newest, refused.TID, c.likeness, continuity.ProbeMark
+	v, err := k.Decide(ctx)
+	switch {
+	case err != nil:
+	case v.Relation == continuity.RolledBack || v.Relation == continuity.Foreign:
+		kept, named := "nothing was backed up", v
+		if v.Relation == continuity.RolledBack && p.prev == nil {
+			kept, named.Lost = "no full backup was made", k.FirstLost(ctx, v.Lost)
+		}
+		err := named.Refusal(r.Data, r.Repository.String(), r.Blobs.Directory).Keeping("%s", kept)
+		if !seen.server.Astray { // else the next step must not be to stop the server
+			f := finding.New(finding.LostTransactions, finding.Recent, r.live, err)
+			f.TID = v.Lost
+			r.dir.Findings.Keep(ctx, r.Log, f)
+		}
+		return c, err
+	case k.Unread != nil && !(isLost(k.Unread) && k.IsShared()):
+		err = k.Unread
+	case k.IsBroken && (v.Relation == continuity.Unknown || p.prev != nil && k.Newest.Is != continuity.Present):
+		err = k.Damage
+	case k.IsBroken: // what else it may have lost stays in the chains that a full backup retains
+		c.keepsEarlier = true
+	case k.Unread != nil: // damage in the repository must not keep a Data.fs of this database from being backed up
+		c.isPartial = true
+		r.Log.Warn("cannot determine whether Data.fs still has every backed-up transaction", "data", r.Data, "err",
+			k.Unread)
 	}
-	return bytes.Equal(own[:n], journaled[:n]), err
+	return c, r.dir.Unreadable(c.File, err)
+}
+
+// changes are what an increment would add to the repository.
+type changes struct {
+	filestorage.Extent
+	unstored idlist.List // blobs of the chain that the repository does not have
+}
+
+func (c changes) isEmpty() bool { return c.End == c.Start && c.unstored.Len() == 0 }
+
+// findChanges returns what is new in Data.fs, and the damage of its last transaction.
+func (r *run) findChanges(ctx context.Context, p plan) (news changes, tail, err error) {
+	start := int64(0)
+	if p.prev != nil {
+		start = p.prev.End
+	}
+	if news.Extent, err = salvage.Committed(ctx, p.File, max(start, filestorage.MagicSize)); err != nil {
+		return news, nil, r.dir.Unreadable(p.File, err)
+	}
+	tail = r.recordTail(ctx, p.File, news.Extent)
+	if news.Start = start; p.prev != nil {
+		// Damage that it finds makes the run compare Data.fs with its backups, and come here again.
+		news.unstored, err = r.blobs.FindUnstored(ctx, p.File, *p.prev, p.mayRepeat)
+	}
+	return news, tail, err
 }

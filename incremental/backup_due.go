@@ -66,43 +66,42 @@ const (
 )
 
 // weigh brings the weight of the newest chain in the hint up to date.
-func (b *backup) weigh(ctx context.Context) error {
-	last := b.last.Entry
-	if last.Data.Chain != b.hint.Chain.Chain {
-		full, ok, err := b.log.FullOf(ctx, *last)
+func (r *run) weigh(ctx context.Context, last history.Record) error {
+	if last.Data.Chain != r.dir.Hint.Chain.Chain {
+		full, ok, err := r.dir.History.FullOf(ctx, last)
 		if err == nil && !ok {
 			err = fmt.Errorf("there is no entry %s", last.Data.Chain)
 		}
 		if err != nil {
 			return err
 		}
-		b.hint.Chain = hints.ChainSize{Chain: full.Name, Full: full.Created, Bytes: full.Data.StoredSize}
+		r.dir.Hint.Chain = hints.ChainSize{Chain: full.Name, Full: full.Created, Bytes: full.Data.StoredSize}
 	}
-	b.hint.Chain.Deltas = last.Data.ChainStored - b.hint.Chain.Bytes
+	r.dir.Hint.Chain.Deltas = last.Data.ChainStored - r.dir.Hint.Chain.Bytes
 	return nil
 }
 
 // findDue returns the full that is due now. It costs nothing without a FullPolicy.
-func (b *backup) findDue(ctx context.Context) DueFull {
-	if b.Policy.Every == (retention.Age{}) && b.Policy.Above == 0 || b.damage != nil || b.report != nil {
+func (r *run) findDue(ctx context.Context, last history.Record) DueFull {
+	if r.Policy.Every == (retention.Age{}) && r.Policy.Above == 0 {
 		return DueFull{}
 	}
-	err := b.weigh(ctx)
-	b.hint.WarnOf(b.Log, "weight", err, "cannot determine whether a full backup is due; to make one, give --full",
-		"repository", b.Repository)
+	err := r.weigh(ctx, last)
+	r.dir.Hint.WarnOf(r.Log, "weight", err, "cannot determine whether a full backup is due; to make one, give --full",
+		"repository", r.Repository)
 	if err != nil {
 		return DueFull{}
 	}
-	chain, now := &b.hint.Chain, b.now.UTC().Truncate(time.Second)
-	reason := b.Policy.reason(chain, b.now.Local())
-	if reason == "" || b.last.Kind == history.Full {
+	chain, now := &r.dir.Hint.Chain, r.now.UTC().Truncate(time.Second)
+	reason := r.Policy.reason(chain, r.now.Local())
+	if reason == "" || last.Kind == history.Full {
 		chain.Due = time.Time{}
 		return DueFull{}
 	}
 	if chain.Due.IsZero() {
 		chain.Due = now
 	}
-	waits := !b.Policy.At.has(b.now.Local()) && now.Sub(chain.Due).Abs() < fullWaits
+	waits := !r.Policy.At.has(r.now.Local()) && now.Sub(chain.Due).Abs() < fullWaits
 	if waits || now.Sub(chain.Tried).Abs() < fullAgain {
 		return DueFull{}
 	}
@@ -130,31 +129,31 @@ func (p FullPolicy) reason(chain *hints.ChainSize, now time.Time) string {
 
 // beginDue records that the full that is due is tried, before anything of it is written: one that fails, or is killed,
 // is not tried by every run.
-func (b *backup) beginDue(ctx context.Context) error {
-	if err := b.weigh(ctx); err != nil {
+func (r *run) beginDue(ctx context.Context, last history.Record, with codec.Codec) error {
+	if err := r.weigh(ctx, last); err != nil {
 		return err
 	}
-	b.hint.Chain.Tried = b.now.UTC().Truncate(time.Second)
-	tried := b.recalled
-	tried.Chain = b.hint.Chain
-	b.announce()
-	if err := hints.Write(ctx, b.Repository, layout.OwnHint, tried); err != nil {
+	r.dir.Hint.Chain.Tried = r.now.UTC().Truncate(time.Second)
+	tried := r.dir.Recalled
+	tried.Chain = r.dir.Hint.Chain
+	r.dir.Announce()
+	if err := hints.Write(ctx, r.Repository, layout.OwnHint, tried); err != nil {
 		return err
 	}
-	return b.mustHaveRoom()
+	return r.mustHaveRoom(with)
 }
 
 // mustHaveRoom refuses a full that would fill the disk, which may be that of the server. The new full takes about as
 // much as the chain before it. One that is not compressed may share the blocks of Data.fs.
-func (b *backup) mustHaveRoom() error {
+func (r *run) mustHaveRoom(with codec.Codec) error {
 	var st unix.Statfs_t
-	if err := unix.Statfs(string(b.Repository), &st); err != nil || b.codec == (codec.None{}) {
+	if err := unix.Statfs(string(r.Repository), &st); err != nil || with == (codec.None{}) {
 		return err
 	}
-	free, needed := int64(st.Bavail)*int64(st.Bsize), b.hint.Chain.Bytes+b.hint.Chain.Deltas
+	free, needed := int64(st.Bavail)*int64(st.Bsize), r.dir.Hint.Chain.Bytes+r.dir.Hint.Chain.Deltas
 	if free > needed {
 		return nil
 	}
-	return fault.New(nil, "%s has %d bytes free, and the full backup needs about %d", b.Repository, free, needed).
+	return fault.New(nil, "%s has %d bytes free, and the full backup needs about %d", r.Repository, free, needed).
 		Remedy("free some space, for example with %s", fault.Run("prune"))
 }

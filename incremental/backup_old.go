@@ -1,117 +1,105 @@
 package incremental
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/salvage"
 )
 
 // saveOld makes one more delta before the full that follows a pack: of the transactions that were committed after the
-// last increment, and of the blobs that findUnstored finds. The pack may have removed both. It returns the name of the
-// delta, "" when none was made. The full is made in any case.
+// last increment, and of the blobs that the repository is missing. The pack may have removed both. It returns the name
+// of the delta, "" when none was made. The full is made in any case.
 //
 // Data.fs.old has those transactions, until the next pack begins and removes that file; the open file can be read all
 // the same. Then the journal of a live backup has those that it has brought.
 //
 // A crash leaves the delta as write does, and the journal. The next run publishes the delta or makes it again, and
 // then the full. A live backup removes the journal when the full is published.
-func (b *backup) saveOld(ctx context.Context) (file string) {
-	if has, _ := b.holdsEnd(); has {
+func (r *run) saveOld(ctx context.Context, seen observation, live source) (file string) {
+	at := seen.tip
+	if has, _ := r.holdsEnd(at, live); has {
 		return "" // Data.fs has what follows
 	}
-	live := *b
-	b.now = b.now.Add(-time.Second) // for repozo the full is the state at the time of this run
-	defer func() {
-		b.Data, b.now, b.file, b.data, b.src, b.judge = live.Data, live.now, live.file, live.data, live.src, nil
-		b.prev, b.reason, b.unstored = nil, live.reason, idlist.List{}
-		b.report.Close()
-		b.scrubbing = live.scrubbing
-	}()
-	b.scrubbing = scrubbing{}
-	b.Data = live.Data + ".old"
-	err := b.openData(ctx)
+	// For repozo the full backup is the state at the time of this run.
+	p := plan{codec: seen.codec, now: r.now.Add(-time.Second)}
+	name := r.Data + ".old"
+	old, err := r.open(ctx, name)
 	if err == nil {
-		defer b.file.Close()
-		var why string
-		why, err = b.changed(ctx)
-		same := why == ""
-		if same && err == nil { // no standby may get other transactions than the journal has brought
-			same, err = b.continuesJournal()
-		}
-		if same && err == nil {
-			file = b.writeOld(ctx)
-		}
+		defer old.file.Close()
+		p.comparison, err = r.compareBytes(ctx, seen, old, false)
+		defer p.report.Close()
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
-		b.warnOld(err)
+	same := err == nil && p.noDelta == ""
+	if same { // no standby may get other transactions than the journal has brought
+		same, err = r.continuesJournal(at, p.source)
 	}
-	if file == "" && !b.journaled.Empty() {
-		b.file, b.src = live.file, hints.SourceFile{}
-		if err := b.openJournal(ctx); err != nil {
-			b.warnOld(err)
-			return ""
-		}
-		file = b.writeOld(ctx)
+	if same && err == nil {
+		file, err = r.writeOld(ctx, at, p)
 	}
-	return file
-}
-
-// writeOld makes a delta of what b.data has behind the last increment, unless the journal has more.
-func (b *backup) writeOld(ctx context.Context) (file string) {
-	b.prev, b.reason = b.last, ""
-	ext, err := salvage.Committed(ctx, b.data, b.last.End)
-	if err == nil && ext.End < b.journaled.End {
-		return ""
+	if err != nil && (same || !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage)) {
+		r.warnOld(name, at, err)
 	}
-	if err == nil && b.findUnstored(ctx) != nil {
-		b.unstored = idlist.List{} // the transactions count more
+	if file != "" || at.journal.Empty() {
+		return file
 	}
-	if err == nil && ext.End == b.last.End && b.unstored.Len() == 0 {
-		return ""
+	name, p.comparison = r.Repository.Path(at.journal.File), comparison{}
+	if p.source, err = r.openJournal(ctx, at, name, live.file); err == nil {
+		file, err = r.writeOld(ctx, at, p)
 	}
-	if err == nil {
-		ext.Start = b.last.End
-		var inc repository.Increment
-		if inc, err = b.write(ctx, ext); err == nil {
-			return inc.File
-		}
-	}
-	// The damage is left out: a recovery would prefer this chain to the full backup, which may have the rest intact.
-	if sound, isDamaged := errors.AsType[soundUpTo](err); isDamaged && sound.End > max(b.last.End, b.journaled.End) {
-		if inc, err := b.write(ctx, sound.Extent); err == nil {
-			file = inc.File
-		}
-	}
-	b.warnOld(err)
-	return file
-}
-
-func (b *backup) warnOld(err error) {
-	b.Log.Warn("the transactions between this tid and the pack are not backed up", "data", b.Data, "tid",
-		b.last.Entry.Data.LastTID, "err", err)
-}
-
-// openJournal makes b.data a part of a Data.fs: the transactions of the journal, and before them what their end hash
-// covers.
-func (b *backup) openJournal(ctx context.Context) error {
-	b.Data = b.Repository.Path(b.journaled.File)
-	chain, missing, err := repository.ChainTo(ctx, b.log, *b.last)
-	if err != nil || missing != "" {
-		return cmp.Or(err, errors.New(missing))
-	}
-	tail, judge, err := b.before(ctx, chain)
 	if err != nil {
-		return err
+		r.warnOld(name, at, err)
 	}
-	b.judge = judge
-	b.data = b.journaled.JournalFile(b.Data, tail.Tail())
-	return nil
+	return file
+}
+
+// writeOld makes a delta of what a source has after the last increment, unless the journal has more. After an error
+// that may be a part.
+func (r *run) writeOld(ctx context.Context, at *tip, p plan) (file string, err error) {
+	var news changes
+	p.prev = at.last
+	if news.Extent, err = salvage.Committed(ctx, p.File, p.prev.End); err != nil || news.End < at.journal.End {
+		return "", err
+	}
+	news.Start = p.prev.End
+	if news.unstored, err = r.blobs.FindUnstored(ctx, p.File, *p.prev, p.mayRepeat); err != nil {
+		news.unstored = idlist.List{} // the transactions count more
+	}
+	if news.isEmpty() {
+		return "", nil
+	}
+	_, err = r.write(ctx, at, p, news, false)
+	failed := err
+	// The damage is left out: a recovery would prefer this chain to the full backup, which may have the rest intact.
+	if sound, isDamaged := errors.AsType[soundUpTo](err); isDamaged && sound.End > max(p.prev.End, at.journal.End) {
+		_, failed = r.write(ctx, at, p, changes{sound.Extent, news.unstored}, false)
+	}
+	if failed != nil {
+		return "", err
+	}
+	return at.last.File, err
+}
+
+func (r *run) warnOld(name string, at *tip, err error) {
+	r.Log.Warn("the transactions between this tid and the pack are not backed up", "data", name, "tid",
+		at.last.Entry.Data.LastTID, "err", err)
+}
+
+// openJournal returns a part of the Data.fs that is open as live: the transactions of the journal, and before them
+// what their end hash covers.
+func (r *run) openJournal(ctx context.Context, at *tip, name string, live *os.File) (source, error) {
+	chain, err := r.dir.Chain(ctx, *at.last)
+	if err != nil {
+		return source{}, err
+	}
+	tail, judge, err := r.before(ctx, chain)
+	if err != nil {
+		return source{}, err
+	}
+	return source{File: at.journal.JournalFile(name, tail.Tail()), file: live, judge: judge}, nil
 }

@@ -1,15 +1,20 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
+	"io"
 	"log/slog"
 	"path/filepath"
 	"sync"
 	"time"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/blobcopy"
+	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
@@ -80,57 +85,67 @@ type BackupResult struct {
 	Due DueFull `json:"-"`
 }
 
-func (b *backup) prepare() (err error) {
-	if b.codec, err = codec.ByName(b.Codec); err != nil {
+// newRun checks and completes the options, and locks the repository.
+func newRun(ctx context.Context, o BackupOptions) (r *run, err error) {
+	r = &run{BackupOptions: o}
+	if err := r.prepare(); err != nil {
+		return nil, err
+	}
+	if r.dir, err = locked.Open(ctx, r.Repository, r.live, r.Log); err != nil {
+		return nil, err
+	}
+	if r.Claim { // two copies of a disk that start in the same second agree in all other fields
+		r.Version += "+run." + r.dir.Run
+	}
+	r.dir.KeepsLists = r.Blobs.Directory != ""
+	r.blobs = &blobcopy.Copier{Options: blobcopy.Options(r.Blobs), Dir: r.dir, Data: r.Data, Live: r.live,
+		Moved: r.Moved, Reopen: func(ctx context.Context) (*filestorage.File, io.Closer, error) {
+			src, err := r.open(ctx, r.live)
+			return src.File, src.file, err
+		}}
+	return r, nil
+}
+
+func (r *run) prepare() error {
+	asked, err := codec.ByName(r.Codec)
+	if err != nil {
 		return fault.New(fault.Usage, "codec").Because(err)
 	}
-	if b.Codec != "" || b.Level < 0 {
-		if err := codec.CheckLevel(b.codec, b.Level); err != nil {
+	if r.Codec != "" || r.Level < 0 {
+		if err := codec.CheckLevel(asked, r.Level); err != nil {
 			return err
 		}
 	}
-	if b.live, err = filepath.Abs(b.Data); err != nil {
+	if r.live, err = filepath.Abs(r.Data); err != nil {
 		return err
 	}
-	if b.Blobs.Directory != "" { // a wrong path must not wait for the next blob
-		dir, err := openBlobs(b.Blobs.Directory, b.live)
-		if err != nil {
-			return err
-		}
-		dir.Close()
-	}
-	if b.Blobs.Told == nil {
-		b.Blobs.Told = new(sync.Once)
-	}
-	if b.Log == nil {
-		b.Log = slog.New(slog.DiscardHandler)
-	}
-	if b.Progress == nil {
-		b.Progress = func(int64, int64) {}
-	}
-	if b.Moved == nil {
-		b.Moved = func() {}
-	}
-	if b.Version == "" {
-		b.Version = "unknown"
-	}
-	if b.Claim { // two copies of a disk that start in the same second agree in all other fields
-		b.Version += "+run." + b.id
-	}
-	if b.Now != nil {
-		b.now = b.Now()
-	} else if b.now, err = clock.Now(); err != nil {
+	if err := blobcopy.Options(r.Blobs).Check(); err != nil { // a wrong path must not wait for the next blob
 		return err
 	}
-	if b.src.Path, err = ResolveData(b.Data); err != nil {
+	if r.Blobs.Told == nil {
+		r.Blobs.Told = new(sync.Once)
+	}
+	r.Log, r.Version = cmp.Or(r.Log, slog.New(slog.DiscardHandler)), cmp.Or(r.Version, "unknown")
+	if r.Progress == nil {
+		r.Progress = func(int64, int64) {}
+	}
+	if r.Moved == nil {
+		r.Moved = func() {}
+	}
+	if r.Now != nil {
+		r.now = r.Now()
+	} else if r.now, err = clock.Now(); err != nil {
 		return err
 	}
-	if b.Node.Host, err = nodename.Get(); err != nil {
+	if r.path, err = ResolveData(r.Data); err != nil {
 		return err
 	}
-	b.Node.Host, b.Node.Path = history.Printable(b.Node.Host), history.Printable(b.src.Path)
-	if b.Node.Role == history.UnknownRole {
-		b.Node.Role = history.Master
+	if r.Node.Host, err = nodename.Get(); err != nil {
+		return err
+	}
+	r.Node.Host, r.Node.Path = history.Printable(r.Node.Host), history.Printable(r.path)
+	if r.Node.Role == history.UnknownRole {
+		r.Node.Role = history.Master
 	}
 	return nil
 }

@@ -1,39 +1,47 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"time"
+
+	"github.com/google/uuid"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/blobcopy"
+	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
-// ledStamp returns the newest stamp of the increments that led here. The repository may lack a file with it.
-func (b *backup) ledStamp(ctx context.Context) (repository.Stamp, error) {
-	if b.last != nil && b.last.Entry.Epoch == b.head.Epoch {
-		return b.last.Stamp, nil
+// writeAll is write, with a delta of their own for the transactions before a damaged header: standbys and earlier
+// releases take no part of an increment that has one. A crash between the two leaves the first as any other delta.
+func (r *run) writeAll(ctx context.Context, at *tip, p plan, news changes) (header, err error) {
+	header, err = r.write(ctx, at, p, news, p.prev == nil)
+	sound, isDamaged := errors.AsType[soundUpTo](err)
+	if !isDamaged {
+		return header, err
 	}
-	if b.head.Epoch < 2 {
-		return "", nil
+	if sound.Transactions > 0 {
+		if _, err := r.write(ctx, at, p, changes{sound.Extent, news.unstored}, false); err != nil {
+			return nil, err
+		}
+		p.prev, news.unstored, news.Start = at.last, idlist.List{}, sound.End
 	}
-	zero, err := b.log.Read(ctx, b.head.Zero())
-	if errors.Is(err, fs.ErrNotExist) || err == nil && zero.Promotion == nil {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	return repository.Stamp(zero.Promotion.NewestStamp), nil
+	return r.write(ctx, at, p, news, true)
 }
 
-// write stores the bytes of ext as the next increment and publishes it. A crash leaves, at each point:
+// write stores the next increment and publishes it; for keepsDamage and header see store. A crash leaves, at each
+// point:
 //
 //	stored      temporary files of this run, which the next one removes
 //	named       of a delta: an increment that the .dat does not know: complete, contiguous, and right for a repozo
@@ -45,131 +53,187 @@ func (b *backup) ledStamp(ctx context.Context) (repository.Stamp, error) {
 //	both        in either order: an increment as repozo makes them; the next run verifies it and publishes it
 //	begun       of the first full: the same, and a log with no increment
 //	published   nothing to do
-func (b *backup) write(ctx context.Context, ext filestorage.Extent) (repository.Increment, error) {
-	if err := b.proveExclusive(ctx); err != nil {
-		return repository.Increment{}, err
+func (r *run) write(ctx context.Context, at *tip, p plan, news changes, keepsDamage bool) (header, err error) {
+	if err := r.dir.ProveExclusive(ctx); err != nil {
+		return nil, err
 	}
 	// No copy may be ahead of what the master has on disk: FileStorage makes a transaction visible before it is.
-	if err := b.file.Sync(); err != nil {
-		return repository.Increment{}, fmt.Errorf("fsync %s: %w", b.Data, err)
+	if err := p.file.Sync(); err != nil {
+		return nil, fmt.Errorf("fsync %s: %w", p.Name(), err)
 	}
-	led, err := b.ledStamp(ctx)
+	e, err := r.draft(ctx, at, p, news.Extent)
 	if err != nil {
-		return repository.Increment{}, err
+		return nil, err
 	}
-	stamp := max(b.files.Last, led).Next(b.now)
+	d := e.Data
+
+	named := repository.BlobNames{Judge: cmp.Or(p.judge, p.BlobJudge()), Evidence: r.blobs.Evidence()}
+	var blobs blobcopy.Copied
+	if header, err = r.store(ctx, p, d, &named, keepsDamage); err == nil {
+		blobs, err = r.blobs.Store(ctx, blobcopy.Job{Stamp: repository.StampOf(d.File), Named: &named,
+			Unstored: news.unstored, Last: at.last, Journal: at.journal, IsFull: p.prev == nil})
+	}
+	if d.Blobs = blobs.List; err == nil && p.prev != nil {
+		err = r.dir.MustBeAlone()
+	}
+	if err != nil {
+		return header, errors.Join(err, r.dir.RemoveTemporary(d))
+	}
+	crashpoint.At(ctx, "stored")
+
+	if err := r.dir.Place(ctx, d); err != nil {
+		return header, err
+	}
+	if err := r.publish(ctx, at, p.source, e); err != nil {
+		return header, err
+	}
+	r.blobs.Published(*at.last, p.prev, blobs)
+	if p.prev == nil {
+		good, _ := d.GoodChain()
+		r.dir.Hint.Magic = hints.ChainMagic{Chain: d.Chain, Magic: p.magic, Good: good}
+	}
+	return header, nil
+}
+
+// draft returns the entry of the next increment, with what is known before that is stored.
+func (r *run) draft(ctx context.Context, at *tip, p plan, ext filestorage.Extent) (*history.Entry, error) {
+	led, err := r.ledStamp(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	stamp := max(r.dir.Files.Last, led).Next(p.now)
 	if _, err := repository.ParseStamp(string(stamp)); err != nil {
-		return repository.Increment{}, fault.New(nil, "repository %s: there is no valid timestamp after %s",
-			b.Repository, b.files.Last).
+		return nil, fault.New(nil, "repository %s: there is no valid timestamp after %s", r.Repository,
+			r.dir.Files.Last).
 			Keeping("nothing was backed up").
 			Remedy("to keep the file with that timestamp, back up to an empty directory\n" +
 				"if that file is not needed, remove it")
 	}
-	b.files.Last, b.named = stamp, nil
-	e := b.entry(history.Full, b.previous(stamp))
-	d := &history.Data{Chain: e.Name, Codec: b.codec.Name(), Start: ext.Start, Reason: b.reason}
-	if b.src != (hints.SourceFile{}) { // else a journal
-		d.Source = &history.Source{Device: b.src.Device, Inode: b.src.Inode}
+	r.dir.Files.Last = stamp
+	// If a migrated chain is broken here, another copy may have more of its entries: a full backup then takes its
+	// number from its stamp, as a migrated one does.
+	previous, before := at.head, legacy.BeforeFull(at.head.Epoch, stamp.Time())
+	if p.prev == nil && p.isBroken && legacy.IsContinued(r.Repository) && before.Number > previous.Number {
+		previous = before
+	}
+	e := r.entry(at, history.Full, previous, p.now)
+	d := &history.Data{Chain: e.Name, Codec: p.codec.Name(), Start: ext.Start, Reason: p.reason}
+	if p.id != (hints.SourceFile{}) {
+		d.Source = &history.Source{Device: p.id.Device, Inode: p.id.Inode}
 	}
 	d.Position, d.LastTID = ext.End, ext.Last
-	if b.prev != nil {
-		e.Kind, d.Chain = history.Delta, b.prev.Entry.Data.Chain
-	} else if b.good != (history.Name{}) {
-		d.MarkDamaged(b.good)
+	if p.prev != nil {
+		e.Kind, d.Chain = history.Delta, p.prev.Entry.Data.Chain
+	} else if p.keepsEarlier {
+		d.MarkDamaged(p.earlier)
 	}
-	e.Data, d.File = d, repository.FileName(stamp, e.Kind, b.codec)
-	b.announce()
-	err = b.store(ctx, stamp, d)
-	if err == nil && b.prev != nil {
-		err = b.mustBeAlone()
+	e.Data, d.File = d, repository.FileName(stamp, e.Kind, p.codec)
+	return e, nil
+}
+
+// ledStamp returns the newest stamp of the increments that led here. The repository may lack a file with it.
+func (r *run) ledStamp(ctx context.Context, at *tip) (repository.Stamp, error) {
+	if at.last != nil && at.last.Entry.Epoch == at.head.Epoch {
+		return at.last.Stamp, nil
+	}
+	if at.head.Epoch < 2 {
+		return "", nil
+	}
+	zero, err := r.dir.History.Read(ctx, at.head.Zero())
+	if errors.Is(err, fs.ErrNotExist) || err == nil && zero.Promotion == nil {
+		return "", nil
 	}
 	if err != nil {
-		return repository.Increment{}, errors.Join(err, b.removeTemporary(d))
+		return "", err
 	}
-	crashpoint.At(ctx, "stored")
-	if err := b.place(ctx, stamp, d); err != nil {
-		// Not left for the next run: on a full disk it needs the room.
-		return repository.Increment{}, errors.Join(err, b.withdraw(ctx, d))
+	return repository.Stamp(zero.Promotion.NewestStamp), nil
+}
+
+// entry returns an entry of this host that follows previous, without the part of its kind.
+func (r *run) entry(at *tip, k history.Kind, previous history.Ref, now time.Time) *history.Entry {
+	e := &history.Entry{Format: history.Format, Lineage: at.node.Lineage, Name: previous.Next(), Previous: &previous,
+		Kind: k, Host: at.node.Host, Path: at.node.Path, Created: now.UTC().Truncate(time.Second), Version: r.Version}
+	if k == history.Begin {
+		e.Lineage, e.Name, e.Previous = uuid.NewString(), history.Name{Epoch: 1}, nil
 	}
-	inc, err := b.publish(ctx, e)
-	if err == nil {
-		b.listsPublished(inc)
-		if b.prev == nil {
-			b.hint.Magic = hints.ChainMagic{Chain: d.Chain, Magic: b.magic, Good: b.good}
-		}
+	if at.node.ID == "" {
+		at.node.ID = uuid.NewString()
 	}
-	return inc, err
+	e.Node = at.node.ID
+	return e
 }
 
 // publish creates the entry: from now on the increment exists for others. If another host was faster, the increment
 // stays where it is, as after a crash: the other host may have found it and published it.
-func (b *backup) publish(ctx context.Context, e *history.Entry) (inc repository.Increment, err error) {
-	e.Adopted = b.moved || b.Claim && e.Data.Empty()
+func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry) error {
+	if at.begin != nil {
+		if _, err := r.append(ctx, at, src, at.begin); err != nil {
+			return err
+		}
+		crashpoint.At(ctx, "begun")
+		at.begin = nil
+	}
+	e.Adopted = at.moved || r.Claim && e.Data.Empty()
 	if e.Kind == history.Delta {
-		e.Data.Sum(b.last.Entry.Data)
+		e.Data.Sum(at.last.Entry.Data)
 	} else {
 		e.Data.Sum(nil)
 	}
-	for _, e := range []*history.Entry{b.begin, e} {
-		if e == nil {
-			continue
-		}
-		b.announce()
-		var r history.Record
-		var won bool
-		err := b.change(func() (err error) {
-			r, won, err = b.log.Append(ctx, e)
-			return err
-		})
-		if err != nil {
-			return inc, b.unwritable(err)
-		}
-		if !won {
-			return inc, b.lost(ctx)
-		}
-		if e.Kind == history.Begin {
-			crashpoint.At(ctx, "begun")
-			b.begin = nil
-			continue
-		}
-		crashpoint.At(ctx, "published")
-		if len(b.hint.Log.Epochs) > 0 { // else the next run lists the log
-			b.hint.Log = b.hint.Log.After(r)
-		}
-		b.head, b.moved = r.Ref(), false
-		if inc, err = repository.IncrementOf(r); err != nil {
-			return inc, err
-		}
-	}
-	b.last, b.journaled = &inc, repository.Increment{}
-	b.tellBlobsOut(ctx, inc)
-	return inc, nil
-}
-
-// lost returns why another host could create the entry that this run was about to create.
-func (b *backup) lost(ctx context.Context) error {
-	if b.begin != nil {
-		b.Node.Lineage = ""
-	}
-	if err := b.settle(ctx); err != nil {
+	record, err := r.append(ctx, at, src, e)
+	if err != nil {
 		return err
 	}
-	return fault.New(fault.Busy, "repository %s: another run has published an increment", b.Repository).
+	crashpoint.At(ctx, "published")
+	if hint := &r.dir.Hint.Log; len(hint.Epochs) > 0 { // else the next run lists the log
+		*hint = hint.After(record)
+	}
+	inc, err := repository.IncrementOf(record)
+	if err != nil {
+		return err
+	}
+	at.head, at.moved, at.last, at.journal = record.Ref(), false, &inc, repository.Increment{}
+	r.blobs.WarnLeftOut(ctx, inc)
+	return nil
+}
+
+// append creates an entry, or returns why another host could create it first.
+func (r *run) append(ctx context.Context, at *tip, src source, e *history.Entry) (record history.Record, err error) {
+	var won bool
+	err = r.dir.Change(func() (err error) {
+		record, won, err = r.dir.History.Append(ctx, e)
+		return err
+	})
+	if err != nil || won {
+		return record, r.dir.Unwritable(err)
+	}
+	if at.begin != nil {
+		at.node.Lineage = ""
+	}
+	if err := r.settle(ctx, at, src); err != nil {
+		return record, err
+	}
+	return record, fault.New(fault.Busy, "repository %s: another run has published an increment", r.Repository).
 		Keeping("nothing was published").Remedy("no repair is needed: the next backup continues after that increment")
 }
 
-// unwritable is a failure to change the repository. The remedy of its cause counts, if there is one.
-func (b *backup) unwritable(err error) error {
-	if err == nil {
+// killOld removes the chains before a new full backup, if that is known to replace them: Data.fs was compared with
+// them and has no damage, and the stored file reads back with its hash.
+func (r *run) killOld(ctx context.Context, full repository.Increment, done outcome) error {
+	if _, isDamaged := full.GoodChain(); isDamaged || done.likeness == continuity.Altered || done.tail != nil {
 		return nil
 	}
-	e := fault.New(nil, "writing to repository %s", b.Repository).Because(b.Repository.ExplainWrite(err)).
-		Keeping("every earlier increment is unchanged; nothing new was published")
-	if errors.Is(err, backend.ErrUnknown) {
-		e.Keeping("every earlier increment is unchanged; the new one may be in the log")
+	if done.isPartial {
+		r.Log.Warn("the earlier chains are kept until the next full backup: Data.fs was not compared with them",
+			"repository", r.Repository)
+		return nil
 	}
-	if fault.Next(e) == "" {
-		e.Remedy("fix the cause; the next backup tries again")
+	err := full.VerifyStored(ctx, r.Repository)
+	if err == nil {
+		err = retention.RemoveBefore(ctx, r.Repository, full, r.Log)
 	}
-	return e
+	if err != nil {
+		return fmt.Errorf("the full backup %s was made, but the earlier chains could not be removed: %w", full.File,
+			err)
+	}
+	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -17,7 +16,11 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 )
 
@@ -27,138 +30,155 @@ const (
 	slabsStored  = 24 // so that md5 continues while the writer waits for the disk
 )
 
+// A header that was damaged before its first backup has no good copy. It is stored as it is, because the positions of
+// all later transactions depend on its bytes. Every reader checks the headers, so none takes the increment for sound.
+// A delta replaces nothing; a full backup is marked, so that the chains before it are retained.
+
+// soundUpTo ends a delta at its first damaged header. The extent is that of the whole transactions before it.
+type soundUpTo struct{ filestorage.Extent }
+
+func (soundUpTo) Error() string { return "the new transactions have a damaged header" }
+
 // store writes the raw bytes from d.Start to d.Position, encoded, into the temporary file of d.File, checks their
-// structure on the way, and sets what d says of them. It also writes the list of the blobs that they name.
-func (b *backup) store(ctx context.Context, stamp repository.Stamp, d *history.Data) error {
+// structure on the way, and sets what d says of them. It adds the blobs that they refer to. A damaged header is
+// returned as header with keepsDamage, and otherwise is the error soundUpTo.
+func (r *run) store(ctx context.Context, p plan, d *history.Data, blobs *repository.BlobNames, keepsDamage bool) (
+	header, err error) {
 	if d.Empty() {
-		return b.storeBlobsAlone(ctx, stamp, d)
+		none := md5.Sum(nil)
+		d.MD5, d.RawTreeSHA256 = hex.EncodeToString(none[:]), new(streams.Tree).Sum()
+		d.StoredSHA256, d.Boundary = sha256.Sum256(nil), p.prev.Entry.Data.Boundary
+		return nil, nil
 	}
-	guard, err := b.guard(ctx)
+	check, damage := filestorage.NewChecker(p.Name(), d.Start), &salvage.Damage{}
+	check.OnRecord = blobs.Add
+	check.OnDamage = func(*filestorage.CorruptError) error { return soundUpTo{check.Extent()} }
+	if keepsDamage {
+		damage = salvage.Continue(check)
+	}
+	if err := r.copy(ctx, p, d, check); err != nil {
+		return nil, err
+	}
+	if err = r.describe(ctx, p, d, check); err == nil && damage.Err != nil {
+		header, err = r.acceptDamage(ctx, p.source, d, p.earlier, damage.Err)
+	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	f, err := b.create(b.temporary(d.File))
+	d.EndHash, err = repository.HashEnd(p.File, d.Position)
+	return header, r.dir.Unreadable(p.File, err)
+}
+
+// copy reads the bytes of an increment once, for check, the hashes and its durable temporary file.
+func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestorage.Checker) error {
+	f, err := r.dir.Create(r.dir.Temporary(d.File))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	raw, into, err := b.share(f, d.Start, d.Position)
+	raw, into, err := r.share(p, f, d.Start, d.Position)
 	if err != nil {
 		return err
 	}
 	defer raw.Close()
 	defer into.Close()
-	sum, storedSum := md5.New(), streams.NewHash(sha256.New())
+	sum, storedSum, guard := md5.New(), streams.NewHash(sha256.New()), &scrub.Guard{Chain: p.guard}
 	defer storedSum.Close()
 	out := &streams.Sink{W: into, Sum: storedSum}
-	enc := b.codec.NewWriter(out, codec.Effort{Level: b.Level, Jobs: b.Jobs})
-	check, damage := b.newChecker(d.Start)
-	blobs := repository.BlobNames{Judge: cmp.Or(b.judge, b.data.BlobJudge()),
-		Evidence: b.Blobs.evidence(b.Repository, b.live)}
-	check.OnRecord = blobs.Add
-	in := &streams.Meter{Ctx: ctx, R: raw, Report: func(n int64) { b.Progress(n, d.Position-d.Start) }}
+	enc := p.codec.NewWriter(out, r.Effort)
+	in := &streams.Meter{Ctx: ctx, R: raw, Report: func(n int64) { r.Progress(n, d.Position-d.Start) }}
 	slabs := slabsEncoded
-	if b.codec == (codec.None{}) {
+	if p.codec == (codec.None{}) {
 		slabs = slabsStored
 	}
 	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc), sum, guard)
-	err = errors.Join(err, enc.Close())
-	switch {
+	switch err = errors.Join(err, enc.Close()); {
 	case out.Err != nil:
-		return b.unwritable(out.Err)
+		return r.dir.Unwritable(out.Err)
 	case guard.Differs:
 		return errDiffers
-	case err != nil:
-		return b.unreadable(err)
-	case n != d.Position-d.Start:
-		return b.unreadable(&filestorage.ShrunkError{File: b.Data, Pos: d.Position, Size: d.Start + n})
-	}
-	if err := check.Close(); err != nil {
-		return b.unreadable(err)
-	}
-	if err := into.Sync(); err != nil {
-		return b.unwritable(err)
-	}
-	if err = b.describe(ctx, d, check); err == nil && damage.Err != nil {
-		err = b.acceptDamage(ctx, d, damage.Err)
+	case err == nil && n != d.Position-d.Start:
+		err = &filestorage.ShrunkError{File: p.Name(), Pos: d.Position, Size: d.Start + n}
+	case err == nil:
+		err = check.Close()
 	}
 	if err != nil {
-		return err
+		return r.dir.Unreadable(p.File, err)
 	}
-	d.MD5, d.RawTreeSHA256 = hex.EncodeToString(sum.Sum(nil)), guard.Tree.Sum()
-	d.StoredSize = out.N
+	d.MD5, d.RawTreeSHA256, d.StoredSize = hex.EncodeToString(sum.Sum(nil)), guard.Tree.Sum(), out.N
+	err = into.Sync()
 	storedSum.Sum(d.StoredSHA256[:0])
-	if d.EndHash, err = repository.HashEnd(b.data, d.Position); err != nil {
-		return b.unreadable(err)
-	}
-	d.Blobs, err = b.storeBlobs(ctx, stamp, &blobs)
-	return err
+	return r.dir.Unwritable(err)
 }
 
-// storeBlobsAlone is store for a delta without transactions.
-func (b *backup) storeBlobsAlone(ctx context.Context, stamp repository.Stamp, d *history.Data) (err error) {
-	none := md5.Sum(nil)
-	d.MD5, d.RawTreeSHA256, d.StoredSHA256 = hex.EncodeToString(none[:]), new(streams.Tree).Sum(), sha256.Sum256(nil)
-	d.Boundary = b.prev.Entry.Data.Boundary
-	d.Blobs, err = b.storeBlobs(ctx, stamp, &repository.BlobNames{})
-	return err
+// share prepares the file f for the raw bytes from start to end, and returns where to read them and where to write
+// them, stored.
+//
+// A plain full shares its blocks with Data.fs, where the file system can do that: it takes no room and no writing.
+// Its bytes are read from the new file then, not from Data.fs, so that what is hashed and checked is what is
+// stored. A delta begins between two blocks and cannot share any; and to let the kernel copy (copy_file_range)
+// saves nothing, since every byte is read for its hash.
+func (r *run) share(p plan, f *os.File, start, end int64) (raw io.ReadCloser, stored *gentle.Writer, err error) {
+	g := gentle.Open(f)
+	if start != 0 || p.codec != (codec.None{}) || p.likeness == continuity.Altered {
+		return io.NopCloser(p.Section(start, end)), g.Writer(), nil
+	}
+	n := gentle.Clone(f, p.file, end)
+	if n == 0 {
+		return io.NopCloser(p.Section(0, end)), g.Writer(), f.Truncate(0)
+	}
+	shared, err := durable.Open(f.Name(), os.O_RDONLY, 0)
+	if err != nil {
+		return nil, nil, r.dir.Unwritable(err)
+	}
+	raw = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(io.NewSectionReader(gentle.Open(shared), 0, n), p.Section(n, end)), shared}
+	return raw, g.WriterAfter(n), nil
 }
 
 // describe takes over what the stream told about its transactions.
-func (b *backup) describe(ctx context.Context, d *history.Data, check *filestorage.Checker) error {
+func (r *run) describe(ctx context.Context, p plan, d *history.Data, check *filestorage.Checker) error {
 	ext := check.Extent()
 	d.FirstTID, d.Transactions, d.PackedTo = ext.First, ext.Transactions, check.LastPacked()
 	if ext.Last != 0 {
 		d.LastTID = ext.Last
 	}
-	if b.prev != nil && ext.Transactions == 0 {
-		return fmt.Errorf("%s: no transaction between %d and %d", b.Data, d.Start, d.Position)
+	if p.prev != nil && ext.Transactions == 0 {
+		return fmt.Errorf("%s: no transaction between %d and %d", p.Name(), d.Start, d.Position)
 	}
 	n := check.Reversed()
-	if b.prev != nil && b.prev.Entry != nil && ext.First != 0 && ext.First <= b.prev.Entry.Data.LastTID {
+	if p.prev != nil && p.prev.Entry != nil && ext.First != 0 && ext.First <= p.prev.Entry.Data.LastTID {
 		n++
 	}
 	if n > 0 {
-		b.hint.Warn(b.Log, "tids", "reversed", "tids do not increase: FileStorage will not be able to pack this file",
-			"data", b.Data, "transactions", n)
-		b.findings.Keep(ctx, b.Log, finding.Unordered(b.live))
-	} else if b.prev == nil {
-		b.found(ctx, finding.UnorderedTIDs, finding.Broad, b.live, nil)
+		r.dir.Hint.Warn(r.Log, "tids", "reversed", "tids do not increase: FileStorage will not be able to pack this "+
+			"file", "data", p.Name(), "transactions", n)
+		r.dir.Findings.Keep(ctx, r.Log, finding.Unordered(r.live))
+	} else if p.prev == nil {
+		r.dir.Found(ctx, finding.UnorderedTIDs, finding.Broad, r.live, nil)
 	}
 	return nil
 }
 
-// create creates a file of this run under a temporary name.
-func (b *backup) create(temp string) (f *os.File, err error) {
-	err = b.change(func() error {
-		f, err = b.Repository.CreateTemp(temp)
-		return err
-	})
-	return f, b.unwritable(err)
-}
-
-// temporary returns the name of a file of this run before it gets its own; the file system has it with
-// durable.TempSuffix.
-func (b *backup) temporary(file string) string { return file + "." + b.id }
-
-// removeTemporary removes the temporary files of increments. A list of blobs that were copied stays for the next run.
-func (b *backup) removeTemporary(ds ...*history.Data) error {
-	var paths []string
-	for _, d := range ds {
-		paths = append(paths, b.tempPath(b.temporary(d.File)))
-		if b.Blobs.Directory == "" && d.Blobs != nil {
-			paths = append(paths, b.tempPath(b.listName(d.Blobs.File)))
-		}
+// acceptDamage records, before an increment is published, that it has a damaged header, and returns that finding. A
+// full backup is marked with the chain earlier.
+func (r *run) acceptDamage(ctx context.Context, src source, d *history.Data, earlier history.Name, damage error) (
+	header, err error) {
+	last, ok, err := src.LastBefore(d.Position) // a Checker may have taken it for a part of the damage
+	if !ok || err != nil {
+		return nil, r.dir.Unreadable(src.File, cmp.Or(err, damage))
 	}
-	return durable.Remove(paths...)
-}
-
-// tempPath returns the path of the temporary file of a name.
-func (b *backup) tempPath(name string) string { return b.Repository.Path(name) + durable.TempSuffix }
-
-// randomID returns 16 hexadecimal digits that make a temporary name unique: see ofRun.
-func randomID() string {
-	var id [8]byte
-	rand.Read(id[:]) // never fails
-	return hex.EncodeToString(id[:])
+	d.FirstTID, d.LastTID = cmp.Or(d.FirstTID, last.TID), last.TID
+	if _, isMarked := d.GoodChain(); d.Start == 0 && !isMarked {
+		d.MarkDamaged(earlier)
+	}
+	// A stream shows a wrong length only where it leads. A scan finds the header that has it.
+	_, err = src.Committed(ctx, max(d.Start, filestorage.MagicSize))
+	var scanned, streamed *filestorage.CorruptError
+	if errors.As(err, &scanned) && errors.As(damage, &streamed) && scanned.Pos < streamed.Pos {
+		damage = scanned
+	}
+	return r.recordHeader(ctx, damage), nil
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 	"io/fs"
-	"log/slog"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 )
 
@@ -35,31 +36,39 @@ func TestAFileThatCannotBeReadDoesNotCountAsEmpty(t *testing.T) {
 		w.backup()
 	}
 	incs := incrementsOf(t, w.repo)
-	run := func() *backup {
-		return &backup{BackupOptions: BackupOptions{Repository: w.repo, Log: slog.New(slog.DiscardHandler)},
-			log: repository.ReadLog(w.repo), last: &incs[1], head: incs[1].Entry.Ref(), announce: func() {}}
+	begin := func(t *testing.T) (*run, *tip) {
+		r, err := newRun(t.Context(), BackupOptions{Data: w.data, Repository: w.repo})
+		require.NoError(t, err)
+		t.Cleanup(func() { r.dir.Close() })
+		r.dir.Hint = hints.Hint{}
+		return r, &tip{last: &incs[1], head: incs[1].Entry.Ref()}
 	}
 	t.Run("the .dat, which has the hashes of repozo", func(t *testing.T) {
-		b := run()
-		b.announce = func() { t.Error("it is rewritten") }
-		var err error
-		b.repo, err = repository.Open(t.Context(), forbidding{w.repo, ".dat"})
+		r, at := begin(t)
+		listing, err := repository.Open(t.Context(), forbidding{w.repo, ".dat"})
 		require.NoError(t, err)
-		require.ErrorIs(t, b.repair(t.Context()), fs.ErrPermission)
+		dat := w.repo.Path(string(incs[0].Stamp) + ".dat")
+		before, err := os.Stat(dat)
+		require.NoError(t, err)
+		require.ErrorIs(t, (&tidying{run: r, tip: at, listing: listing}).repair(t.Context()), fs.ErrPermission)
+		after, err := os.Stat(dat)
+		require.NoError(t, err)
+		require.True(t, os.SameFile(before, after), "it is rewritten")
 	})
 	t.Run("the entry that may mark the chain as damaged", func(t *testing.T) {
-		b := run()
-		b.log = repository.ReadLog(forbidding{w.repo, incs[0].Entry.Name.Path()})
-		require.ErrorIs(t, b.readMark(t.Context()), fs.ErrPermission)
+		r, at := begin(t)
+		r.dir.History = repository.ReadLog(forbidding{w.repo, incs[0].Entry.Name.Path()})
+		_, err := r.readMarks(t.Context(), at.last)
+		require.ErrorIs(t, err, fs.ErrPermission)
 	})
 	t.Run("the newest entry, without which a full backup is compared with nothing", func(t *testing.T) {
-		b := run()
-		b.Full, b.log = true, repository.ReadLog(forbidding{w.repo, b.head.Path()})
-		require.ErrorIs(t, b.findLast(t.Context()), fs.ErrPermission)
+		r, at := begin(t)
+		r.Full, r.dir.History = true, repository.ReadLog(forbidding{w.repo, at.head.Path()})
+		require.ErrorIs(t, r.findLast(t.Context(), at), fs.ErrPermission)
 	})
 	t.Run("the journal", func(t *testing.T) {
-		b := run()
-		b.Repository = backend.Dir(w.repo.Path(strings.Repeat("x", 300))) // fails for root too
-		require.ErrorIs(t, b.findLast(t.Context()), syscall.ENAMETOOLONG)
+		r, at := begin(t)
+		r.Repository = backend.Dir(w.repo.Path(strings.Repeat("x", 300))) // fails for root too
+		require.ErrorIs(t, r.findLast(t.Context(), at), syscall.ENAMETOOLONG)
 	})
 }

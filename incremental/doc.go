@@ -12,6 +12,13 @@
 //   - Bytes that have changed since their backup do not replace it: see BackupResult.Damage.
 //   - No file that may hold transactions is removed or replaced. One that fits nowhere is renamed to quarantine.
 //
+// A backup has four steps, which pass values to each other; backup.go has them in their order:
+//
+//	observe   open Data.fs, find the end of the log, and complete what earlier runs have left
+//	decide    compare Data.fs with the newest chain, choose a delta or a full backup, and refuse a loss
+//	store     write the new bytes and blobs to temporary files
+//	publish   rename them into place, and create the entry
+//
 // The comments of the functions that write list the state that a crash leaves: see write, settle and saveOld.
 //
 // The packages in this directory do the rest. Each of these imports only those after it:

@@ -71,6 +71,10 @@ var allowed = []struct{ from, to string }{
 	{"incremental/repository", "internal/... filestorage incremental/backend incremental/codec " +
 		"incremental/history incremental/blob incremental/journal incremental/internal/..."},
 	{"incremental/internal/blobstore", "internal/... filestorage incremental/backend incremental/blob"},
+	{"incremental/internal/blobcopy", "internal/... filestorage incremental/backend incremental/blob " +
+		"incremental/finding incremental/hints incremental/history incremental/repository incremental/internal/..."},
+	{"incremental/internal/locked", "internal/... filestorage incremental/backend incremental/finding " +
+		"incremental/hints incremental/history incremental/repository incremental/internal/..."},
 	{"incremental/internal/dirstate", "incremental/backend incremental/repository incremental/history " +
 		"incremental/internal/layout"},
 	{"incremental/internal/idlist", "incremental/blob"},

@@ -1,0 +1,256 @@
+// Package blobcopy is the part of a backup that deals with blobs. Before an increment, [Copier.FindUnstored] finds
+// those that the chain names and the repository does not have. [Copier.Store] copies the blobs of the increment and
+// writes their list. After the backup, [Copier.Examine] looks for blobs that the master or the repository has lost.
+//
+// A blob is durable in the repository before a list has it as stored. One that Data.fs refers to and the directory
+// does not have is an error, unless a pack has removed it or the operator gives it up.
+package blobcopy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/internal/locked"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// Options are incremental.BlobOptions, which explains them.
+type Options struct {
+	Directory   string
+	None        bool
+	Told        *sync.Once
+	Required    bool
+	Link        bool
+	Deep        bool
+	SkipMissing bool
+	Progress    func(done, total, bytes int64)
+}
+
+// Copier is the part of one backup that deals with blobs.
+type Copier struct {
+	Options
+	*locked.Dir
+	Data  string // Data.fs, for messages
+	Live  string // its absolute path
+	Moved func()
+	// Reopen opens the file that has that path now: a pack may have replaced the one that is backed up.
+	Reopen func(context.Context) (*filestorage.File, io.Closer, error)
+
+	// Misnamed is set when a damaged record names a blob that never existed. The backup goes on.
+	Misnamed error
+
+	transformed bool // a record of a new increment is
+	searched    bool // by FindUnstored
+}
+
+// Job is the blobs of a new increment.
+type Job struct {
+	Stamp    repository.Stamp
+	Named    *repository.BlobNames // by its records
+	Unstored idlist.List           // see FindUnstored
+	Last     *repository.Increment // the newest increment before it; nil: none
+	Journal  repository.Increment  // after Last
+	IsFull   bool
+}
+
+// Copied is the result of a Job.
+type Copied struct {
+	List     *history.BlobList // nil: there are no blobs
+	sample   blob.ID           // one of those that the repository has got; zero: none
+	oldLists []string          // paths of the lists that earlier runs have not published
+}
+
+func (c *Copier) open() (directory, error) { return openDirectory(c.Directory, c.Live) }
+
+// openBoth opens the blobs of the repository and the blob directory, and returns the function that closes them.
+func (c *Copier) openBoth() (store *blob.Tree, from directory, done func(), err error) {
+	if store, err = blob.Open(string(c.Repository), blob.Store); err != nil {
+		return nil, from, nil, c.Unwritable(err)
+	}
+	if from, err = c.open(); err != nil {
+		store.Close()
+		return nil, from, nil, err
+	}
+	return store, from, func() { store.Close(); from.Close() }, nil
+}
+
+// Store copies the blobs that an increment names into the repository and writes their list, under a temporary
+// name.
+//
+// The list is written while the blobs are copied, into hints/. If the run dies or fails, the next one finds there
+// which blobs the repository has, and reads none of them again.
+func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
+	named := job.Named
+	c.transformed = c.transformed || named.Transformed()
+	if c.Directory == "" && c.Required && !c.None && (named.Len() > 0 || named.Transformed()) {
+		refers := "refers"
+		if named.Len() == 0 {
+			refers = "has transformed records, which may refer"
+		}
+		return res, fault.New(fault.Usage, "Data.fs %s to new blobs, and no blob directory is given", refers).
+			Keeping("nothing was published").
+			Remedy("to back up the blobs, give the blob directory with --blobs\n" +
+				"if another tool copies the blobs, give --no-blobs")
+	}
+	total := named.Len() + job.Unstored.Len()
+	if total == 0 {
+		return res, nil
+	}
+	sort.Sort(&job.Unstored)
+	described := func(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
+		if job.Unstored.Len() == 0 {
+			return named.Described(known)
+		}
+		return blob.Merge(named.Described(known), job.Unstored.Described(known))
+	}
+	file, before := string(job.Stamp)+layout.BlobsExt, c.listedBefore(ctx, job)
+	if c.Directory == "" {
+		res.List, err = c.writeList(ctx, file, "", described(before))
+		return res, err
+	}
+	store, from, closeBoth, err := c.openBoth()
+	if err != nil {
+		return res, err
+	}
+	defer closeBoth()
+	var once sync.Once
+	from.onUnread = func(err error) {
+		once.Do(func() {
+			c.Log.Warn("the blobs that a pack has moved cannot be read, and are not backed up", "data", c.Data,
+				"err", err)
+		})
+	}
+	known, oldLists, err := c.unpublishedLists(ctx, store)
+	if err != nil {
+		return res, err
+	}
+	known = slices.Insert(known, 0, repository.Blobs(ctx, c.Repository, job.Journal))
+	want := described(blob.Merge(append(known, before)...))
+	var lost, different atomic.Int64
+	o := blob.Options{Link: c.Link, Progress: func(int64) { c.Moved() }, Have: func(bl blob.Blob) (bool, error) {
+		has, err := c.isStored(ctx, store, bl)
+		if bl.State == blob.Stored && !has {
+			lost.Add(1)
+		}
+		if has && differs(from, bl) && different.Add(1) <= namedLacking {
+			c.Log.Warn("a blob and its backup differ in size, so one of them is damaged",
+				"file", from.Path(bl.ID), "repository", store.Path(bl.ID),
+				"next", repository.LargerBlobStep(c.Repository.String(), c.Live, c.Directory).String())
+		}
+		return has, err
+	}}
+	var lacking lackingBlobs
+	var done, bytes int64
+	copied := func(yield func(blob.Blob, error) bool) {
+		for bl, err := range store.Put(ctx, want, crashpoint.Wrap[blob.Source](ctx, from), o) {
+			if err != nil && ctx.Err() == nil && (bl.State == blob.Missing || errors.Is(err, fault.Corrupt)) {
+				lacking.add(bl.ID, err)
+				continue
+			}
+			if !yield(bl, c.uncopied(err)) {
+				return
+			}
+			res.sample = bl.ID
+			if done, bytes = done+1, bytes+bl.Size; c.Progress != nil {
+				c.Progress(done, int64(total), bytes)
+			}
+		}
+	}
+	res.oldLists = oldLists
+	res.List, err = c.writeList(ctx, file, "", copied)
+	if n := lost.Load(); n > 0 && err == nil {
+		c.Log.Warn("blobs in the repository were missing or damaged: those that the blob directory has were copied "+
+			"again", "repository", c.Repository, "blobs", n)
+	}
+	if err != nil || lacking.ids.Len() == 0 {
+		return res, err
+	}
+	rest, err := c.explainLacking(ctx, from.Tree, &lacking, before)
+	if err == nil {
+		res.List, err = c.addToList(ctx, file, blob.Merge(rest, c.storeMisnamed(ctx, store, from, lacking.misnamed)))
+	}
+	return res, err
+}
+
+// differs reports whether the blob directory has a stored blob with another size. What it lacks may be packed away.
+func differs(dir directory, bl blob.Blob) bool {
+	same, err := dir.Has(bl)
+	any, _ := dir.Has(blob.Blob{ID: bl.ID, State: blob.Elsewhere})
+	return err == nil && !same && any
+}
+
+// isStored reports whether the repository has the content of a listed blob: by its size, with Options.Deep by its
+// hash.
+func (c *Copier) isStored(ctx context.Context, store *blob.Tree, bl blob.Blob) (bool, error) {
+	switch {
+	case bl.State != blob.Stored:
+		return false, nil
+	case c.Deep:
+		return blob.Check(ctx, store, bl) == nil, ctx.Err()
+	}
+	return store.Has(bl)
+}
+
+// uncopied returns the error of a blob as that of the blob directory or of the repository.
+func (c *Copier) uncopied(err error) error {
+	if _, reading := errors.AsType[*blob.ReadError](err); reading {
+		return fault.New(nil, "the blob directory %s cannot be read", c.Directory).Because(err).
+			Keeping("nothing was published")
+	}
+	return c.Unwritable(err)
+}
+
+// WarnLeftOut warns when an increment was published without the blobs that it names, and when one before it was and
+// they are still not backed up. That is a finding.
+func (c *Copier) WarnLeftOut(ctx context.Context, inc repository.Increment) {
+	named := inc.Entry.Data.Blobs != nil || c.transformed || c.Knows(finding.BlobsLeftOut)
+	if !named || c.Directory != "" || c.None {
+		return
+	}
+	c.Findings.Keep(ctx, c.Log, finding.LeftOut(c.Repository.String()))
+	c.Told.Do(func() {
+		if c.transformed {
+			c.Log.Warn("Data.fs has transformed records, which may refer to blobs, and no blob is backed up; give "+
+				"the blob directory with --blobs, or --no-blobs if there is none or another tool backs it up",
+				"data", c.Data)
+			return
+		}
+		c.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with --blobs, or "+
+			"--no-blobs if another tool backs them up", "data", c.Data)
+	})
+}
+
+// Published is called for the increment of a Job, which continues prev; nil for a full backup. It removes the lists of
+// earlier runs, and records whether the repository has all blobs of the chain, and one of the new ones.
+func (c *Copier) Published(inc repository.Increment, prev *repository.Increment, res Copied) {
+	if err := durable.Remove(res.oldLists...); err != nil {
+		c.Log.Info("old blob lists could not be removed: the next run reads them again", "repository",
+			c.Repository, "err", err)
+	}
+	if res.sample != (blob.ID{}) {
+		c.Hint.Sample.Add(*inc.Entry, res.sample)
+	}
+	before := prev == nil || c.Hint.Blobs == prev.Entry.Ref()
+	if c.Directory != "" || before && inc.Entry.Data.Blobs == nil {
+		c.Hint.Blobs = inc.Entry.Ref()
+	}
+	before = prev == nil || c.Hint.Examined == prev.Entry.Ref()
+	if c.Directory != "" || before && !c.transformed {
+		c.Hint.Examined = inc.Entry.Ref()
+	}
+}
