@@ -21,7 +21,7 @@ import (
 func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
 	pointToDamage(ctx, c, log, err)
 	where, damage := backend.DamageIn(err)
-	if p, ok := errors.AsType[repository.Problem](err); ok && damage == nil && isDamage(p) {
+	if p, ok := errors.AsType[repository.Problem](err); ok && damage == nil && fault.IsDamage(p) {
 		damage = p
 	}
 	// An error that names no repository is about the only one that the command reads, if it has no other files.
@@ -76,8 +76,6 @@ func (o damageObserver) Polled(st node.State, err error) {
 		o.record(err)
 	}
 }
-
-func isDamage(err error) bool { return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) }
 
 // standbyOfBlobs returns the Data.fs on this host whose watch has filled the blob directory dir, and the entry that it
 // has applied unless it was promoted since. It is the configured one, which may be "", or one that the repository

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -523,4 +524,26 @@ func TestWhatIsUnclearedIsWhatACheckFindsCritical(t *testing.T) {
 			require.Equal(t, v.Findings[0].Next, fault.Next(err))
 		})
 	}
+}
+
+// lister notes the directories that are listed.
+type lister struct {
+	backend.Source
+	dirs *[]string
+}
+
+func (l lister) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	*l.dirs = append(*l.dirs, dir)
+	return l.Source.List(ctx, dir)
+}
+
+// Both listings are as long as the history, so the first is not needed any more when the second is made.
+func TestACheckListsTheLogAndThenTheRepositoryOnce(t *testing.T) {
+	p := restoretest.Following(t)
+	var dirs []string
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(),
+		Places: []monitor.Place{{Source: lister{p.Repo, &dirs}, Local: string(p.Repo)}}})
+	require.NoError(t, err)
+	require.Positive(t, *s.Copies[0].Size)
+	require.Equal(t, []string{"log", ""}, slices.DeleteFunc(dirs, func(d string) bool { return d != "log" && d != "" }))
 }

@@ -364,6 +364,11 @@ func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 	}
 	c.LastTID = newest.Data.LastTID
 	c.newest = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
+	if p.Local != "" {
+		if size, err := repository.SizeOf(ctx, p.Source); err == nil {
+			c.Size = &size
+		}
+	}
 	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok {
 		c.Full = full.Data.StoredSize
 		if err := c.findFiles(ctx, p.Source, full, newest); err != nil {
@@ -372,9 +377,6 @@ func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 		_, c.hasDamage = full.Data.GoodChain()
 	}
 	if p.Local != "" {
-		if size, err := repository.SizeOf(ctx, p.Source); err == nil {
-			c.Size = &size
-		}
 		if err := hints.CheckSample(ctx, backend.Dir(p.Local), newest); err != nil {
 			c.fail(err)
 		}

@@ -81,22 +81,7 @@ func (s *Status) readMasterDisks(ctx context.Context, places []Place) {
 			sample = own.sampleBlobs(ctx, hint.Sample)
 		}
 	}
-	s.readDisks(ctx, dir, func() error {
-		first, err := firstMissing(dir, sample)
-		next := fault.Text("check the path of the blob directory, and whether its file system is mounted")
-		if sample != nil {
-			next = repository.RestoreBlobsStep(own.Where, dir)
-		}
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			return fault.New(nil, "the blob directory %s does not exist", dir).Remedy("%s", next)
-		case err != nil || first == "":
-			return err
-		case !continues(data, own.newest) && !blob.IsBare(dir): // a pack replaces Data.fs, then removes blobs
-			return nil
-		}
-		return missingBlobs(dir, first, next)
-	})
+	s.readDisks(ctx, dir, func() error { return findBlobs(data, dir, sample, own.Where, own.newest) })
 }
 
 // sampleStandbyBlobs looks for a few of the blobs that a standby has got from the repository that it follows.
@@ -111,13 +96,26 @@ func (s *Status) sampleStandbyBlobs(ctx context.Context, src backend.Source, st 
 	data, dir := s.Data, st.Blobs.Directory
 	sample := recalledBlobs(ctx, src, applied)
 	limit := timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}
-	first, err := timeout.Get(ctx, limit, func() (string, error) { return firstMissing(dir, sample) }, nil)
-	if s.disks.blobs = err; first != "" && continues(data, st.Applied.Boundary) { // and no full has come between
-		s.disks.blobs = missingBlobs(dir, first, repository.RestoreBlobsStep(src.String(), dir))
-	}
+	_, s.disks.blobs = timeout.Get(ctx, limit, func() (any, error) {
+		return nil, findBlobs(data, dir, sample, src.String(), st.Applied.Boundary)
+	}, nil)
 }
 
-func missingBlobs(dir, first string, next fault.Step) error {
+// findBlobs returns an error unless a blob directory has some blobs that a repository has got up to newest.
+func findBlobs(data, dir string, sample []blob.ID, repo string, newest repository.Boundary) error {
+	first, err := firstMissing(dir, sample)
+	next := fault.Text("check the path of the blob directory, and whether its file system is mounted")
+	if sample != nil {
+		next = repository.RestoreBlobsStep(repo, dir)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fault.New(nil, "the blob directory %s does not exist", dir).Remedy("%s", next)
+	case err != nil || first == "":
+		return err
+	case !continues(data, newest) && !blob.IsBare(dir): // a pack replaces Data.fs, then removes blobs
+		return nil
+	}
 	return fault.New(nil, "the blob directory %s is missing blobs that Data.fs refers to, for example %s", dir, first).
 		Remedy("%s", next)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"slices"
 	"strings"
 
@@ -20,15 +19,20 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 	if c.followed || isBrief(src) {
 		return nil
 	}
-	needed, err := filesOf(ctx, src, full, newest)
-	if err != nil {
-		return err
-	}
 	entries, err := src.List(ctx, "")
 	if err != nil {
 		return err
 	}
 	c.names = len(entries)
+	var needed []string
+	if backend.AbilitiesOf(src).Has(backend.CanAppend) {
+		needed, err = filesOf(ctx, src, full, newest)
+	} else {
+		needed, err = unaccounted(ctx, repository.ReadLog(src), entries, full, newest)
+	}
+	if err != nil {
+		return err
+	}
 	byName := func(e fs.DirEntry, name string) int { return strings.Compare(e.Name(), name) }
 	for _, file := range needed {
 		if _, isListed := slices.BinarySearchFunc(entries, file, byName); isListed {
@@ -52,9 +56,6 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 // filesOf returns the data files of a chain. Its .dat has the names, so only the entries after the lines of that are
 // read: all of them if it is lost, until a backup or a shipment mends it.
 func filesOf(ctx context.Context, src backend.Source, full, newest history.Record) ([]string, error) {
-	if !backend.AbilitiesOf(src).Has(backend.CanAppend) {
-		return unaccounted(ctx, src, full, newest)
-	}
 	files, end := []string{full.Data.File}, full.Data.Position
 	lines, _ := repository.ReadDat(ctx, src, repository.StampOf(full.Data.File))
 	for _, l := range lines {
@@ -84,16 +85,16 @@ func filesOf(ctx context.Context, src backend.Source, full, newest history.Recor
 // unaccounted is filesOf for a repository that has no .dat, and where each entry may cost a request. Entries have the
 // sum of their chain's sizes so far. So it omits the deltas between two entries if the listing has that many bytes
 // there, and bisects the other ranges.
-func unaccounted(ctx context.Context, src backend.Source, full, newest history.Record) ([]string, error) {
-	sizes, err := repository.Sizes(ctx, src)
-	if err != nil {
-		return nil, err
+func unaccounted(ctx context.Context, log *history.Log, entries []fs.DirEntry, full, newest history.Record) (
+	[]string, error) {
+	sizes, files := map[string]int64{}, []string{full.Data.File}
+	for _, e := range entries {
+		if inc, ok := repository.ParseFileName(e.Name()); ok && inc.Kind == history.Delta && e.Name() > files[0] {
+			if fi, err := e.Info(); err == nil { // else it was removed since
+				sizes[e.Name()] = fi.Size()
+			}
+		}
 	}
-	maps.DeleteFunc(sizes, func(file string, _ int64) bool {
-		inc, ok := repository.ParseFileName(file)
-		return !ok || inc.Kind != history.Delta
-	})
-	log, files := repository.ReadLog(src), []string{full.Data.File}
 	for ranges := [][2]history.Record{{full, newest}}; len(ranges) > 0; ranges = ranges[1:] {
 		from, to := ranges[0][0], ranges[0][1]
 		expected := to.Data.ChainStored - from.Data.ChainStored

@@ -9,6 +9,9 @@ import (
 
 // listedOnce is a source of which each directory is listed once. A reading of the status has several questions about
 // the same listing: a long log takes time, and so does a slow line. Files are read anew.
+//
+// The directory of the repository itself is the last long listing that is needed, and is needed once. So it is not
+// kept, and the others are dropped before it: memory holds one listing of a long history at a time.
 type listedOnce struct {
 	backend.Source
 	lists map[string]listing
@@ -25,6 +28,10 @@ func listOnce(src backend.Source) backend.Source {
 
 // List implements backend.Source.
 func (s listedOnce) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	if dir == "" {
+		clear(s.lists)
+		return s.Source.List(ctx, dir)
+	}
 	l, known := s.lists[dir]
 	if !known {
 		l.entries, l.err = s.Source.List(ctx, dir)
