@@ -16,6 +16,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/origin"
 	"zodbrepl/transport/ssh"
 )
 
@@ -76,6 +77,12 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 	o.Log.Warn("the repository had no log: it continues the history that a target holds", "repository", o.Repository,
 		"target", newest.where, "entry", newest.head())
 	return newest.where, nil
+}
+
+// isNewHost reports whether this host may take over. One that was promoted, or has backed up into the repository, is
+// known to the judge, and must not pass for another.
+func (o ContinueOptions) isNewHost(ctx context.Context) bool {
+	return o.Promoted == 0 && !hasBackedUp(ctx, o.Repository)
 }
 
 func (o ContinueOptions) hasLog(ctx context.Context) (bool, error) {
@@ -145,6 +152,8 @@ type past struct {
 	family codec.Family   // of the newest chain
 	lost   error          // Data.fs is missing commits of the journal
 	lacks  bool           // Data.fs lacks the newest transactions
+
+	isNewHost bool // see ContinueOptions.isNewHost
 }
 
 func (p *past) head() history.Name { return p.sight.Line().At.Name }
@@ -164,7 +173,7 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 		return nil, err
 	}
 	log := repository.ReadLog(target)
-	p := &past{where: where, sight: log.Sight(ctx, history.Line{}, history.Hint{})}
+	p := &past{where: where, sight: log.Sight(ctx, history.Line{}, history.Hint{}), isNewHost: o.isNewHost(ctx)}
 	if p.sight.Err != nil {
 		return nil, p.sight.Err
 	}
@@ -277,13 +286,17 @@ func (p *past) mayContinue(o ContinueOptions) error {
 	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt || o.TakeOver, Node: p.node})
 	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
 	takeOver := fault.Run("backup", "--take-over")
+	var kind error
+	if !p.lacks && p.lost == nil {
+		kind = origin.ErrOtherMaster
+	}
 	switch host := p.sight.Epochs[len(p.sight.Epochs)-1].Host; {
-	case o.Promoted == 0 && v.Rule == history.OtherWriter:
-		return fault.New(nil, "").Because(v.Error()).Remedy(orLost+"\n"+
+	case p.isNewHost && v.Rule == history.OtherWriter:
+		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\n"+
 			"if this host is a copy of the master, stop its zodbrepl jobs\n"+
 			"if this is the master in a new container, set node-name to %s", host, takeOver, host)
-	case o.Promoted == 0 && v.Rule == history.Superseded && !p.lacks:
-		return fault.New(nil, "").Because(v.Error()).Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
+	case p.isNewHost && v.Rule == history.Superseded && !p.lacks:
+		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
 	case v.Step != history.RecordHead && v.Step != history.CreateNext:
 		return incremental.Refusal(v)
 	case p.lacks && !o.Replaced:

@@ -31,8 +31,7 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 	if err := RefuseTarget(ctx, c.Repository, c.Data); err != nil {
 		return o, err
 	}
-	// A host that has a state, or has backed up here, is known to the judge, and must not pass for another.
-	c.TakeOver = c.TakeOver && c.Promoted == 0 && !hasBackedUp(ctx, c.Repository)
+	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
 	if len(c.Targets) > 0 {
 		o.RestoreLog = func(ctx context.Context) error {
 			_, err := Continue(ctx, c)

@@ -84,6 +84,7 @@ type initDatabase struct {
 
 	owner    dataOwner
 	isMaster bool // there is a Data.fs, and it is no standby's
+	takeOver bool // its first backup needs --take-over
 }
 
 // setup is a run of init.

@@ -103,6 +103,7 @@ func (db *initDatabase) preflight(ctx context.Context, config string) error {
 	}
 	var result struct {
 		Level    string
+		TakeOver bool `json:"needs_take_over"`
 		Findings []struct{ Level, Finding, Remedy string }
 	}
 	if json.Unmarshal(out, &result) != nil {
@@ -112,6 +113,12 @@ func (db *initDatabase) preflight(ctx context.Context, config string) error {
 	db.Level = levelNamed(result.Level)
 	for _, f := range result.Findings {
 		db.Findings = append(db.Findings, monitor.Finding{Level: levelNamed(f.Level), Text: f.Finding, Next: f.Remedy})
+	}
+	// If that is the only problem, the host is set up, and the rest is the operator's decision. The gravest is first.
+	db.takeOver = result.TakeOver && db.Level == monitor.Critical &&
+		!slices.ContainsFunc(db.Findings[1:], func(f monitor.Finding) bool { return f.Level > monitor.Warning })
+	if db.takeOver {
+		db.Level, db.Findings[0].Level = monitor.Warning, monitor.Warning
 	}
 	return nil
 }

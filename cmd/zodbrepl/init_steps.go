@@ -81,7 +81,13 @@ func (s *setup) addSteps(units bool) {
 		s.Here = []initStep{follow, status}
 		return
 	}
-	s.Here = []initStep{s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status}
+	for _, db := range s.Databases {
+		if db.takeOver {
+			s.Here = append(s.Here, initStep{"Only if the master of the target is lost for good: continue its history.",
+				[]string{s.commandOf(db, "backup", "--take-over", "--storage", db.Name)}})
+		}
+	}
+	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status)
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
 	if isKey(s.key) || slices.ContainsFunc(s.targets, isEncrypted) {
 		install.Instruction += " Copy recovery.key there, and give its path as the key."

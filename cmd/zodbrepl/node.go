@@ -83,6 +83,9 @@ func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {
 type checked struct {
 	Storage string `json:"storage,omitempty"`
 	monitor.Verdict
+	// TakeOver: one CRITICAL finding of the preflight is that the first backup needs --take-over.
+	TakeOver bool `json:"needs_take_over,omitempty"`
+
 	status *monitor.Status // nil: it could not be read
 	err    error           // why
 	label  string          // the database in the metrics

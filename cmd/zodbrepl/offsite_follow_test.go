@@ -108,10 +108,14 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 			require.NoError(t, os.WriteFile("zeo.conf", []byte(conf), 0o600))
 			require.NoError(t, os.WriteFile("site.yaml", []byte("node-name: "+host+"\n"), 0o600))
 			t.Setenv("ZODBREPL_CONFIG", absolute("site.yaml"))
-			s.run(1, "init zeo.conf -r repo --target TARGET --key keys/writer.key")
-			refusal := s.run(3, "backup")
-			require.Contains(t, refusal, "backup --take-over")
-			require.NotRegexp(t, "--adopt|--anew", refusal)
+			steps := s.run(0, "init zeo.conf -r repo --target TARGET --key keys/writer.key")
+			require.Contains(t, steps, "backup --take-over --storage main")
+			preflight := s.run(2, "check --preflight --json")
+			require.NoError(t, checkJSON("check", []byte(preflight)))
+			for _, said := range []string{steps, preflight, s.run(3, "backup")} {
+				require.Regexp(t, "b is lost for good.*backup --take-over", said)
+				require.NotRegexp(t, "--adopt|--anew", said)
+			}
 			s.run(0, "backup --take-over")
 			s.upload(2, "second")
 			s.run(0, "backup")

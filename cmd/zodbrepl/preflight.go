@@ -3,14 +3,17 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/origin"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -73,12 +76,16 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 		}
 		return place, transport.LocalDir(where), err
 	}
+	var takeOver atomic.Bool
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
-		return transport.Shares(ctx, asPromoted(st, transport.ContinueOptions{Repository: backend.Dir(p.Repository),
-			Data: data, Connect: to}), where)
+		shares, err := transport.Shares(ctx, asPromoted(st, transport.ContinueOptions{Data: data, Connect: to,
+			Repository: backend.Dir(p.Repository)}), where)
+		takeOver.CompareAndSwap(false, errors.Is(err, origin.ErrOtherMaster))
+		return shares, err
 	}
 	p.Known = append(configFindings(ctx, &o.common), tryNotifications(ctx, &o.common)...)
 	result.Verdict = monitor.Preflight(ctx, p)
+	result.TakeOver = takeOver.Load() && result.Level >= monitor.Critical
 	mu.Lock()
 	defer mu.Unlock()
 	for _, place := range places {

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/origin"
 	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
@@ -57,6 +58,10 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 			}
 		}
 	}
+	if err := p.otherMaster(ctx, s); err != nil { // its next steps replace those of a former master
+		fail(v, err)
+		s.Condition, s.Copies = node.Condition{}, s.Copies[:1]
+	}
 	a := assessment{Status: s, List: v}
 	a.assessCondition()
 	for i, c := range s.Copies {
@@ -82,6 +87,19 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 	}
 	a.assessDisks()
 	a.assessRecords()
+}
+
+// otherMaster returns the refusal of a first backup that can take over from the master of a target; nil for any other.
+func (p *preflight) otherMaster(ctx context.Context, s Status) error {
+	for i, c := range s.Copies {
+		if i == 0 || c.Standby || s.Copies[0].unlogged != noBackupYet {
+			continue
+		}
+		if _, err := p.Shares(ctx, c.Where); errors.Is(err, origin.ErrOtherMaster) {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkShared compares the history in a repository with Data.fs.
