@@ -25,6 +25,7 @@ import (
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
+	"zodbrepl/transport"
 )
 
 // repozoCommand is repozo's entry in the list of commands. run passes its command line to runRepozo before cli sees
@@ -119,6 +120,9 @@ func (r *repozo) tell(format string, args ...any) {
 }
 
 func (r *repozo) makeBackup(ctx context.Context) error {
+	if err := transport.RefuseTarget(ctx, r.dir, r.file); err != nil {
+		return err
+	}
 	o := incremental.BackupOptions{
 		Data: r.file, Repository: r.dir, Full: r.full, Deep: !r.quick, Codec: "none", KillOld: r.killOld,
 		Version: version, Log: r.log,
