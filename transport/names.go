@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
 
@@ -45,14 +46,11 @@ func (s *shipment) sendNames(ctx context.Context, recheck bool) {
 
 // warnOfOlderNames warns of the names whose moments a new target does not get with the newest chain.
 func (s *shipment) warnOfOlderNames(ctx context.Context, names []repository.NamedMoment) {
-	repo, err := repository.Open(ctx, s.Repository)
-	if err != nil {
-		return // the shipment reports it
+	c, err := catalog.Open(ctx, s.Repository)
+	if err != nil || len(c.Stored) < 2 {
+		return // the shipment reports an error
 	}
-	chains, _, err := repo.Chains(ctx)
-	if err != nil || len(chains) < 2 {
-		return
-	}
+	repo, chains := c.Repo, c.Stored
 	for _, m := range names {
 		here, err := repo.LocateName(ctx, chains, m)
 		there, err2 := repo.LocateName(ctx, chains[len(chains)-1:], m)

@@ -7,23 +7,38 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
+
+// warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
+// It lists the repository only if something has changed it since the last backup.
+func warnOfUnlogged(ctx context.Context, o ShipOptions) {
+	own := hints.Own(ctx, o.Repository)
+	if o.AfterBackup || !hasBackedUp(ctx, o.Repository) || own.Tidy.Unchanged(o.Repository) {
+		return
+	}
+	c, err := catalog.Read(ctx, o.Repository, catalog.Options{Skim: true})
+	if err != nil || c.Usable() != nil || repository.TryLock(o.Repository) != nil { // a backup may be publishing it
+		return
+	}
+	if last := c.Newest().Last(); last.Entry == nil && !catalog.IsJournal(last) {
+		o.Log.Warn("the newest increment has no entry, so it is not shipped: it is of repozo, or of a killed backup",
+			"repository", o.Repository, "increment", last.File, "next", "run zodbrepl backup, then ship again")
+	}
+}
 
 // sendRepozo sends the older chains that repozo has made: no entry names them. They come before the log of a new
 // target. So if a run dies, the next one still finds no log there, and continues.
 func (s *shipment) sendRepozo(ctx context.Context) error {
-	repo, err := repository.Open(ctx, s.Repository)
+	c, err := catalog.Open(ctx, s.Repository)
 	if err != nil {
 		return err
 	}
-	chains, _, err := repo.Chains(ctx)
-	if err != nil {
-		return err
-	}
-	chains = slices.DeleteFunc(chains, func(c repository.Chain) bool {
+	chains := slices.DeleteFunc(c.Stored, func(c repository.Chain) bool {
 		return slices.ContainsFunc(c.Increments, func(inc repository.Increment) bool { return inc.Entry != nil })
 	})
 	if len(chains) == 0 {

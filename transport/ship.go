@@ -102,6 +102,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	if err != nil {
 		return nil, err
 	}
+	warnOfUnlogged(ctx, o)
 	results := make([]TargetResult, len(o.Targets))
 	errs, damage := make([]error, len(o.Targets)), make([]error, len(o.Targets))
 	var wg sync.WaitGroup
