@@ -297,6 +297,10 @@ func (p *past) mayContinue(o ContinueOptions) error {
 			"if this is the master in a new container, set node-name to %s", host, takeOver, host)
 	case p.isNewHost && v.Rule == history.Superseded && !p.lacks:
 		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
+	case p.isNewHost && !p.lacks && (v.Rule == history.OfferOpen || v.Rule == history.NoMaster):
+		return fault.New(nil, "").Because(v.Error()).Remedy("if every other host is lost for good, make this one a "+
+			"standby of that target with watch --once, and promote it; an encrypted target needs recovery.key for "+
+			"both\notherwise %s", v.NextStep())
 	case v.Step != history.RecordHead && v.Step != history.CreateNext:
 		return incremental.Refusal(v)
 	case p.lacks && !o.Replaced:

@@ -48,6 +48,11 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 		return o, err
 	}
 	own := repository.ReadLog(c.Repository).Sight(ctx, history.Line{}, history.Hint{})
+	if own.Known && len(own.Epochs) == 0 { // the backup would begin a history that no target takes
+		return o, fault.New(fault.Gap, "there is no history to take over: neither %s nor a target has that of %s",
+			c.Repository, c.Data).Keeping("nothing was backed up").
+			Remedy("give the target from which Data.fs was recovered with --ship, or in the configuration")
+	}
 	o.Adopt, o.Node = true, history.Node{ID: uuid.NewString(), Line: own.Line()}
 	return o, own.Err
 }

@@ -83,7 +83,7 @@ func (s *setup) addSteps(units bool) {
 	}
 	for _, db := range s.Databases {
 		if db.takeOver {
-			s.Here = append(s.Here, initStep{"Only if the master of the target is lost for good: continue its history.",
+			s.Here = append(s.Here, initStep{"Only if the old master is lost for good: continue its history.",
 				[]string{s.commandOf(db, "backup", "--take-over", "--storage", db.Name)}})
 		}
 	}

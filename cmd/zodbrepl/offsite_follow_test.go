@@ -116,6 +116,7 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 				require.Regexp(t, "b is lost for good.*backup --take-over", said)
 				require.NotRegexp(t, "--adopt|--anew", said)
 			}
+			require.Contains(t, s.run(6, "backup --take-over A -r repo"), "no history to take over")
 			s.run(0, "backup --take-over")
 			s.upload(2, "second")
 			s.run(0, "backup")

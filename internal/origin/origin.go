@@ -23,8 +23,8 @@ const Refused = "another history"
 // ErrNeedsFull is a kind of the error of a shipment with the verdict history.NeedsFull.
 var ErrNeedsFull = errors.New("a target needs a full backup")
 
-// ErrOtherMaster is a kind of the refusal of a new repository whose Data.fs has all that a target has, but which is not
-// that of the target's master. Only a person knows whether that master is lost.
+// ErrOtherMaster is a kind of the refusal of a new repository whose Data.fs has all that a target has, but which is
+// not that of the target's master. Only a person knows whether that master is lost.
 var ErrOtherMaster = errors.New("another host is the master of the target")
 
 // Source is the repository that is shipped.
