@@ -178,3 +178,20 @@ func TestAPackIsNoReplacement(t *testing.T) {
 		w.whole()
 	})
 }
+
+// The file ends with its marks, so only the older revision of the object shows the rollback.
+func TestTheRefusalOfAnOldPackedCopyNamesTheFirstLostTransaction(t *testing.T) {
+	w := newWorld(t)
+	w.write(0, 1)
+	w.write(1)
+	w.pack()
+	require.NoError(t, os.Remove(w.data+".old"))
+	kept := len(w.transactions())
+	first := w.write(1)
+	w.write(1)
+	w.write(2)
+	w.backup()
+	w.goBack(kept)
+	_, err := w.try()
+	require.ErrorContains(t, err, "it is missing transaction "+first.String())
+}

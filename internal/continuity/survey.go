@@ -79,8 +79,9 @@ func (s *surveyor) findOutdated(ctx context.Context) error {
 		err = s.c.File.Feed(ctx, scan, ext.End)
 	}
 	for oid, has := range current.All() {
-		if had, _ := s.suspects.Get(oid); has < had && err == nil {
-			s.Lost = min(cmp.Or(s.Lost, filestorage.TID(had)), filestorage.TID(had))
+		had, _ := s.suspects.Get(oid)
+		if removed := filestorage.TID(had); filestorage.TID(has) < removed && err == nil {
+			s.Lost = min(cmp.Or(s.Lost, removed), removed)
 		}
 	}
 	s.suspects = filestorage.Index{}
@@ -258,18 +259,18 @@ func (c *Case) surveyChain(ctx context.Context) (Survey, error) {
 	return result, err
 }
 
-// FirstLost returns, for a message, the first backed-up transaction that is missing where a pack keeps everything, and
-// otherwise lost. It reads at most one increment.
+// FirstLost returns, for a message, the transaction at which a rollback to before lost begins, as far as no mark hides
+// that. It reads at most one increment.
 func (c *Case) FirstLost(ctx context.Context, lost filestorage.TID) filestorage.TID {
-	if lost != c.End.LastTID {
+	if lost > c.End.LastTID || c.Newest.Is == Present {
 		return lost
 	}
-	ends, inner := repository.NewSurvey(c.File), repository.NewSurvey(c.File)
-	defer ends.Close()
-	defer inner.Close()
+	marks, ends, inner := repository.NewSurvey(c.File), repository.NewSurvey(c.File), repository.NewSurvey(c.File)
+	defer func() { marks.Close(); ends.Close(); inner.Close() }()
+	mark, _ := marks.Mark() // after an error no transaction counts as missing
 	isLost := func(s *repository.Survey, tid filestorage.TID) bool {
 		fate, _ := s.Find(filestorage.TxnHeader{TID: tid})
-		return fate == repository.Lost
+		return fate != repository.Kept && tid > mark
 	}
 	chain := slices.DeleteFunc(c.chain(ctx), repository.Increment.Empty)
 	i := slices.IndexFunc(chain, func(inc repository.Increment) bool { return isLost(ends, inc.Entry.Data.LastTID) })
@@ -277,15 +278,15 @@ func (c *Case) FirstLost(ctx context.Context, lost filestorage.TID) filestorage.
 		return lost
 	}
 	d := chain[i].Entry.Data
-	if lost = d.LastTID; isLost(inner, d.FirstTID) {
-		return d.FirstTID
+	if lost = min(lost, d.LastTID); isLost(inner, d.FirstTID) {
+		return min(lost, d.FirstTID)
 	}
 	_ = catalog.Peek(ctx, catalog.From(c.Repository, c.Jobs), chain[i], func(scan *filestorage.Checker) {
 		scan.OnTransaction = func(_ int64, t filestorage.TxnHeader) error {
 			if t.TID == d.FirstTID || !isLost(inner, t.TID) {
 				return nil
 			}
-			lost = t.TID
+			lost = min(lost, t.TID)
 			return streams.ErrEnough
 		}
 	})
