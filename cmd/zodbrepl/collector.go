@@ -10,6 +10,13 @@ import (
 // buffers, so this costs little time, and it keeps every command under 100 MiB with any number of cores.
 const gcPercent = 25
 
+// tightHeap is the size, in bytes, that the heap does not outgrow while little enough is in use, down to a GOGC of
+// tightPercent. With the pages of the program, that is just under 100 MiB.
+const (
+	tightHeap    = 70 << 20
+	tightPercent = 5
+)
+
 // roomyHeap is the size up to which the heap grows, in bytes, however little of it is in use. A long history has many
 // small values, which would be scanned with every few MiB that are allocated.
 const roomyHeap = 48 << 20
@@ -47,10 +54,14 @@ func collectLater() {
 	})
 }
 
-// percentFor returns the GOGC when so many bytes are in use: the heap may grow to roomyHeap, or by gcPercent.
+// percentFor returns the GOGC when so many bytes are in use: the heap may grow to roomyHeap, or by gcPercent, but
+// not beyond tightHeap.
 func percentFor(used int) int {
 	if used < roomyHeap/(100+roomyPercent)*100 {
 		return roomyPercent
+	}
+	if room := (tightHeap - used) * 100 / used; room >= 0 && room < gcPercent {
+		return max(tightPercent, room)
 	}
 	return max(gcPercent, (roomyHeap-used)*100/used)
 }

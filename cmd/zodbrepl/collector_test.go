@@ -25,6 +25,12 @@ func TestLittleMemoryInUseGivesNoRoomForMuchGarbage(t *testing.T) {
 	}
 }
 
+func TestGarbageDoesNotTakeACommandOverItsLimit(t *testing.T) {
+	for _, used := range []int{50 << 20, 60 << 20, 66 << 20} {
+		require.LessOrEqual(t, used+used*percentFor(used)/100, tightHeap, "%d bytes in use", used)
+	}
+}
+
 func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
 	was := percent()
 	defer debug.SetGCPercent(was)

@@ -97,7 +97,8 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 		case slices.ContainsFunc(p.Listing.Pruned, func(m history.Range) bool {
 			return e.full.Compare(m.First) < 0 && m.First.Compare(e.last) < 0
 		}):
-		case dat < len(dats) && dats[dat] <= e.to || !r.isListed(full.File) || !last.Empty() && !r.isListed(last.File):
+		case dat < len(dats) && dats[dat] <= e.to:
+		case !isIn(r.listing, full.File) || !last.Empty() && !isIn(r.listing, last.File):
 		default:
 			all = append(all, e)
 		}
@@ -115,9 +116,10 @@ func (r *Repository) from(text string) int {
 // after returns the index of the first name in the listing after those with a stamp.
 func (r *Repository) after(s Stamp) int { return r.from(string(s) + "/") } // it sorts after the dot
 
-func (r *Repository) isListed(name string) bool {
-	i := r.from(name)
-	return i < len(r.listing) && r.listing[i].Name() == name
+func isIn(listing []fs.DirEntry, name string) bool {
+	_, ok := slices.BinarySearchFunc(listing, name,
+		func(e fs.DirEntry, n string) int { return cmp.Compare(e.Name(), n) })
+	return ok
 }
 
 // view returns the repository of the same listings with these chains abridged.

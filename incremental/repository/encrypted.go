@@ -37,9 +37,8 @@ type refusingEncrypted struct{ backend.Source }
 func (s refusingEncrypted) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	entries, err := s.Source.List(ctx, dir)
 	guardDir, guard := path.Split(EncryptedGuard)
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return dir == "" && e.Name() == EncryptedMarker || e.Name() == guard && dir+"/" == guardDir
-	}) {
+	has := func(name string) bool { return isIn(entries, name) }
+	if dir == "" && has(EncryptedMarker) || dir+"/" == guardDir && has(guard) {
 		return nil, needsKey(s.Source)
 	}
 	return entries, err

@@ -134,7 +134,7 @@ func (r *Repository) QuarantineDirs() []string { return r.quarantined }
 // Has reports whether the listing shows a file.
 func (r *Repository) Has(name string) bool {
 	_, found := slices.BinarySearch(r.names, name)
-	return found || r.endsAround(StampOf(name)) != nil && r.isListed(name)
+	return found || r.endsAround(StampOf(name)) != nil && isIn(r.listing, name)
 }
 
 // fullOf returns the stamp of the newest full up to a stamp, "" when there is none: so repozo finds the chain of a

@@ -93,17 +93,21 @@ func (w words) names() (names []string) {
 	return names
 }
 
-// keeps returns for each of n moments, the newest first, the words that keep it.
-func (k Keep) keeps(n int, moment func(int) time.Time) []words {
+// keeps returns for each of several moments, the newest first, the words that keep it.
+func (k Keep) keeps(moments iter.Seq[time.Time]) []words {
 	left := [...]int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
 	var last [len(left)]int // the period of the moment that each has kept last
-	kept := make([]words, n)
-	pause, skipped := longestPause(n, moment), time.Duration(0)
-	for i := range n {
-		at := moment(i).Local()
-		if i > 0 {
-			skipped += max(moment(i-1).Sub(at)-pause, 0)
+	pause, n := longestPause(moments)
+	kept, skipped := make([]words, 0, n), time.Duration(0)
+	var before, within time.Time
+	for at := range moments {
+		i := len(kept)
+		if at = at.Local(); i == 0 {
+			within = k.Within.Before(at)
+		} else {
+			skipped += max(before.Sub(at)-pause, 0)
 		}
+		kept, before = append(kept, 0), at
 		year, month, day := at.Date()
 		weekYear, week := at.ISOWeek()
 		date := (year*100+int(month))*100 + day
@@ -113,7 +117,7 @@ func (k Keep) keeps(n int, moment func(int) time.Time) []words {
 				kept[i] |= 1 << w
 			}
 		}
-		if k.Within != (Age{}) && at.Add(skipped).After(k.Within.Before(moment(0).Local())) {
+		if k.Within != (Age{}) && at.Add(skipped).After(within) {
 			kept[i] |= 1 << len(left)
 		}
 	}
@@ -122,16 +126,17 @@ func (k Keep) keeps(n int, moment func(int) time.Time) []words {
 
 // longestPause returns the longest pause between moments that --keep-within counts whole: the second longest, at least
 // a day. If a clock is a year ahead, the first moment with that time must not make all others old.
-func longestPause(n int, moment func(int) time.Time) time.Duration {
+// It also returns the number of moments.
+func longestPause(moments iter.Seq[time.Time]) (_ time.Duration, n int) {
 	first, second := 24*time.Hour, 24*time.Hour
-	for i := 1; i < n; i++ {
-		if gap := moment(i - 1).Sub(moment(i)); gap > first {
-			first, second = gap, first
-		} else {
-			second = max(second, gap)
+	var before time.Time
+	for at := range moments {
+		if gap := before.Sub(at); n > 0 {
+			first, second = max(first, gap), max(second, min(first, gap))
 		}
+		before, n = at, n+1
 	}
-	return second
+	return second, n
 }
 
 // file is a stored increment as its name tells it.
@@ -154,7 +159,10 @@ func filesIn(names iter.Seq[string]) (files []file) {
 
 // keepsFiles is keeps for files, which are given with the oldest first.
 func (k Keep) keepsFiles(files []file) []words {
-	return k.keeps(len(files), func(i int) time.Time { return time.Unix(files[len(files)-1-i].stamp, 0) })
+	return k.keeps(func(yield func(time.Time) bool) {
+		for i := len(files) - 1; i >= 0 && yield(time.Unix(files[i].stamp, 0)); i-- {
+		}
+	})
 }
 
 // nothingIsOld reports whether every chain stays, as far as the names of the files tell. Increments without a file are

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -96,7 +97,7 @@ func TestAClockThatIsAheadDoesNotMakeTheHistoryOld(t *testing.T) {
 }
 
 func keptOf(k Keep, moments []time.Time) (kept [][]string) {
-	for _, w := range k.keeps(len(moments), func(i int) time.Time { return moments[i] }) {
+	for _, w := range k.keeps(slices.Values(moments)) {
 		kept = append(kept, w.names())
 	}
 	return kept

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -43,12 +44,29 @@ func (p *prune) kept() []words {
 	for _, c := range p.chains {
 		chains = append(chains, p.digestOf(c).moments)
 	}
-	moments := slices.Concat(chains...)
-	slices.Reverse(moments)
-	kept := p.keptByAnyClock(moments)
+	// from yields the moments without the n newest ones.
+	from := func(n int) iter.Seq[moment] {
+		return func(yield func(moment) bool) {
+			skip := n
+			for _, chain := range slices.Backward(chains) {
+				for _, m := range slices.Backward(chain) {
+					if skip--; skip < 0 && !yield(m) {
+						return
+					}
+				}
+			}
+		}
+	}
+	kept, n := p.keptByAnyClock(from(0)), 0
+	for m := range from(0) {
+		if !p.isUnplaced(m) {
+			break
+		}
+		n++
+	}
 	// The place of these in the history is not known, so they must not use up what the words keep.
-	if n := slices.IndexFunc(moments, func(m moment) bool { return !p.isUnplaced(m) }); n > 0 {
-		for i, words := range p.keptByAnyClock(moments[n:]) {
+	if n > 0 {
+		for i, words := range p.keptByAnyClock(from(n)) {
 			kept[n+i] |= words
 		}
 	}
@@ -69,26 +87,34 @@ func (p *prune) isUnplaced(m moment) bool {
 //	          by a second for each backup and tell nothing: then the entry's time stands in.
 //	ordered   The entries' times, none later than now or than the next backup. They outlast a clock that was ahead.
 //	written   The entries' times as they are: the backups of a wrong clock keep their own days. They tell no age.
-func (p *prune) keptByAnyClock(moments []moment) []words {
-	order, next := make([]int64, len(moments)), p.now.Unix()
-	for i, m := range moments {
-		next = min(next, m.written().Unix())
-		order[i] = next
-	}
-	ordered := func(i int) time.Time { return time.Unix(order[i], 0) }
-	written := func(i int) time.Time { return moments[i].written() }
-	stamps := func(i int) time.Time {
-		switch stamp := time.Unix(moments[i].stamp, 0); {
-		case moments[i].created == noEntry || !p.isFarAhead(stamp):
-			return stamp
-		case p.isFarAhead(written(i)):
-			return ordered(i)
+func (p *prune) keptByAnyClock(moments iter.Seq[moment]) []words {
+	by := func(clock func(m moment, ordered time.Time) time.Time) iter.Seq[time.Time] {
+		return func(yield func(time.Time) bool) {
+			next := p.now
+			for m := range moments {
+				if m.written().Before(next) {
+					next = m.written()
+				}
+				if !yield(clock(m, next)) {
+					return
+				}
+			}
 		}
-		return written(i)
 	}
-	counting, n := p.Keep, len(moments)
+	stamps := by(func(m moment, ordered time.Time) time.Time {
+		switch stamp := time.Unix(m.stamp, 0); {
+		case m.created == noEntry || !p.isFarAhead(stamp):
+			return stamp
+		case p.isFarAhead(m.written()):
+			return ordered
+		}
+		return m.written()
+	})
+	ordered := by(func(_ moment, ordered time.Time) time.Time { return ordered })
+	written := by(func(m moment, _ time.Time) time.Time { return m.written() })
+	counting := p.Keep
 	counting.Within = Age{}
-	kept, byOrdered, byWritten := p.Keep.keeps(n, stamps), p.Keep.keeps(n, ordered), counting.keeps(n, written)
+	kept, byOrdered, byWritten := p.Keep.keeps(stamps), p.Keep.keeps(ordered), counting.keeps(written)
 	for i := range kept {
 		kept[i] |= byOrdered[i] | byWritten[i]
 	}

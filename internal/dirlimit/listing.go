@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"sort"
 )
 
 // Listing collects the entries of a local directory. A regular file of the history takes 32 bytes in the result, a
@@ -12,12 +13,13 @@ import (
 type Listing struct {
 	Dir string // its path
 
-	pattern string // of the packed names
-	shapes  map[string]*shape
-	packed  [][]packedFile // in pieces: a slice that grows would take twice the memory
-	count   int
-	others  []fs.DirEntry
+	pattern  string   // of the packed names: digits order only the names of one pattern
+	suffixes []string // of them
+	keys     []uint64 // the digits of each, and the index of its suffix
+	others   []fs.DirEntry
 }
+
+const suffixBits = 6
 
 // shape is what many names have in common: all but their digits.
 type shape struct{ dir, pattern, suffix string }
@@ -27,69 +29,65 @@ type packedFile struct {
 	*shape
 }
 
-const maxShapes = 64
-
 // Add adds entries.
 func (l *Listing) Add(entries []fs.DirEntry) {
-	piece := make([]packedFile, 0, len(entries))
 	for _, e := range entries {
-		if f, ok := l.pack(e); ok {
-			piece = append(piece, f)
+		if key, ok := l.pack(e); ok {
+			l.keys = append(l.keys, key)
 		} else {
 			l.others = append(l.others, e)
 		}
 	}
-	l.packed, l.count = append(l.packed, piece), l.count+len(piece)
 }
 
-func (l *Listing) pack(e fs.DirEntry) (f packedFile, ok bool) {
+func (l *Listing) pack(e fs.DirEntry) (digits uint64, ok bool) {
 	name := e.Name()
-	if l.pattern == "" { // digits order only the names of one pattern
-		l.pattern, l.shapes = patternOf(name), map[string]*shape{}
+	if l.pattern == "" {
+		l.pattern = patternOf(name)
 	}
 	if l.pattern == "" || !begins(name, l.pattern) || !e.Type().IsRegular() {
-		return f, false
+		return 0, false
 	}
-	suffix := name[len(l.pattern):]
-	if f.shape = l.shapes[suffix]; f.shape == nil {
-		if len(l.shapes) == maxShapes {
-			return f, false
+	suffix := slices.Index(l.suffixes, name[len(l.pattern):])
+	if suffix < 0 {
+		if suffix = len(l.suffixes); suffix == 1<<suffixBits {
+			return 0, false
 		}
-		f.shape = &shape{l.Dir, l.pattern, suffix}
-		l.shapes[suffix] = f.shape
+		l.suffixes = append(l.suffixes, name[len(l.pattern):])
 	}
 	for i := range len(l.pattern) {
 		if l.pattern[i] == '0' {
-			f.digits = 10*f.digits + uint64(name[i]-'0')
+			digits = 10*digits + uint64(name[i]-'0')
 		}
 	}
-	return f, true
+	return digits<<suffixBits | uint64(suffix), true
 }
 
-// Sorted returns the entries in the order of their names.
+// Sorted returns the entries in the order of their names. Call it once.
 func (l *Listing) Sorted() []fs.DirEntry {
-	files := make([]*packedFile, 0, l.count)
-	for _, piece := range l.packed {
-		for i := range piece {
-			files = append(files, &piece[i])
-		}
+	const mask = 1<<suffixBits - 1
+	shapes, ranks := make([]shape, len(l.suffixes)), make([]uint64, len(l.suffixes))
+	for rank, suffix := range slices.Sorted(slices.Values(l.suffixes)) {
+		shapes[rank], ranks[slices.Index(l.suffixes, suffix)] = shape{l.Dir, l.pattern, suffix}, uint64(rank)
 	}
-	slices.SortFunc(files, func(a, b *packedFile) int {
-		if a.digits != b.digits {
-			return cmp.Compare(a.digits, b.digits)
-		}
-		return cmp.Compare(a.suffix, b.suffix)
-	})
+	for i, key := range l.keys {
+		l.keys[i] = key&^mask | ranks[key&mask]
+	}
+	slices.Sort(l.keys)
+	files := make([]packedFile, len(l.keys))
+	for i, key := range l.keys {
+		files[i] = packedFile{key >> suffixBits, &shapes[key&mask]}
+	}
+	l.keys = nil
 	slices.SortFunc(l.others, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
 	all, others := make([]fs.DirEntry, 0, len(files)+len(l.others)), l.others
 	for len(files) > 0 {
 		n := len(files)
 		if len(others) > 0 {
-			n, _ = slices.BinarySearchFunc(files, others[0].Name(),
-				func(f *packedFile, name string) int { return cmp.Compare(f.Name(), name) })
+			n = sort.Search(n, func(i int) bool { return files[i].Name() > others[0].Name() })
 		}
-		for _, f := range files[:n] {
-			all = append(all, f)
+		for i := range n {
+			all = append(all, &files[i])
 		}
 		if files = files[n:]; len(files) > 0 {
 			all, others = append(all, others[0]), others[1:]
