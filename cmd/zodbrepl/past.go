@@ -81,7 +81,7 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 	}
 	var next retention.Options // of what another host has shipped here, that one decides
 	if where == "" {
-		return monitor.ReadPast(ctx, c.data, nil, next, time.Now()), nil
+		return monitor.SkimPast(ctx, c.data, nil, next, time.Now()), nil
 	}
 	place, err := c.openBriefly(ctx, where, probes, log)
 	if err != nil {
@@ -91,7 +91,7 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 	if where == c.repository {
 		next, err = nextPrune(c)
 	}
-	return monitor.ReadPast(ctx, c.data, place, next, time.Now()), err
+	return monitor.SkimPast(ctx, c.data, place, next, time.Now()), err
 }
 
 // nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says

@@ -160,6 +160,24 @@ func (r *Repository) IsAbridged(chain Stamp) bool {
 	return e != nil && e.from == chain
 }
 
+// Counted returns the number of increments of an abridged chain, if the listing has as many data files between its
+// ends. Otherwise it returns 0, and only Whole shows whether a file is missing.
+func (r *Repository) Counted(chain Stamp) int {
+	if !r.IsAbridged(chain) {
+		return 0
+	}
+	e, files := r.endsAround(chain), int64(0)
+	for _, f := range r.listing[r.from(string(e.from)):r.after(e.to)] {
+		if _, ok := ParseFileName(f.Name()); ok {
+			files++
+		}
+	}
+	if files != e.last.Number-e.full.Number+1 {
+		return 0
+	}
+	return int(files)
+}
+
 // Unabridged returns the repository, as it was listed, with these chains whole too.
 func (r *Repository) Unabridged(chains ...Stamp) *Repository {
 	if !slices.ContainsFunc(chains, r.IsAbridged) {

@@ -16,6 +16,7 @@ import (
 
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -183,4 +184,30 @@ func TestThePageDescribesACopyAsStatusDoes(t *testing.T) {
 		"did not include the blobs": {BlobsOut: true}} {
 		require.Contains(t, pageOf(t, monitor.Site{Status: &monitor.Status{Copies: []monitor.Copy{c}}}, now), shown)
 	}
+}
+
+func TestThePageReadsOnlyTheEndsOfAnOldChainThatHasAllItsFiles(t *testing.T) {
+	defer func(usual int) { catalog.Recent = usual }(catalog.Recent)
+	catalog.Recent = 1
+	p := restoretest.Following(t)
+	p.Step(1, restoretest.AsFull)
+	p.Step(1)
+	middle := p.Step(1).Boundary
+	p.Step(1)
+	p.Forward(48 * time.Hour)
+	p.Step(1, restoretest.AsFull)
+	p.Step(1)
+	both := func() (skimmed monitor.Past) {
+		whole := monitor.ReadPast(t.Context(), "", p.Repo, retention.Options{}, p.Clock)
+		skimmed = monitor.SkimPast(t.Context(), "", p.Repo, retention.Options{}, p.Clock)
+		words := func(past monitor.Past) string {
+			page := pageOf(t, monitor.Site{Status: &monitor.Status{}, Past: &past}, p.Clock)
+			return regexp.MustCompile(`<path class="delta"[^>]*>`).ReplaceAllString(page, "")
+		}
+		require.Equal(t, words(whole), words(skimmed))
+		return skimmed
+	}
+	require.Len(t, both().Chains[1].Increments, 2)
+	require.NoError(t, os.Remove(p.Repo.Path(p.EntryOf(middle).Data.File)))
+	require.Contains(t, both().Problem, "missing")
 }

@@ -35,7 +35,14 @@ const maxRecent = 8
 // is missing, and Problem says why.
 func ReadPast(ctx context.Context, data string, src backend.Source, next retention.Options, now time.Time) Past {
 	recent, err := readRecent(ctx, data)
-	return page.ReadPast(ctx, recent, err, src, next, now)
+	return page.ReadPast(ctx, recent, err, src, next, now, false)
+}
+
+// SkimPast is ReadPast for the page alone, with a cost that does not follow the length of the history: an old chain
+// has only its first and its last increment, which has the bytes of all deltas.
+func SkimPast(ctx context.Context, data string, src backend.Source, next retention.Options, now time.Time) Past {
+	recent, err := readRecent(ctx, data)
+	return page.ReadPast(ctx, recent, err, src, next, now, true)
 }
 
 func readRecent(ctx context.Context, data string) (recent []Commit, err error) {

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -22,6 +23,12 @@ type chainView struct {
 	Span, Fulls, Deltas, Gone string // paths
 }
 
+// counted is a chain with the number of its increments.
+type counted struct {
+	ChainSpan
+	count int
+}
+
 // maxChains is the number of rows. The last one has all older chains.
 const maxChains = 6
 
@@ -34,9 +41,11 @@ func chainsOf(p Past, read Moment) *chainsView {
 		return nil
 	}
 	oldest, count, greatest := now, 0, int64(2)
-	for _, c := range p.Chains {
+	var chains []counted
+	for n, c := range p.Chains {
+		chains = append(chains, counted{c, cmp.Or(p.counts[n], len(c.Increments))})
 		oldest = earlier(oldest, c.Increments[0].At)
-		count += len(c.Increments)
+		count += chains[n].count
 		stored := int64(0)
 		for _, i := range c.Increments {
 			stored += i.Stored
@@ -57,7 +66,7 @@ func chainsOf(p Past, read Moment) *chainsView {
 		}
 	}
 	v.Ticks = append(v.Ticks, read.lastTick())
-	for rest := p.Chains; len(rest) > 0; {
+	for rest := chains; len(rest) > 0; {
 		n := 1
 		if len(v.Rows) == maxChains-1 {
 			n = len(rest)
@@ -69,18 +78,18 @@ func chainsOf(p Past, read Moment) *chainsView {
 }
 
 // rowOf returns the row of a chain, or of several old ones.
-func rowOf(chains []ChainSpan, at func(time.Time) float64, greatest int64, now time.Time) chainView {
+func rowOf(chains []counted, at func(time.Time) float64, greatest int64, now time.Time) chainView {
 	var stored [3][columns]int64 // of the deltas, of the fulls, and of what the next prune removes
 	var all, blobs int64
 	increments, removed := 0, 0
 	column := func(t time.Time) int { return min(int(at(t)*columns), columns-1) }
 	for _, c := range chains {
-		increments += len(c.Increments)
+		increments += c.count
 		removed += c.Removed
 		blobs += c.Blobs
 		for i, made := range c.Increments {
 			kind := 0
-			if i >= len(c.Increments)-c.Removed {
+			if c.Removed == c.count || i > 0 && i >= len(c.Increments)-c.Removed {
 				kind = 2
 			} else if i == 0 {
 				kind = 1

@@ -29,6 +29,9 @@ type Past struct {
 	where    string    // the repository
 	damaged  bool      // the Problem is a fault of its files, and all else was read
 	recovery *recoveryPoints
+	// counts has the number of increments of each of the Chains that is skimmed, by its index. Its Increments are the
+	// full backup, and the last delta with the bytes of all deltas. nil: no chain is to be skimmed.
+	counts map[int]int
 }
 
 // recoveryPoints are the moments that a repository has, and the events between them.
@@ -74,11 +77,15 @@ type Commit struct {
 const day = 24 * time.Hour
 
 // ReadPast reads the log of src, which may be nil. next is the next prune of src, with a zero Keep if none is known.
-// recent are the last transactions of Data.fs, and unread is the error of reading them.
+// recent are the last transactions of Data.fs, and unread is the error of reading them. skim: keep only the ends of
+// old chains.
 func ReadPast(ctx context.Context, recent []Commit, unread error, src backend.Source, next retention.Options,
-	now time.Time) (p Past) {
+	now time.Time, skim bool) (p Past) {
 	for range 2 { // what looks like damage may be a backup or a prune between two listings
 		p = Past{read: now, Recent: recent}
+		if skim {
+			p.counts = map[int]int{}
+		}
 		var err error
 		if src != nil {
 			p.where = src.String()
@@ -113,9 +120,14 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		}
 	}
 	var before *history.Record
-	for c, err := range stored.Each(ctx, stored.Stored) {
-		if err != nil {
-			return err
+	for _, c := range stored.Stored {
+		isOld := p.counts != nil && stored.Repo.IsAbridged(c.Stamp) && now.Sub(c.Last().Made(now)) > day
+		count := stored.Repo.Counted(c.Stamp)
+		if !isOld || count == 0 {
+			if c, err = stored.Whole(ctx, c); err != nil {
+				return err
+			}
+			count = len(c.Increments)
 		}
 		span := ChainSpan{Removed: removed[c.Stamp], Increments: make([]Made, 0, len(c.Increments))}
 		for _, i := range c.Increments {
@@ -131,6 +143,11 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 				before = e
 			}
 			span.Increments = append(span.Increments, made)
+		}
+		if last := c.Last(); isOld && count > 2 && last.Entry != nil {
+			full, sums := span.Increments[0], last.Entry.Data
+			span.Increments = []Made{full, {last.Made(now), sums.ChainStored - full.Stored}}
+			span.Blobs, p.counts[len(p.Chains)] = sums.ChainBlobs, count
 		}
 		p.Chains = append(p.Chains, span)
 		problems = append(problems, c.Problems...)
