@@ -15,13 +15,31 @@ type board struct {
 	*monitor.Board
 	nodes   []observed
 	refresh time.Duration
+	turns   map[string]turn // by the name of the database
+}
+
+// turn lets one reading of a database run at a time, because each holds the listings of a repository in memory. One
+// that takes long or hangs delays the other by shortPatience only.
+type turn chan struct{}
+
+func (t turn) take() (release func()) {
+	select {
+	case t <- struct{}{}:
+		return func() { <-t }
+	case <-time.After(shortPatience):
+		return func() {}
+	}
 }
 
 func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) board {
 	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*monitor.PastReader{},
-		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh}
+		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh, map[string]turn{}}
 	for _, n := range nodes {
-		b.Pasts[n.label()] = pastReader(ctx, &n.common, n.probes, n.log)
+		t, read := make(turn, 1), pastReader(ctx, &n.common, n.probes, n.log).Read
+		b.turns[n.label()], b.Pasts[n.label()] = t, &monitor.PastReader{Read: func() monitor.Past {
+			defer t.take()()
+			return read()
+		}}
 		b.Searches[n.label()] = searchedRepository(&n.common, n.probes, n.log)
 		b.Set(strictjson.WithLists(monitor.Site{Storage: n.label()}).(monitor.Site))
 	}
@@ -36,7 +54,9 @@ func (b board) serve(ctx context.Context, command string, o httpOptions, log *sl
 	for _, n := range b.nodes {
 		go func() { // for each: one that hangs keeps no other from being read
 			for again := true; again; again = clock.Sleep(ctx, b.refresh) == nil {
+				release := b.turns[n.label()].take()
 				b.Set(readSite(ctx, n))
+				release()
 			}
 		}()
 	}

@@ -545,5 +545,6 @@ func TestACheckListsTheLogAndThenTheRepositoryOnce(t *testing.T) {
 		Places: []monitor.Place{{Source: lister{p.Repo, &dirs}, Local: string(p.Repo)}}})
 	require.NoError(t, err)
 	require.Positive(t, *s.Copies[0].Size)
-	require.Equal(t, []string{"log", ""}, slices.DeleteFunc(dirs, func(d string) bool { return d != "log" && d != "" }))
+	long := slices.DeleteFunc(dirs, func(d string) bool { return d != "log" && d != "" })
+	require.Equal(t, []string{"log", ""}, long)
 }
