@@ -98,6 +98,7 @@ func walk(t *testing.T, cases int, prepare func(*site)) {
 		t.Repeat(actions)
 		s.settle()
 		s.requirePromises()
+		s.requireOneNewest(s.second.dir)
 	})
 	t.Logf("%d histories, %d steps", histories, steps)
 	for _, what := range slices.Sorted(maps.Keys(outcomes)) {
@@ -112,6 +113,7 @@ func (s *site) requireAll() {
 		for _, h := range s.hosts {
 			changed := append(s.repositoryOf(h), h.data, node.StatePath(h.data))
 			reread(s, h, "faces", func() bool { s.requireFaces(h); return true }, changed...)
+			reread(s, h, "readers", func() bool { s.requireOneNewest(h.repo); return true }, s.repositoryOf(h)...)
 		}
 	})
 }

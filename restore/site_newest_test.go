@@ -1,0 +1,60 @@
+package restore_test
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/catalog"
+	"zodbrepl/restore"
+	"zodbrepl/restore/diff"
+)
+
+// requireOneNewest: recover, diff, verify -f, export and the page agree about the newest state of a
+// repository, or all find that it has none.
+func (s *site) requireOneNewest(repo backend.Dir) {
+	ctx := context.Background()
+	var newest bytes.Buffer
+	res, refusal := restore.Recover(ctx, restore.RecoverOptions{Source: repo, Stdout: &newest})
+	stored, err := diff.OpenRepository(ctx, repo)
+	if refusal != nil {
+		require.Error(s.t, err, "diff has a newest state of %s, and recover has none: %s", repo, refusal)
+		return
+	}
+	require.NoError(s.t, err)
+	defer stored.Close()
+
+	dir, err := os.MkdirTemp(filepath.Dir(string(repo)), "newest")
+	require.NoError(s.t, err)
+	defer os.RemoveAll(dir)
+	path := filepath.Join(dir, "Data.fs")
+	require.NoError(s.t, os.WriteFile(path, newest.Bytes(), 0o644))
+	file, err := diff.OpenFileSide(ctx, path)
+	require.NoError(s.t, err)
+	defer file.Close()
+	differences, err := diff.Compare(ctx, diff.Options{A: file, B: stored})
+	require.NoError(s.t, err)
+	require.True(s.t, differences.Same, "diff of %s", repo)
+
+	compared, err := scrub.File(ctx,
+		scrub.FileOptions{Path: path, Options: scrub.Options{Sources: []backend.Source{repo}}})
+	require.NoError(s.t, err)
+	defer compared.Close()
+	require.NoError(s.t, compared.Err())
+	require.Equal(s.t, []any{res.Chain, res.Size}, []any{compared.Chain, compared.End}, "verify -f of %s", repo)
+
+	require.NoError(s.t, restore.Snapshots(ctx, restore.SnapshotOptions{Source: repo, Scratch: dir},
+		func(exported *restore.Snapshot) (bool, error) {
+			require.Equal(s.t, []any{res.Chain, res.Size}, []any{exported.Chain, exported.End}, "export of %s", repo)
+			return false, nil
+		}))
+
+	c, err := catalog.Read(ctx, repo, catalog.Options{Skim: true})
+	require.NoError(s.t, err)
+	require.Equal(s.t, []any{res.Chain, res.Size}, []any{c.Newest().Stamp, c.Newest().End()}, "the page of %s", repo)
+}
