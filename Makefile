@@ -196,7 +196,7 @@ demo: ## show everything in a minute, without Python and root
 	@CGO_ENABLED=0 $(GO) run ./scripts/demo
 
 .PHONY: bench
-bench: ## compare with the real repozo, ZODB, cp and rclone; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 50 minutes
+bench: ## compare with the real repozo, ZODB, cp and rclone; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); an hour
 	scripts/venv.sh .venv
 	$(MAKE) --no-print-directory build
 	$(BUILD) -o bin/ ./scripts/bench/limit ./scripts/bench/increments ./scripts/bench/loads ./scripts/bench/delay

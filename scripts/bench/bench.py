@@ -1,12 +1,13 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,latency,cache,blobs,s3,soundness,export,live,zeo,start]
-             [--baseline FILE]
+             [--tables commands,growth,history,year,latency,cache,blobs,s3,soundness,export,live,zeo,start]
+             [--year INCREMENTS] [--baseline FILE]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes
 history    every command on repositories with many small increments
+year       memory and time with a year of backups in weekly chains
 latency    commits on a ZEO server, alone and beside a backup
 cache      how many pages of a server a backup leaves in the page cache
 blobs      the first backup and the recovery of 20,000 blobs, and a backup of 100 new ones
@@ -44,14 +45,15 @@ import live
 import s3
 import soundness
 import start
+import year
 import zeo
 from measure import Failed, Table, end_children, show
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "latency", "cache", "blobs", "s3", "soundness", "export", "live", "zeo",
-          "start")
+TABLES = ("commands", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export", "live",
+          "zeo", "start")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -171,6 +173,8 @@ def estimate(options, sizes):
         minutes += sum(s * (GENERATING + RUN_ALONE) for s in sizes) / 1024 / 60
     if "history" in options.tables:
         minutes += history.estimate(options.long, options.runs) / 60
+    if "year" in options.tables:
+        minutes += year.estimate(options.year) / 60
     if "latency" in options.tables:
         minutes += latency.estimate(options.runs, min(options.size, latency.SIZE)) / 60
     if "cache" in options.tables:
@@ -213,6 +217,11 @@ def measure(tools, options):
             growth_table(results)
     if "history" in options.tables:
         history.table(tools, options.long, options.runs)
+    if "year" in options.tables:
+        shutil.rmtree(tools.work, ignore_errors=True)
+        print()
+        table.head()
+        year.table(tools, table, options.year, options.runs)
     if "blobs" in options.tables:  # before this process grows: its size counts into the peak of its children
         print()
         table.head()
@@ -257,6 +266,7 @@ def main():
     parser.add_argument("--size", type=int, default=1024, help="MiB of the Data.fs")
     parser.add_argument("--sizes", type=numbers, default="", help="other sizes, for the growth")
     parser.add_argument("--long", type=numbers, default="1000,5000", help="increments, for long histories")
+    parser.add_argument("--year", type=int, default=500_000, help="increments, for the table year")
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--dir", default=os.path.join(TOP, "bench-data"))
     parser.add_argument("--bin", default=os.path.join(TOP, "bin"), help="where zodbrepl, limit and increments are")
