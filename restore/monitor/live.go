@@ -149,9 +149,16 @@ func (l *Live) Arrives(place string, why error) {
 
 // Findings returns what keeps commits from arriving at once. Beyond MaxLag it is CRITICAL.
 func (l *Live) Findings() []Finding {
+	v := verdictOf(l.problems(), "")
+	if l.Complete != nil { // without the lock, for which the backup would wait
+		v.MapCommands(l.Complete)
+	}
+	return v.Findings
+}
+
+func (l *Live) problems() (problems triage.List) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var problems triage.List
 	now, limit := time.Now(), cmp.Or(l.MaxLag, DefaultMaxLag)
 	add := func(o obstacle, about, prefix string) {
 		kind := triage.LiveFails.With(fault.NextStep(o.err))
@@ -176,11 +183,7 @@ func (l *Live) Findings() []Finding {
 				units.Elapsed(now.Sub(p.lacks)))
 		}
 	}
-	v := verdictOf(problems, "")
-	if l.Complete != nil {
-		v.MapCommands(l.Complete)
-	}
-	return v.Findings
+	return problems
 }
 
 // Trouble returns the critical findings as an error. isOver: there are none, and no other ones that may become it.

@@ -86,3 +86,13 @@ func TestTheStatusOfALiveBackupIsOneLine(t *testing.T) {
 	l.Arrives("target", errors.New("the server says\nMAINPID=1"))
 	require.Contains(t, l.String(), `the server says\x0aMAINPID=1`)
 }
+
+func TestTheCommandsOfALiveBackupAreCompletedWhileItGoesOn(t *testing.T) {
+	l := &monitor.Live{}
+	l.Complete = func(c fault.Command) fault.Command {
+		l.Moved()
+		return c.With("--storage", "main")
+	}
+	l.Paused(true)
+	require.Contains(t, l.Findings()[0].Next, "zodbrepl handover --cancel --storage main")
+}
