@@ -92,7 +92,7 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 // otherMaster returns the refusal of a first backup that can take over from the master of a target; nil for any other.
 func (p *preflight) otherMaster(ctx context.Context, s Status) error {
 	for i, c := range s.Copies {
-		if i == 0 || c.Standby || s.Copies[0].unlogged != noBackupYet {
+		if i == 0 || c.Standby || s.Copies[0].unlogged != noBackupYet || p.Shares == nil {
 			continue
 		}
 		if _, err := p.Shares(ctx, c.Where); errors.Is(err, origin.ErrOtherMaster) {
