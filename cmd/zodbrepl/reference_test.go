@@ -15,7 +15,7 @@ import (
 	"zodbrepl/internal/config"
 )
 
-var update = flag.Bool("update", false, "write docs/configuration.md again")
+var update = flag.Bool("update", false, "write docs/configuration.md and testdata/addresses.txt again")
 
 const referenceHead = `# Settings of the configuration file
 
