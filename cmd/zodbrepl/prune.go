@@ -40,7 +40,8 @@ removed, and why the others are kept.
 
 While a finding or a failed drill shows that the database is damaged, expired
 chains are kept, because they may have the last good copy. Repair the damage,
-or give up the damaged data with --ignore-damage.
+or give up the damaged data with --ignore-damage, which also gives up the
+stale transactions that a promotion has left in the repository.
 
 The chain of a recovery point with a name (backup --name) is kept until
 --drop-name ends that name. The next shipment drops it on the targets, too.
@@ -97,7 +98,8 @@ func (o *pruneOptions) flags() []cli.Flag {
 		boolFlag(&o.ignoreStandbys, "ignore-standbys",
 			"also remove increments that a standby has not applied yet; it then applies the newest full backup"),
 		boolFlag(&o.ignoreDamage, "ignore-damage",
-			"also remove backups that may have the last good copy of data that is known to be damaged"),
+			"also remove backups that may have the last good copy of data that is known to be damaged, and give up "+
+				"the stale transactions that a promotion has left"),
 		listFlag(&o.dropNames, "drop-name", "first drop the `NAME` of a recovery point, so that it is no longer kept"),
 		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
