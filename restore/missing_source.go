@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -31,8 +32,12 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 			ifLost := fault.Text("if that repository is lost, replace it with an empty directory, or remove it from " +
 				"the targets")
 			if backend.AbilitiesOf(src).Has(backend.StoresObjects) {
+				repository := all[0].String()
+				if strings.Contains(repository, "://") { // --begin needs a directory, and does not read it
+					repository = "."
+				}
 				ifLost = fault.Stepf("if the site is new and the URL is right, begin that target once: %s",
-					fault.Run("ship", "--begin", "-r", all[0], "--to", src))
+					fault.Run("ship", "--begin", "-r", repository, "--to", src))
 			}
 			return nil, fault.New(nil, "%s is missing, and it is not known what %s holds", data, src).Because(err).
 				Keeping("nothing was written").

@@ -306,9 +306,10 @@ func (p *past) mayContinue(o ContinueOptions) error {
 	case p.lacks && !o.Replaced:
 		return fault.New(fault.Diverged, "%s has transactions of this database that are missing from %s", p.where,
 			o.Data).Keeping("nothing was backed up").
-			Remedy("to see these transactions: zodbrepl diff\n" +
-				"to keep them: recover a Data.fs from that target\n" +
-				"to continue without them (the target keeps its recovery points), run this command with --replaced")
+			Remedy("to see these transactions: %s\n"+
+				"to keep them: recover a Data.fs from that target\n"+
+				"to continue without them (the target keeps its recovery points), run this command with --replaced",
+				fault.Run("diff", p.where, o.Data))
 	}
 	return p.lost
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/restore/node"
 )
 
@@ -57,7 +58,7 @@ func addressesOf(t *testing.T, line string) string {
 	o := r.jobs[0].options
 	c := o.shared()
 	var targets, copies []string
-	followed := ""
+	var followed site.Address
 	switch o := o.(type) {
 	case *backupOptions:
 		targets = o.targets
@@ -69,17 +70,17 @@ func addressesOf(t *testing.T, line string) string {
 		targets = o.targets
 	case *statusOptions:
 		targets = o.targets
-		followed, _ = c.followed()
+		followed, _, _ = c.db.Followed()
 	case *checkOptions:
 		targets = o.targets
 	case *promoteOptions:
-		followed, _ = c.followed()
+		followed, _, _ = c.db.Followed()
 	case *recoverOptions:
-		copies = c.otherCopies()
+		copies = site.Texts(c.db.OtherCopies(patience))
 	}
 	var parts []string
 	for _, p := range [][2]string{{"-r", c.repository}, {"from", c.from}, {"to", strings.Join(targets, " ")},
-		{"follows", followed}, {"copies", strings.Join(copies, " ")}} {
+		{"follows", followed.String()}, {"copies", strings.Join(copies, " ")}} {
 		if p[1] != "" {
 			parts = append(parts, p[0]+" "+p[1])
 		}

@@ -2,235 +2,293 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"maps"
+	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
-	"zodbrepl/transport"
 )
 
 // advisor completes the commands of next steps, which may be typed as they are printed. Most errors do not know the
 // options that select the database. The run that has failed does.
 type advisor struct {
-	storage                       string // with a configuration, the name of the database is enough
-	config                        string // its file, unless a command finds that by itself
-	data, repository, from, blobs string
-	copy                          string // a repository that this host reads, and does not back up into
-	nodeName                      string // "": a command finds it by itself
-	key                           string // of the command line, which a command with --storage must repeat
-	isKeyOfWriter                 bool   // the run ships with it; recovery.key is not suggested for a backup
-	// instead is the repository that the run has read in place of the configured one.
-	instead  string
-	recovery *recoveryAdvice // nil: the run is no recovery
+	db       site.Database
+	known    func() site.Known // it may read files, so only a command that is suggested calls it
+	implied  func() site.Settings
+	storage  string // with a configuration, the name of the database is enough
+	config   string // its file, unless a command finds that by itself
+	nodeName string // "": a command finds it by itself
+	key, ssh string // of the command line
+	ships    bool   // the run ships with that key; recovery.key is not suggested for a backup
+	// recovery has the options of a recovery that has failed. A suggested recovery repeats them: without one of them
+	// it would write another recovery point, or to another place. nil: the run is no recovery.
+	recovery *recoveryAdvice
 }
 
-// recoveryAdvice has the options of a recovery that has failed. A suggested recovery repeats them: without one of them
-// it would write another recovery point, or to another place.
 type recoveryAdvice struct {
 	output, blobs, at string
-	switches          []string
+	switches          map[string]bool
 }
 
-// switchesOn returns the names of the switches that are on, sorted.
-func switchesOn(switches map[string]bool) []string {
-	maps.DeleteFunc(switches, func(_ string, on bool) bool { return !on })
-	return slices.Sorted(maps.Keys(switches))
-}
-
-// readers are the commands that only read the repository that they are given.
-const readers = "recover export drill verify list log"
-
-// shippers are the commands that send backups to targets.
-const shippers = "backup ship handover"
-
-// advisor returns that of a run. Only an option that is a setting of the command selects its database.
-func (c *common) advisor() advisor {
-	if c.storage != "" {
-		a := advisor{storage: c.storage, config: c.unusualConfig(), data: c.data, nodeName: c.advisedName}
-		if c.isKeyTyped && isKey(c.key) {
-			a.key, a.isKeyOfWriter = absolute(c.key), hasWord(shippers, c.command)
-		}
-		if c.file != nil && hasWord(readers, c.command) {
-			s, err := c.file.storage(c.storage)
-			if own := first(s, "repository"); err == nil && own != c.repository && !isSamePath(own, c.repository) {
-				a.instead = c.repository
-			}
-		}
-		return a
-	}
-	a := advisor{blobs: c.blobs, nodeName: c.advisedName}
-	for _, s := range settingsOf(c.command) {
-		switch s.name {
-		case "data":
-			a.data = c.data
-		case "repository":
-			a.repository = c.repository
-		case "from":
-			a.from = c.from
-		}
-	}
-	return a
-}
-
-// adviceLimit is how long the file system of a repository may delay a next step. Tests change it.
+// adviceLimit is how long a file system may delay a next step. Tests change it.
 var adviceLimit = time.Second
 
-// afterRecovery finds out whether this host backs up into the repository that was read. Otherwise it is a copy, and a
-// backup into it would be another history. One that does not answer at once counts as a copy.
-func (a advisor) afterRecovery() advisor {
-	dir := backend.Dir(transport.LocalDir(a.repository))
-	backsUp, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: adviceLimit},
-		func() (bool, error) {
-			_, ok := hints.Backups.LastSuccess(dir)
-			return ok, nil
-		}, nil)
-	if !backsUp {
-		a.copy, a.repository = a.repository, ""
+func (c *common) advisor() advisor { return c.advisorFor(c.data) }
+
+// advisorFor returns the advisor of a run on a Data.fs, which may be "".
+func (c *common) advisorFor(data string) advisor {
+	db := c.db
+	db.Data = data
+	a := advisor{db: db, storage: c.storage, nodeName: c.advisedName, ships: c.use.Has(site.Ships),
+		known: sync.OnceValue(func() site.Known { return db.Known(adviceLimit) }), implied: sync.OnceValue(db.Implied)}
+	if c.config != defaultConfig && c.config != os.Getenv("ZODBREPL_CONFIG") {
+		a.config = site.Absolute(c.config)
+	}
+	if c.isKeyTyped {
+		if a.key = c.key; site.IsKey(c.key) {
+			a.key = site.Absolute(c.key)
+		}
+	}
+	if os.Getenv("ZODBREPL_SSH_COMMAND") != c.sshCommand.text {
+		a.ssh = c.shownSSHCommand()
 	}
 	return a
 }
 
-// explain adds the complete next step to an error.
+// shownSSHCommand returns --ssh-command for a suggested command. Any of its arguments may be a password.
+func (c *common) shownSSHCommand() string {
+	if len(strings.Fields(c.sshCommand.text)) > 1 {
+		return "SSH-COMMAND"
+	}
+	return c.sshCommand.text
+}
+
+// explain adds the complete next step to an error, which may be nil.
 func (a advisor) explain(err error) error {
+	if err == nil {
+		return nil
+	}
 	return fault.New(nil, "").Because(err).Remedy("%s", fault.Advice(err).Map(a.complete))
 }
 
-// complete adds to a command the options that it needs and does not have, if all of them are known.
+// complete gives a command the options that it needs. Only a value that this host cannot know remains a placeholder.
 func (a advisor) complete(suggested fault.Command) fault.Command {
 	c := findCommand(suggested.Name)
-	if c == nil || len(c.arguments) > 0 {
+	if c == nil || len(c.arguments) > 0 || c.ownShortHelp != "" {
 		return suggested
 	}
-	args := suggested.Args()
-	if i := slices.Index(args, "DATA.FS"); i > 0 && args[i-1] == "--data" && cmp.Or(a.data, a.storage) != "" {
-		suggested = fault.Run(c.name) // without the placeholder: the database is known
-		for _, arg := range slices.Delete(args, i-1, i+1) {
-			suggested = suggested.With(arg)
-		}
-	}
-	flags := c.flagsOf(c.options())
-	given := optionsIn(suggested.Args(), flags)
-	suggested = a.selecting(suggested, c, flags, given)
-	if a.nodeName != "" && findFlag(flags, "node-name") != nil && !given["node-name"] {
-		suggested = suggested.With("--node-name", a.nodeName)
-	}
-	if c.name == "recover" {
-		suggested = suggested.With(a.recovering(given)...)
-	}
-	return suggested
-}
-
-// recovering returns the options that say what a suggested recovery writes. Only a recovery passes on its output.
-// After any other command the output is a placeholder, so that no step names the live Data.fs by accident.
-func (a advisor) recovering(given map[string]bool) (args []any) {
-	r := a.recovery
-	switch {
-	case given["output"] || given["blobs"]:
-		return nil
-	case r == nil:
-		return []any{"-o", "FILE"}
-	}
-	if r.output != "" {
-		args = append(args, "-o", r.output)
-	}
-	if r.blobs != "" {
-		args = append(args, "--blobs", r.blobs)
-	}
-	if r.at != "" && !given["at"] {
-		args = append(args, "--at", r.at)
-	}
-	for _, name := range r.switches {
-		if !given[name] {
-			args = append(args, "--"+name)
-		}
-	}
-	return args
-}
-
-// selecting adds the options that select the database and the repository.
-func (a advisor) selecting(suggested fault.Command, c *command, flags []cli.Flag,
-	given map[string]bool) fault.Command {
-	if a.storage == "" {
-		return suggested.With(a.missing(c.name, flags, given)...)
+	d, k := newDraft(c, suggested.Args()), a.known()
+	s := k.For(c.use)
+	data := d.path("data")
+	hasPath := cmp.Or(data, d.path("repository"), d.path("from")) != "" || d.repairsRepository()
+	if data != "" && !site.IsSamePath(data, k.Data) { // of another database
+		s = site.Settings{}
 	}
 	// Without --storage, a path turns the configuration off, with its blobs and its fencing hook. A backup with
 	// paths is meant to: it must not ship to the configured targets.
-	isOwn := c.name != "backup" && given["data"] && slices.Contains(suggested.Args(), a.data)
-	isOwn = isOwn || hasWord("promote rejoin", c.name) && !given["data"] // their repository does not select a Data.fs
-	hasPath := given["data"] || given["repository"] || given["from"]
-	if hasPath && !isOwn || given["storage"] || !isConfigurable(c.name) {
+	isOwn := s.Data != "" && (data != "" || c.use.Has(site.Follows)) && !c.use.Has(site.Ships)
+	isSelected := a.storage != "" && d.takes("storage") && (!hasPath || isOwn)
+	isMaster := !k.IsStandby && s.Repository.Name != "" && (s.Data != "" || !d.takes("data"))
+	if c.use.Has(site.Ships) && !hasPath && !isMaster {
+		d.add("storage", a.storage) // the paths of the master may differ, also that of its configuration
+		suggested = d.line()
+		suggested.IsForMaster = true
 		return suggested
 	}
-	if a.instead != "" && hasWord(readers, c.name) {
-		suggested = suggested.With("-r", a.instead)
+	if !isSelected {
+		d.fill(k, s, site.Settings{})
+	} else if isConfigurable(c.name) { // any other finds its paths by --storage alone
+		d.fill(k, s, a.implied())
 	}
-	if a.key != "" && findFlag(flags, "key") != nil && !given["key"] &&
-		(a.isKeyOfWriter || !hasWord(shippers, c.name)) {
-		suggested = suggested.With("--key", a.key)
+	a.addAccess(d, s, isSelected)
+	if isSelected {
+		d.add("config", a.config)
+		d.add("storage", a.storage)
 	}
-	if a.config != "" && !given["config"] {
-		suggested = suggested.With("--config", a.config)
+	d.add("node-name", a.nodeName)
+	if c.is.has(recovers) {
+		a.addOutput(d)
 	}
-	return suggested.With("--storage", a.storage)
+	return d.line()
 }
 
-// optionsIn returns the long names of the options among the arguments of a suggested command.
-func optionsIn(args []string, flags []cli.Flag) map[string]bool {
-	given := map[string]bool{}
-	for i := 0; i < len(args); i++ {
-		name, _, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
-		if f := findFlag(flags, name); f != nil {
-			long, _ := namesOf(f)
-			given[long] = true
-			if f.(cli.DocGenerationFlag).TakesValue() && !hasValue {
-				i++
+// addAccess adds the key and the SSH command with which a command opens its repositories.
+func (a advisor) addAccess(d *draft, s site.Settings, isSelected bool) {
+	source := s.Repository
+	if d.use.Has(site.Follows) {
+		source = s.From
+	}
+	opened := d.addresses()
+	if d.path("repository") == "" && d.path("from") == "" {
+		opened = append(opened, source)
+	}
+	switch refilled, _ := a.db.AsTargets(s.Repository); {
+	case site.Parse(d.path("to")).Is(s.Repository) && (refilled == nil || refilled[0].Key != ""):
+		d.add("key", site.NoKey) // the own repository is never encrypted
+	case d.use.Has(site.Decrypts) && !d.has("quick") && slices.ContainsFunc(opened, site.Address.IsSealed):
+		d.add("key", "RECOVERY.KEY")
+	case (isSelected || a.key == site.NoKey) && (a.ships || !d.use.Has(site.Ships)): // else the URLs have it
+		d.add("key", a.key)
+	}
+	if slices.ContainsFunc(opened, func(o site.Address) bool { return o.IsURL && o.Dir == "" && !o.IsBucket }) {
+		d.add("ssh-command", a.ssh)
+	}
+}
+
+// addOutput adds the options that say what a suggested recovery writes. Only a recovery passes on its output. After
+// any other command the output is a placeholder, so that no step names the live Data.fs by accident.
+func (a advisor) addOutput(d *draft) {
+	if d.has("output") || d.has("blobs") {
+		return
+	}
+	r := cmp.Or(a.recovery, &recoveryAdvice{output: "FILE"})
+	d.add("output", r.output)
+	d.add("blobs", r.blobs)
+	d.add("at", r.at)
+	for _, name := range slices.Sorted(maps.Keys(r.switches)) {
+		if r.switches[name] && !d.has(name) {
+			d.options = append(d.options, draftOption{name: name, spelled: "--" + name})
+		}
+	}
+}
+
+// draft is a suggested command while it is completed.
+type draft struct {
+	*command
+	flags   []cli.Flag
+	options []draftOption
+}
+
+type draftOption struct {
+	name, spelled, value string // name is the long one
+	isOptional           bool   // it is left out if its value is not known
+}
+
+func newDraft(c *command, args []string) *draft {
+	d := &draft{command: c, flags: c.flagsOf(c.options())}
+	for _, p := range phrasesOf(args, d.flags) {
+		d.options = append(d.options, draftOption{name: p.name, spelled: p.words[0], value: cmp.Or(p.words[1:]...)})
+	}
+	return d
+}
+
+func (d *draft) takes(name string) bool { return findFlag(d.flags, name) != nil }
+
+func (d *draft) has(name string) bool {
+	return slices.ContainsFunc(d.options, func(o draftOption) bool { return o.name == name })
+}
+
+// repairsRepository reports whether the command is for a repository alone: --storage would add the Data.fs.
+func (d *draft) repairsRepository() bool { return d.use.Has(site.Repairs) && !d.has("data") }
+
+// path returns the value of an option, unless that is a placeholder for something that the database has.
+func (d *draft) path(name string) string {
+	for _, o := range d.options {
+		if o.name == name && settingFor[o.value] == "" {
+			return o.value
+		}
+	}
+	return ""
+}
+
+// addresses returns the repositories and targets among the options.
+func (d *draft) addresses() (all []site.Address) {
+	for _, o := range d.options {
+		if hasWord("repository from "+d.optionOf("targets"), o.name) && !fault.IsPlaceholder(o.value) {
+			all = append(all, site.Parse(o.value))
+		}
+	}
+	return all
+}
+
+// add adds an option with a value, if the command takes it and does not have it yet.
+func (d *draft) add(name, value string) {
+	if f := findFlag(d.flags, name); f != nil && value != "" && !d.has(name) {
+		_, short := namesOf(f)
+		d.options = append(d.options, draftOption{name: name, spelled: dashed(cmp.Or(short, name)), value: value})
+	}
+}
+
+func (d *draft) line() fault.Command {
+	line := fault.Run(d.name)
+	for _, o := range d.options {
+		if line = line.With(o.spelled); o.value != "" {
+			line = line.With(o.value)
+		}
+	}
+	return line
+}
+
+// settingFor has the placeholders that the database may know, and placeholderFor those of the options that select it.
+var (
+	settingFor = map[string]string{"DATA.FS": "data", "DIR": "blobs", "REPOSITORY": "repository", "TARGET": "targets",
+		"OTHER": "copies"}
+	placeholderFor = map[string]string{"data": "DATA.FS", "blobs": "DIR", "repository": "REPOSITORY",
+		"from": "REPOSITORY", "to": "TARGET", "target": "TARGET"}
+)
+
+// fill adds the options that select the database, and replaces the placeholders by the values in s. It leaves out
+// those that the command gets from its configuration anyway.
+func (d *draft) fill(k site.Known, s, implied site.Settings) {
+	for _, f := range d.flags {
+		name, _ := namesOf(f)
+		if isNeeded := d.needs(f); !d.has(name) && (isNeeded || hasWord(d.selectedBy, name)) {
+			d.add(name, placeholderFor[name])
+			d.options[len(d.options)-1].isOptional = !isNeeded
+		}
+	}
+	if d.repairsRepository() && !cmp.Or(site.Parse(d.path("repository")), s.Repository).Is(k.Repository) {
+		d.add("from", k.Repository.String()) // a target does not know the other copies
+	}
+	named, wanted := d.addresses(), d.options
+	d.options = nil
+	for _, o := range wanted {
+		setting, values := settingFor[o.value], []string(nil)
+		if setting == "repository" && o.name == "from" {
+			setting = "from"
+		}
+		switch {
+		case setting == "" && slices.Contains(named, site.Parse(o.value)):
+			values = []string{spelledIn(k, o.value)}
+		case setting == "copies" && !d.use.Has(site.Follows): // only the operator knows which one to follow
+			values = site.Texts(k.Copies())
+		case setting != "blobs" || o.name == "blobs":
+			values = s.Values(setting)
+		}
+		values = slices.DeleteFunc(values, func(value string) bool {
+			a := site.Parse(value)
+			return setting != "" && (value == "" || slices.ContainsFunc(named, a.Is) ||
+				o.name == "repository" && d.use.Has(site.Ships) && a.Local() == "")
+		})
+		if len(values) > 0 && d.optionOf(setting) == o.name && slices.Equal(values, implied.Values(setting)) {
+			continue
+		}
+		if len(values) == 0 && !o.isOptional {
+			values = []string{o.value}
+		}
+		for i, value := range values {
+			// A service runs in another directory.
+			if d.is.has(serves) && !fault.IsPlaceholder(value) && setting != "" {
+				value = site.Absolute(value)
+			}
+			if o.value = value; i == 0 || setting == "targets" && o.name == d.optionOf("targets") {
+				d.options = append(d.options, o)
 			}
 		}
 	}
-	return given
 }
 
-// missing returns the options, with their values, to add to a command that has the given ones.
-func (a advisor) missing(command string, flags []cli.Flag, given map[string]bool) (args []any) {
-	known := map[string]string{"data": a.data, "repository": a.repository, "from": a.from}
-	if !hasWord("backup handover", command) {
-		known["repository"] = cmp.Or(a.repository, a.copy)
+// spelledIn returns a repository with the options and the key of its URL, which a message may have left out.
+func spelledIn(k site.Known, where string) string {
+	if known := site.Parse(where).Among(k.Copies()...).String(); !strings.Contains(where, "?") &&
+		strings.Contains(known, "?") {
+		return known
 	}
-	for _, f := range flags {
-		name, short := namesOf(f)
-		_, isNeeded := f.(needed)
-		if given[name] || !isNeeded {
-			continue
-		}
-		if known[name] == "" {
-			return nil
-		}
-		option := "--" + name
-		if short != "" {
-			option = "-" + short
-		}
-		args = append(args, option, known[name])
-	}
-	takesBlobs := findFlag(flags, "blobs") != nil && !hasWord("verify recover check-fs repair", command)
-	if args != nil && a.blobs != "" && takesBlobs && !given["blobs"] {
-		args = append(args, "--blobs", a.blobs)
-	}
-	return args
-}
-
-// ofComparison returns the advisor of a command that compares a Data.fs with a repository, which may be a copy.
-func (c *common) ofComparison() advisor {
-	a := c.advisor()
-	if a.data = c.data; a.storage == "" && c.data != "" {
-		return a.afterRecovery()
-	}
-	return a
+	return where
 }

@@ -6,7 +6,9 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,47 +21,95 @@ import (
 	"zodbrepl/internal/fault"
 )
 
+// advisorOf returns the advisor of a command line.
+func advisorOf(t *testing.T, line string) advisor {
+	r, err := newRequest(t.Context(), strings.Fields("zodbrepl "+line), io.Discard, io.Discard)
+	require.NoError(t, err)
+	return r.options.advisor()
+}
+
 func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
-	backup := advisor{data: "/srv/Data.fs", repository: "/backups", blobs: "/srv/my blobs"}
-	recovery := advisor{data: "out.fs", copy: "/share", recovery: &recoveryAdvice{output: "out.fs"}}
-	for name, c := range map[string]struct {
-		of      advisor
-		command fault.Command
-		want    string
-	}{
-		"a command": {backup, fault.Run("backup", "--adopt"),
-			"backup --adopt -f /srv/Data.fs -r /backups --blobs '/srv/my blobs'"},
-		"the same one": {recovery, fault.Run("recover", "--at", "03f6"), "recover --at 03f6 -r /share -o out.fs"},
-		"never the live Data.fs": {backup, fault.Run("recover", "-r", "/a b", "--at", "03f6"),
-			"recover -r '/a b' --at 03f6 -o FILE"},
-		"a value like an option": {recovery, fault.Run("recover", "--at", "-r"),
-			"recover --at -r -r /share -o out.fs"},
-		"only blobs":         {backup, fault.Run("recover", "-r", "/x", "--blobs", "b"), "recover -r /x --blobs b"},
-		"it has all":         {backup, fault.Run("list", "-r", "/x"), "list -r /x"},
-		"it takes arguments": {backup, fault.Run("inspect", "--tail"), "inspect --tail"},
-		"a copy is no place": {recovery, fault.Run("backup", "--full"), "backup --full"},
-		"a configuration": {advisor{storage: "main"}, fault.Run("backup", "--full"),
-			"backup --full --storage main"},
-		"the configured Data.fs, with its hooks": {advisor{storage: "main", data: "/a.fs"},
-			fault.Run("promote", "--data", "/a.fs"), "promote --data /a.fs --storage main"},
-		"a backup apart": {advisor{storage: "main", data: "/a.fs"}, fault.Run("backup", "-f", "/a.fs", "-r", "DIR"),
-			"backup -f /a.fs -r DIR"},
-		"another Data.fs": {advisor{storage: "main", data: "/a.fs"}, fault.Run("promote", "--data", "/b.fs"),
-			"promote --data /b.fs"},
-		"a Data.fs that the error does not know": {backup, fault.Run("promote", "--data", "DATA.FS", "--from", "/x"),
-			"promote --from /x -f /srv/Data.fs --blobs '/srv/my blobs'"},
-		"one that the configuration knows": {advisor{storage: "main"},
-			fault.Run("promote", "--data", "DATA.FS", "--from", "/x"), "promote --from /x --storage main"},
-		"another database": {advisor{storage: "main"}, fault.Run("log", "-r", "/x"), "log -r /x"},
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	require.NoError(t, err)
+	t.Chdir(dir)
+	said(t, 0, "keygen -o keys")
+	for _, name := range []string{"own", "share"} {
+		require.NoError(t, os.Mkdir(name, 0o755))
+	}
+	require.NoError(t, grow("Data.fs", true, 1, 300, "", false))
+	said(t, 0, "backup -f Data.fs -r own --ship share")
+	said(t, 0, "watch --once -f standby.fs --from share")
+	require.NoError(t, os.WriteFile("z", []byte("storages:\n"+
+		"  main: {data: /a.fs, repository: /own, targets: ['s3://b/p?region=x'], key: "+dir+"/keys/writer.key}\n"+
+		"  standby: {data: standby.fs, repository: /unused, from: share}"), 0o644))
+	const (
+		backup   = "backup -f /srv/Data.fs -r /backups --blobs /blobs --ship /t,/u"
+		recovery = "recover -r /share -o out.fs"
+		main     = " --config @/z --storage main"
+		bucket   = "'s3://b/p?region=x&key=@/keys/writer.key'"
+	)
+	for name, c := range map[string]struct{ run, suggested, want string }{
+		"the paths":              {backup, "backup --adopt", " -f /srv/Data.fs -r /backups --blobs /blobs"},
+		"the targets":            {backup, "ship --anew", " -r /backups --to /t --to /u"},
+		"the same recovery":      {recovery + " --discard", "recover --at 03f6", " -r /share -o out.fs --discard"},
+		"a value like an option": {recovery, "recover --at -r", " -r /share -o out.fs"},
+		"never the live Data.fs": {backup, "recover --at 03f6", " -r /backups -o FILE"},
+		"only blobs":             {backup, "recover -r /x --blobs b", ""},
+		"it has all":             {backup, "list -r /x", ""},
+		"it takes arguments":     {backup, "inspect --tail", ""},
+		"a copy is no place":     {recovery, "backup --full", ""},
+		"placeholders": {backup, "promote --data DATA.FS -r REPOSITORY",
+			"promote --data /srv/Data.fs -r /backups --blobs /blobs"},
+		"only the operator knows the new master": {backup, "rejoin",
+			" -f /srv/Data.fs --from REPOSITORY --blobs /blobs"},
+		"another copy": {backup, "repair -r /backups --from OTHER",
+			"repair -r /backups --from /t"},
+		"the repository of the run":  {"log -r /x", "repair -r REPOSITORY", "repair -r /x"},
+		"the copy for a target":      {backup, "repair -r /t", " --from /backups"},
+		"the hints know the Data.fs": {"verify -r own", "backup --full", " -f @/Data.fs -r own"},
+		"the hints know the targets": {"verify -r own", "ship", " -r own --to @/share"},
+		"the state knows the source": {"status -f standby.fs", "watch", " --from @/share -f @/standby.fs"},
+		"a standby does not back up": {"status -f standby.fs -r own", "backup", ""},
+		"the SSH command": {"list -r sftp://h/x --ssh-command ssh", "verify",
+			" -r sftp://h/x --ssh-command ssh"},
+
+		"a configuration":                        {"backup" + main, "backup --full", main},
+		"the configured Data.fs, with its hooks": {"backup" + main, "promote --data /a.fs", main},
+		"a backup apart":                         {"backup" + main, "backup -f /a.fs -r EMPTY-DIR", ""},
+		"another Data.fs":                        {"backup" + main, "promote --data /b.fs", ""},
+		"another repository":                     {"backup" + main, "log -r /x", ""},
+		"what the configuration knows": {"backup" + main, "promote --data DATA.FS --from /x",
+			"promote --from /x" + main},
+		"a target of the command line": {"ship --key none --to /t" + main, "ship --anew",
+			" --to /t --key none" + main},
+		"a repository of the command line":    {"prune -r /t --key none" + main, "verify", " -r /t --key none" + main},
+		"the options and the key of a target": {"backup" + main, "log -r s3://b/p", "log -r " + bucket},
+		"no repair of Data.fs":                {"backup" + main, "repair -r REPOSITORY", "repair -r /own"},
+		"no key for the own repository": {"backup" + main, "ship -r /x --to REPOSITORY",
+			"ship -r /x --to /own --key none"},
+		"not from a repository to itself": {"status" + main, "ship -r REPOSITORY --to /own", " --key none" + main},
+		"a key that decrypts": {"backup" + main, "drill -r s3://b/p",
+			"drill -r " + bucket + " --key RECOVERY.KEY"},
+		"no recovery.key for a backup":        {"verify --key keys/recovery.key" + main, "backup", main},
+		"no file of a standby for the master": {"watch --config z --storage standby", "backup", " --storage standby"},
 	} {
-		t.Run(name, func(t *testing.T) { require.Equal(t, "zodbrepl "+c.want, c.of.complete(c.command).String()) })
+		t.Run(name, func(t *testing.T) {
+			words := strings.Fields(c.suggested)
+			if c.want == "" || c.want[0] == ' ' { // it only adds options
+				c.want = c.suggested + c.want
+			}
+			a := advisorOf(t, strings.ReplaceAll(c.run, "@", dir))
+			got := fault.FromParts([][]string{{""}, words}).Map(a.complete)
+			line, _, _ := strings.Cut(got.String(), "\n") // the others explain the placeholders
+			require.Equal(t, "zodbrepl "+c.want, strings.ReplaceAll(line, dir, "@"))
+		})
 	}
 }
 
 func TestTheWordsOfANextStepDoNotDecideWhatIsCompleted(t *testing.T) {
 	for _, words := range []string{"%s", "from now on run %s and wait", "on this host: %s; there: zodbrepl backup"} {
-		err := advisor{storage: "main"}.explain(fault.New(nil, "failed").Remedy(words, fault.Run("verify")))
-		require.Equal(t, fmt.Sprintf(words, "zodbrepl verify --storage main"), fault.Next(err))
+		err := advisorOf(t, "list -r /x").explain(fault.New(nil, "failed").Remedy(words, fault.Run("verify")))
+		require.Equal(t, fmt.Sprintf(words, "zodbrepl verify -r /x"), fault.Next(err))
 	}
 }
 

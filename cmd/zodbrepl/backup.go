@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
@@ -64,11 +65,15 @@ prune --drop-name NAME. If another run holds a lock, this one waits for it.
 
 Run by cron, it prints nothing on success. If it writes a full backup that no
 option asked for, it prints a warning on standard error.`,
-		example: "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
-		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "data repository blobs ship full name live storage",
-		options: func() options { return &backupOptions{} },
-		run:     backupAll,
+		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
+		codes:      []int{3, 4, 5, 6, 75},
+		usual:      "data repository blobs ship full name live storage",
+		use:        site.Ships,
+		is:         forEach | hooked | notifies | pings | vouches | overlaps,
+		selectedBy: "blobs",
+		unchanged:  "Data.fs and the earlier backups are unchanged",
+		options:    func() options { return &backupOptions{} },
+		run:        backupAll,
 	}
 }
 

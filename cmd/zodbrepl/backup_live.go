@@ -64,7 +64,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	}
 	log, repo := b.out.serviceLogger(), b.base.Repository
 	observer := &monitor.Live{MaxLag: b.maxLag, Places: 1 + len(b.targets),
-		Complete: b.completion("", b.targets).complete}
+		Complete: b.advisor().complete}
 	b.base.Log, b.base.Moved = log, observer.Moved
 	hooks := b.out.notifier.Hooks.Trail(ctx)
 	defer hooks.End()
@@ -97,7 +97,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	after, _, failed := node.ReadState(b.data)
 	if errors.Is(err, fault.Refused) && failed == nil && after.Role == node.Standby && before.Role != node.Standby {
 		log.Info("this host was the master and is a standby now: the live backup exits", "data", b.data, "next",
-			"start zodbrepl watch here")
+			fault.Stepf("start %s", fault.Run("watch")))
 		return nil
 	}
 	return err
@@ -190,7 +190,7 @@ func (b *backup) serveLive(ctx context.Context, l *monitor.Live, log *slog.Logge
 		return nil, err
 	}
 	o.data, o.repository, o.blobs = b.data, b.repository, cmp.Or(b.blobs, o.blobs)
-	o.targets, o.maxLag = b.targets, b.maxLag
+	o.db.Settings, o.maxLag = b.db.Settings, b.maxLag
 	if err := o.validate(); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -42,8 +43,11 @@ whatever the result is. FILE has all databases, and its name ends in .prom.`,
 		example: "zodbrepl check -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb",
 		ownCodes: "Exit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
 			"    3  UNKNOWN, also when the command line is wrong",
-		usual:   "data repository target max-age preflight storage",
-		options: func() options { return &checkOptions{} },
+		usual:      "data repository target max-age preflight storage",
+		use:        site.Observes,
+		is:         forEach | plugIn,
+		selectedBy: "data repository target",
+		options:    func() options { return &checkOptions{} },
 	}
 }
 

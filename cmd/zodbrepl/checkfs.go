@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/finding"
@@ -48,6 +49,8 @@ objects, and the earliest pack time that is safe. This is not an error.`,
 		example: "zodbrepl check-fs -f /srv/zeo/Data.fs",
 		codes:   []int{4},
 		usual:   "data objects blobs repository json",
+		use:     site.Examines,
+		is:      portable,
 		options: func() options { return &checkFSOptions{} },
 		run:     each(runCheckFS),
 	}
@@ -81,12 +84,12 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	}
 	f, closer, err := filestorage.Open(o.data)
 	if err != nil {
-		return unreadable(o.advise(err))
+		return unreadable(o.data, o.advise(err))
 	}
 	defer closer.Close()
 	data, err := filepath.EvalSymlinks(o.data)
 	if err != nil {
-		return unreadable(err)
+		return unreadable(o.data, err)
 	}
 	record := finding.Open(ctx, data, nil)
 	tell, done := out.progress("check-fs")
@@ -100,7 +103,7 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	if done(); ctx.Err() != nil {
 		return err
 	}
-	if err = unreadable(o.advise(err)); repository.StampOf(filepath.Base(data)) != "" {
+	if err = unreadable(o.data, o.advise(err)); repository.StampOf(filepath.Base(data)) != "" {
 		record = nil // verify answers for an increment
 	} else {
 		record.SettleCheck(ctx, out.logger(), data, doc.FileReport, err)
@@ -108,7 +111,7 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	if index != nil {
 		report, failed := o.checkObjects(ctx, objects.StateOf(f, doc.End, index), out)
 		if failed != nil {
-			return unreadable(failed)
+			return unreadable(o.data, failed)
 		}
 		doc.ObjectCheck = &report
 		if problem := o.settleObjects(ctx, out, record, data, report); problem != nil {
@@ -123,11 +126,11 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 
 // repair returns the command that restores damaged bytes of the file from its backups.
 func (o *checkFSOptions) repair() fault.Command {
-	return fault.Run("repair", "-f", absolute(o.data), "-r", o.backups())
+	return fault.Run("repair", "-f", site.Absolute(o.data), "-r", o.backups())
 }
 
 // backups returns the repository for a next step, which may be typed in another directory.
-func (o *checkFSOptions) backups() string { return cmp.Or(absolute(o.repository), "REPOSITORY") }
+func (o *checkFSOptions) backups() string { return cmp.Or(site.Absolute(o.repository), "REPOSITORY") }
 
 // advise adds the next step to an error about damage that has none.
 func (o *checkFSOptions) advise(err error) error {
@@ -138,7 +141,8 @@ func (o *checkFSOptions) advise(err error) error {
 	case errors.Is(err, fault.Corrupt) && fault.Next(err) == "":
 		return fault.New(nil, "").Because(err).
 			Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+
-				"to list the transactions after the damage, use zodbrepl inspect --tail", o.repair())
+				"to list the transactions after the damage, use %s", o.repair(),
+				fault.Run("inspect", "--tail", site.Absolute(o.data)))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/blob"
@@ -59,11 +60,11 @@ func (o *checkFSOptions) settleObjects(ctx context.Context, out *console, record
 	}
 	inside := fault.Stepf("if the bytes were damaged after a backup, stop the server and restore them: %s\n"+
 		"otherwise recover a recovery point at which the object was whole, and copy it from there: %s", o.repair(),
-		fault.Run("recover", "-r", o.backups(), "--at", "TID", "-o", "FILE"))
+		fault.Run("recover", "-r", o.backups(), "--at", "MOMENT", "-o", "FILE"))
 	unreadable := problem(objects.Unreadable, fault.Count(r.Unreadable, "unreadable object"), inside)
 	dangling := problem(objects.Missing, "references to "+fault.Count(r.Missing, "missing object"), inside)
 	blobs := problem(objects.MissingBlob, fault.Count(r.MissingBlobs, "blob")+" without a file",
-		o.repair().With("--blobs", absolute(o.blobs)).Step())
+		o.repair().With("--blobs", site.Absolute(o.blobs)).Step())
 	if log := out.logger(); record != nil {
 		if o.blobs != "" && blobs == nil {
 			record.Settle(ctx, log, finding.DamagedObjects, finding.Thorough, data, nil)

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
 // command is the definition of a command. Its file has this definition, its options struct with the flags, and the
@@ -20,17 +22,59 @@ type command struct {
 	codes         []int  // its exit codes besides 0, 1 and 2
 	ownCodes      string // the help on its exit codes, if they are not those of zodbrepl
 	ownShortHelp  string // the text of -h, for a command that has its own parser
+
+	use        site.Use
+	is         trait
+	selectedBy string // the options that say what it works on, besides the needed ones
+	// unchanged is true whenever the command fails; "": it only reads. Errors that know more have their own sentence.
+	unchanged string
+	grace     int // how many times as long as others it may take to end after a signal; 0 is 1
+
 	// options returns new options. Flags are built only for the command that runs.
 	options func() options
 	run     func(context.Context, *request) error
+}
+
+// trait is what sets a command apart. Shared code asks for a trait or a site.Use, never for the name of a command.
+type trait uint
+
+const (
+	portable     trait = 1 << iota // it needs no Linux: it reads, or makes a file that no server uses
+	forEach                        // it works on each database by itself if none is named
+	forAll                         // it works on all of them at once
+	serves                         // it runs until it is stopped, in the process that was started
+	plugIn                         // it has the exit codes of a monitoring plug-in, and only tries its notifications
+	hooked                         // the operator may surround it with commands of his own
+	replays                        // its hooks surround each replay, and a promotion by handover
+	notifies                       // it tells people or programs of its problems, and of a new role
+	pings                          // it runs again and again, so a missing run is a problem
+	vouches                        // people take its success for a sign that the data is well
+	overlaps                       // it is no failure if another run has the lock: the next one from cron follows
+	changesRole                    // its hooks may fence the old master
+	recovers                       // its output is a Data.fs
+	readsOne                       // damage that names no repository is in its own: it has no other files
+	verifies                       // it records the damage that it finds by itself
+	spansMoments                   // its --from and --to are moments
+)
+
+func (t trait) has(traits trait) bool { return t&traits != 0 }
+
+// namesWith returns the commands that have any of these traits.
+func namesWith(traits trait) (names []string) {
+	for _, c := range allCommands() {
+		if c.is.has(traits) {
+			names = append(names, c.name)
+		}
+	}
+	return names
 }
 
 // allCommands returns the commands. The help lists them as in commandGroups.
 func allCommands() []*command {
 	return []*command{
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
-		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), drillCommand(),
-		verifyCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
+		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), verifyCommand(),
+		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
 		initCommand(), keygenCommand(), configCommand(), versionCommand(),
 	}
@@ -44,6 +88,14 @@ func findCommand(name string) *command {
 		}
 	}
 	return nil
+}
+
+// commandOf returns the command in args[1], or one without any trait.
+func commandOf(args []string) *command {
+	if len(args) < 2 {
+		return &command{}
+	}
+	return cmp.Or(findCommand(args[1]), &command{})
 }
 
 // options is the options struct of a command. Each embeds common.
@@ -61,25 +113,27 @@ type common struct {
 	dryRun                        bool
 	jobs, parallel                int
 	storage, config, nodeName     string
+	key                           string
 
 	outputOptions
 	placeOptions
-	keyOptions
 	hookOptions
 
 	command   string
+	use       site.Use
+	is        trait
 	arguments []string
 	given     map[string]bool // the options that the command line, the environment or the configuration has set
 	file      *configFile     // nil: no configuration was read
+	db        site.Database   // data, repository, from and the targets, parsed; the texts of the options have its keys
 
-	moment       *sharedMoment // nil: --at is for this database alone
-	exactAt      string        // --at as a suggested command repeats it; "": as it was given
-	advisedName  string        // the node name, if a suggested command would not find it in the environment
-	givenTargets []string      // those of the command line
+	// These options are on the command line.
+	isDataTyped, isRepositoryTyped, areTargetsTyped, isKeyTyped bool
 
-	isRepositoryTyped bool // -r is on the command line
-	isDataTyped       bool // so is -f
-	hasOneAttempt     bool // the run would not fail at a damaged file, or could not take its output back
+	moment        *sharedMoment // nil: --at is for this database alone
+	exactAt       string        // --at as a suggested command repeats it; "": as it was given
+	advisedName   string        // the node name, if a suggested command would not find it in the environment
+	hasOneAttempt bool          // the run would not fail at a damaged file, or could not take its output back
 }
 
 func (c *common) flags() []cli.Flag { return nil }
@@ -104,13 +158,20 @@ func (c *command) flagsOf(o options) []cli.Flag {
 	if !isConfigurable(c.name) {
 		return flags
 	}
-	flags = slices.Concat(flags, shared.hookFlags(c.name),
+	flags = slices.Concat(flags, shared.hookFlags(c.is),
 		[]cli.Flag{shared.storageFlag(), shared.configFlag(), shared.nodeNameFlag()})
-	if hasWord(forSeveral, c.name) {
+	if c.is.has(forEach) {
 		flags = append(flags, intFlag(&shared.parallel, "parallel", 1,
 			"work on `N` databases of the configuration at the same time"))
 	}
 	return flags
+}
+
+// needs reports whether the command cannot do without an option. ship reports by itself that it has no target.
+func (c *command) needs(f cli.Flag) bool {
+	_, isNeeded := f.(needed)
+	name, _ := namesOf(f)
+	return isNeeded || name == "to" && c.optionOf("targets") == name
 }
 
 // hasWord reports whether a list of words, separated by spaces, contains one.

@@ -36,6 +36,7 @@ file with every setting. Without a file, check and show use the database of
 ZODBREPL_DATA, ZODBREPL_REPOSITORY and the other environment variables.`,
 		example: "zodbrepl config check",
 		usual:   "config json",
+		is:      portable,
 		options: func() options { return &configOptions{} },
 		run:     each(runConfig),
 	}

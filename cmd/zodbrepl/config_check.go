@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/timeout"
-	"zodbrepl/transport"
 )
 
 // oddity is something in a configuration that is possible but hardly meant.
@@ -87,7 +87,7 @@ func suspicious(file config.File) (warnings []oddity) {
 				warn(name, "it needs a retention policy, such as keep: {within: 14d}")
 			}
 		}
-		for _, command := range pinging {
+		for _, command := range namesWith(pings) {
 			name := "ping-" + command
 			if url := first(s, name); url != "" {
 				if other := used[url]; other != "" {
@@ -107,11 +107,12 @@ func suspicious(file config.File) (warnings []oddity) {
 		}
 		for _, name := range []string{"data", "blobs", "repository", "targets", "from"} {
 			for _, path := range s.Settings[name].Values {
-				dir := directoryOf(path)
-				if dir != "" && !filepath.IsAbs(path) && !strings.Contains(path, "://") {
+				a := site.Parse(path)
+				dir := a.Dir
+				if dir != "" && !filepath.IsAbs(path) && !a.IsURL {
 					warn(name, "%s is not an absolute path: cron and systemd run in other directories", path)
 				}
-				if strings.Contains(path, "://") && strings.Contains(path, "${") {
+				if a.IsURL && strings.Contains(path, "${") {
 					warn(name, "variables are not replaced in a URL")
 				}
 				if name == "from" { // it is a target of the master
@@ -158,9 +159,10 @@ func keeps(s config.Storage) bool {
 
 // resolved returns the same name for every spelling of a place, also through symbolic links.
 func resolved(path string) string {
-	dir := directoryOf(path)
+	a := site.Parse(path)
+	dir := a.Dir
 	if dir == "" {
-		return transport.TargetName(path)
+		return a.Name
 	}
 	if path, err := filepath.EvalSymlinks(dir); err == nil {
 		return path

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -11,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore/node"
 )
 
 const defaultConfig = "/etc/zodbrepl/zodbrepl.yaml"
@@ -43,8 +42,9 @@ type configFile struct {
 	mu     sync.Mutex
 	parsed fs.FileInfo // of the file before it was parsed; nil: it was not
 	file   config.File
-	index  map[string]int // of the databases in file, by name
-	odd    []oddity       // nil until oddities is called
+	index  map[string]int  // of the databases in file, by name
+	all    []site.Settings // nil until databases is called
+	odd    []oddity        // nil until oddities is called
 }
 
 // read returns the configuration as it is now. A service must not prune by a retention that the operator has since
@@ -66,11 +66,22 @@ func (c *configFile) refresh() error {
 	if err != nil {
 		return err
 	}
-	c.parsed, c.file, c.index, c.odd = now, file, map[string]int{}, nil
+	c.parsed, c.file, c.index, c.all, c.odd = now, file, map[string]int{}, nil, nil
 	for i, s := range file.Storages {
 		c.index[s.Name] = i
 	}
 	return nil
+}
+
+// databases returns where each database is. Their addresses are parsed once for all jobs.
+func (c *configFile) databases() ([]site.Settings, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.refresh()
+	for _, s := range c.file.Storages[len(c.all):] {
+		c.all = append(c.all, site.Of(s))
+	}
+	return c.all, err
 }
 
 // storage returns the settings of a database as they are now.
@@ -104,45 +115,64 @@ func (v *values) configure() (several []config.Storage, err error) {
 	}
 	file := &configFile{path: cmp.Or(o.config, defaultConfig)}
 	selected, err := v.selectFrom(file)
-	switch {
+	switch is := v.command.is; {
 	case err != nil:
 		return nil, err
 	case len(selected) == 0:
 		return nil, v.setWithoutFile()
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
-	case hasWord(forAll, v.command.name), v.command.name == "recover" && isDirectory(v.text("output")),
-		v.isOn("if-missing"):
+	case is.has(forEach | forAll), is.has(recovers) && (isDirectory(v.text("output")) || v.isOn("if-missing")):
 		return selected, v.setFrom(file, selected[0], "parallel", "node-name")
+	case is.has(recovers):
+		return nil, ambiguous(file.path, selected, "\nto recover all of them, create a directory, and give it with -o")
 	}
+	return nil, ambiguous(file.path, selected, "")
+}
+
+// ambiguous returns the refusal of a command for one database that has found several.
+func ambiguous(path string, selected []config.Storage, otherwise string) error {
 	var names []string
 	for _, s := range selected {
 		names = append(names, s.Name)
 	}
-	all := ""
-	if v.command.name == "recover" {
-		all = "\nto recover all of them, create a directory, and give it with -o"
-	}
-	return nil, fault.New(fault.Usage, "%s has several databases: %s", file.path, strings.Join(names, ", ")).
-		Remedy("select one of them: --storage %s%s", names[0], all)
+	return fault.New(fault.Usage, "%s has several databases: %s", path, strings.Join(names, ", ")).
+		Remedy("select one of them: --storage %s%s", names[0], fault.Text(otherwise))
 }
 
 // setWithoutFile sets the options that follow from the database of the environment.
 func (v *values) setWithoutFile() error {
-	if !v.isSet("repository") && slices.Contains(v.missingSettings(), "repository") {
-		s, err := v.withFollowed(v.options.shared().database())
-		if followed := first(s, "repository"); err == nil && followed != "" {
-			err = v.assign("repository", followed)
-		}
-		if err != nil {
-			return err
-		}
+	env, _ := environmentDatabase()
+	if data := v.text("data"); !slices.Contains(v.missingSettings(), "repository") ||
+		data != "" && !site.IsSamePath(data, first(env, "data")) {
+		env = config.Storage{}
 	}
-	return v.setBlobsOfOutput(config.Storage{})
+	return cmp.Or(v.setRepository(env), v.setBlobsOfOutput(config.Storage{}))
+}
+
+// repositoryOf returns the repository of a database for a command that is given none, "" if there is none.
+func (v *values) repositoryOf(s config.Storage) (string, error) {
+	if !v.command.use.Has(site.Examines) || v.isOn("if-missing") { // which starts a master
+		return first(s, "repository"), nil
+	}
+	repository, err := site.Of(s).Examined()
+	if v.command.is.has(recovers) { // the disk with the state may be the one that was lost
+		err = nil
+	}
+	return repository.String(), err
+}
+
+// setRepository sets the repository from a database, unless it is set.
+func (v *values) setRepository(s config.Storage) error {
+	repository, err := v.repositoryOf(s)
+	if err != nil || v.isSet("repository") || repository == first(s, "repository") { // setFrom sets that one
+		return err
+	}
+	return v.assign("repository", repository)
 }
 
 func (v *values) setStorage(file *configFile, s config.Storage) error {
-	return cmp.Or(v.assign("storage", s.Name), v.setBlobsOfOutput(s), v.setFrom(file, s))
+	return cmp.Or(v.assign("storage", s.Name), v.setRepository(s), v.setBlobsOfOutput(s), v.setFrom(file, s))
 }
 
 // selectFrom returns the database that --storage names, or else those that the command can work on.
@@ -152,9 +182,6 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 		s, err := file.storage(o.storage)
 		if only, ok := environmentDatabase(); ok && o.storage == only.Name && o.hasNoFile(err) {
 			return nil, nil
-		}
-		if err == nil {
-			s, err = v.withFollowed(s)
 		}
 		return []config.Storage{s}, err
 	}
@@ -167,54 +194,24 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 	}
 	missing := v.missingSettings()
 	for _, s := range all.Storages {
-		if s, err = v.withFollowed(s); err != nil {
-			return nil, err
-		}
-		if !slices.ContainsFunc(missing, func(name string) bool { return s.Settings[name].Values == nil }) {
+		if !slices.ContainsFunc(missing, func(name string) bool {
+			if name == "repository" {
+				repository, err := v.repositoryOf(s) // the job reports the error
+				return repository == "" && err == nil
+			}
+			return s.Settings[name].Values == nil
+		}) {
 			selected = append(selected, s)
 		}
 	}
 	return selected, nil
 }
 
-// withFollowed lets a command that verifies backups read the repository that a standby follows, from which a failover
-// happens: the setting "repository" is for the time when that node is the master.
-func (v *values) withFollowed(s config.Storage) (config.Storage, error) {
-	from, follows := s.Settings["from"]
-	data := first(s, "data")
-	if !hasWord("verify drill repair check-fs export", v.command.name) || data == "" || !follows {
-		return s, nil
-	}
-	st, _, err := node.ReadState(data)
-	if err == nil && st.Role == node.Standby {
-		s.Settings = maps.Clone(s.Settings)
-		s.Settings["repository"] = from
-	}
-	return s, err
-}
-
-// configured returns a setting of the selected database, whatever the command line has; "" if there is none.
-func (c *common) configured(name string) string { return first(c.database(), name) }
-
-// database returns the selected database of the file. Without one it returns that of the environment, unless the
-// command line names another Data.fs or repository.
-func (c *common) database() config.Storage {
-	if c.file != nil {
-		s, _ := c.file.storage(c.storage) // it was read a moment ago
-		return s
-	}
-	s, _ := environmentDatabase()
-	if c.data != "" && !isSamePath(c.data, first(s, "data")) || c.repository != "" && !hasRepository(s, c.repository) {
-		return config.Storage{}
-	}
-	return s
-}
-
 // missingSettings returns the settings for the options that the command needs and does not have yet.
 func (v *values) missingSettings() (names []string) {
 	for _, s := range settingsOf(v.command.name) {
 		option := s.option(v.command.name)
-		if _, isNeeded := findFlag(v.flags, option).(needed); (isNeeded || option == "to") && !v.isSet(option) {
+		if v.command.needs(findFlag(v.flags, option)) && !v.isSet(option) {
 			names = append(names, s.name)
 		}
 	}

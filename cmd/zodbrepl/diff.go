@@ -8,10 +8,10 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -46,6 +46,7 @@ If they cannot be compared, the exit code is neither 0 nor 1.`,
 		example: "zodbrepl diff /srv/zeo/Data.fs.diverged-040d0bfa00000000 /srv/zeo/Data.fs",
 		codes:   []int{4, 6},
 		usual:   "count json",
+		is:      portable,
 		options: func() options { return &diffOptions{} },
 		run:     each(runDiff),
 	}
@@ -131,10 +132,11 @@ func (d *comparison) run(ctx context.Context) (res diff.Result, err error) {
 
 func (d *comparison) open(ctx context.Context, where string) (*diff.Side, error) {
 	fi, err := os.Stat(where)
-	if !strings.Contains(where, "://") && (err != nil || !fi.IsDir()) {
+	a := site.Parse(where)
+	if !a.IsURL && (err != nil || !fi.IsDir()) {
 		return diff.OpenFileSide(ctx, where)
 	}
-	source, err := d.options.open(d.options.keyed(where), d.log)
+	source, err := d.options.open(d.options.db.AsSource(a).String(), d.log)
 	if err != nil {
 		return nil, err
 	}

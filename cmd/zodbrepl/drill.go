@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -35,11 +36,15 @@ drills/ in the repository. zodbrepl status and check show them.
 
 Run it by cron, for instance once a week. It prints nothing on success. It
 first removes the files that a killed run has left in DIR.`,
-		example: "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
-		codes:   []int{4, 5, 6, 75},
-		usual:   "repository scratch python verbose storage",
-		options: func() options { return &drillOptions{} },
-		run:     each(runDrill),
+		example:   "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
+		codes:     []int{4, 5, 6, 75},
+		usual:     "repository scratch python verbose storage",
+		use:       site.Examines | site.Decrypts,
+		is:        forEach | notifies | pings | vouches | readsOne,
+		unchanged: "every backup is unchanged",
+		grace:     3, // it removes what it has recovered
+		options:   func() options { return &drillOptions{} },
+		run:       each(runDrill),
 	}
 }
 

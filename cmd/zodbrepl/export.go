@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
@@ -41,6 +42,8 @@ nothing without --with-parents.`,
 		example: "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
 		codes:   []int{4, 5, 6, 75},
 		usual:   "repository path output at",
+		use:     site.Examines | site.Decrypts,
+		is:      portable,
 		options: func() options { return &exportOptions{} },
 		run:     each(runExport),
 	}
@@ -157,10 +160,10 @@ func (o *exportOptions) momentInFile(ctx context.Context, out *console) (at rest
 // blobsOfData returns the blob directory of --data by the configuration, or else by the usual layouts; "" if there is
 // none. A wrong one does no harm: a blob's name has its oid and its tid.
 func (o *exportOptions) blobsOfData() string {
-	file, _ := cmp.Or(o.file, &configFile{path: cmp.Or(o.config, defaultConfig)}).read()
-	for _, s := range file.Storages {
-		if isSamePath(first(s, "data"), strings.TrimSuffix(o.data, ".old")) {
-			return first(s, "blobs")
+	all, _ := o.anyFile().databases()
+	for _, s := range all {
+		if site.IsSamePath(s.Data, strings.TrimSuffix(o.data, ".old")) {
+			return s.Blobs
 		}
 	}
 	for _, usual := range []string{"../blobstorage", "blobstorage", "blobs"} {

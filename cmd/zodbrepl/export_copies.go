@@ -42,7 +42,7 @@ func (c *common) exportFromAny(ctx context.Context, progress *exportProgress,
 	if err == nil {
 		defer s.own.Close()
 		if err = s.newest(ctx, try); searched != s.own.String() {
-			all = append([]*otherCopy{{where: c.repository}}, all...)
+			all = append([]*otherCopy{{where: c.db.Repository}}, all...)
 		}
 	} else {
 		err = unsearched{err}
@@ -52,7 +52,7 @@ func (c *common) exportFromAny(ctx context.Context, progress *exportProgress,
 		if !mayBeElsewhere(last) || ctx.Err() != nil {
 			return last
 		}
-		source, failed := c.openUnsealed(other.where, s.log)
+		source, failed := c.openUnsealed(other.where.String(), s.log)
 		if failed == nil {
 			defer source.Close()
 			if source.String() == newest {

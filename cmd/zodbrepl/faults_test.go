@@ -16,9 +16,9 @@ import (
 	"zodbrepl/restore/restoretest"
 )
 
-// site makes a master with its repository, and a standby that follows the directory "in". Each has a transaction more
+// busySite makes a master with its repository, and a standby that follows the directory "in". Each has one commit more
 // than the place behind it: every command has something to do.
-func site(t *testing.T, dir string) {
+func busySite(t *testing.T, dir string) {
 	t.Helper()
 	t.Chdir(dir)
 	for _, d := range []string{"master", "repo", "in", "standby", "out"} {
@@ -88,7 +88,7 @@ func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
 	}
 	dir, saved := filepath.Join(t.TempDir(), "site"), t.TempDir()
 	require.NoError(t, os.Mkdir(dir, 0o755))
-	site(t, dir)
+	busySite(t, dir)
 	require.NoError(t, os.CopyFS(saved, os.DirFS(dir)))
 	t.Chdir(saved)
 	// The stride is prime, so that each fault meets other commands and directories.
@@ -145,7 +145,7 @@ func TestCheckIsNotOKWithoutInodesOrWithABlobThatCannotBeRead(t *testing.T) {
 		{"chmod 000 $(find master/blobs -name '*.blob' | tail -1)", "--preflight", `CRITICAL - a blob cannot be read`},
 	} {
 		dir := t.TempDir()
-		site(t, dir)
+		busySite(t, dir)
 		cmd := exec.Command("unshare", "-m", "sh", "-c", c.fault+"; exec setpriv "+
 			"--bounding-set=-dac_override,-dac_read_search zodbrepl check -f master/Data.fs -r repo "+
 			"--blobs master/blobs --min-free 1 "+c.option)

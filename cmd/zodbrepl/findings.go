@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
@@ -25,16 +26,16 @@ func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
 		damage = p
 	}
 	// An error that names no repository is about the only one that the command reads, if it has no other files.
-	if where == "" && hasWord("recover drill prune repozo", c.command) {
+	if where == "" && c.is.has(readsOne) {
 		where = c.repository
 	}
 	// A standby waits for a missing file: it may be on its way, and its condition reports that.
-	isPassing := errors.Is(err, repository.ErrPruned) || c.command == "watch" && !errors.Is(damage, fault.Corrupt)
-	if damage == nil || where == "" || c.command == "verify" || isPassing || errors.Is(damage, fault.LaterFormat) ||
+	isPassing := errors.Is(err, repository.ErrPruned) || c.is.has(replays) && !errors.Is(damage, fault.Corrupt)
+	if damage == nil || where == "" || c.is.has(verifies) || isPassing || errors.Is(damage, fault.LaterFormat) ||
 		ctx.Err() != nil {
 		return
 	}
-	where = spelledAs(where, c.from, c.repository) // with the options of its URL
+	where = site.Parse(where).Among(c.db.From, c.db.Repository).String() // with the options of its URL
 	place, failed := c.openBriefly(ctx, where, nil, log)
 	if failed != nil {
 		log.Warn("cannot record a finding, so check does not report it", "err", failed)
@@ -53,7 +54,7 @@ func pointToDamage(ctx context.Context, c *common, log *slog.Logger, err error) 
 	place, err := c.openBriefly(ctx, c.repository, nil, log)
 	if err == nil {
 		defer place.Close()
-		err = unrepaired.PointTo(ctx, place, absolute(c.data))
+		err = unrepaired.PointTo(ctx, place, site.Absolute(c.data))
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Warn("cannot record for prune that Data.fs is damaged", "err", err)
@@ -64,7 +65,7 @@ func pointToDamage(ctx context.Context, c *common, log *slog.Logger, err error) 
 // backup leads past it. The observer below it gets errors with complete next steps.
 type damageObserver struct {
 	standby.Observer
-	steps  completion
+	steps  advisor
 	record func(error)
 	last   *problem.Tracker
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 )
 
@@ -34,7 +35,7 @@ var unusedOptions = map[string][]unused{
 	"backup": {
 		{forHTTP, "requires --http", without("http")},
 		{"key", "requires --ship: the master's own repository is never encrypted",
-			func(v *values) bool { return isKey(v.text("key")) && without("ship")(v) }},
+			func(v *values) bool { return site.IsKey(v.text("key")) && without("ship")(v) }},
 	},
 	"check-fs": {{"blobs", "requires --objects", func(v *values) bool { return !v.isOn("objects") }}},
 	"export": {

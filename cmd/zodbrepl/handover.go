@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -47,11 +48,16 @@ this host is still the master. If the connection breaks at that moment, the
 outcome is unknown. handover reports this; do not start ZEO here until
 another run has determined the outcome. It is always safe to run handover
 again.`,
-		example: "zodbrepl handover --data /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --to /mnt/zodb",
-		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "data repository to dry-run storage",
-		options: func() options { return &handoverOptions{} },
-		run:     eachWithResult(runHandover),
+		example:    "zodbrepl handover --data /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --to /mnt/zodb",
+		codes:      []int{3, 4, 5, 6, 75},
+		usual:      "data repository to dry-run storage",
+		use:        site.Ships,
+		is:         hooked | notifies | changesRole,
+		selectedBy: "target blobs",
+		unchanged:  noLoss,
+		grace:      3, // it withdraws its offer
+		options:    func() options { return &handoverOptions{} },
+		run:        eachWithResult(runHandover),
 	}
 }
 
@@ -125,7 +131,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	}
 	defer place.Close()
 	h := handover.Options{Data: o.data, Repository: backend.Dir(repo), Place: place, Blobs: blobs,
-		PlaceName: transport.TargetName(where),
+		PlaceName: site.Parse(where).Name,
 		Alone: func(ctx context.Context) (func(), error) {
 			release, err := live.StepAside(ctx, dir)
 			return release, keeping(err, "nothing was handed over")
@@ -154,12 +160,12 @@ func (o *handoverOptions) chosenTarget(repo string) (string, error) {
 	if o.to == "" || sameDir(repo, o.to) {
 		return o.to, nil
 	}
-	chosen := []string{o.to}
-	if o.to == transport.TargetName(o.to) {
-		chosen[0] = spelledAs(o.to, o.targets...)
+	to := site.Parse(o.to)
+	if o.to == to.Name {
+		to = to.Among(o.db.Targets...)
 	}
-	err := o.keyTargets(chosen)
-	return chosen[0], err
+	chosen, err := o.db.AsTargets(to)
+	return cmp.Or(site.Texts(chosen)...), err
 }
 
 // offeredAt returns the one of several places at which the last entry of this master offers its role; "" for none.
@@ -173,7 +179,7 @@ func offeredAt(ctx context.Context, data string, own backend.Dir, places []strin
 		return "" // it was promoted since
 	}
 	for _, where := range places {
-		if history.Printable(transport.TargetName(where)) == transport.TargetName(m.Last.Offer.Target) {
+		if history.Printable(site.Parse(where).Name) == site.Parse(m.Last.Offer.Target).Name {
 			return where
 		}
 	}
@@ -210,7 +216,7 @@ func accepting(ctx context.Context, places []string, to transport.Options) (stri
 
 func sameDir(repo, where string) bool {
 	a, err1 := os.Stat(repo)
-	b, err2 := os.Stat(transport.LocalDir(where))
+	b, err2 := os.Stat(site.Parse(where).Local())
 	return err1 == nil && err2 == nil && os.SameFile(a, b)
 }
 
@@ -238,17 +244,13 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 		fmt.Fprintln(w,
 			"the new master has taken over, but has not reported yet that it is ready: run zodbrepl status there")
 	}
-	watch := fault.Run("watch", "--data", r.Data, "--from", "REPOSITORY")
-	switch {
-	case o.storage != "":
-		watch = o.configuredWatch("")
-	case o.blobs != "":
-		watch = watch.With("--blobs", o.blobs)
+	// The state has the target of the offer, to which the new master need not ship.
+	a, watch := o.advisor(), fault.Run("watch", "--data", "DATA.FS", "--from", "REPOSITORY")
+	k := a.known()
+	k.From, a.known = a.implied().From, func() site.Known { return k }
+	fmt.Fprintln(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
+		"master:")
+	for _, line := range nextLines(a.complete(watch).Step().String()) {
+		fmt.Fprintln(w, " ", line)
 	}
-	plain.Fprintf(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
-		"master:\n  %s", watch)
-	if slices.Contains(watch.Args(), "REPOSITORY") {
-		plain.Fprintf(w, "   (one that %s backs up or ships to)", r.Successor)
-	}
-	fmt.Fprintln(w)
 }

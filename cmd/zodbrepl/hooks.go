@@ -14,11 +14,7 @@ import (
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/timeout"
-	"zodbrepl/transport"
 )
-
-// hookable are the commands that the operator may surround with commands of his own.
-var hookable = []string{"backup", "ship", "promote", "handover", "rejoin", "recover"}
 
 // hookOptions are the operator's commands, and whom to notify.
 type hookOptions struct {
@@ -31,6 +27,7 @@ type hookOptions struct {
 
 // hookSettings gives each hook a setting of its own: before-backup is the option --before of backup.
 func hookSettings() (all []setting) {
+	hookable := namesWith(hooked)
 	for _, moment := range []string{"before", "after"} {
 		for _, command := range hookable {
 			s := setting{name: moment + "-" + command, options: command + ":" + moment}
@@ -40,19 +37,18 @@ func hookSettings() (all []setting) {
 			all = append(all, s)
 		}
 	}
-	some := strings.Join(hookable, " ") + " watch"
-	return append(all, setting{"before-replay", "watch", nil},
-		setting{"after-replay", "watch", nil}, setting{"on-failure", some, nil},
-		setting{"hook-timeout", some + " verify drill prune", nil})
+	return append(all, setting{"before-replay", "watch", nil}, setting{"after-replay", "watch", nil},
+		setting{"on-failure", strings.Join(namesWith(hooked|replays), " "), nil},
+		setting{"hook-timeout", strings.Join(namesWith(hooked|notifies), " "), nil})
 }
 
-func (o *hookOptions) hookFlags(command string) []cli.Flag {
+func (o *hookOptions) hookFlags(is trait) []cli.Flag {
 	var own []cli.Flag
 	switch {
-	case slices.Contains(hookable, command):
+	case is.has(hooked):
 		own = []cli.Flag{textFlag(&o.before, "before", "", "first run the shell `COMMAND`; if it fails, do nothing"),
 			textFlag(&o.after, "after", "", "run the shell `COMMAND` at the end, also after a failure")}
-	case command == "watch":
+	case is.has(replays):
 		own = []cli.Flag{
 			textFlag(&o.beforeReplay, "before-replay", "",
 				"run the shell `COMMAND` before applying increments; if it fails, apply none"),
@@ -63,7 +59,7 @@ func (o *hookOptions) hookFlags(command string) []cli.Flag {
 	if own != nil {
 		own = append(own, textFlag(&o.onFailure, "on-failure", "", "run the shell `COMMAND` after a failure"))
 	}
-	if own = append(own, o.notificationFlags(command)...); own == nil {
+	if own = append(own, o.notificationFlags(is)...); own == nil {
 		return nil
 	}
 	return append(own, timeFlag(&o.hookTimeout, "hook-timeout", time.Minute,
@@ -78,15 +74,15 @@ func withHooks(ctx context.Context, o options, out *console, work func() (any, e
 	var result any
 	err := hooks.Before(ctx, c.command, c.before)
 	if err == nil {
-		if result, err = work(); !o.mode().service { // a live backup runs it after each increment
+		result, err = work()
+		if err = o.advisor().explain(err); !o.mode().service { // a live backup runs it after each increment
 			_ = hooks.Follow(ctx, hook.Spec{Name: "after", Operation: c.command, Command: c.after, Result: result,
 				Err: err})
 		}
 	}
 	countFailure(ctx, o, err)
 	recordDamage(ctx, c, hooks.Log, err)
-	// If another backup or ship is running, the next run from cron follows.
-	busy := fault.ExitCode(err) == 75 && hasWord("backup ship", c.command)
+	busy := fault.ExitCode(err) == 75 && c.is.has(overlaps)
 	if err != nil && !busy {
 		_ = hooks.Follow(ctx, hook.Spec{Name: "on-failure", Operation: c.command, Command: c.onFailure, Result: result,
 			Err: err})
@@ -100,7 +96,7 @@ func countFailure(ctx context.Context, o options, err error) {
 	if err == nil || o.mode().uncounted || ctx.Err() != nil {
 		return
 	}
-	of, dir := hints.Operation(o.shared().command), backend.Dir(transport.LocalDir(o.shared().repository))
+	of, dir := hints.Operation(o.shared().command), backend.Dir(o.shared().db.Repository.Local())
 	if !slices.Contains(hints.Remembered, of) || dir == "" {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/s3test"
 )
 
@@ -33,7 +34,7 @@ func newImmutable(t *testing.T, kind string) *offsite {
 		if kind == "bucket" {
 			return s.bucket.URL("site", "profile="+string(a))
 		}
-		return s.bucket.URL("site", "profile="+string(a), "key="+absolute("keys/"+key+".key"))
+		return s.bucket.URL("site", "profile="+string(a), "key="+site.Absolute("keys/"+key+".key"))
 	}
 	s.words["WRITE"], s.words["SPARE"] = url(s3test.Writer, "writer"), url(s3test.Writer, "recovery")
 	s.words["READ"], s.words["PRUNE"] = url(s3test.Reader, "recovery"), url(s3test.Pruner, "writer")

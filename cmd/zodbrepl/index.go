@@ -21,11 +21,13 @@ func indexCommand() *command {
 server opens it without a scan. It holds the lock of Data.fs meanwhile, and
 refuses if a server or watch holds it. The new index replaces the old one
 when it is complete. Data.fs is only read.`,
-		example: "zodbrepl index -f /srv/zeo/Data.fs",
-		codes:   []int{4, 75},
-		usual:   "data json",
-		options: func() options { return &indexOptions{} },
-		run:     each(runIndex),
+		example:   "zodbrepl index -f /srv/zeo/Data.fs",
+		codes:     []int{4, 75},
+		usual:     "data json",
+		is:        portable,
+		unchanged: "Data.fs is unchanged",
+		options:   func() options { return &indexOptions{} },
+		run:       each(runIndex),
 	}
 }
 
@@ -48,7 +50,7 @@ func runIndex(ctx context.Context, o *indexOptions, out *console) error {
 			Keeping("Data.fs and its index are unchanged").
 			Remedy("stop that process first; do not remove the lock file")
 	case err != nil:
-		return unreadable(fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
+		return unreadable(path, fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
 	}
 	return out.report(r, func(w io.Writer) {
 		plain.Fprintf(w, "%s.index: %s, up to position %d (transaction %s)\n", path, fault.Count(r.Objects, "object"),

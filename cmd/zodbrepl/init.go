@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/monitor"
@@ -35,6 +36,7 @@ refuses one with other databases. If the preflight is CRITICAL or UNKNOWN,
 it exits with code 1; correct the problem, and run it again.`,
 		example: "zodbrepl init etc/zeo.conf -r /var/backups/zodb --target /mnt/zodb",
 		usual:   "repository target output",
+		use:     site.Configures,
 		options: func() options { return &initOptions{} },
 		run:     each(runInit),
 	}

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -129,7 +130,7 @@ func (s *setup) policyText(has config.Storage) (text string) {
 		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
 			used, s.Config)
 	}
-	isRemote := slices.ContainsFunc(s.Databases[0].Targets, func(t string) bool { return directoryOf(t) == "" })
+	isRemote := slices.ContainsFunc(s.Databases[0].Targets, func(t string) bool { return site.Parse(t).Dir == "" })
 	if isRemote && used == "" {
 		s.warn("a target on another host may have earlier backups, so prune-targets is off; review the retention in "+
 			"%s, then turn it on, or prune on that host", s.Config)
@@ -146,7 +147,7 @@ func (s *setup) usedPlace() string {
 			places = append(places, db.Targets...)
 		}
 		for _, place := range places {
-			if dir := directoryOf(place); dir != "" && !isUnused(dir) {
+			if dir := site.Parse(place).Dir; dir != "" && !isUnused(dir) {
 				return dir
 			}
 		}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -57,12 +58,12 @@ func (s *setup) choosePlaces(ctx context.Context) (err error) {
 // sharedTarget returns the target that a standby can follow under the same name: a directory, or else a bucket.
 func sharedTarget(targets []string) (bucket string) {
 	for _, target := range targets {
-		switch dir := directoryOf(target); {
-		case dir != "" && transport.WithoutKey(target) != target:
+		switch a := site.Parse(target); {
+		case a.Dir != "" && a.DecidesKey():
 			return target
-		case dir != "":
-			return dir
-		case isBucket(target):
+		case a.Dir != "":
+			return a.Dir
+		case a.IsBucket:
 			bucket = cmp.Or(bucket, target)
 		}
 	}
@@ -71,11 +72,11 @@ func sharedTarget(targets []string) (bucket string) {
 
 // chooseKey gives each database the key of --key.
 func (s *setup) chooseKey() error {
-	if isKey(s.key) {
+	if site.IsKey(s.key) {
 		if len(s.targets) == 0 {
 			return fault.New(fault.Usage, "init: --key needs --target: the master's own repository is never encrypted")
 		}
-		s.key = absolute(s.key)
+		s.key = site.Absolute(s.key)
 		key, err := encrypted.ReadKey(s.key)
 		if err != nil {
 			return err
@@ -107,11 +108,12 @@ func (s *setup) setRepository(where string) error {
 	if err := transport.CheckTarget(where); err != nil {
 		return err
 	}
-	if isBucket(where) || isEncrypted(where) {
+	a := site.Parse(where)
+	if a.IsBucket || a.Key != "" {
 		return fault.New(fault.Usage, "the repository %s is not a plain directory", where).
 			Remedy("give a directory of this host as the repository, and the URL with --target")
 	}
-	if s.repository = transport.LocalDir(where); s.repository == "" {
+	if s.repository = a.Local(); s.repository == "" {
 		return fault.New(fault.Usage, "the repository %s is on another host", where).
 			Remedy("give a directory of this host as the repository, and the URL with --target")
 	}
@@ -155,7 +157,8 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 	if err := transport.CheckTarget(target); err != nil {
 		return err
 	}
-	if dir := directoryOf(target); dir != "" {
+	a := site.Parse(target)
+	if dir := a.Dir; dir != "" {
 		err := timeout.Do(ctx, timeout.Limit{Where: timeout.Path(dir), After: shortPatience}, func() error {
 			_, err := os.Stat(dir + "/")
 			return err
@@ -171,12 +174,12 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 			return fault.New(fault.Usage, "the target %s is the repository, or inside it", dir).
 				Remedy("give a target on another disk or host")
 		}
-		if !strings.Contains(target, "://") {
+		if !a.IsURL {
 			target = dir
 		}
 	}
-	if isEncrypted(target) { // with an absolute path
-		target = withKey(transport.WithoutKey(target), transport.KeyOf(target))
+	if a.Key != "" { // with an absolute path
+		target = a.WithoutKey().WithKey(a.Key).String()
 	}
 	if !slices.Contains(s.targets, target) {
 		s.targets = append(s.targets, target)
@@ -229,7 +232,7 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 			break
 		}
 		for _, target := range db.Targets {
-			if err := s.makeInTarget(ctx, directoryOf(target), db.owner); err != nil {
+			if err := s.makeInTarget(ctx, site.Parse(target).Dir, db.owner); err != nil {
 				s.warn("cannot create %s; create it as the user %s: %s", target, db.owner.name, err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 )
@@ -50,12 +51,12 @@ func (s *setup) unitObstacle() string {
 		if db.owner.name != "zope" {
 			return "they run as zope (set User=" + db.owner.name + ")"
 		}
-		if isKey(db.Key) && (isInside(resolved(db.Key), "/tmp") || isInside(resolved(db.Key), "/var/tmp")) {
+		if site.IsKey(db.Key) && (isInside(resolved(db.Key), "/tmp") || isInside(resolved(db.Key), "/var/tmp")) {
 			return "their sandbox hides " + db.Key + " (see PrivateTmp)"
 		}
 		for _, path := range append([]string{db.Data, db.Blobs, db.Repository}, db.Targets...) {
 			for dir := range strings.FieldsSeq("/home /root /run/user /usr /etc /boot /tmp /var/tmp") {
-				if directoryOf(path) != "" && isInside(resolved(path), dir) {
+				if site.Parse(path).Dir != "" && isInside(resolved(path), dir) {
 					return "their sandbox protects " + dir + " (see ProtectHome, ProtectSystem and PrivateTmp)"
 				}
 			}
@@ -70,7 +71,7 @@ func (s *setup) addSteps(units bool) {
 		s.warn("the systemd units need systemctl edit before you use them: %s", obstacle)
 		units = false
 	}
-	if units && slices.ContainsFunc(s.targets, isBucket) {
+	if units && slices.ContainsFunc(s.targets, func(t string) bool { return site.Parse(t).IsBucket }) {
 		s.warn("the systemd units do not get the AWS variables of this shell: put them into " +
 			"/etc/zodbrepl/environment, or use ~zope/.aws/credentials or a role")
 	}
@@ -89,14 +90,14 @@ func (s *setup) addSteps(units bool) {
 	}
 	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status)
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
-	if isKey(s.key) || slices.ContainsFunc(s.targets, isEncrypted) {
+	if site.IsKey(s.key) || slices.ContainsFunc(s.targets, func(t string) bool { return site.Parse(t).Key != "" }) {
 		install.Instruction += " Copy recovery.key there, and give its path as the key."
 	}
 	switch {
 	case len(s.targets) == 0:
 		s.OnStandby = []initStep{{Instruction: "A standby needs a copy of the backups: add targets and from to " +
 			s.Config + "."}}
-	case isBucket(main.From):
+	case site.Parse(main.From).IsBucket:
 		s.OnStandby = []initStep{install,
 			{"Set up the credentials of the bucket, and write the configuration.", []string{s.initLine(s.targets...)}},
 			follow, status}
@@ -149,7 +150,7 @@ func (s *setup) initLine(targets ...string) string {
 	for _, target := range targets {
 		words = append(words, "--target", target)
 	}
-	if isKey(s.key) {
+	if site.IsKey(s.key) {
 		words = append(words, "--key", filepath.Join(filepath.Dir(s.key), "recovery.key"))
 	}
 	if s.Config != defaultConfig {

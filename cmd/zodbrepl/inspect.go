@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
@@ -45,6 +46,7 @@ Without FILE, it reads the Data.fs of the configured database (--storage).`,
 			"zodbrepl inspect --tail --description /Plone/front-page /srv/zeo/Data.fs",
 		codes:   []int{4},
 		usual:   "tail count from to records",
+		is:      portable | spansMoments,
 		options: func() options { return &inspectOptions{} },
 		run:     each(runInspect),
 	}
@@ -98,7 +100,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 	}
 	f, kept, closer, err := diff.OpenData(o.arguments[0])
 	if err != nil {
-		return unreadable(err)
+		return unreadable(o.arguments[0], err)
 	}
 	defer closer.Close()
 	in.file, in.kept = f, kept
@@ -110,7 +112,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 	if err == nil && in.shown == 0 && !o.json && isTerminal(out.stdout) { // no line for a script to count
 		fmt.Fprintln(in.out, "no transaction matches")
 	}
-	return unreadable(errors.Join(err, in.out.Flush()))
+	return unreadable(o.arguments[0], errors.Join(err, in.out.Flush()))
 }
 
 // bounds returns the first and the last tid that --from and --to select.
@@ -134,7 +136,7 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 }
 
 // unreadable adds the next step to an error of a command that reads a Data.fs.
-func unreadable(err error) error {
+func unreadable(data string, err error) error {
 	if failed, ok := errors.AsType[*fs.PathError](err); ok { // the user may have given a URL in place of a file
 		failed.Path = plain.WithoutPassword(failed.Path)
 	}
@@ -145,9 +147,9 @@ func unreadable(err error) error {
 	case errors.Is(err, fault.Corrupt):
 		return e.Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+
 			"otherwise keep this file and recover a good one: %s\n"+
-			"to list the transactions after the damage, use zodbrepl inspect --tail",
-			fault.Run("repair", "-f", "DATA.FS", "-r", "REPOSITORY"),
-			fault.Run("recover", "-r", "REPOSITORY", "-o", "OTHER-FILE"))
+			"to list the transactions after the damage, use %s",
+			fault.Run("repair", "-f", site.Absolute(data), "-r", "REPOSITORY"), fault.Run("recover"),
+			fault.Run("inspect", "--tail", site.Absolute(data)))
 	case errors.As(err, new(*filestorage.ShrunkError)):
 		return e.Remedy("a pack or a restore may have replaced the file meanwhile: try again")
 	}

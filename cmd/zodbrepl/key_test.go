@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
 func TestKeygenOverwritesNoKey(t *testing.T) {
@@ -23,7 +25,7 @@ func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		s.run(0, "backup A -r repo")
 		s.run(0, "keygen -o other")
 		before, keys := s.stored(""), []string{"other/recovery.key"}
-		if isEncrypted(s.words["WRITE"]) {
+		if s.isEncrypted() {
 			keys = append(keys, "none")
 		}
 		for _, key := range keys {
@@ -68,7 +70,7 @@ func TestKeyOfTheWriterReadsNoContentAndVouchesForNone(t *testing.T) {
 func TestKeySettingIsForEveryTargetAndNotForTheOwnRepository(t *testing.T) {
 	s := newOffsite(t, "encrypted directory")
 	s.words["PLAIN"] = t.TempDir()
-	s.configure("key: " + absolute("keys/writer.key") + "\ntargets: ['TARGET', 'file://PLAIN?key=none']\n" +
+	s.configure("key: " + site.Absolute("keys/writer.key") + "\ntargets: ['TARGET', 'file://PLAIN?key=none']\n" +
 		"keep-last: 1\nprune: true\nprune-targets: true")
 	for _, line := range []string{"backup", "backup --full", "verify", "prune", "drill --scratch out"} {
 		require.Empty(t, s.run(0, line))
@@ -146,7 +148,7 @@ func TestKeyIsNotLostOnTheWayToANewTarget(t *testing.T) {
 	s.run(0, "ship --to PLAIN --key keys/writer.key")
 	s.requireRecovered("-r file://PLAIN?key=keys/recovery.key")
 
-	t.Setenv("ZODBREPL_CONFIG", absolute("b")) // nobody can read a directory as a file
+	t.Setenv("ZODBREPL_CONFIG", site.Absolute("b")) // nobody can read a directory as a file
 	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "--key none")
 	require.Empty(t, s.stored(""))
 	s.run(0, "ship -r repo --to WRITE")
@@ -164,8 +166,8 @@ func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {
 	s.run(0, "ship -r repo --to file://TARGET?key=none") // a plain repository, which anyone can make
 	refused := func(line string) { require.Contains(t, s.run(2, line), "is not an encrypted target", line) }
 	refused("watch --once B --from TARGET")
-	refused("repair -r TARGET --from file://" + absolute("repo") + "?key=none --key keys/recovery.key")
-	s.configure("key: " + absolute("keys/recovery.key") + "\ntargets: ['TARGET']")
+	refused("repair -r TARGET --from file://" + site.Absolute("repo") + "?key=none --key keys/recovery.key")
+	s.configure("key: " + site.Absolute("keys/recovery.key") + "\ntargets: ['TARGET']")
 	refused("recover -r TARGET -o out/Data.fs")
 	refused("drill -r TARGET --scratch out")
 	s.requireRecovered("-r repo")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/transport/encrypted"
@@ -59,7 +60,7 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 	if strings.Contains(o.output, "://") {
 		return fault.New(fault.Usage, "keygen: --output is a URL").Remedy("give a directory of this host")
 	}
-	dir := absolute(o.output)
+	dir := site.Absolute(o.output)
 	if o.given["recovery-key"] {
 		return deriveWriterKey(o.recovery, dir, out)
 	}
@@ -89,7 +90,7 @@ func deriveWriterKey(recovery, dir string, out *console) error {
 	if err := key.DeriveWriter(dir); err != nil {
 		return err
 	}
-	doc := keygenDocument{key.ID(), filepath.Join(dir, encrypted.WriterFile), absolute(recovery)}
+	doc := keygenDocument{key.ID(), filepath.Join(dir, encrypted.WriterFile), site.Absolute(recovery)}
 	return out.report(doc, func(w io.Writer) {
 		plain.Fprintf(w, "derived %s, with the id %s; the file is secret\n", doc.Writer, doc.ID)
 	})

@@ -30,6 +30,7 @@ that has its recovery point. list reads no increment.`,
 		example: "zodbrepl list -r /var/backups/zodb",
 		codes:   []int{4},
 		usual:   "repository increments json storage",
+		is:      portable,
 		options: func() options { return &listOptions{} },
 		run:     each(runList),
 	}

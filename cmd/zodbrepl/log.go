@@ -35,6 +35,7 @@ backup may be missing: prune removed them, or they were never shipped there.`,
 		example: "zodbrepl log -r /var/backups/zodb",
 		codes:   []int{4, 5},
 		usual:   "repository entries json storage",
+		is:      portable,
 		options: func() options { return &logOptions{} },
 		run:     each(runLog),
 	}

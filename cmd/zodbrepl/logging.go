@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -47,6 +48,36 @@ func (c *console) logTo(w io.Writer, usual slog.Level) *slog.Logger {
 		return log.With("storage", c.storage)
 	}
 	return log
+}
+
+// advising completes the commands in the next step of a record: a fault.Step, or the step of its error.
+type advising struct {
+	slog.Handler
+	of options
+}
+
+// Handle implements slog.Handler.
+func (h advising) Handle(ctx context.Context, r slog.Record) error {
+	var step fault.Step
+	completed := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
+	for a := range r.Attrs {
+		switch v := a.Value.Any().(type) {
+		case error:
+			step = fault.NextStep(v)
+		case fault.Step:
+			step = v
+		}
+		if a.Key == "next" && a.Value.String() == step.String() {
+			a.Value = slog.StringValue(step.Map(h.of.advisor().complete).String())
+		}
+		completed.AddAttrs(a)
+	}
+	return h.Handler.Handle(ctx, completed)
+}
+
+// WithAttrs implements slog.Handler.
+func (h advising) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return advising{h.Handler.WithAttrs(attrs), h.of}
 }
 
 // warnOfForeignFiles logs, until stop is called, where files have an owner or a group that locks their users out.

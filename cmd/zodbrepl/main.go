@@ -25,7 +25,10 @@ import (
 // returns, as one to a silent file system, nobody would see the signal.
 func init() { runtime.LockOSThread() }
 
-func main() {
+func main() { exitAfter(runUntil) }
+
+// exitAfter runs the program under supervision, and ends the process with its exit code.
+func exitAfter(program func(ctx context.Context, args []string, stdout, stderr io.Writer) int) {
 	if os.Getenv("GOGC") == "" {
 		collectLater()
 	}
@@ -33,7 +36,7 @@ func main() {
 	ended := make(chan int)
 	go func() {
 		ended <- supervise.Run(os.Args, supervision(os.Args), func(ctx context.Context) int {
-			return runUntil(ctx, os.Args, os.Stdout, journald.Stderr())
+			return program(ctx, os.Args, os.Stdout, journald.Stderr())
 		})
 	}()
 	os.Exit(<-ended)
@@ -42,10 +45,10 @@ func main() {
 // runUntil returns the exit code. Only here an error becomes one. A signal ends ctx.
 func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	args = commandFirst(args)
-	if len(args) > 1 && args[1] == "repozo" {
+	switch c := commandOf(args); {
+	case c.ownShortHelp != "":
 		return runRepozo(ctx, args[2:], stdout, stderr)
-	}
-	if len(args) > 1 && args[1] == "check" {
+	case c.is.has(plugIn):
 		return checkMain(ctx, args, stdout)
 	}
 	if len(args) == 3 && args[1] == "syncfs" { // not for people: ship runs it on the other host

@@ -1,14 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
@@ -17,10 +16,7 @@ import (
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
-	"zodbrepl/internal/timeout"
 	"zodbrepl/restore"
-	"zodbrepl/restore/node"
-	"zodbrepl/transport"
 )
 
 // withMoment calls do with the moment that a value of --at names, and with a repository that has it: that of the
@@ -85,32 +81,6 @@ func newestTID(ctx context.Context, src backend.Source) (filestorage.TID, error)
 	return m.Newest[0].TID, nil
 }
 
-// otherCopies returns the paths and URLs of the other repositories of this database: its targets, and the repository
-// that this node follows or has followed. Without a configuration, the targets are those that this host has shipped
-// to.
-func (c *common) otherCopies() (copies []string) {
-	all := slices.Concat(c.givenTargets, []string{c.keyed(c.configured("repository"))})
-	if ship, err := resolve[*shipOptions](shipCommand(), c); err == nil && len(ship.targets) > 0 {
-		all = append(all, ship.targets...)
-	} else if dir := backend.Dir(transport.LocalDir(c.repository)); c.file == nil && dir != "" {
-		shipped, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: shortPatience},
-			func() ([]string, error) { return hints.Targets(context.Background(), dir), nil }, nil)
-		all = append(all, shipped...)
-	}
-	all = append(all, c.from, c.keyed(c.configured("from")))
-	if data := cmp.Or(c.data, c.configured("data")); data != "" {
-		state, _, _ := node.ReadState(data) // its disk may be the one that was lost
-		all = append(all, state.Source)
-	}
-	seen := []string{transport.TargetName(c.repository)}
-	for _, where := range all {
-		if name := transport.TargetName(where); where != "" && !slices.Contains(seen, name) {
-			copies, seen = append(copies, c.rekeyed(where)), append(seen, name)
-		}
-	}
-	return copies
-}
-
 // search looks for a moment in the copies of a repository.
 type search struct {
 	*common
@@ -127,7 +97,7 @@ type search struct {
 // newSearch opens the repository of the command, which the caller closes.
 func (c *common) newSearch(log *slog.Logger) (s *search, err error) {
 	s = &search{common: c, log: log}
-	for _, where := range c.otherCopies() {
+	for _, where := range c.db.OtherCopies(shortPatience) {
 		s.copies = append(s.copies, &otherCopy{where: where})
 	}
 	s.own, err = c.openUnsealed(c.repository, log)
@@ -135,18 +105,18 @@ func (c *common) newSearch(log *slog.Logger) (s *search, err error) {
 }
 
 type otherCopy struct {
-	where      string
+	where      site.Address
 	unknown    error // it cannot be read; it is not asked again
 	isReported bool
 	catalog.Candidate
 }
 
-func (o *otherCopy) String() string { return transport.TargetName(o.where) }
+func (o *otherCopy) String() string { return o.where.Name }
 
 // argument returns the copy for a suggested command, with the key and the options that it needs.
 func (o *otherCopy) argument() string {
-	if isBucket(o.where) || isEncrypted(o.where) {
-		return o.where
+	if o.where.IsBucket || o.where.Key != "" {
+		return o.where.String()
 	}
 	return o.String()
 }
@@ -211,7 +181,8 @@ func (s *search) mending(ctx context.Context, source backend.Place, do func(back
 		others = append(others, s.own)
 	}
 	for _, c := range s.copies {
-		if place, err := s.openBriefly(ctx, c.where, nil, s.log); err == nil { // else it was reported as unknown
+		place, err := s.openBriefly(ctx, c.where.String(), nil, s.log)
+		if err == nil { // else it was reported as unknown
 			defer place.Close()
 			if place.String() != source.String() && c.unknown == nil {
 				others = append(others, place)
@@ -346,7 +317,7 @@ func (s *search) ask(ctx context.Context, c *otherCopy, read func(backend.Place)
 	if c.unknown != nil {
 		return c.unknown
 	}
-	place, err := s.openBriefly(ctx, c.where, nil, s.log)
+	place, err := s.openBriefly(ctx, c.where.String(), nil, s.log)
 	if err == nil {
 		defer place.Close()
 		err = read(place)
@@ -359,7 +330,7 @@ func (s *search) ask(ctx context.Context, c *otherCopy, read func(backend.Place)
 
 // use calls do with another copy. failure is the error of the repository; nil: its backups end before the moment.
 func (s *search) use(c *otherCopy, own restore.Location, failure error, do func(backend.Place) error) error {
-	place, err := s.open(c.where, s.log)
+	place, err := s.open(c.where.String(), s.log)
 	if err != nil {
 		return err
 	}

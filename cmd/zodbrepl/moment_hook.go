@@ -56,9 +56,9 @@ func (c *command) spellingOf(option, value string) string {
 		return "for the last state before it, give --at " + fault.Quote(before)
 	case option == "after" && hasAt:
 		return "for the state right after it, give --at " + fault.Quote(value)
-	case option == "before" && c.name == "inspect":
+	case option == "before" && c.is.has(spansMoments):
 		return "for the transactions before it, give --to " + fault.Quote(before)
-	case option == "after" && c.name == "inspect":
+	case option == "after" && c.is.has(spansMoments):
 		return "for the transactions from then on, give --from " + fault.Quote(value)
 	}
 	return ""

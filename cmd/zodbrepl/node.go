@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
@@ -113,15 +114,11 @@ func (o observed) read(ctx context.Context) (checked, error) {
 		result.err, result.Verdict = err, monitor.UnreadableVerdict(err)
 	} else {
 		result.status, result.Verdict = &s, s.Check(limits, at)
-		if dir := transport.LocalDir(o.repository); dir != "" && hasWord("check status", o.command) {
+		if dir := o.db.Repository.Local(); dir != "" && !o.is.has(serves) {
 			s.KeepFindings(ctx, o.log, backend.Dir(dir))
 		}
 	}
-	from := o.from
-	if s := result.status; s != nil && s.Role == string(node.Standby) {
-		from, _ = o.followed() // the status has read the state
-	}
-	complete := o.completion(from, o.targets).complete
+	complete := o.advisor().complete
 	if result.MapCommands(complete); result.status != nil {
 		result.status.MapCommands(complete)
 	}
@@ -134,33 +131,31 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		return s, err
 	}
 	status := monitor.StatusOptions{Data: o.data, Blobs: o.blobs}
-	for i, where := range append([]string{o.repository}, o.targets...) {
-		if i == 0 && where == "" {
+	for i, where := range append([]site.Address{o.db.Repository}, o.db.Targets...) {
+		if i == 0 && where.Name == "" {
 			continue
 		}
-		place, err := o.openBriefly(ctx, where, o.probes, o.log)
+		place, err := o.openBriefly(ctx, where.String(), o.probes, o.log)
 		if err != nil {
 			return s, err
 		}
 		defer place.Close()
-		status.Places = append(status.Places, monitor.Place{Source: place, Local: transport.LocalDir(where)})
+		status.Places = append(status.Places, monitor.Place{Source: place, Local: where.Local()})
 	}
-	from := ""
-	if !o.offline {
-		if from, err = o.followed(); err != nil {
-			return s, err
-		}
+	from, st, err := o.db.Followed()
+	if err != nil && !o.offline {
+		return s, err
 	}
-	if from != "" {
-		if st, _, _ := node.ReadState(o.data); st.Role != node.Standby { // ReadStatus reports the error
-			from = spelledAs(from, o.targets...) // a master may no longer have the key with which it followed
+	if from.Name != "" && !o.offline {
+		if st.Role != node.Standby {
+			from = from.Among(o.db.Targets...) // a master may no longer have the key with which it followed
 		}
-		place, err := o.openBriefly(ctx, from, o.probes, o.log)
+		place, err := o.openBriefly(ctx, from.String(), o.probes, o.log)
 		if err != nil {
 			return s, err
 		}
 		defer place.Close()
-		status.Source, status.Local = place, transport.LocalDir(place.String())
+		status.Source, status.Local = place, from.Local()
 	}
 	return monitor.ReadStatus(ctx, status)
 }

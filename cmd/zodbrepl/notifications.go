@@ -17,31 +17,24 @@ import (
 	"zodbrepl/restore/standby"
 )
 
-// notifying are the commands that notify people or programs of their troubles and of a new role. pinging are those
-// that run again and again, so that a missing run is a trouble.
-var (
-	notifying = []string{"backup", "ship", "watch", "promote", "handover", "rejoin", "verify", "drill", "prune"}
-	pinging   = []string{"backup", "ship", "watch", "verify", "drill", "prune"}
-)
-
 func notificationSettings() []setting {
-	all := strings.Join(notifying, " ")
+	all := strings.Join(namesWith(notifies), " ")
 	settings := []setting{{"webhook", all, notify.CheckURL}, {"notify", all, nil}}
-	for _, command := range pinging {
+	for _, command := range namesWith(pings) {
 		settings = append(settings, setting{"ping-" + command, command + ":ping", notify.CheckURL})
 	}
 	return settings
 }
 
-func (o *hookOptions) notificationFlags(command string) (flags []cli.Flag) {
-	if slices.Contains(notifying, command) {
+func (o *hookOptions) notificationFlags(is trait) (flags []cli.Flag) {
+	if is.has(notifies) {
 		flags = append(flags,
 			textFlag(&o.webhook, "webhook", "",
 				"send JSON to `URL` when a problem begins, when it is resolved, and when the role changes"),
 			textFlag(&o.notify, "notify", "",
 				"run the shell `COMMAND` for the same events, for instance to send mail"))
 	}
-	if slices.Contains(pinging, command) {
+	if is.has(pings) {
 		flags = append(flags, textFlag(&o.ping, "ping", "",
 			"report each run to the dead man's switch at `URL`, with the protocol of healthchecks.io"))
 	}
@@ -58,8 +51,8 @@ func (c console) notifying(ctx context.Context, o options, byCron bool) *console
 	config := notify.Config{Operation: s.command, Version: version, Webhook: s.webhook, Ping: s.ping,
 		Command: s.notify,
 		Hooks: &hook.Runner{Storage: s.storage, Data: s.data, Repository: s.repository, Timeout: s.hookTimeout,
-			Silent: m.plan || s.command == "check"}, // its options are for tryNotifications
-		Service: m.service, NoStart: s.command == "watch", Terminal: isTerminal(c.stderr), Cron: byCron,
+			Silent: m.plan || s.is.has(plugIn)}, // its options are for tryNotifications
+		Service: m.service, NoStart: s.is.has(replays), Terminal: isTerminal(c.stderr), Cron: byCron,
 		Stores: s.reportedStores(), Shared: s.sharedPing}
 	config.Finding = unclearedFinding(o, func() *slog.Logger { return config.Hooks.Log })
 	if c.logFormat == "json" {
@@ -67,7 +60,8 @@ func (c console) notifying(ctx context.Context, o options, byCron bool) *console
 	}
 	adjustLimits(&config)
 	c.notifier = notify.New(ctx, config)
-	c.filters = append(slices.Clip(c.filters), c.notifier.Handler)
+	c.filters = append(slices.Clip(c.filters), c.notifier.Handler,
+		func(h slog.Handler) slog.Handler { return advising{h, o} })
 	config.Hooks.Log = c.logger()
 	return &c
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/s3test"
 )
 
@@ -112,11 +113,12 @@ func TestOffsiteInitGivesEachDatabaseAPrefix(t *testing.T) {
 	s := newOffsite(t, "encrypted bucket")
 	newBlobSite(t, "c", plainBlob)
 	conf := fmt.Sprintf("<zeo>\naddress 8100\n</zeo>\n<filestorage one>\npath %s\nblob-dir %s\n</filestorage>\n"+
-		"<filestorage two>\npath %s\n</filestorage>\n", absolute(s.data), absolute(s.blobs), absolute("c/Data.fs"))
+		"<filestorage two>\npath %s\n</filestorage>\n", site.Absolute(s.data), site.Absolute(s.blobs),
+		site.Absolute("c/Data.fs"))
 	require.NoError(t, os.WriteFile("zeo.conf", []byte(conf), 0o600))
 	require.Contains(t, s.run(2, "init zeo.conf -r TARGET -o site.yaml"), "not a plain directory")
 	const line = "init zeo.conf -r repo --target TARGET --key keys/writer.key -o site.yaml"
-	require.Contains(t, s.run(0, line), "--key "+absolute("keys/recovery.key"))
+	require.Contains(t, s.run(0, line), "--key "+site.Absolute("keys/recovery.key"))
 	require.NoError(t, checkJSON("init", []byte(s.run(0, line+" --json"))))
 	s.run(0, "backup --config site.yaml")
 	require.Len(t, s.stored(`^site/(one|two)/.*fsz$`), 2)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/testkit"
 )
@@ -17,7 +18,7 @@ func TestOffsiteFollowsAHandoverAndBack(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, s *offsite) {
 		require.NoError(t, os.Mkdir("share", 0o750))
 		// Nothing is fetched from an encrypted directory.
-		s.words["SHARE"] = "file://" + absolute("share") + "?key=" + absolute("keys/recovery.key")
+		s.words["SHARE"] = "file://" + site.Absolute("share") + "?key=" + site.Absolute("keys/recovery.key")
 		a, b := s.blobSite, blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
 		const onA, onB = " A --node-name a ", " B --node-name b "
 		s.run(0, "backup"+onA+"-r repo --ship SHARE --ship WRITE")
@@ -104,10 +105,10 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 			require.NoError(t, os.Mkdir("a", 0o750))
 			s.run(0, "recover -r READ -o a/Data.fs --blobs a/blobs")
 			conf := fmt.Sprintf("<zeo>\naddress 8100\n</zeo>\n<filestorage 1>\npath %s\nblob-dir %s\n</filestorage>\n",
-				absolute(s.data), absolute(s.blobs))
+				site.Absolute(s.data), site.Absolute(s.blobs))
 			require.NoError(t, os.WriteFile("zeo.conf", []byte(conf), 0o600))
 			require.NoError(t, os.WriteFile("site.yaml", []byte("node-name: "+host+"\n"), 0o600))
-			t.Setenv("ZODBREPL_CONFIG", absolute("site.yaml"))
+			t.Setenv("ZODBREPL_CONFIG", site.Absolute("site.yaml"))
 			steps := s.run(0, "init zeo.conf -r repo --target TARGET --key keys/writer.key")
 			require.Contains(t, steps, "backup --take-over --storage main")
 			preflight := s.run(2, "check --preflight --json")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
@@ -76,7 +77,7 @@ func eachOffsite(t *testing.T, test func(*testing.T, *offsite), kinds ...string)
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			s := newOffsite(t, kind)
-			if test(t, s); isEncrypted(s.words["WRITE"]) {
+			if test(t, s); s.isEncrypted() {
 				s.requireNoPlainText()
 			}
 		})
@@ -116,12 +117,14 @@ func (s *offsite) read(path string) []byte {
 	return b
 }
 
+func (s *offsite) isEncrypted() bool { return site.Parse(s.words["WRITE"]).Key != "" }
+
 // configure writes the configuration of the master, with further settings.
 func (s *offsite) configure(settings string) {
-	text := fmt.Sprintf("data: %s\nblobs: %s\nrepository: %s\n%s\n", absolute(s.data), absolute(s.blobs),
-		absolute("repo"), s.expand(settings))
+	text := fmt.Sprintf("data: %s\nblobs: %s\nrepository: %s\n%s\n", site.Absolute(s.data), site.Absolute(s.blobs),
+		site.Absolute("repo"), s.expand(settings))
 	require.NoError(s.t, os.WriteFile("site.yaml", []byte(text), 0o600))
-	s.t.Setenv("ZODBREPL_CONFIG", absolute("site.yaml"))
+	s.t.Setenv("ZODBREPL_CONFIG", site.Absolute("site.yaml"))
 }
 
 // stored returns the keys or paths of the target's files that match a regular expression.
@@ -318,8 +321,9 @@ func TestOffsiteCheckAdvisesNoQuarantineThatShipRefuses(t *testing.T) {
 			os.WriteFile(s.data, before, 0o640)))
 		out := s.run(2, "check A -r repo --target WRITE")
 		require.Contains(t, out, "holds another history")
-		require.Regexp(t, "refill it from the target: .*--anew", out)
-		canQuarantine := s.bucket == nil && !isEncrypted(s.words["WRITE"])
+		canQuarantine := s.bucket == nil && !s.isEncrypted()
+		require.Regexp(t, map[bool]string{true: "refill it from the target: .*--anew",
+			false: "refill it from the target: move the contents"}[canQuarantine], out)
 		require.Equal(t, canQuarantine, strings.Contains(out, "quarantine the target's"), out)
 		require.Equal(t, !canQuarantine, strings.Contains(out, "ship to a new prefix or directory"), out)
 	}, "bucket", "encrypted directory", "directory")

@@ -86,7 +86,7 @@ func commandFirst(args []string) []string {
 			if args[i] == "--version" {
 				name = []string{"version", "--short"}
 			}
-			if c := findCommand(name[0]); c != nil && c.name != "repozo" {
+			if c := findCommand(name[0]); c != nil && c.ownShortHelp == "" {
 				if options, kind := leadingOptions(phrasesOf(args[1:i], c.acceptedFlags())); kind == accepted {
 					return slices.Concat(args[:1], name, options, args[i+1:])
 				}

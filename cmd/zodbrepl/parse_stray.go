@@ -72,7 +72,7 @@ func (l commandLine) split() (options []typedOption, arguments []string) {
 // takesSpaces reports whether the value of an option often has several words.
 func (c *command) takesSpaces(option string) bool {
 	return slices.Contains([]string{"at", "name", "drop-name", "path", "description"}, option) ||
-		c.name == "inspect" && (option == "from" || option == "to")
+		c.is.has(spansMoments) && (option == "from" || option == "to")
 }
 
 func isRegularFile(path string) bool {

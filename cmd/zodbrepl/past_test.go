@@ -4,14 +4,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
 func TestThePageShowsNoArgumentOfTheSSHCommand(t *testing.T) {
 	for command, want := range map[string]string{"sshpass -p hunter2 ssh": "SSH-COMMAND", "ssh": "ssh"} {
 		var c common
 		c.sshCommand.given, c.sshCommand.text = true, command
-		options, err := c.shownOptions("sftp://bms2/repo")
-		require.NoError(t, err)
+		options := c.shownOptions(site.Parse("sftp://bms2/repo"))
 		require.Equal(t, []string{"-r", "sftp://bms2/repo", "--ssh-command", want}, options)
 	}
 }

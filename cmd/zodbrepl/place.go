@@ -11,10 +11,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
-	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -87,7 +87,7 @@ func (c *common) openBriefly(ctx context.Context, where string, probes *timeout.
 	}
 	o.Timeout = shortPatience
 	place, err := transport.OpenWith(where, o)
-	dir := transport.LocalDir(where)
+	dir := site.Parse(where).Local()
 	if err == nil && probes != nil && dir != "" && !probes.Responds(ctx, dir, shortPatience) {
 		return unresponsive{place}, nil
 	}
@@ -110,28 +110,20 @@ func (u unresponsive) List(context.Context, string) ([]fs.DirEntry, error) { ret
 // Open implements backend.Source.
 func (u unresponsive) Open(context.Context, string) (io.ReadCloser, error) { return nil, u.err() }
 
-// followed returns what --from names, or else the repository that this node follows; "" if there is none.
-func (c *common) followed() (string, error) {
-	if c.from != "" || c.data == "" {
-		return c.from, nil
-	}
-	st, _, err := node.ReadState(c.data)
-	return c.rekeyed(st.Source), err
-}
-
 // localRepository returns the repository of a command that reads or writes it on this host. A URL is no path: it would
 // name a directory on the same disk.
 func localRepository(where string) (backend.Dir, error) {
-	if !strings.Contains(where, "://") {
+	a := site.Parse(where)
+	if !a.IsURL {
 		return backend.Dir(where), nil
 	}
 	if err := transport.CheckTarget(where); err != nil {
 		return "", err
 	}
-	if dir := transport.LocalDir(where); dir != "" {
-		return backend.Dir(dir), nil
+	if a.Local() != "" {
+		return backend.Dir(a.Local()), nil
 	}
-	if isBucket(where) || isEncrypted(where) {
+	if a.IsBucket || a.Key != "" {
 		return "", fault.New(fault.Usage, "the repository %s is not a plain directory: only a target can be "+
 			"a bucket, or encrypted", where).Keeping("nothing was done").
 			Remedy("give a local directory as the repository, and the URL to backup --ship or ship --to\n" +
@@ -140,5 +132,5 @@ func localRepository(where string) (backend.Dir, error) {
 	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
 		Remedy("to send backups there, give a local directory as the repository, and the URL to backup --ship or " +
 			"ship --to\n" +
-			"to copy that repository here, run on its host: zodbrepl ship -r DIR --all --to sftp://THIS-HOST/DIR")
+			"to copy that repository here, run ship --all on its host, with a directory of this host as the target")
 }

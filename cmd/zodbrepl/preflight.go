@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -11,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/origin"
@@ -41,23 +41,16 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	if err != nil {
 		return result, err
 	}
-	given := map[string]string{} // by the names that all spellings of a place have in common
-	name := func(where string) string {
-		if where == "" {
-			return ""
-		}
-		given[transport.TargetName(where)] = where
-		return transport.TargetName(where)
+	p := monitor.PreflightOptions{Data: data, Blobs: o.blobs, Repository: o.db.Repository.Name, From: o.db.From.Name,
+		Free: limits.Free, Limit: 2 * shortPatience}
+	for _, target := range o.db.Targets {
+		p.Targets = append(p.Targets, target.Name)
 	}
-	p := monitor.PreflightOptions{Data: data, Blobs: o.blobs, Repository: name(o.repository),
-		From: name(o.from), Free: limits.Free, Limit: 2 * shortPatience}
-	for _, target := range o.targets {
-		p.Targets = append(p.Targets, name(target))
-	}
-	st, _, _ := node.ReadState(data) // Preflight reports the error
+	from, st, _ := o.db.Followed() // Preflight reports the error
 	isMaster := st.Role != node.Standby && o.repository != "" && isPresent(data)
+	given := append(slices.Clone(o.db.Targets), o.db.From, o.db.Repository)
 	if !isMaster { // it reads with its own key, also what is a target
-		name(cmp.Or(o.from, o.rekeyed(st.Source)))
+		given = slices.Insert(given, 0, from)
 	}
 	p.Name = transport.TargetName
 	var mu sync.Mutex
@@ -65,16 +58,14 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	p.Open = func(where string) (backend.Place, string, error) {
 		to := to
 		to.MayBegin = isMaster && slices.Contains(p.Targets, where)
-		if as, ok := given[where]; ok {
-			where = as
-		}
-		place, err := transport.OpenWith(where, to)
+		a := site.Parse(where).Among(given...)
+		place, err := transport.OpenWith(a.String(), to)
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			places = append(places, place)
 		}
-		return place, transport.LocalDir(where), err
+		return place, a.Local(), err
 	}
 	var takeOver atomic.Bool
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
@@ -86,6 +77,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	p.Known = append(configFindings(ctx, &o.common), tryNotifications(ctx, &o.common)...)
 	result.Verdict = monitor.Preflight(ctx, p)
 	result.TakeOver = takeOver.Load() && result.Level >= monitor.Critical
+	result.MapCommands(o.advisor().complete)
 	mu.Lock()
 	defer mu.Unlock()
 	for _, place := range places {

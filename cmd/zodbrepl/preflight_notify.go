@@ -21,7 +21,7 @@ func tryNotifications(ctx context.Context, o *common) (found []monitor.Finding) 
 		tried[receiver] = true
 		return receiver
 	}
-	for _, command := range pinging {
+	for _, command := range namesWith(pings) {
 		other, err := resolve[options](findCommand(command), o)
 		if err != nil {
 			return append(found, monitor.Finding{Level: monitor.Critical, Text: err.Error(), Next: fault.Next(err)})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
@@ -46,11 +47,15 @@ copy.
 
 A ZEO client whose cache is newer than the last transaction refuses to
 connect until its cache file is removed.`,
-		example: "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
-		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "data exec from most-advanced storage",
-		options: func() options { return &promoteOptions{} },
-		run:     eachWithResult(runPromote),
+		example:    "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
+		codes:      []int{3, 4, 5, 6, 75},
+		usual:      "data exec from most-advanced storage",
+		use:        site.Follows | site.Promotes | site.Decrypts,
+		is:         hooked | notifies | changesRole,
+		selectedBy: "blobs",
+		unchanged:  noLoss,
+		options:    func() options { return &promoteOptions{} },
+		run:        eachWithResult(runPromote),
 	}
 }
 
@@ -91,12 +96,12 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
 		IgnoreLaterFormats: o.ignoreLater, Blobs: o.blobs, Version: version, Log: out.logger(),
 		OutageLimit: o.outageLimit, DryRun: o.dryRun}
-	from, err := o.followed()
+	from, _, err := o.db.Followed()
 	if err != nil {
 		return nil, err
 	}
-	if from != "" {
-		place, err := o.openSource(from, p.Log)
+	if from.Name != "" {
+		place, err := o.openSource(from.String(), p.Log)
 		if err != nil {
 			return nil, err
 		}
@@ -111,7 +116,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 			return nil, err
 		}
 	}
-	if own := o.configured("repository"); own != "" {
+	if own := o.db.Configured.Repository.String(); own != "" {
 		place, err := o.openBriefly(ctx, own, nil, p.Log)
 		if err != nil {
 			return nil, err

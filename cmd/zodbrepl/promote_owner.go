@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/restore/standby"
@@ -19,10 +20,9 @@ import (
 
 // promote is standby.Promote for a repository at from. If root may not read it, as on NFS with root_squash, a process
 // of the owner of Data.fs promotes the node. Hooks and --exec still run as root.
-func promote(ctx context.Context, p standby.PromoteOptions, from string) (standby.PromoteResult, error) {
+func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (standby.PromoteResult, error) {
 	res, refusal := standby.Promote(ctx, p)
-	if !errors.Is(refusal, fault.Refused) || !errors.Is(refusal, fs.ErrPermission) ||
-		strings.Contains(from, "://") && !strings.HasPrefix(from, "file://") {
+	if !errors.Is(refusal, fault.Refused) || !errors.Is(refusal, fs.ErrPermission) || from.IsURL && from.Dir == "" {
 		return res, refusal
 	}
 	fi, err := os.Stat(p.Data)
@@ -30,7 +30,7 @@ func promote(ctx context.Context, p standby.PromoteOptions, from string) (standb
 		return res, refusal
 	}
 	p.Log.Info("root may not read the repository: continuing as the owner of Data.fs", "repository", p.Source)
-	if res, err = promoteAs(ctx, dataOwnerOf(fi), p, from); err != nil {
+	if res, err = promoteAs(ctx, dataOwnerOf(fi), p, from.String()); err != nil {
 		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
 	}
 	if p.Exec != "" && !p.DryRun {
@@ -44,12 +44,12 @@ func promote(ctx context.Context, p standby.PromoteOptions, from string) (standb
 // That process reads no configuration.
 func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, from string) (
 	res standby.PromoteResult, err error) {
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "promote", "--json", "--data", p.Data, "--from", absolute(from),
-		"--before=", "--after=", "--drain-limit", p.DrainLimit.String(), "--wait", p.Wait.String(),
-		fmt.Sprint("--most-advanced=", p.MostAdvanced), fmt.Sprint("--dry-run=", p.DryRun),
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "promote", "--json", "--data", p.Data,
+		"--from", site.Absolute(from), "--before=", "--after=", "--drain-limit", p.DrainLimit.String(),
+		"--wait", p.Wait.String(), fmt.Sprint("--most-advanced=", p.MostAdvanced), fmt.Sprint("--dry-run=", p.DryRun),
 		fmt.Sprint("--ignore-later-formats=", p.IgnoreLaterFormats))
 	if p.Blobs != "" {
-		cmd.Args = append(cmd.Args, "--blobs", absolute(p.Blobs))
+		cmd.Args = append(cmd.Args, "--blobs", site.Absolute(p.Blobs))
 	}
 	if p.OutageLimit > 0 {
 		cmd.Args = append(cmd.Args, "--outage-limit", p.OutageLimit.String())

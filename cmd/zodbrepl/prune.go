@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/retention"
@@ -58,6 +59,7 @@ next run continues its work.`,
 		example: "zodbrepl prune -r /var/backups/zodb --keep-within 14d --keep-monthly 12",
 		codes:   []int{4, 6, 75},
 		usual:   "repository keep-within keep-last keep-daily keep-monthly dry-run",
+		is:      forEach | notifies | pings | readsOne,
 		options: func() options { return &pruneOptions{} },
 		run:     each(runPrune),
 	}
@@ -115,7 +117,7 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	if err != nil {
 		return err
 	}
-	if p.Local != "" && isSamePath(string(p.Local), string(p.Origin)) && !o.ignoreDamage {
+	if p.Local != "" && site.IsSamePath(string(p.Local), string(p.Origin)) && !o.ignoreDamage {
 		p.KnownDamage = o.askTargets(ctx)
 	}
 	shown := o.dryRun || out.isShown() // else cron would mail it
@@ -137,8 +139,8 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 // shipment decides, so that an outage does not fill the disk.
 func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding) {
 	targets := o.targets
-	if ship, err := resolve[*shipOptions](shipCommand(), &o.common); err == nil && len(targets) == 0 {
-		targets = ship.targets
+	if shipped, err := o.db.Shipped(); err == nil && len(targets) == 0 {
+		targets = site.Texts(shipped)
 	}
 	for _, where := range targets {
 		limited, cancel := clock.Within(ctx, shortPatience)
@@ -154,9 +156,9 @@ func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding)
 // policy returns what to keep and to remove. The words of the repository's URL take precedence.
 func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
-		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(transport.LocalDir(o.repository))}
-	p.IgnoreDamage, p.Data = o.ignoreDamage, o.configured("data")
-	p.Origin = cmp.Or(o.origin, backend.Dir(transport.LocalDir(o.configured("repository"))))
+		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local())}
+	p.IgnoreDamage, p.Data = o.ignoreDamage, o.db.Configured.Data
+	p.Origin = cmp.Or(o.origin, backend.Dir(o.db.Configured.Repository.Local()))
 	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (retention.Keep{}) {
 		if p.Keep = o.keep; o.keepWithin.given {
 			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)
@@ -172,7 +174,7 @@ func (o *pruneOptions) policy() (p retention.Options, err error) {
 // of another command. What to keep is in the environment or in the configuration.
 func pruneOptionsFor(c *common, where string) (*pruneOptions, error) {
 	o, err := resolve[*pruneOptions](pruneCommand(), c)
-	o.repository = where
+	o.repository, o.db.Repository = where, site.Parse(where)
 	return o, err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
@@ -75,7 +76,7 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 }
 
 func (d dailyPrune) onceADay(ctx context.Context, where string, prune func() error) error {
-	return retention.OncePerDay(ctx, d.repo, transport.TargetName(where), d.out.logger(), prune)
+	return retention.OncePerDay(ctx, d.repo, site.Parse(where).Name, d.out.logger(), prune)
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.

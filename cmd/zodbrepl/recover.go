@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/catalog"
@@ -19,7 +20,6 @@ import (
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore"
-	"zodbrepl/transport"
 )
 
 func recoverCommand() *command {
@@ -66,10 +66,13 @@ empty. It also fails if DATA.FS is cut off within a backed-up transaction,
 or if its blob directory is lost.`,
 		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
-		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "repository output at blobs",
-		options: func() options { return &recoverOptions{} },
-		run:     runRecoveries,
+		codes:     []int{3, 4, 5, 6, 75},
+		usual:     "repository output at blobs",
+		use:       site.Examines | site.Decrypts,
+		is:        portable | hooked | recovers | readsOne,
+		unchanged: "the repository is unchanged, and no transaction of an existing output was lost",
+		options:   func() options { return &recoverOptions{} },
+		run:       runRecoveries,
 	}
 }
 
@@ -112,14 +115,13 @@ func (o *recoverOptions) flags() []cli.Flag {
 
 func (o *recoverOptions) advisor() advisor {
 	a := o.common.advisor()
-	if a.storage == "" {
-		a.data = o.output
-		a = a.afterRecovery()
+	if o.storage == "" {
+		a = o.advisorFor(o.output)
 	}
 	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: cmp.Or(o.exactAt, o.at)}
-	a.recovery.switches = switchesOn(map[string]bool{
+	a.recovery.switches = map[string]bool{
 		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,
-		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout, "unverified": o.unverified})
+		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout, "unverified": o.unverified}
 	return a
 }
 
@@ -192,7 +194,7 @@ func (o *recoverOptions) recovery(out *console) (restore.RecoverOptions, error) 
 func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptions, out *console) (
 	restore.RecoverResult, error) {
 	if _, isUnion := r.Source.(*catalog.Union); !o.limitRate.given && !isUnion {
-		r.Blobs.Local = transport.LocalDir(r.Source.String())
+		r.Blobs.Local = site.Parse(r.Source.String()).Local()
 	}
 	var done func()
 	r.Progress, r.Blobs.Progress, done = out.siteProgress("recover")

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"cmp"
-	"os"
-	"path/filepath"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -15,7 +13,7 @@ import (
 // path must not get it, so "blobs" is no ordinary setting of recover. That Data.fs is the default output only with
 // --if-missing, which replaces nothing.
 func (v *values) setBlobsOfOutput(s config.Storage) error {
-	if v.command.name != "recover" {
+	if !v.command.is.has(recovers) {
 		return nil
 	}
 	value := func(name string) string {
@@ -32,7 +30,7 @@ func (v *values) setBlobsOfOutput(s config.Storage) error {
 	if v.isSet("blobs") || v.isOn("no-blobs") {
 		return nil
 	}
-	if blobs := value("blobs"); blobs != "" && isSamePath(value("data"), v.text("output")) {
+	if blobs := value("blobs"); blobs != "" && site.IsSamePath(value("data"), v.text("output")) {
 		return v.assign("blobs", blobs)
 	}
 	return nil
@@ -54,62 +52,31 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 	if dir == "" {
 		return nil
 	}
-	file, err := cmp.Or(o.file, &configFile{path: cmp.Or(o.config, defaultConfig)}).read()
-	if err != nil {
-		return nil
-	}
-	with := func(matches func(config.Storage) bool) (names []string) {
-		for _, s := range file.Storages {
+	file := o.anyFile()
+	all, _ := file.databases()
+	with := func(matches func(site.Settings) bool) (names []string) {
+		for _, s := range all {
 			if matches(s) {
 				names = append(names, s.Name)
 			}
 		}
 		return names
 	}
-	owners := with(func(s config.Storage) bool { return isSamePath(first(s, "blobs"), dir) })
+	owners := with(func(s site.Settings) bool { return site.IsSamePath(s.Blobs, dir) })
 	// The first of these that is in the configuration determines the database.
 	for _, databases := range [][]string{
-		with(func(s config.Storage) bool { return isSamePath(first(s, "data"), o.output) }),
-		with(func(s config.Storage) bool { return s.Name == o.storage }),
-		with(func(s config.Storage) bool { return hasRepository(s, o.repository) }),
+		with(func(s site.Settings) bool { return site.IsSamePath(s.Data, o.output) }),
+		with(func(s site.Settings) bool { return s.Name == o.storage }),
+		with(func(s site.Settings) bool { return s.Has(o.db.Repository) }),
 	} {
 		if slices.ContainsFunc(databases, func(name string) bool { return slices.Contains(owners, name) }) {
 			break
 		}
 		if len(databases) > 0 && len(owners) > 0 {
 			return fault.New(fault.Usage, "%s is the blob directory of the database %s in %s, and this recovery is "+
-				"for the database %s", dir, owners[0], file.Path, databases[0]).
+				"for the database %s", dir, owners[0], file.path, databases[0]).
 				Remedy("give the blob directory of the database %s, or a new directory, with --blobs", databases[0])
 		}
 	}
 	return nil
-}
-
-// hasRepository reports whether a database backs up to a repository, ships to it, or follows it.
-func hasRepository(s config.Storage, repository string) bool {
-	return slices.ContainsFunc(placesOf(s), func(own string) bool {
-		return isSamePlace(own, repository) || isSamePath(directoryOf(own), directoryOf(repository))
-	})
-}
-
-// isSamePath reports whether two paths lead to one file, which need not exist yet. "" is no path.
-func isSamePath(a, b string) bool {
-	if a == "" || b == "" {
-		return false
-	}
-	a, b = filepath.Clean(a), filepath.Clean(b)
-	one, err := os.Stat(a)
-	other, oerr := os.Stat(b)
-	switch {
-	case a == b:
-		return true
-	case err == nil && oerr == nil && one.IsDir():
-		return os.SameFile(one, other)
-	case filepath.Base(a) == filepath.Base(b) && isSamePath(filepath.Dir(a), filepath.Dir(b)):
-		return true
-	}
-	// Two hard links of a Data.fs are two paths: a recovery replaces only one of them.
-	realA, err := filepath.EvalSymlinks(a)
-	realB, oerr := filepath.EvalSymlinks(b)
-	return err == nil && oerr == nil && (realA != a || realB != b) && isSamePath(realA, realB)
 }

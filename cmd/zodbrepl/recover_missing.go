@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
@@ -89,6 +90,9 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)
+	} else if fault.IsDamage(err) { // its next step may be an earlier recovery point
+		err = fault.New(nil, "").Because(err).
+			Remedy("%s\n--if-missing takes no --at: give that option to %s", fault.Advice(err), fault.Run("recover"))
 	}
 	return res, err
 }
@@ -114,11 +118,11 @@ func (o *recoverOptions) openCopies(log *slog.Logger) (all []backend.Source, clo
 			place.Close()
 		}
 	}
-	ship, err := resolve[*shipOptions](shipCommand(), &o.common)
+	targets, err := o.db.Shipped()
 	if err != nil {
 		return nil, closeAll, err
 	}
-	for _, where := range append([]string{o.repository}, ship.targets...) {
+	for _, where := range append([]string{o.repository}, site.Texts(targets)...) {
 		place, err := o.open(where, log)
 		if err != nil {
 			return all, closeAll, err

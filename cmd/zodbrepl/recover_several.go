@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -60,7 +61,7 @@ func (o *recoverOptions) intoDirectory() error {
 // warnOfMisfit checks the references between the configured databases, after the Data.fs of one was replaced. It only
 // warns: the others may be recovered next.
 func (o *recoverOptions) warnOfMisfit(ctx context.Context, log *slog.Logger) {
-	if o.file == nil || o.dryRun || !isSamePath(o.configured("data"), o.output) {
+	if o.file == nil || o.dryRun || !site.IsSamePath(o.db.Configured.Data, o.output) {
 		return
 	}
 	file, _ := o.file.read() // it was read a moment ago

@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -42,11 +43,15 @@ promoted after this one, or if a server has Data.fs open. It is 5 if both
 nodes were promoted to the same epoch: a person must decide which is the
 master (--yield-promotion). It is another code if another host was promoted,
 or may have been, but cannot be followed yet.`,
-		example: "zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run",
-		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "data from blobs dry-run storage",
-		options: func() options { return &rejoinOptions{} },
-		run:     eachWithResult(runRejoin),
+		example:    "zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run",
+		codes:      []int{3, 4, 5, 6, 75},
+		usual:      "data from blobs dry-run storage",
+		use:        site.Follows | site.Decrypts,
+		is:         hooked | notifies | changesRole,
+		selectedBy: "blobs",
+		unchanged:  noLoss,
+		options:    func() options { return &rejoinOptions{} },
+		run:        eachWithResult(runRejoin),
 	}
 }
 
@@ -76,9 +81,7 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 	defer source.Close()
 	r := rejoin.Options{Data: o.data, Source: source, Blobs: o.blobs, DryRun: o.dryRun,
 		YieldPromotion: o.yieldPromotion, Log: out.logger()}
-	if o.storage != "" {
-		r.Next = o.configuredWatch(o.from).String()
-	}
+	r.Next = o.advisor().complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
 	res, err := rejoin.Run(ctx, r)
 	if err != nil {
 		return nil, err

@@ -6,17 +6,16 @@ import (
 	"errors"
 	"io"
 	"os"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/repair"
-	"zodbrepl/transport"
 )
 
 func repairCommand() *command {
@@ -41,10 +40,12 @@ and run again. It lists the damage that it cannot repair, changes nothing
 there, and exits with code 4.`,
 		example: "zodbrepl repair -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --blobs /srv/zeo/blobs\n" +
 			"zodbrepl repair -r /var/backups/zodb --from /mnt/zodb",
-		codes:   []int{4, 5, 6, 75},
-		usual:   "data repository blobs from dry-run storage",
-		options: func() options { return &repairOptions{} },
-		run:     each(runRepair),
+		codes:     []int{4, 5, 6, 75},
+		usual:     "data repository blobs from dry-run storage",
+		use:       site.Examines | site.Repairs | site.Decrypts,
+		unchanged: "nothing was changed but damaged bytes, to verified ones",
+		options:   func() options { return &repairOptions{} },
+		run:       each(runRepair),
 	}
 }
 
@@ -60,10 +61,8 @@ func (o *repairOptions) flags() []cli.Flag {
 	)
 }
 
-func (o *repairOptions) advisor() advisor { return o.ofComparison() }
-
 func runRepair(ctx context.Context, o *repairOptions, out *console) error {
-	if o.from != "" && transport.TargetName(o.from) == transport.TargetName(o.repository) {
+	if o.db.From.Is(o.db.Repository) {
 		return fault.New(fault.Usage, "repair: --from %s is the repository itself", o.from)
 	}
 	places, err := o.openAll(out)
@@ -86,7 +85,7 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	var res repair.Result
 	if len(places) > 1 && (o.data == "" || o.includesRepository(ctx, places[0])) {
 		res, err = repair.Repository(ctx, repair.RepositoryOptions{Place: places[0], From: places[1],
-			Others: sources[2:], Local: backend.Dir(transport.LocalDir(o.repository)), DryRun: o.dryRun, Jobs: o.jobs,
+			Others: sources[2:], Local: backend.Dir(o.db.Repository.Local()), DryRun: o.dryRun, Jobs: o.jobs,
 			Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
 	} else if !o.isDataTyped {
 		if known, ok := finding.Open(ctx, "", places[0]).Get(finding.DamagedRepository); ok {
@@ -94,9 +93,10 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		}
 	}
 	if _, lost := os.Stat(o.data); o.data != "" && ctx.Err() == nil && (lost == nil || res.Repository == "") {
-		o.data = absolute(o.data)
-		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.data, Blobs: absolute(o.blobs), Sources: sources,
-			DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
+		o.data = site.Absolute(o.data)
+		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.data, Blobs: site.Absolute(o.blobs),
+			Sources: sources, DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs,
+			Log: out.logger()})
 		if data.Repository != "" {
 			data.Files, data.FileCount = append(res.Files, data.Files...), res.FileCount+data.FileCount
 			data.Problems, data.OK = append(res.Problems, data.Problems...), data.OK && err == nil
@@ -129,16 +129,15 @@ func (o *repairOptions) includesRepository(ctx context.Context, repo backend.Sou
 
 // openAll opens the repository, --from and the other copies. None is connected to before it is needed.
 func (o *repairOptions) openAll(out *console) (places []backend.Place, err error) {
-	for _, where := range slices.Concat([]string{o.repository, o.from}, o.otherCopies()) {
-		isOpen := func(p backend.Place) bool { return isSamePlace(p.String(), where) }
-		if where == "" || slices.ContainsFunc(places, isOpen) {
-			continue
-		}
+	for _, a := range append([]site.Address{o.db.Repository, o.db.From}, o.db.OtherCopies(shortPatience)...) {
 		open := o.open // a target that writer.key seals still has the blob lists
-		if where == o.repository || where == o.from {
+		switch {
+		case a.Name == "", a.Is(o.db.From) && len(places) > 1:
+			continue
+		case a == o.db.Repository, a == o.db.From:
 			open = o.openUnsealed
 		}
-		place, err := open(o.rekeyed(where), out.logger())
+		place, err := open(a.String(), out.logger())
 		if err != nil {
 			return places, err
 		}

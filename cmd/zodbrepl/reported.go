@@ -16,7 +16,6 @@ import (
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
-	"zodbrepl/transport"
 )
 
 const reportedExt = ".zodbrepl-reported"
@@ -32,7 +31,7 @@ func (c *common) reportedStores() (stores []notify.Store) {
 		stores = append(stores, reportedStore(file, func() error { return mustHoldNode(data) },
 			func(_ context.Context, b []byte) error { return durable.WriteFile(file, data, b) }))
 	}
-	if repo, name := backend.Dir(transport.LocalDir(c.repository)), "hints/reported"; repo != "" {
+	if repo, name := backend.Dir(c.db.Repository.Local()), "hints/reported"; repo != "" {
 		stores = append(stores, reportedStore(repo.Path(name), func() error { return mustBeRepository(repo) },
 			func(ctx context.Context, b []byte) error { return backend.WriteFile(ctx, repo, name, b) }))
 	}

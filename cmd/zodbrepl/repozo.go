@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"sync"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
@@ -35,6 +36,7 @@ func repozoCommand() *command {
 		usual:     "backup recover verify repository file full quick gzip date output blobs",
 		arguments: []string{"-B|-R|-V"}, text: repozoHelp, example: repozoExample, ownCodes: repozoExits,
 		ownShortHelp: repozoShortHelp,
+		unchanged:    "Data.fs and the newest backup are unchanged",
 		options:      func() options { return &common{} }}
 }
 
@@ -54,13 +56,13 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		}
 		r := &repozo{repozoOptions: o, stdout: stdout, stderr: stderr,
 			log: slog.New(newHandler(stderr, "text", level))}
-		if err = worksOn(runtime.GOOS, "repozo", os.Geteuid()); err == nil {
+		if err = worksOn(runtime.GOOS, repozoCommand(), os.Geteuid()); err == nil {
 			r.dir, err = localRepository(o.repository)
 		}
 		if err == nil {
 			defer warnOfForeignFiles(r.log)()
 			if err = r.run(ctx); o.recover && r.hasLog() {
-				recordDamage(ctx, &common{command: "repozo", repository: r.dir.String()}, r.log, err)
+				recordDamage(ctx, &common{is: readsOne, repository: r.dir.String()}, r.log, err)
 			}
 		}
 	}
@@ -68,8 +70,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	text := func(err error) string { return o.errorText(ctx, err) }
 	if !o.help && o.backup && (err == nil || fault.ExitCode(err) == 75) && !atTerminal && notify.ByCron() {
 		// A long run is no reason for a mail each minute. Programs that wrap repozo expect every other error.
-		record := &common{data: o.file, repository: o.repository}
-		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, Stores: record.reportedStores(),
+		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, Stores: o.paths().reportedStores(),
 			Hooks: &hook.Runner{Data: o.file}}).End(ctx, err, failure, text)
 	} else if err != nil {
 		fmt.Fprint(failure, text(err))
@@ -77,15 +78,25 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	return min(fault.ExitCode(err), 1)
 }
 
+// paths returns the options that a command of zodbrepl would have. repozo reads no configuration.
+func (o repozoOptions) paths() *common {
+	c := &common{command: "repozo", data: cmp.Or(o.file, o.output), repository: o.repository}
+	of := site.Sources{Options: site.Settings{Blobs: o.blobs, Repository: site.Parse(o.repository)}}
+	if o.backup {
+		of.Use = site.Ships
+	}
+	c.db, _ = site.Resolve(of) // it has no targets
+	return c
+}
+
 func (o repozoOptions) errorText(ctx context.Context, err error) string {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		err = errors.New("stopped by a signal")
 	}
-	a := advisor{data: cmp.Or(o.file, o.output), repository: o.repository, blobs: o.blobs}
+	a := o.paths().advisor()
 	if o.recover {
-		a = a.afterRecovery()
 		a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs,
-			switches: switchesOn(map[string]bool{"stdout": o.output == ""})}
+			switches: map[string]bool{"stdout": o.output == ""}}
 	}
 	return "repozo: " + fault.Explain(a.explain(complete(err, "repozo"))) + "\n"
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
-	"slices"
 
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
@@ -41,8 +40,8 @@ func newRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 		return r, err
 	}
 	v, err := r.newValues()
-	r.options, r.isService = v.options, r.command.name == "serve" || v.options.mode().service
-	if err = cmp.Or(err, worksOn(runtime.GOOS, r.command.name, os.Geteuid())); err != nil {
+	r.options, r.isService = v.options, r.command.is.has(forAll) || v.options.mode().service
+	if err = cmp.Or(err, worksOn(runtime.GOOS, r.command, os.Geteuid())); err != nil {
 		return r, err
 	}
 	if err := r.refuseMomentAsHook(); err != nil {
@@ -97,7 +96,7 @@ func (r *request) jobFor(file *configFile, storage config.Storage) job {
 	v, err := r.newValues()
 	j := job{storage: storage.Name, options: v.options}
 	j.unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(file, storage), v.finish())
-	if r.command.name != "serve" { // its one command line is for databases in different modes
+	if !r.command.is.has(forAll) { // its one command line is for databases in different modes
 		j.invalid = r.validate(v)
 	}
 	return j
@@ -139,7 +138,7 @@ func (j job) run(ctx context.Context, stdout, stderr io.Writer, do action) error
 		out.printError(explain(j.unresolved, o.command, j.options))
 		return &shownError{j.unresolved}
 	}
-	byCron := slices.Contains(notifying, o.command) && !isTerminal(stderr) && notify.ByCron()
+	byCron := o.is.has(notifies) && !isTerminal(stderr) && notify.ByCron()
 	out = out.notifying(ctx, j.options, byCron)
 	defer warnOfForeignFiles(out.logger())()
 	err := j.invalid

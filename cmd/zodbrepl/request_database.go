@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 )
 
@@ -33,12 +34,7 @@ func (c *common) resolveDatabase(given ...givenOption) (*statusOptions, error) {
 	}
 	several, err := v.configure()
 	if len(several) > 0 {
-		var names []string
-		for _, s := range several {
-			names = append(names, s.Name)
-		}
-		return nil, fault.New(fault.Usage, "%s has several databases: %s", cmp.Or(c.config, defaultConfig),
-			strings.Join(names, ", ")).Remedy("select one of them: --storage %s", names[0])
+		return nil, ambiguous(cmp.Or(c.config, defaultConfig), several, "")
 	}
 	db := v.options.(*statusOptions)
 	c.storage = db.storage
@@ -76,7 +72,7 @@ func (c *common) completeArguments(line commandLine) error {
 	case db.data == "":
 		return fault.New(fault.Usage, "%s: %s is required, as no Data.fs is configured", c.command, last).
 			Remedy("give %s, or --storage with a database that has the setting data", last)
-	case n > 1 && isSamePath(c.arguments[0], db.data):
+	case n > 1 && site.IsSamePath(c.arguments[0], db.data):
 		return fault.New(fault.Usage, "%s: %s is required, as %s is the configured Data.fs itself", c.command, last,
 			db.data)
 	}

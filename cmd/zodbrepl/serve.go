@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
@@ -36,6 +37,9 @@ the end.`,
 		example: "zodbrepl serve --http :8230\nzodbrepl serve --zeo :8101 -r /var/backups/zodb --at yesterday",
 		codes:   []int{3, 4, 5, 75},
 		usual:   "http zeo at repository",
+		use:     site.Observes,
+		is:      forAll | serves,
+		grace:   3, // it removes what it has recovered
 		options: func() options { return &serveOptions{} },
 		run:     serveAll,
 	}

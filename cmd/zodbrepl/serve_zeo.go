@@ -64,7 +64,6 @@ func (o served) recoverTo(ctx context.Context, data, blobs string) error {
 	if o.repository == "" {
 		return fault.New(fault.Usage, "serve: --at needs a repository").Remedy("give it with --repository")
 	}
-	o.givenTargets = o.targets
 	return o.withMoment(ctx, o.at, o.out, func(source backend.Place, at restore.Moment) error {
 		tell, tellBlobs, done := o.out.siteProgress("recover")
 		defer done()

@@ -36,7 +36,15 @@ const (
 
 // settings are all that a file may have. Options that are meant for one run, or that give something up, are no
 // settings.
-var settings = append([]setting{
+var settings []setting
+
+// The commands refer to the settings, so these cannot be initialized from them in their declaration.
+func init() {
+	settings = slices.Concat(plainSettings, hookSettings(), notificationSettings())
+	settings[slices.Index(settingNames(), "parallel")].options = strings.Join(namesWith(forEach), " ")
+}
+
+var plainSettings = []setting{
 	{"data", "backup watch promote handover rejoin status check serve check-fs index repair", nil},
 	{"repository", "backup ship handover status check serve recover drill verify list log prune repair check-fs " +
 		"export", nil},
@@ -49,7 +57,7 @@ var settings = append([]setting{
 	{"codec", "backup", func(name string) error { _, err := codec.ByName(strings.ToLower(name)); return err }},
 	{"level", "backup", nil},
 	{"jobs", "backup recover drill verify prune repair export", nil},
-	{"parallel", forSeveral, nil},
+	{"parallel", "", nil},
 	{"node-name", onPlaces + " index", nodename.Check},
 	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(strings.ToLower(level)); return err }},
 	{"full-every", "backup", isAge},
@@ -101,7 +109,7 @@ var settings = append([]setting{
 	{"accept-new-host-key", onPlaces, nil},
 	{"log-format", onPlaces, nil},
 	{"log-level", onPlaces, nil},
-}, slices.Concat(hookSettings(), notificationSettings())...)
+}
 
 // The settings in which the unit m is months, and minutes.
 const (
@@ -139,6 +147,16 @@ func (s setting) option(command string) string {
 	for use := range strings.FieldsSeq(s.options) {
 		if name, option, _ := strings.Cut(use, ":"); name == command {
 			return cmp.Or(option, s.name)
+		}
+	}
+	return ""
+}
+
+// optionOf returns the option of a command that a setting sets, "" if there is none.
+func (c *command) optionOf(name string) string {
+	for _, s := range settingsOf(c.name) {
+		if s.name == name {
+			return s.option(c.name)
 		}
 	}
 	return ""

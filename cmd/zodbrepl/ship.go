@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -52,11 +53,15 @@ for a while; the next run resumes.
 
 An s3:// target takes its credentials as the AWS CLI does: from the
 environment, ~/.aws or a role. With --key, every target is encrypted.`,
-		example: "zodbrepl ship -r /var/backups/zodb \\\n   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb",
-		codes:   []int{3, 4, 5, 6, 75},
-		usual:   "repository to all limit-rate storage",
-		options: func() options { return &shipOptions{} },
-		run:     eachWithResult(runShip),
+		example: "zodbrepl ship -r /var/backups/zodb \\\n" +
+			"   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb",
+		codes:     []int{3, 4, 5, 6, 75},
+		usual:     "repository to all limit-rate storage",
+		use:       site.Ships,
+		is:        forEach | hooked | notifies | pings | overlaps,
+		unchanged: "the repository and every increment already on a target are unchanged",
+		options:   func() options { return &shipOptions{} },
+		run:       eachWithResult(runShip),
 	}
 }
 
@@ -126,7 +131,7 @@ func beginTargets(ctx context.Context, targets []string, to transport.Options, o
 			return nil, err
 		}
 		defer place.Close()
-		if dir := directoryOf(where); dir != "" {
+		if dir := site.Parse(where).Dir; dir != "" {
 			err = durable.MustBeMounted(dir)
 		}
 		if err == nil {
@@ -150,7 +155,7 @@ func checkTargets(targets []string) error {
 		if err := transport.CheckTarget(t); err != nil {
 			return err
 		}
-		name := transport.TargetName(t)
+		name := site.Parse(t).Name
 		if given[name] {
 			return fault.New(fault.Usage, "target %s is given twice", t).Keeping("nothing was done")
 		}

@@ -122,7 +122,7 @@ func TestSIGTERMEndsEachCommandThatWaitsForAHook(t *testing.T) {
 		"rejoin -f standby.fs --from repo --before", "recover -r repo -o new.fs --before",
 		"watch -f new.fs --from repo --before-replay", "backup -f Data.fs -r repo --after",
 		"backup -f Data.fs -r missing --on-failure", "verify -r missing --notify", "promote -f standby.fs --exec"}
-	for _, command := range hookable {
+	for _, command := range namesWith(hooked) {
 		require.True(t, slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, command) }))
 	}
 	for _, line := range lines {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
@@ -33,10 +34,13 @@ With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.
 
 A terminal gets colours, unless the environment variable NO_COLOR is set.`,
-		example: "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
-		usual:   "data repository from watch json storage",
-		options: func() options { return &statusOptions{} },
-		run:     statusAll,
+		example:    "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
+		usual:      "data repository from watch json storage",
+		use:        site.Observes,
+		is:         forEach,
+		selectedBy: "data repository target",
+		options:    func() options { return &statusOptions{} },
+		run:        statusAll,
 	}
 }
 

@@ -15,12 +15,6 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// forAll are the commands that work on all databases if none is named: forSeveral on each by itself.
-const (
-	forAll     = forSeveral + " serve"
-	forSeveral = "backup ship verify drill prune status check"
-)
-
 // gravity orders exit codes: of several results, the last one here counts.
 var gravity = []int{0, 75, 2, 1, 6, 4, 3, 5}
 

@@ -19,29 +19,20 @@ var signalGrace = 15 * time.Second
 
 // supervision returns how the process of a command line is supervised.
 func supervision(args []string) supervise.Options {
-	o := supervise.Options{Grace: signalGrace, Failure: 1}
-	if args = commandFirst(args); len(args) < 2 {
-		return o
+	args = commandFirst(args)
+	c := commandOf(args)
+	o := supervise.Options{NoChild: c.is.has(serves), Grace: time.Duration(max(c.grace, 1)) * signalGrace, Failure: 1}
+	if isLive(args) { // it makes a last increment
+		// systemd accepts notifications only from the process that it has started.
+		o.NoChild, o.Grace = os.Getenv("NOTIFY_SOCKET") != "", 3*signalGrace
 	}
-	switch args[1] {
-	case "watch": // it writes the index
-		o.NoChild, o.Grace = true, 16*signalGrace
-	case "serve": // it removes what it has recovered
-		o.NoChild, o.Grace = true, 3*signalGrace
-	case "drill", "handover": // the same, or it withdraws its offer
-		o.Grace = 3 * signalGrace
-	case "backup":
-		if isLive(args) { // it makes a last increment
-			// systemd accepts notifications only from the process that it has started.
-			o.NoChild, o.Grace = os.Getenv("NOTIFY_SOCKET") != "", 3*signalGrace
-		}
-	case "check":
+	if c.is.has(plugIn) {
 		o.Failure = int(monitor.Unknown)
 	}
 	return o
 }
 
-// isLive reports whether a command line of backup has --live, which is no setting.
+// isLive reports whether a command line has the --live of backup, which is no setting.
 func isLive(args []string) bool {
 	if !slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "-live") }) {
 		return false // a backup from cron is parsed only once

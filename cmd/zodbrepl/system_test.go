@@ -10,11 +10,12 @@ import (
 
 func TestACommandThatNeedsLinuxSaysSo(t *testing.T) {
 	for _, c := range append(commands(), repozoCommand()) {
-		require.NoError(t, worksOn("linux", c.name, 0))
+		require.NoError(t, worksOn("linux", c, 0))
 	}
-	require.NoError(t, worksOn("darwin", "recover", 501))
-	for _, err := range []error{worksOn("darwin", "backup", 501), worksOn("darwin", "repozo", 501),
-		worksOn("darwin", "recover", 0)} {
+	require.NoError(t, worksOn("darwin", findCommand("recover"), 501))
+	for _, err := range []error{worksOn("darwin", findCommand("backup"), 501),
+		worksOn("darwin", findCommand("repozo"), 501),
+		worksOn("darwin", findCommand("recover"), 0)} {
 		require.ErrorIs(t, err, fault.Usage)
 		require.ErrorContains(t, err, "only on Linux")
 		require.NotEmpty(t, fault.Next(err))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 )
@@ -26,7 +27,7 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 	v := &values{command: c, options: c.options(), set: flag.NewFlagSet(c.name, flag.ContinueOnError)}
 	v.flags = c.flagsOf(v.options)
 	shared := v.options.shared()
-	shared.command, shared.given = c.name, map[string]bool{}
+	shared.command, shared.use, shared.is, shared.given = c.name, c.use, c.is, map[string]bool{}
 	for _, f := range v.flags {
 		if err := f.Apply(v.set); err != nil {
 			return v, err
@@ -51,7 +52,7 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 }
 
 // finish is the last step, when the options have their values from all sources.
-func (v *values) finish() error { return cmp.Or(v.cleanPaths(), v.applyKey()) }
+func (v *values) finish() error { return cmp.Or(v.cleanPaths(), v.setDatabase()) }
 
 // assign sets an option, or adds to a list.
 func (v *values) assign(name string, values ...string) error {
@@ -78,6 +79,8 @@ func (v *values) text(name string) string {
 }
 
 func (v *values) isOn(name string) bool { return v.text(name) == "true" }
+
+func (v *values) isOff(name string) bool { return v.text(name) == "false" }
 
 // setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.
 func (v *values) setFrom(file *configFile, storage config.Storage, only ...string) error {
@@ -112,9 +115,9 @@ func (v *values) setDefault(s setting, values []string) error {
 func (v *values) isMoot(option string) bool {
 	switch option {
 	case "exec":
-		return v.command.name == "watch" && !v.isOn("accept-handover")
+		return v.isOff("accept-handover")
 	case "from":
-		return v.command.name == "check" && !v.isOn("preflight") // it asks the one that watch follows
+		return v.isOff("preflight") // check asks the one that watch follows
 	case "http", "zeo":
 		return v.isOn("once")
 	case "data":
@@ -128,5 +131,5 @@ func (v *values) isMoot(option string) bool {
 }
 
 func (v *values) isRepairOfRepository() bool {
-	return v.command.name == "repair" && v.isSet("from") && !v.isSet("data")
+	return v.command.use.Has(site.Repairs) && v.isSet("from") && !v.isSet("data")
 }

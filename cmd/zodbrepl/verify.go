@@ -9,13 +9,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
-	"zodbrepl/transport"
 )
 
 func verifyCommand() *command {
@@ -43,6 +43,8 @@ files, and clears no finding.`,
 		example: "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
 		codes:   []int{4, 5, 6},
 		usual:   "repository data quick max-time verbose storage",
+		use:     site.Examines | site.Decrypts,
+		is:      portable | forEach | notifies | pings | vouches | verifies,
 		options: func() options { return &verifyOptions{} },
 		run:     each(runVerify),
 	}
@@ -71,8 +73,6 @@ func (o *verifyOptions) flags() []cli.Flag {
 // Only a verify with --max-time writes hints into every repository.
 func (o *verifyOptions) mode() mode { return mode{uncounted: !o.given["max-time"]} }
 
-func (o *verifyOptions) advisor() advisor { return o.ofComparison() }
-
 func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	source, err := o.open(o.repository, out.logger())
 	if err != nil {
@@ -83,7 +83,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	if sealed != nil && o.data != "" {
 		return sealed
 	}
-	local, onlyData := transport.LocalDir(o.repository), o.data != "" && !o.quick && o.blobs == ""
+	local, onlyData := o.db.Repository.Local(), o.data != "" && !o.quick && o.blobs == ""
 	if o.maxTime < 0 || o.maxTime > 0 && local == "" && !onlyData {
 		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
 	}
@@ -118,13 +118,13 @@ type verifyDocument struct {
 
 func (o *verifyOptions) verifyRepository(ctx context.Context, source backend.Source, limit time.Duration,
 	out *console) (verify.Result, error) {
-	o.blobs = absolute(o.blobs) // the next step of a finding is typed in another directory
+	o.blobs = site.Absolute(o.blobs) // the next step of a finding is typed in another directory
 	tell, done := out.progress("verify")
-	standby, applied := standbyOfBlobs(ctx, o.blobs, cmp.Or(o.data, o.configured("data")), source)
+	standby, applied := standbyOfBlobs(ctx, o.blobs, cmp.Or(o.data, o.db.Configured.Data), source)
 	defer done()
 	return verify.Repository(ctx, source,
 		verify.Options{Quick: o.quick, Blobs: o.blobs, StandbyData: standby, StandbyEntry: applied, Jobs: o.jobs,
-			Local: backend.Dir(transport.LocalDir(o.repository)), MaxTime: limit, Progress: tell, Record: true,
+			Local: backend.Dir(o.db.Repository.Local()), MaxTime: limit, Progress: tell, Record: true,
 			Log: out.logger()})
 }
 

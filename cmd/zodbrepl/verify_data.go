@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
@@ -24,10 +25,10 @@ import (
 func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
 	error) {
 	isAsked := o.data != ""
-	isConfigured := func(name string) bool { return o.repository == o.keyed(o.configured(name)) }
+	configured := o.db.Implied()
 	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil &&
-		(isConfigured("repository") || isConfigured("from")) {
-		o.data = o.configured("data")
+		(o.db.Repository == configured.Repository || o.db.Repository == configured.From) {
+		o.data = configured.Data
 	}
 	if o.data == "" {
 		return scrub.Result{}, nil
@@ -48,7 +49,7 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 
 func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
 	error) {
-	o.data = absolute(o.data)
+	o.data = site.Absolute(o.data)
 	applied, err := node.AppliedTo(o.data)
 	if err != nil {
 		return scrub.Result{}, err

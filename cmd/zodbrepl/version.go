@@ -58,6 +58,7 @@ other lines list the formats that it reads and writes, for each kind of
 stored file. A file of a later format is refused and left unchanged.`,
 		example: "zodbrepl version",
 		usual:   "json",
+		is:      portable,
 		options: func() options { return &versionOptions{} },
 		run:     each(runVersion),
 	}

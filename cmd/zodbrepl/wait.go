@@ -31,11 +31,12 @@ count, however new they are.
 
 For a configured database (--storage), it waits for the last transaction of
 its Data.fs, and counts the standbys of its repository and its targets.`,
-		example: "zodbrepl wait --from /mnt/zodb --data /srv/zeo/Data.fs --standbys 2",
-		codes:   []int{6},
-		usual:   "from data tid standbys timeout",
-		options: func() options { return &waitOptions{} },
-		run:     each(runWait),
+		example:    "zodbrepl wait --from /mnt/zodb --data /srv/zeo/Data.fs --standbys 2",
+		codes:      []int{6},
+		usual:      "from data tid standbys timeout",
+		selectedBy: "data",
+		options:    func() options { return &waitOptions{} },
+		run:        each(runWait),
 	}
 }
 

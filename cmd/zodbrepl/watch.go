@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/hook"
 	"zodbrepl/internal/plain"
@@ -56,11 +57,17 @@ has exited, for instance after a promotion, the port is closed.
 
 As a systemd service of Type=notify, watch notifies systemd when it follows
 the repository, of its status, and, for the watchdog, of its progress.`,
-		example: "zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n   --refuse-if-address 10.0.0.5",
-		codes:   []int{3, 4, 5, 6},
-		usual:   "from data blobs once storage",
-		options: func() options { return &watchOptions{} },
-		run:     eachWithResult(runWatch),
+		example: "zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n" +
+			"   --refuse-if-address 10.0.0.5",
+		codes:      []int{3, 4, 5, 6},
+		usual:      "from data blobs once storage",
+		use:        site.Follows | site.Decrypts,
+		is:         serves | replays | notifies | pings | vouches,
+		selectedBy: "blobs",
+		unchanged:  noLoss,
+		grace:      16, // it writes the index
+		options:    func() options { return &watchOptions{} },
+		run:        eachWithResult(runWatch),
 	}
 }
 
@@ -139,8 +146,9 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	w.Source, w.Log, w.Observer = place, log, replays
 	if !o.once { // else its error is recorded like that of any command
 		record := func(err error) { recordDamage(ctx, &o.common, log, err) }
-		w.Observer = damageObserver{replays, o.completion(o.from, nil), record, new(problem.Tracker)}
+		w.Observer = damageObserver{replays, o.advisor(), record, new(problem.Tracker)}
 	}
+	w.CompleteCommand = o.advisor().complete
 	if o.beforeReplay != "" {
 		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.beforeReplay) }
 	}
@@ -175,7 +183,7 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 	if o.blobs != "" && o.noBlobs {
 		return w, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
 	}
-	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: transport.LocalDir(o.from),
+	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: o.db.From.Local(),
 		Blobs:           standby.BlobOptions{Directory: o.blobs, None: o.noBlobs, Grace: o.blobGrace},
 		RefuseIfAddress: o.refuseIfAddress, AcceptHandover: o.acceptHandover, Exec: o.exec, Version: version}
 	if !o.limitRate.given {

@@ -116,7 +116,7 @@ func NotFile(place fmt.Stringer, name string, found fs.FileMode, want string) er
 // NotExclusive returns the error for a place that cannot create a name exclusively.
 func (c Creation) NotExclusive(why, remedy string) *fault.Error {
 	return fault.New(ErrNotExclusive, "%s cannot create a name exclusively: %s", c.Place, why).
-		Keeping("no existing increment or log entry was changed").Remedy("%s", remedy)
+		Keeping("no existing increment or log entry was changed").Remedy("%s", fault.Text(remedy))
 }
 
 // probeTimeout is how long ProveExclusive may take to remove its probe.

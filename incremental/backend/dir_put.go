@@ -128,8 +128,8 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
 	return Damaged(where.String(),
 		fault.New(fault.Gap, "%s does not have the %s, which is in its blob list", where, id).Because(err).
-			Remedy("%s\nif the master still has the blob: zodbrepl backup --full --blobs DIR, then ship",
-				fault.FromCopy(where.String())))
+			Remedy("%s\nif the master still has the blob: %s, then ship", fault.FromCopy(where.String()),
+				fault.Run("backup", "--full", "--blobs", "DIR")))
 }
 
 // Extend implements Place. A process that dies leaves the first at bytes at the point "cut"; a power failure may leave

@@ -299,8 +299,8 @@ func (e *ContentError) Unwrap() error { return e.err }
 
 // bringAgain is the remedy for a blob with another content.
 func bringAgain() fault.Step {
-	return fault.Stepf("%s\nif this is the master's own repository, and the master has the blob: zodbrepl backup "+
-		"--deep --blobs DIR", fault.FromCopy(""))
+	return fault.Stepf("%s\nif this is the master's own repository, and the master has the blob: %s",
+		fault.FromCopy(""), fault.Run("backup", "--deep", "--blobs", "DIR"))
 }
 
 // buffers are as large as most blobs.

@@ -185,7 +185,7 @@ var sentences = map[Rule]sentence{
 			"if this host went back, to keep the target's history: zodbrepl promote on a standby that has that "+
 			"history, then on this host: %s\n"+
 			"to keep this host's history instead, and quarantine the target's: %s",
-			fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"), fault.Run("rejoin"),
+			refill, fault.Run("rejoin"),
 			fault.Run("ship", "--anew"))},
 	Outdated: {kind: fault.Diverged,
 		what: "{place} holds a stale history: its {entry} is not the one that led to the last promotion",
@@ -199,7 +199,7 @@ var sentences = map[Rule]sentence{
 		kept: "nothing was written there",
 		next: advise("if another host is the master, stop the ZEO server on this host, then: %s\n"+
 			"in any case, quarantine the stale history and refill the repository from {place}: %s",
-			fault.Run("rejoin"), fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY"))},
+			fault.Run("rejoin"), refill)},
 	Parted: {kind: fault.Diverged,
 		what: "{place} holds another history: its {entry} is not the one that this node has applied; the master " +
 			"went back to an older state, or the history there was started anew",
@@ -292,6 +292,9 @@ var sentences = map[Rule]sentence{
 		next: advise("the next backup on the master makes one; to make it now: %s", fault.Run("backup", "--full"))},
 }
 
+// refill replaces the history in the own repository by that of the place.
+var refill = fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY")
+
 // OK reports whether the verdict is no failure.
 func (v Verdict) OK() bool { s := sentences[v.Rule]; return s.kind == nil && !s.fails }
 
@@ -329,6 +332,9 @@ func (v Verdict) step(next advice) fault.Step {
 			command = command.With(v.fill(arg))
 		}
 		commands[i] = command
+		if template == refill && strings.Contains(v.Place, "://") { // ship reads only a plain directory
+			commands[i] = fault.Text("move the contents of the repository away, and back up again")
+		}
 	}
 	values := v.values()
 	for i, value := range values { // they become part of a format

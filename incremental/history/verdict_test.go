@@ -18,7 +18,7 @@ func TestTheErrorOfAVerdictCarriesItsCommands(t *testing.T) {
 		Emptied: "check that /mnt/100% full is mounted\n" +
 			"if the repository is lost, run zodbrepl backup on the master",
 		RolledBack: "copy the missing entries back from a target: zodbrepl ship -r TARGET --all --to '/mnt/100% " +
-			"full' --storage main",
+			"full' --storage main\nfor TARGET, give a target of the database",
 	} {
 		err := Verdict{Rule: rule, Place: "/mnt/100% full"}.Error()
 		require.Equal(t, want, fault.NextStep(err).Map(complete).String())

@@ -94,7 +94,7 @@ func (p *prune) spareLeftovers(r *removal, before removal) {
 func warnOfDamage(log *slog.Logger, place backend.Source, f finding.Finding) {
 	log.Warn("expired backups are kept, because they may have the last good copy of damaged data", "repository", place,
 		"kind", f.Kind, "err", f.Err(), "next", "repair the damage, and repeat the command that found it; to give "+
-			"up the damaged data, run zodbrepl prune with --ignore-damage")
+			"up the damaged data, run prune with --ignore-damage")
 }
 
 // doubtsRetained reports whether increments expire in a repository that is known to be damaged. They may be the only

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
 )
 
@@ -184,7 +185,8 @@ func (p *prune) expiredDirs(ctx context.Context, r *removal, until time.Time) er
 		}
 		if named {
 			p.Log.Warn("a history in quarantine has named moments: it is kept until its names are dropped",
-				"directory", dir, "next", "run zodbrepl list and zodbrepl prune --drop-name with that directory as -r")
+				"directory", dir, "next", fault.Stepf("list the names: %s\nthen drop each with --drop-name of prune, "+
+					"with the same -r", fault.Run("list", "-r", fault.Path(p.repo.Source(), dir))))
 		}
 		if named || len(reading.running) > 0 {
 			continue

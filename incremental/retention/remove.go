@@ -102,7 +102,7 @@ func (r *removal) unlessDamagedList(err error) error {
 	}
 	r.keepBlobs = true
 	r.log.Warn("a blob list cannot be read: keeping all blobs that it may refer to", "err", err, "next",
-		"after that list is restored or removed: zodbrepl prune --orphans")
+		"after that list is restored or removed, run prune with --orphans")
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (r *removal) findUnreadable(ctx context.Context, goes func(history.Name) bo
 			again.keepBlobs = true
 		}
 		r.log.Warn("a blob list cannot be read: keeping all blobs that it may refer to", "err", err, "next",
-			"after the chain of that list is removed: zodbrepl prune --orphans")
+			"after the chain of that list is removed, run prune with --orphans")
 	}
 	return again
 }

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 )
@@ -12,6 +13,8 @@ import (
 type Command struct {
 	Name string
 	args string // each after a NUL, which no argument can contain; a string keeps the type comparable
+	// IsForMaster: this host cannot run it, and does not know the options of the one that can.
+	IsForMaster bool
 }
 
 // Run returns the command with these options and values: Run("recover", "--at", tid).
@@ -107,13 +110,46 @@ func (s Step) Map(change func(Command) Command) Step {
 	return s
 }
 
-// String returns the text with its commands.
-func (s Step) String() string {
-	if rest, ok := s.rest.(Step); ok {
-		return s.before + s.command.String() + rest.String()
-	}
-	return s.before
+// placeholders stand for values in a command. The command line replaces those that it knows.
+var placeholders = map[string]string{
+	"DATA.FS":      "the path of the Data.fs",
+	"DIR":          "the blob directory of the Data.fs",
+	"REPOSITORY":   "a repository that the master backs up or ships to",
+	"TARGET":       "a target of the database",
+	"OTHER":        "the path or URL of that other copy",
+	"EMPTY-DIR":    "an empty directory",
+	"FILE":         "the path of a new file",
+	"MOMENT":       "the recovery point",
+	"RECOVERY.KEY": "the path of recovery.key: writer.key cannot decrypt",
+	"SSH-COMMAND":  "the command with which this host reaches that server",
 }
+
+// IsPlaceholder reports whether a word of a command stands for a value.
+func IsPlaceholder(word string) bool { return placeholders[word] != "" }
+
+// String returns the text with its commands, and a line for each thing in them that is left to the operator.
+func (s Step) String() string {
+	text, notes := "", []string{}
+	note := func(line string) {
+		if !slices.Contains(notes, line) {
+			notes = append(notes, line)
+		}
+	}
+	for ; s.rest != nil; s = s.rest.(Step) {
+		if text += s.before + s.command.String(); s.command.IsForMaster {
+			note("\nrun " + s.command.Name + " on the master, with its usual options")
+		}
+		for _, arg := range s.command.Args() {
+			if IsPlaceholder(arg) {
+				note("\nfor " + arg + ", give " + placeholders[arg])
+			}
+		}
+	}
+	return text + s.before + strings.Join(notes, "")
+}
+
+// LogValue implements slog.LogValuer. A handler can complete the commands of a step that is logged as a value.
+func (s Step) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
 // Parts returns the form in which a step is stored with its commands. Texts and commands alternate, and a text comes
 // first and last. A text is a list of one string; a command is its name and its arguments.

@@ -66,7 +66,7 @@ var (
 	DrillFailed = Kind{Level: Critical, Next: runDrill, Clears: [4]fault.Command{fault.Run("drill", "-r", Copy)}}
 	DrillDue    = kind(Critical, runDrill)
 	KeyDrillDue = kind(Warning, fault.Stepf("on a host that has recovery.key: %s",
-		fault.Run("drill", "-r", Copy, "--key", "recovery.key")))
+		fault.Run("drill", "-r", Copy, "--key", "RECOVERY.KEY")))
 	VerifyDue = kind(Critical, fault.Stepf("run each night: %s", fault.Run("verify", "--max-time", "30m")))
 	LocksDue  = kind(Warning, fault.Stepf("run %s, and correct any error that it reports",
 		fault.Run("ship", "--to", Copy)))

@@ -94,7 +94,7 @@ func (s Status) withKey(c fault.Command, repo string) fault.Command {
 	if slices.Contains(c.Args(), triage.Copy) && slices.ContainsFunc(s.Copies, func(o Copy) bool {
 		return o.Where == repo && backend.AbilitiesOf(o.place).Has(backend.IsSealed)
 	}) {
-		return c.With("--key", "recovery.key")
+		return c.With("--key", "RECOVERY.KEY")
 	}
 	return c
 }

@@ -61,14 +61,14 @@ func Diverged(data string, st State, how string) error {
 	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
 		return e.Remedy("if the disk of Data.fs is not mounted, mount it, and start watch again\n"+
 			"if the file is lost, build it again: %s",
-			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "DIR")))
+			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
 		Remedy("to see the transactions that were written: %s\n"+
 			"to save the transactions that only this host has, and make it a standby again: %s\n"+
 			"if the master and its repositories are lost, promote this host with these transactions: %s",
 			fault.Run("inspect", data),
-			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "DIR")),
+			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }
 
@@ -77,7 +77,7 @@ func Altered(data string, st State) error {
 	err := Diverged(data, st, fmt.Sprintf("its bytes before position %d are not those that were applied",
 		st.Applied.Position))
 	return fault.New(nil, "").Because(err).Remedy("if no server has written to it, it is damaged; stop watch, then: "+
-		"%s\n%s", fault.Run("repair", "-f", data, "-r", cmp.Or(st.Source, "DIR")), fault.NextStep(err))
+		"%s\n%s", fault.Run("repair", "-f", data, "-r", cmp.Or(st.Source, "REPOSITORY")), fault.NextStep(err))
 }
 
 // TimeText returns the time of a tid as messages have it.

@@ -28,5 +28,5 @@ func (r *Rejoined) Unfinished(data string) error {
 	return fault.New(fault.Refused, "%s: the rejoin started at %s did not finish", data,
 		fault.Time(r.Time.Truncate(time.Second))).
 		Keeping("nothing was changed").
-		Remedy("finish the rejoin: %s", fault.Run("rejoin", "--data", data, "--from", "DIR"))
+		Remedy("finish the rejoin: %s", fault.Run("rejoin", "--data", data, "--from", "REPOSITORY"))
 }

@@ -105,14 +105,14 @@ func (s *follower) adopt(ctx context.Context) error {
 		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
 			return fault.New(fault.Gap, "%s ends at position %d, the chain %s can be compared up to %d only",
 				s.data, ext.End, chain.Stamp, chain.End()).
-				Because(p).Keeping("Data.fs is unchanged").Remedy(bringAgain)
+				Because(p).Keeping("Data.fs is unchanged").Remedy("%s", bringAgain)
 		}
 	}
 	return s.refuse(fmt.Sprintf("it has transactions up to %s, but the chain %s ends at %s: "+
 		"Data.fs is ahead of the repository", ext.Last, chain.Stamp, st.Applied.LastTID),
 		fault.Stepf("if this is a copy of the master's Data.fs, back up and ship on the master, then start watch "+
 			"again\n"+
-			"if this host was the master: %s", s.rejoin("DIR")))
+			"if this host was the master: %s", s.rejoin("REPOSITORY")))
 }
 
 // refuse returns the divergence of a Data.fs without a state. how completes the sentence that begins with this.
@@ -126,7 +126,7 @@ func (s *follower) differs(chain repository.Chain, inc repository.Increment) err
 	return s.refuse(
 		fmt.Sprintf("it differs from the chain %s between positions %d and %d", chain.Stamp, inc.Start, inc.End),
 		fault.Stepf("if this host was the master: %s\n"+
-			"if this Data.fs is an old copy, move it away: watch then builds a new one", s.rejoin("DIR")))
+			"if this Data.fs is an old copy, move it away: watch then builds a new one", s.rejoin("REPOSITORY")))
 }
 
 // adopted cuts off what Data.fs has of an increment that it does not have whole, and writes its state. A crash before

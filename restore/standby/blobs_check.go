@@ -54,7 +54,7 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("timed out after %s", limit)
 	}
-	from := "DIR"
+	from := "REPOSITORY"
 	if src != nil {
 		from = src.String()
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
 )
@@ -17,6 +18,9 @@ func (w *watcher) record(ctx context.Context, err error) error {
 	w.Observer.Polled(s.state, err)
 	s.wasCurrent = s.wasCurrent || err == nil
 	c := node.ConditionOf(err)
+	if step := fault.NextStep(err); w.CompleteCommand != nil && c.Next == step.String() {
+		c.Next = step.Map(w.CompleteCommand).String()
+	}
 	if w.isNew(c, err) {
 		if err != nil {
 			level := slog.LevelError

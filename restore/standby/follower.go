@@ -194,7 +194,7 @@ func (s *follower) readState(ctx context.Context) (err error) {
 		Keeping("nothing was applied").
 		Remedy("if this host is still the master, run %s and ship here instead\n"+
 			"if another host has been promoted since, make this host its standby: %s", fault.Run("backup"),
-			s.rejoin("DIR"))
+			s.rejoin("REPOSITORY"))
 }
 
 // rejoin returns the command that makes this node a standby of a repository.

@@ -251,7 +251,7 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 		return false, fault.New(nil, "%s is not a standby: there is no %s", p.Data, node.StatePath(p.Data)).
 			Keeping("nothing was changed").
 			Remedy("specify the repository that this Data.fs was made from, so that the two can be compared: %s",
-				fault.Run("promote", "--data", p.Data, "--from", "DIR"))
+				fault.Run("promote", "--data", p.Data, "--from", "REPOSITORY"))
 	}
 	if repo == nil {
 		return true, nil

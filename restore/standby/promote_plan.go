@@ -64,7 +64,8 @@ func (p *promotion) refuseData(ctx context.Context, st node.State) error {
 	if st.Applied.Position == 0 {
 		return fault.New(fault.Gap, "a dry run needs a standby, and watch has applied nothing to %s", p.Data).
 			Keeping("nothing was changed").
-			Remedy("make it a standby first: %s", fault.Run("watch", "--once", "--data", p.Data, "--from", "DIR"))
+			Remedy("make it a standby first: %s",
+				fault.Run("watch", "--once", "--data", p.Data, "--from", "REPOSITORY"))
 	}
 	if err := st.Rejoin.Unfinished(p.Data); err != nil {
 		return err

@@ -87,7 +87,8 @@ func (s *follower) keepForeign(diverged error) error {
 		return fault.New(fault.Diverged, "%s cannot be promoted as it is", s.data).Because(diverged).
 			Keeping("Data.fs is unchanged").
 			Remedy("if no other copy is left, start a new history with this Data.fs: move %s away, then back up "+
-				"into an empty directory: %s", node.StatePath(s.data), fault.Run("backup", "-f", s.data, "-r", "DIR"))
+				"into an empty directory: %s", node.StatePath(s.data),
+				fault.Run("backup", "-f", s.data, "-r", "EMPTY-DIR"))
 	}
 	s.logger.Warn("Data.fs has transactions that were committed here: the promotion keeps them", "data", s.data,
 		"position", s.state.Applied.Position, "bytes", size-s.state.Applied.Position)

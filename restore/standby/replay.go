@@ -85,12 +85,11 @@ func (seg segment) checkAlone(ctx context.Context, check *filestorage.Checker, o
 }
 
 func (seg segment) misfit(err error) error {
-	return unusable(fault.New(fault.Corrupt, "increment %s", seg.inc.File).Because(err).Remedy(bringAgain))
+	return unusable(fault.New(fault.Corrupt, "increment %s", seg.inc.File).Because(err).Remedy("%s", bringAgain))
 }
 
-const bringAgain = "if another copy of the repository has the file, restore it from there: zodbrepl repair -r " +
-	"REPOSITORY --from OTHER\n" +
-	"otherwise make a full backup on the master and ship it: zodbrepl backup --full"
+var bringAgain = fault.Stepf("%s\notherwise make a full backup on the master and ship it: zodbrepl backup --full",
+	fault.FromCopy(""))
 
 // blame returns err as the fault of a bad increment, or of a source that cannot be read.
 func (seg segment) blame(ctx context.Context, err error) error {
@@ -99,7 +98,7 @@ func (seg segment) blame(ctx context.Context, err error) error {
 	}
 	e := fault.New(nil, "increment %s", seg.inc.File).Because(err).Keeping("Data.fs is unchanged")
 	if fault.Next(err) == "" {
-		e = e.Remedy(bringAgain)
+		e = e.Remedy("%s", bringAgain)
 	}
 	if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
 		return &unusableError{e}

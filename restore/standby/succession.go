@@ -61,7 +61,7 @@ func (s *follower) aim(ctx context.Context, epoch int, taking bool) error {
 			p.Entry.Epoch, s.src, epoch).
 			Keeping("nothing was written").
 			Remedy("promote with the repository in which the promotion began, even if that repository is lost: %s",
-				fault.Run("promote", "--data", s.data, "--from", "DIR"))
+				fault.Run("promote", "--data", s.data, "--from", "OTHER"))
 	}
 	p.Epoch = epoch
 	st.Promoting = &p

@@ -47,7 +47,10 @@ type WatchOptions struct {
 	// BeforeReplay is called before increments are applied; an error prevents it until the next poll. nil: nobody is
 	// asked. What a journal brings does not wait for it.
 	BeforeReplay func(context.Context) error
-	Readers      Readers // nil: none; not with Once
+	// CompleteCommand adds the options that select the database to a command in the next step of a condition, which
+	// is stored as text. nil: the commands stay as they are.
+	CompleteCommand func(fault.Command) fault.Command
+	Readers         Readers // nil: none; not with Once
 	// Observer, when set, is notified of the progress of the watch.
 	Observer Observer
 	Version  string           // of the program, for the entries of a promotion

@@ -136,12 +136,14 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +
 		"restore/node restore/rejoin restore/repair restore/standby fixtures"},
 
+	{"cmd/zodbrepl/internal/site", "internal/... incremental/backend incremental/hints incremental/history " +
+		"incremental/repository restore/node transport transport/encrypted"},
 	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
 		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
 		"restore/rejoin restore/standby restore/zeo incremental/finding incremental/blob incremental/scrub " +
 		"filestorage/objects restore/integrity restore/repair incremental/journal restore/export " +
-		"transport/encrypted transport/s3"},
+		"transport/encrypted transport/s3 cmd/zodbrepl/internal/site"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},
@@ -219,8 +221,8 @@ func TestPackagesImportEachOtherOneWay(t *testing.T) {
 			}
 		}
 		for _, to := range append(p.TestImports, p.XTestImports...) {
-			require.False(t, strings.HasPrefix(to, "zodbrepl/cmd/") && p.ImportPath != to, "the tests of %s import %s",
-				p.ImportPath, to)
+			require.False(t, strings.HasPrefix(to, "zodbrepl/cmd/") && !strings.HasPrefix(to+"/", p.ImportPath+"/"),
+				"the tests of %s import %s", p.ImportPath, to)
 		}
 	}
 	require.Greater(t, seen, 8, "go list found hardly a package")

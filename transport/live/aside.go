@@ -76,14 +76,14 @@ func (o Options) awaitHandover(ctx context.Context) {
 	defer o.Observer.Paused(false)
 	var reported problem.Tracker
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
-		var state, next string
+		state, next := "", fault.Step{}
 		switch {
 		case mustStepAside(o.Repository):
-			state, next = "running", "wait for the handover to finish"
+			state, next = "running", fault.Text("wait for the handover to finish")
 		case isOffered(ctx, o.Repository):
 			state = "offered"
-			next = "to finish the handover, run zodbrepl handover again\n" +
-				"to withdraw the offer, run zodbrepl handover --cancel"
+			next = fault.Stepf("to finish the handover, run %s\nto withdraw the offer, run %s", fault.Run("handover"),
+				fault.Run("handover", "--cancel"))
 		default:
 			return
 		}

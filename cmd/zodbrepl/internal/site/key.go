@@ -1,0 +1,137 @@
+package site
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"regexp"
+	"slices"
+
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// keyed gives an address the key that the settings have in their URL of it, if they have one there, or else another.
+func (s Settings) keyed(a Address, otherwise string) Address {
+	if known := a.Among(append([]Address{s.From}, s.Targets...)...); known.DecidesKey() {
+		return a.WithKey(known.Key)
+	}
+	return a.WithKey(otherwise)
+}
+
+func (s Settings) names(a Address) bool { return slices.ContainsFunc(s.Addresses(), a.Is) }
+
+func (s Settings) hasKeyInURL() bool {
+	return slices.ContainsFunc(s.Addresses(), func(a Address) bool { return a.Key != "" })
+}
+
+// rekeyed returns an address with the key of the command line in place of its own. One without a key stays plain: a
+// hint or a state remembers the key of an encrypted one.
+func (d Database) rekeyed(a Address) Address {
+	if d.of.IsKeyTyped && IsKey(d.Key) && a.Key != "" {
+		return a.WithoutKey().WithKey(d.Key)
+	}
+	return a
+}
+
+// AsSource returns a repository that the command reads, with its key.
+func (d Database) AsSource(a Address) Address {
+	if a.Name == "" || IsKey(d.Key) && d.isOwn(a) {
+		return a
+	}
+	if d.of.Selected != nil || d.Key != "" {
+		return d.rekeyed(d.Configured.keyed(a, d.Key))
+	}
+	// A path on the command line gets the key that the configuration has for it. Without a key, a plain forgery in
+	// place of an encrypted target would be read.
+	all, _ := d.all()
+	for _, s := range all {
+		if s.names(a) && s.keyed(a, s.Key) != a && !d.isOwn(a) {
+			return s.keyed(a, s.Key)
+		}
+	}
+	return a
+}
+
+// isOwn reports whether the configuration or the environment has a directory as the repository of a master. Its
+// content must not decide: whoever can write to an encrypted directory could make it look like a plain one.
+func (d Database) isOwn(a Address) bool {
+	if a.Local() == "" {
+		return false
+	}
+	all, _ := d.all() // without them the key applies, and a plain repository refuses it
+	return slices.ContainsFunc(all, func(s Settings) bool {
+		return (s.Data != "" || len(s.Targets) > 0) && isSameDirectory(s.Repository.Local(), a.Local())
+	})
+}
+
+// ownByUse returns the repository that the command line itself shows to be the master's own, if any.
+func (d Database) ownByUse() Address {
+	switch use := d.of.Use; {
+	case use.Has(Ships | Promotes):
+		return d.Repository
+	case use.Has(Observes) && (d.Data != "" || len(d.Targets) > 0):
+		return Parse(d.Repository.Local())
+	case use.Has(Repairs) && IsKey(d.Key) && cmp.Or(d.Repository.Key, d.From.Key) != "":
+		// The key is for the one whose URL has a key.
+		return Parse(cmp.Or(d.Repository.Local(), d.From.Local()))
+	}
+	return Address{}
+}
+
+// AsTargets returns targets that the command ships to, with their keys.
+func (d Database) AsTargets(targets ...Address) ([]Address, error) {
+	targets = slices.Clone(targets)
+	for i, a := range targets {
+		if d.of.AreTargetsTyped && (d.of.IsKeyTyped && IsKey(d.Key) || a.DecidesKey()) {
+			targets[i] = a.WithKey(d.Key)
+			continue
+		}
+		s, err := d.shippedTo(a)
+		if err != nil {
+			return nil, err
+		}
+		key := cmp.Or(d.Key, s.Key)
+		if d.of.AreTargetsTyped && key == "" && s.hasKeyInURL() && !s.names(a) {
+			return nil, unknownKey(errors.New("the database has keys only in the URLs of other targets"))
+		}
+		targets[i] = d.rekeyed(s.keyed(a, key))
+	}
+	return targets, nil
+}
+
+// maxFile is the greatest size of a configuration, in bytes.
+const maxFile = 1 << 20
+
+// shippedTo returns the database whose backups the command ships to a target. Paths on the command line turn the
+// configuration off, but not its encryption: what was once sent in plain text cannot be taken back.
+func (d Database) shippedTo(target Address) (found Settings, err error) {
+	if d.of.Selected != nil {
+		return d.Configured, nil
+	}
+	all, err := d.all()
+	if err != nil && d.Key == "" {
+		// Scripts of the releases ship without being able to read the file, but never to a bucket.
+		text, unread := durable.ReadFile(d.of.Path, maxFile)
+		if unread != nil && !errors.Is(unread, fs.ErrNotExist) && target.IsBucket ||
+			len(text) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ {,?&"'])?key["']? *[:=]`).Match(text) {
+			return found, unknownKey(err)
+		}
+	}
+	isRepository := func(a Address) bool { return isSameDirectory(a.Dir, d.Repository.Dir) }
+	for _, s := range all {
+		switch {
+		case !IsKey(s.Key) && !s.hasKeyInURL():
+		case s.names(target):
+			return s, nil
+		case IsSamePath(s.Data, d.Data) || slices.ContainsFunc(s.Addresses(), isRepository):
+			found = s
+		}
+	}
+	return found, nil
+}
+
+func unknownKey(why error) error {
+	return fault.New(fault.Usage, "it is not known whether the targets are to be encrypted").Because(why).
+		Keeping("nothing was sent").Remedy("give --key FILE or --key none, or change the configuration")
+}

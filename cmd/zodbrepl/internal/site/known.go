@@ -1,0 +1,138 @@
+package site
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/timeout"
+	"zodbrepl/restore/node"
+	"zodbrepl/transport/encrypted"
+)
+
+// Known is all that this host knows of a database, for the commands that a run suggests. Its Repository is the one
+// into which this host backs up: a backup into any other would begin another history.
+type Known struct {
+	Settings
+	Read      Address // the repository that the run has read
+	IsStandby bool
+}
+
+// Implied returns what a command gets from the selected database alone.
+func (d Database) Implied() Settings {
+	s := d.Configured
+	s.Repository, s.From = d.AsSource(s.Repository), d.AsSource(s.From)
+	s.Targets, _ = d.Shipped() // the suggested command reports the error
+	return s
+}
+
+// Known adds to the options of the run what the configuration, the state and the hints have. A file system that does
+// not respond within the limit adds nothing.
+func (d Database) Known(limit time.Duration) Known {
+	k := Known{Settings: d.Settings, Read: d.Repository}
+	if !d.of.Use.Has(Ships|Promotes|Observes) || !d.ownByUse().Is(d.Repository) {
+		k.Repository = Address{}
+	}
+	if !d.of.Use.Has(Follows | Observes) {
+		k.Read, k.From = cmp.Or(d.Repository, d.From), Address{}
+	}
+	more, err := timeout.Get(context.Background(), timeout.Limit{Where: timeout.Path(k.Read.Name), After: limit},
+		func() (Known, error) { return d.search(k), nil }, nil)
+	if err != nil {
+		k.add(d.Configured)
+		return k
+	}
+	return more
+}
+
+func (d Database) search(k Known) Known {
+	if d.of.Selected != nil {
+		k.add(d.Implied())
+	} else {
+		all, _ := d.all() // a command with paths needs no configuration
+		if i := slices.IndexFunc(all, func(s Settings) bool {
+			return IsSamePath(s.Data, k.Data) || k.Data == "" && s.Has(k.Read)
+		}); i >= 0 {
+			// Its targets are left out: a run with paths is meant not to ship to them.
+			k.add(Settings{Data: all[i].Data, Blobs: all[i].Blobs, Repository: all[i].Repository,
+				From: d.AsSource(all[i].From)})
+		}
+	}
+	if a := cmp.Or(k.Repository, k.Read); a.Local() != "" {
+		k.add(d.remembered(a, k.Data))
+	}
+	st, _ := k.state() // the suggested command reports the error
+	if k.IsStandby = st.Role == node.Standby; k.IsStandby && !d.From.Is(k.From) && st.Source != "" {
+		k.From = d.rekeyed(Parse(st.Source).Among(k.From))
+	}
+	if st.Blobs != nil {
+		k.Blobs = cmp.Or(k.Blobs, st.Blobs.Directory)
+	}
+	return k
+}
+
+// remembered returns what the hints of a repository say about this host's backups and shipments. data may be "".
+func (d Database) remembered(a Address, data string) (s Settings) {
+	ctx, dir := context.Background(), backend.Dir(a.Local())
+	s.Targets = convert(ParseAll(hints.Targets(ctx, dir)), d.rekeyed)
+	if _, backsUp := hints.Backups.LastSuccess(dir); !backsUp {
+		return s
+	}
+	s.Repository = a
+	h := hints.Own(ctx, dir)
+	for _, e := range repository.ReadLog(dir).Sight(ctx, history.Line{}, h.Log).Epochs { // the last one counts
+		if s.Data, s.Blobs = "", ""; e.Host == h.Host && (data == "" || IsSamePath(data, e.Path)) {
+			s.Data, s.Blobs = e.Path, h.Look.Directory
+		}
+	}
+	return s
+}
+
+// add takes what is not known yet from other settings.
+func (k *Known) add(s Settings) {
+	k.Data, k.Blobs = cmp.Or(k.Data, s.Data), cmp.Or(k.Blobs, s.Blobs)
+	k.Repository, k.From = cmp.Or(k.Repository, s.Repository), cmp.Or(k.From, s.From)
+	if k.Targets == nil {
+		k.Targets = s.Targets
+	}
+}
+
+// For returns the settings of a suggested command with that use.
+func (k Known) For(use Use) Settings {
+	s := k.Settings
+	switch {
+	case use.Has(Ships | Promotes), use.Has(Observes) && k.Data != "":
+	case k.IsStandby && (k.Read.Name == "" || k.Read.Is(k.Repository)) && use.Has(Examines):
+		s.Repository = k.From
+	default:
+		s.Repository = cmp.Or(k.Read, k.Repository, k.From)
+	}
+	if !use.Has(Follows) && !k.IsStandby {
+		s.From = s.Repository
+	}
+	return s
+}
+
+// Copies returns all repositories of the database, the own one first.
+func (k Known) Copies() []Address { return append(k.Addresses(), k.Read) }
+
+// Values returns the paths or URLs of a setting.
+func (s Settings) Values(setting string) []string {
+	all := map[string][]string{"data": {s.Data}, "blobs": {s.Blobs}, "repository": {s.Repository.text},
+		"from": {s.From.text}, "targets": Texts(s.Targets)}
+	return slices.DeleteFunc(all[setting], func(value string) bool { return value == "" })
+}
+
+// IsSealed reports whether the key of an address is a writer.key, which cannot decrypt transactions or blobs.
+func (a Address) IsSealed() bool {
+	if a.Key == "" {
+		return false
+	}
+	key, err := encrypted.ReadKey(a.Key)
+	return err == nil && !key.CanRecover()
+}
