@@ -82,7 +82,7 @@ func TestNoCommandRefusesAValueThatTheCheckAccepts(t *testing.T) {
 					if !isLive && !hasWord("watch serve", command) {
 						out.stop = func() {}
 					}
-					code := runUntil(ctx, args, out, out)
+					code := reviewed(ctx, args, out, out)
 					stop()
 					require.NotEqual(t, 2, code, "%s with %s: %s", command, value, out)
 				}

@@ -156,7 +156,7 @@ func TestAnInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 		})
 		point := func() (point any) {
 			defer func() { point = recover() }()
-			return runUntil(ctx, args, io.Discard, io.Discard)
+			return reviewed(ctx, args, io.Discard, io.Discard)
 		}()
 		require.NotNil(t, point)
 		var out bytes.Buffer
@@ -181,7 +181,7 @@ func TestInitKeepsAFileThatAppearsMeanwhile(t *testing.T) {
 		}
 	})
 	args := []string{"zodbrepl", "init", writeZEOConf(t, dir, dir+"/a.fs"), "-r", dir + "/repo", "-o", path}
-	require.Equal(t, 1, runUntil(ctx, args, io.Discard, io.Discard))
+	require.Equal(t, 1, reviewed(ctx, args, io.Discard, io.Discard))
 	require.Equal(t, "# mine", typeCommand(t, "cat "+path))
 }
 

@@ -16,7 +16,7 @@ import (
 
 // run is the program without its process, which no signal ends.
 func run(args []string, stdout, stderr io.Writer) int {
-	return runUntil(context.Background(), args, stdout, stderr)
+	return reviewed(context.Background(), args, stdout, stderr)
 }
 
 // The start of a process costs several times as much as a typical command of a script. So under -short, a script that

@@ -107,7 +107,7 @@ func (s laterSite) run(t *testing.T, line string) (code int, said string) {
 	if strings.Contains(line, "--live") || strings.HasPrefix(line, "serve") {
 		out.stop = cancel
 	}
-	code = runUntil(ctx, append([]string{"zodbrepl"}, s.line(line)...), out, out)
+	code = reviewed(ctx, append([]string{"zodbrepl"}, s.line(line)...), out, out)
 	return code, strings.ReplaceAll(out.String(), s.Dir, "")
 }
 

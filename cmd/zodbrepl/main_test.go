@@ -44,14 +44,15 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	programs := map[string]func(){"zodbrepl": main, "repozo": main, "zeo": zeoMain, "fakessh": fakeSSH,
+	program := func() { exitAfter(reviewed) }
+	programs := map[string]func(){"zodbrepl": program, "repozo": program, "zeo": zeoMain, "fakessh": fakeSSH,
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {
 		time.Local = time.UTC // as in the scripts
 		setEnvironment(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") }))
 	}
 	setEnvironment(withoutAWS(os.Environ()))
-	testscript.Main(m, programs)
+	testscript.Main(reviewing{m}, programs)
 }
 
 // withoutAWS keeps a process away from AWS, instance metadata and the user's credentials: without credentials, no
@@ -142,6 +143,7 @@ func TestScripts(t *testing.T) {
 			e.Setenv("TZ", "UTC")
 			e.Setenv("GORACE", os.Getenv("GORACE")) // without it, each process takes a second longer to end
 			e.Setenv("DATA", data)
+			e.Setenv(reviewVariable, reviewFile)
 			return nil
 		},
 		Condition: func(name string) (bool, error) { return name == "race" && underRace(), nil },
