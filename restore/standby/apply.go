@@ -190,22 +190,17 @@ func (s *follower) applyNext(ctx context.Context, name, last history.Name) error
 	return err
 }
 
-// ahead is a delta that was read ahead.
-type ahead struct {
-	segment
-	err error
-}
-
-func (s *follower) fetch(ctx context.Context, e history.Reading) (a ahead) {
-	if e.Err == nil && e.Record.Kind == history.Delta {
-		a.segment, a.err = segmentOf(ctx, s.src, e.Record)
+// fetch reads the delta of an entry ahead. Any other entry gives the zero segment.
+func (s *follower) fetch(ctx context.Context, e history.Reading) segment {
+	if e.Err != nil || e.Record.Kind != history.Delta {
+		return segment{}
 	}
-	return a
+	return segmentOf(ctx, s.src, incrementOf(e.Record))
 }
 
 // take lets the increment of an entry join the step, or applies the step and then the entry. more is false when
 // nothing can follow the entry.
-func (s *follower) take(ctx context.Context, st *step, e history.Reading, delta ahead) (more bool, err error) {
+func (s *follower) take(ctx context.Context, st *step, e history.Reading, delta segment) (more bool, err error) {
 	r := e.Record
 	if err := unreadable(ctx, e.Err); err != nil || r.Kind.Closes() {
 		return false, err
@@ -220,10 +215,7 @@ func (s *follower) take(ctx context.Context, st *step, e history.Reading, delta 
 			Remedy("to list the entries that do not belong together: %s", fault.Run("verify", "-r", s.src)))
 	}
 	if r.Kind == history.Delta {
-		if delta.err != nil {
-			return false, delta.err
-		}
-		return true, s.join(ctx, st, delta.segment)
+		return true, s.join(ctx, st, delta)
 	}
 	if err := s.append(ctx, st); err != nil {
 		return false, err
@@ -281,13 +273,10 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 	if err := s.beforeReplay(ctx); err != nil {
 		return err
 	}
-	inc, err := repository.IncrementOf(r)
-	if err != nil {
-		return err
-	}
+	inc := incrementOf(r)
 	lease := repository.NewLease(s.src, inc) // a new standby has no status that retains the chain
 	defer lease.Release()
-	err = s.rebuild(ctx, r)
+	err := s.rebuild(ctx, inc)
 	if pruned := lease.Explain(ctx, err); errors.Is(pruned, repository.ErrPruned) {
 		return unusable(fault.New(nil, "").Because(pruned).
 			Remedy("no repair is needed: the next check of watch continues with the newest full backup"))
@@ -295,13 +284,10 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 	return err
 }
 
-// rebuild replaces Data.fs by the full of an entry.
-func (s *follower) rebuild(ctx context.Context, r history.Record) error {
-	seg, err := segmentOf(ctx, s.src, r)
-	if err != nil {
-		return err
-	}
-	if seg.Zeros, err = s.zeros(ctx, r); err != nil {
+// rebuild replaces Data.fs by a full.
+func (s *follower) rebuild(ctx context.Context, full repository.Increment) (err error) {
+	seg := segmentOf(ctx, s.src, full)
+	if seg.Zeros, err = s.zeros(ctx, *full.Entry); err != nil {
 		return err
 	}
 	for _, z := range seg.Zeros {

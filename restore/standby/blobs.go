@@ -315,11 +315,7 @@ func (s *follower) completeBlobs(ctx context.Context) error {
 	if err != nil || !ok {
 		return unreadable(ctx, err)
 	}
-	inc, err := repository.IncrementOf(last)
-	if err != nil {
-		return unusable(fault.New(fault.Corrupt, "%s", last.Name.Path()).Because(err))
-	}
-	chain, missing, err := repository.ChainTo(ctx, s.log, inc)
+	chain, missing, err := repository.ChainTo(ctx, s.log, incrementOf(last))
 	if err != nil {
 		return unreadable(ctx, err)
 	}

@@ -153,14 +153,11 @@ func listedBlobs(ctx context.Context, src backend.Source, st node.State, data *f
 			if err == nil && !ok {
 				err = fmt.Errorf("%s is missing an increment that led to %s", src, at.Name)
 			}
-			var inc repository.Increment
-			if err == nil {
-				inc, err = repository.IncrementOf(r)
-			}
 			if err != nil {
 				yield(blob.Blob{}, err)
 				return
 			}
+			inc := incrementOf(r)
 			if inc.End < end {
 				named, err := incremental.FindBlobs(ctx, data, inc.End, end, blob.InDirectory(st.Blobs.Directory))
 				if err != nil {

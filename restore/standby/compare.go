@@ -8,7 +8,6 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/restore/node"
@@ -75,12 +74,8 @@ func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 }
 
 // transactionsOf returns the tids after a given one in a stored increment, at most most, once it is verified.
-func transactionsOf(ctx context.Context, src backend.Source, r history.Record, after filestorage.TID,
+func transactionsOf(ctx context.Context, src backend.Source, inc repository.Increment, after filestorage.TID,
 	most int) ([]filestorage.TID, error) {
-	inc, err := repository.IncrementOf(r)
-	if err != nil {
-		return nil, err
-	}
 	return catalog.Fold(ctx, catalog.From(src, 0), inc, func(scan *filestorage.Checker) func() []filestorage.TID {
 		var tids []filestorage.TID
 		scan.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {

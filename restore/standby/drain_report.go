@@ -9,7 +9,6 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 	"zodbrepl/restore/node"
@@ -68,7 +67,7 @@ func (p *promotion) lookBack(ctx context.Context, last history.Ref, record *node
 		record.Replaced = r.Host
 	}
 	if r, ok, err := p.s.log.NewestIncrement(ctx, last); ok && err == nil && r.Epoch == last.Epoch {
-		record.Newest = &node.Newest{Increment: r.Data.File, Boundary: boundaryOf(r), Created: r.Created,
+		record.Newest = &node.Newest{Increment: r.Data.File, Boundary: incrementOf(r).Boundary(), Created: r.Created,
 			Age: p.Now().Sub(r.Created).Round(time.Second).Seconds()}
 	}
 	var missing []node.Missing
@@ -79,8 +78,8 @@ func (p *promotion) lookBack(ctx context.Context, last history.Ref, record *node
 		case err != nil:
 			missing = append(missing, node.Missing{Increment: at.Path(), Why: err.Error()})
 		case r.Data != nil:
-			m := node.Missing{Increment: r.Data.File, Boundary: boundaryOf(r), Transactions: r.Data.Transactions,
-				Why: "not applied"}
+			m := node.Missing{Increment: r.Data.File, Boundary: incrementOf(r).Boundary(),
+				Transactions: r.Data.Transactions, Why: "not applied"}
 			if !p.NoDrain && !p.DryRun {
 				m.TIDs = p.tidsOf(ctx, r, tids)
 				tids -= len(m.TIDs)
@@ -101,17 +100,13 @@ func (p *promotion) lookBack(ctx context.Context, last history.Ref, record *node
 	record.Unapplied = len(missing)
 }
 
-func boundaryOf(r history.Record) repository.Boundary {
-	return repository.Boundary{Entry: r.Ref(), Boundary: r.Data.Boundary}
-}
-
 // tidsOf returns the tids of an increment that are not here, if it is intact, at most most.
 func (p *promotion) tidsOf(ctx context.Context, r history.Record, most int) (tids []filestorage.TID) {
 	at := p.s.state.Applied.LastTID
 	if most <= 0 || r.Data.LastTID <= at {
 		return nil
 	}
-	tids, err := transactionsOf(ctx, p.s.src, r, at, most)
+	tids, err := transactionsOf(ctx, p.s.src, incrementOf(r), at, most)
 	if err != nil {
 		p.s.logger.Info("the transactions of an increment are not known", "increment", r.Data.File, "err", err)
 	}

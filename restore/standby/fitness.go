@@ -92,10 +92,7 @@ func (s *follower) searchBlobs(ctx context.Context) error {
 	if err != nil || !ok {
 		return err
 	}
-	inc, err := repository.IncrementOf(last)
-	if err != nil {
-		return err
-	}
+	inc := incrementOf(last)
 	chain, _, err := repository.ChainTo(ctx, s.log, inc)
 	for _, inc := range append(chain, inc) {
 		if _, size := inc.BlobCount(); size > 0 {

@@ -134,9 +134,9 @@ func (s *follower) verifyPending(ctx context.Context, m node.Missing) error {
 	if err != nil {
 		return err
 	}
-	seg, err := segmentOf(ctx, s.src, r)
+	inc, err := repository.IncrementOf(r)
 	if err != nil {
 		return err
 	}
-	return seg.checkAlone(ctx, filestorage.NewChecker(seg.inc.File, seg.inc.Start), io.Discard)
+	return segmentOf(ctx, s.src, inc).checkAlone(ctx, filestorage.NewChecker(inc.File, inc.Start), io.Discard)
 }

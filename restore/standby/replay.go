@@ -37,14 +37,15 @@ type segment struct {
 }
 
 // segmentOf returns a stored increment as a segment. It reads a small one at once.
-func segmentOf(ctx context.Context, src backend.Source, r history.Record) (segment, error) {
-	inc, err := repository.IncrementOf(r)
-	if err != nil {
-		return segment{}, unusable(fault.New(fault.Corrupt, "%s", r.Name.Path()).Because(err).
-			Remedy("use the version of zodbrepl that wrote the entry, or a newer one"))
-	}
+func segmentOf(ctx context.Context, src backend.Source, inc repository.Increment) segment {
 	applied := node.Applied{Boundary: inc.Boundary(), Stamp: inc.Stamp, Whole: inc.Kind == history.Full}
-	return segment{inc: inc, Applied: applied, Raw: inc.Fetch(ctx, src, 0)}, nil
+	return segment{inc: inc, Applied: applied, Raw: inc.Fetch(ctx, src, 0)}
+}
+
+// incrementOf returns the increment of an entry that is known to have data.
+func incrementOf(r history.Record) repository.Increment {
+	inc, _ := repository.IncrementOf(r) // it fails only without data
+	return inc
 }
 
 // defaultSpool is WatchOptions.Spool when that is 0.

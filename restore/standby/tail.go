@@ -86,7 +86,7 @@ func (c comparison) tidsOfStep(ctx context.Context) map[filestorage.TID]bool {
 		return tids
 	}
 	for _, inc := range c.deltasOfStep(ctx) {
-		found, err := transactionsOf(ctx, c.src, *inc.Entry, 0, math.MaxInt)
+		found, err := transactionsOf(ctx, c.src, inc, 0, math.MaxInt)
 		if err != nil {
 			return nil
 		}
@@ -113,11 +113,7 @@ func (c comparison) deltasOfStep(ctx context.Context) (deltas []repository.Incre
 			return nil
 		}
 		if r.Data != nil {
-			inc, err := repository.IncrementOf(r)
-			if err != nil {
-				return nil
-			}
-			deltas = append(deltas, inc)
+			deltas = append(deltas, incrementOf(r))
 		}
 		if at, err = log.Before(ctx, r.Entry); err != nil {
 			return nil
@@ -140,11 +136,7 @@ func (c comparison) journalOfStep(ctx context.Context) (found []repository.Incre
 			break
 		}
 		if head = r.Ref(); r.Data != nil {
-			inc, err := repository.IncrementOf(r)
-			if err != nil {
-				return found
-			}
-			found = append(found, inc)
+			found = append(found, incrementOf(r))
 		}
 	}
 	r, ok, err := log.NewestIncrement(ctx, head)
