@@ -7,6 +7,7 @@ import (
 	"math"
 	"path"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -20,7 +21,7 @@ func (s *follower) drainJournal(ctx context.Context) error {
 	if s.file == nil || s.ownTail {
 		return nil
 	}
-	want, err := s.journalAfter(ctx, s.state.Applied.Entry) // first, as the old master may still append
+	want, err := journalAfter(ctx, s.log, s.src, s.state.Applied.Entry) // first, as the old master may still append
 	if err == nil || isLasting(err) {
 		_, err = s.applyJournalTo(ctx, math.MaxInt64)
 	}
@@ -37,12 +38,11 @@ func (s *follower) drainJournal(ctx context.Context) error {
 func isLasting(err error) bool { return failureOf(err) == damaged || failureOf(err) == settled }
 
 // journalAfter returns the commits that a recovery takes from journals after an entry.
-func (s *follower) journalAfter(ctx context.Context, head history.Ref) (inc repository.Increment, _ error) {
-	r, ok, err := s.log.NewestIncrement(ctx, head)
+func journalAfter(ctx context.Context, log *history.Log, src backend.Source, head history.Ref) (
+	inc repository.Increment, _ error) {
+	r, ok, err := log.NewestIncrement(ctx, head)
 	if err == nil && ok {
-		if inc, err = repository.IncrementOf(r); err == nil {
-			inc, err = repository.JournalAfter(ctx, s.log, s.src, head, inc)
-		}
+		inc, err = repository.JournalAfter(ctx, log, src, head, incrementOf(r))
 	}
 	if err != nil {
 		return repository.Increment{}, unreadable(ctx, err)

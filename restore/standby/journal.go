@@ -79,7 +79,7 @@ func (s *follower) applyLateJournal(ctx context.Context) error {
 
 // isRecoverable reports whether a recovery would use the journal. A promoted host may have had other transactions.
 func (s *follower) isRecoverable(ctx context.Context) (bool, error) {
-	inc, err := s.journalAfter(ctx, s.state.Applied.Entry)
+	inc, err := journalAfter(ctx, s.log, s.src, s.state.Applied.Entry)
 	if err != nil && !errors.Is(err, fault.Diverged) {
 		return false, err
 	}

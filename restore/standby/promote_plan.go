@@ -106,7 +106,7 @@ func (p *promotion) planDrain(ctx context.Context, res *PromoteResult) error {
 	}
 	if err == nil && !p.NoDrain {
 		var inc repository.Increment
-		if inc, err = s.journalAfter(ctx, last); !inc.Empty() && inc.End > res.Position {
+		if inc, err = journalAfter(ctx, s.log, s.src, last); !inc.Empty() && inc.End > res.Position {
 			res.Boundary.Boundary = history.Boundary{Position: inc.End, LastTID: inc.LastJournalTID()}
 		}
 		s.state.Applied.Entry = last

@@ -139,15 +139,7 @@ func (c comparison) journalOfStep(ctx context.Context) (found []repository.Incre
 			found = append(found, incrementOf(r))
 		}
 	}
-	r, ok, err := log.NewestIncrement(ctx, head)
-	if !ok || err != nil {
-		return found
-	}
-	last, err := repository.IncrementOf(r)
-	if err != nil {
-		return found
-	}
-	if journal, err := repository.JournalAfter(ctx, log, c.src, head, last); err == nil {
+	if journal, err := journalAfter(ctx, log, c.src, head); err == nil {
 		found = append(found, journal)
 	}
 	return found
