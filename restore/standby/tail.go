@@ -47,8 +47,8 @@ func (c comparison) foreignTail(ctx context.Context, size int64) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, cmp.Or(c.patience, 24*time.Hour))
 	defer cancel()
-	ours := c.tidsOfStep(limited)
-	if ours == nil {
+	ours := slices.Sorted(slices.Values(c.tidsOfStep(limited)))
+	if len(ours) == 0 {
 		return cmp.Or(ctx.Err(), errUnproven)
 	}
 	before, ambiguous := at.LastTID, ext.End
@@ -56,7 +56,7 @@ func (c comparison) foreignTail(ctx context.Context, size int64) error {
 		if err != nil {
 			break // torn
 		}
-		if !ours[t.TID] {
+		if _, isOurs := slices.BinarySearch(ours, t.TID); !isOurs {
 			return c.committed(t.TID)
 		}
 		if t.TID == before+1 {
@@ -76,26 +76,17 @@ func (c comparison) committed(tid filestorage.TID) error {
 		node.TimeText(tid), c.state.Applied.Position))
 }
 
-// tidsOfStep returns the tids that were being applied; nil when they cannot be read.
-func (c comparison) tidsOfStep(ctx context.Context) map[filestorage.TID]bool {
-	tids := make(map[filestorage.TID]bool)
-	for _, tid := range c.state.NextTIDs {
-		tids[tid] = true
-	}
-	if len(tids) > 0 {
-		return tids
+// tidsOfStep returns the tids that were being applied; none when they cannot be read.
+func (c comparison) tidsOfStep(ctx context.Context) (tids []filestorage.TID) {
+	if len(c.state.NextTIDs) > 0 {
+		return c.state.NextTIDs
 	}
 	for _, inc := range c.deltasOfStep(ctx) {
 		found, err := transactionsOf(ctx, c.src, inc, 0, math.MaxInt)
 		if err != nil {
 			return nil
 		}
-		for _, tid := range found {
-			tids[tid] = true
-		}
-	}
-	if len(tids) == 0 {
-		return nil
+		tids = append(tids, found...)
 	}
 	return tids
 }
