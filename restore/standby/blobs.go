@@ -102,6 +102,9 @@ func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...repository.
 			return err
 		}
 	}
+	if t.partial {
+		s.lacking += count - t.brought.Load() - t.absent.Load()
+	}
 	b := *s.state.Blobs
 	if all {
 		b.Whole, b.Lacking = true, 0
@@ -225,11 +228,6 @@ func (s *follower) tryBlobs(ctx context.Context, incs []repository.Increment, t 
 			s.state.Blobs.Directory, "err", err)
 	}
 	t.partial = true
-	for _, inc := range incs {
-		n, _ := inc.BlobCount()
-		s.lacking += n
-	}
-	s.lacking -= t.brought.Load() + t.absent.Load()
 	return nil
 }
 

@@ -43,6 +43,6 @@
 //	look.go, apply.go        looking at the log, and applying its entries; quiet.go: when nothing is new
 //	succession.go            the steps that make a node the master
 //	replay.go, pack.go       an increment in Data.fs; what a pack may have removed
-//	sound.go, adopt.go       Data.fs and its state after a crash, or without a state
+//	reconcile.go, adopt.go   Data.fs and its state after a crash, or without a state
 //	exec.go, observer.go     starting ZEO; progress
 package standby

@@ -75,7 +75,7 @@ func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.
 	if !s.aimsAt(v.Entry.Epoch + 1) {
 		return s.aim(ctx, v.Entry.Epoch+1, kind == history.Taken)
 	}
-	e := s.entry(kind, v.Entry.Name, sight.Epochs[len(sight.Epochs)-1].Head)
+	e := s.state.NewEntry(kind, v.Entry.Name, sight.Epochs[len(sight.Epochs)-1].Head, s.now(), s.version)
 	e.Promotion = &history.Promotion{ID: s.state.Promoting.ID}
 	if err := s.publish(ctx, e); err != nil {
 		return err
@@ -126,7 +126,7 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 		}
 	}
 	st := s.state
-	e := s.entry(history.Promoted, name, st.Applied.Entry)
+	e := st.NewEntry(history.Promoted, name, st.Applied.Entry, s.now(), s.version)
 	e.Promotion = &history.Promotion{ID: st.Promoting.ID, Boundary: &st.Applied.Boundary.Boundary, Drained: drained,
 		NewestStamp: string(st.Applied.Stamp)}
 	for _, t := range st.Line().Turns {
@@ -143,11 +143,6 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 	}
 	crashpoint.At(ctx, "entry kept")
 	return nil
-}
-
-// entry returns an entry of this node, without the part of its kind.
-func (s *follower) entry(kind history.Kind, name history.Name, previous history.Ref) *history.Entry {
-	return s.state.NewEntry(kind, name, previous, s.now(), s.version)
 }
 
 // publish creates an entry in the log. Another host may have been faster: the next look tells.
