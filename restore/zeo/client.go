@@ -38,6 +38,7 @@ type client struct {
 func newClient(conn net.Conn, s *Server) *client {
 	c := &client{queue: queue{conn: conn, limits: s.limits}, server: s, blobs: make(chan struct{}, blobsAtOnce)}
 	c.progress.L = &c.mu
+	c.open = make(map[int64]*iterator)
 	return c
 }
 

@@ -30,9 +30,6 @@ func (c *client) begin(i *iterator) (any, error) {
 	if len(c.open) >= maxIterators {
 		return nil, &remoteError{"builtins.ValueError", tuple{"too many iterators are open"}}
 	}
-	if c.open == nil {
-		c.open = make(map[int64]*iterator)
-	}
 	id := c.next
 	c.next++
 	c.open[id] = i
@@ -40,7 +37,7 @@ func (c *client) begin(i *iterator) (any, error) {
 }
 
 // step returns the next value of an iterator, nil at its end.
-func (c *client) step(args tuple) (any, error) {
+func (c *client) step(_ context.Context, _ any, args tuple) (any, error) {
 	id, err := numberIn(args, 0, -1)
 	if err != nil {
 		return nil, err
@@ -103,8 +100,6 @@ func (i *iterator) nextTransaction() (any, error) {
 	return nil, nil
 }
 
-func (c *client) iteratorNext(_ context.Context, _ any, args tuple) (any, error) { return c.step(args) }
-
 // iteratorRecordStart iterates over the records of the transaction that an iterator has returned last.
 func (c *client) iteratorRecordStart(_ context.Context, _ any, args tuple) (any, error) {
 	id, err := numberIn(args, 0, -1)
@@ -152,10 +147,6 @@ func (i *iterator) nextRecord() (any, error) {
 	}
 	content, err := resolve(i.file, r, data, nil)
 	return tuple{r.OID, r.TID, content.value(), from}, err
-}
-
-func (c *client) iteratorRecordNext(_ context.Context, _ any, args tuple) (any, error) {
-	return c.step(args)
 }
 
 func (c *client) iteratorGC(_ context.Context, _ any, args tuple) (any, error) {
