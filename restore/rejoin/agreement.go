@@ -107,7 +107,7 @@ func (r *rejoin) blame(ctx context.Context, file string, err error) error {
 		return ctx.Err()
 	}
 	e := fault.New(nil, "comparing %s with %s", r.Data, file).Because(err).Keeping("nothing was changed")
-	if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
+	if fault.IsDamage(err) {
 		return e.Remedy("copy the increment again from the new master's repository, then run rejoin again")
 	}
 	return node.Unreadable(e)

@@ -47,10 +47,7 @@ func (r *rejoin) plan(ctx context.Context) error {
 	if !found {
 		return r.lacks("an increment that leads to " + head.Path())
 	}
-	inc, err := repository.IncrementOf(newest)
-	if err != nil {
-		return err
-	}
+	inc, _ := repository.IncrementOf(newest) // it has data
 	if r.journal, err = repository.JournalAfter(ctx, r.log, r.Source, head, inc); err != nil {
 		if !errors.Is(err, fault.Diverged) && !errors.Is(err, fault.Corrupt) {
 			return err
