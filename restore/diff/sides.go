@@ -173,7 +173,7 @@ func (s *Side) holds(b repository.Boundary, of *Side) (bool, error) {
 	if b.EndHash == (history.Hash{}) {
 		var err error
 		if b.EndHash, err = repository.HashEnd(of.file, b.Position); err != nil {
-			return false, of.unreadable(err)
+			return false, fmt.Errorf("%s: %w", of.name, err)
 		}
 	}
 	return b.Holds(s.file)
@@ -189,8 +189,6 @@ func (s *Side) boundaryBefore(b repository.Boundary) (position int64) {
 	}
 	return position
 }
-
-func (s *Side) unreadable(err error) error { return fmt.Errorf("%s: %w", s.name, err) }
 
 // transactions yields the transactions from a boundary on, each valid until the next one. In a repository, from is the
 // end of an increment.

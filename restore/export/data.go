@@ -10,6 +10,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/streams"
 	"zodbrepl/restore/internal/graph"
 )
 
@@ -40,8 +41,6 @@ func openData(ctx context.Context, path string, upTo filestorage.TID) (h history
 	return h, f, nil
 }
 
-var errLater = errors.New("a transaction is later than the moment")
-
 func indexUpTo(ctx context.Context, f *filestorage.File, upTo filestorage.TID) (*filestorage.Index, int64, error) {
 	committed, err := f.LastCommit(ctx)
 	if err != nil {
@@ -62,9 +61,9 @@ func indexUpTo(ctx context.Context, f *filestorage.File, upTo filestorage.TID) (
 			return packedAway(f.Name())
 		}
 		end = pos
-		return errLater
+		return streams.ErrEnough
 	}
-	if err = f.Feed(ctx, check, committed.End); errors.Is(err, errLater) {
+	if err = f.Feed(ctx, check, committed.End); errors.Is(err, streams.ErrEnough) {
 		err = nil
 	}
 	return index, end, err

@@ -141,9 +141,8 @@ func (x value) items() []any {
 }
 
 // item returns the value of a key in items.
-func (x value) item(key any) (_ value, ok bool) { return x.among(x.items(), key) }
-
-func (x value) among(items []any, key any) (_ value, ok bool) {
+func (x value) item(key any) (_ value, ok bool) {
+	items := x.items()
 	for i := 0; i+1 < len(items); i += 2 {
 		if items[i] == key { // key is comparable, and values of two types are unequal
 			return value{x.in, items[i+1]}, true

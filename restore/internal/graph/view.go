@@ -26,7 +26,7 @@ type store struct {
 
 // NewView returns the view at the commit boundary end. index has the last record of each object before it.
 func NewView(f *filestorage.File, index *filestorage.Index, end int64) View {
-	return View{&store{file: f, index: index, nodes: map[filestorage.OID]cachedNode{}}, end}
+	return View{&store{file: f, index: index, buf: make([]byte, 64<<10), nodes: map[filestorage.OID]cachedNode{}}, end}
 }
 
 // Before returns the view before a transaction. ok is false if a pack has removed that state.
@@ -66,9 +66,6 @@ func (v View) header(oid filestorage.OID, pos int64) (r filestorage.Record, data
 }
 
 func (s *store) read(pos int64, limit uint64) (filestorage.Record, []byte, error) {
-	if s.buf == nil {
-		s.buf = make([]byte, 64<<10)
-	}
 	r, data, err := s.file.ReadSmallRecord(pos, s.buf, limit)
 	if cap(data) > cap(s.buf) {
 		s.buf = data[:0]
