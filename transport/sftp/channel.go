@@ -142,6 +142,11 @@ func (c *channel) open(path string, flags uint32) (channelFile, error) {
 	return channelFile{c, handle}, err
 }
 
+// openFile is open as a request of its own: see session.ask.
+func (c *channel) openFile(ctx context.Context, path string, flags uint32) (channelFile, error) {
+	return askFor(ctx, c.s, func() (channelFile, error) { return c.open(path, flags) })
+}
+
 // channelFile is an open file.
 type channelFile struct {
 	c      *channel

@@ -31,9 +31,7 @@ func (s *session) openMore(ctx context.Context, n int) []*channel {
 		opened := make([]*channel, missing)
 		var wg sync.WaitGroup
 		for i := range opened {
-			wg.Go(func() {
-				_ = s.ask(ctx, func() (err error) { opened[i], err = s.openChannel(); return err })
-			})
+			wg.Go(func() { opened[i], _ = askFor(ctx, s, s.openChannel) })
 		}
 		wg.Wait()
 		opened = slices.DeleteFunc(opened, func(c *channel) bool { return c == nil })

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"path"
 	"sync"
 	"sync/atomic"
@@ -127,8 +126,7 @@ func (s *session) knownDir(path string) *handle {
 // ModeSetgid, which chmod would clear, its files get the group that may read the repository. It reports whether it was
 // this request that made the directory.
 func (s *session) mkdir(ctx context.Context, dir string) (made bool, err error) {
-	var above os.FileInfo
-	err = s.ask(ctx, func() (err error) { above, err = s.client.Stat(path.Dir(dir)); return err })
+	above, err := s.stat(ctx, path.Dir(dir))
 	if err != nil {
 		return false, err
 	}

@@ -89,7 +89,11 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 	e := fault.New(nil, "%s", t).Because(cause)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.timing().Handshake)
 	defer cancel()
-	v, err := t.statVFS(ctx)
+	var v *sftp.StatVFS
+	s, err := t.session(ctx)
+	if err == nil {
+		v, err = s.disk(ctx, t.remote.Path)
+	}
 	if err != nil {
 		return e.Remedy("the server gives no reason; check whether the disk there is full, a quota used up, or the " +
 			"mount read-only")
@@ -104,17 +108,4 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 	}
 	return e.Remedy("the disk there has %s free; check the quota and the log of the server",
 		units.Bytes(int64(v.Bavail*v.Frsize)))
-}
-
-// statVFS returns the room on the server's disk. A server without statvfs@openssh.com is an error.
-func (t *Target) statVFS(ctx context.Context) (v *sftp.StatVFS, err error) {
-	s, err := t.session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if !s.statVFS {
-		return nil, errors.ErrUnsupported
-	}
-	err = s.ask(ctx, func() (err error) { v, err = s.client.StatVFS(t.remote.Path); return err })
-	return v, err
 }

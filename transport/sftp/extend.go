@@ -123,13 +123,9 @@ func (t *Target) openAt(ctx context.Context, s *session, x *extended, name strin
 func (t *Target) prepare(s *session) {
 	ctx := context.Background() // requests end with the session
 	if s.fsync {
-		_ = s.ask(ctx, func() error {
-			c, err := s.openChannel()
-			if err == nil {
-				s.extended.channel.Store(c)
-			}
-			return err
-		})
+		if c, err := askFor(ctx, s, s.openChannel); err == nil {
+			s.extended.channel.Store(c)
+		}
 	}
 	if _, err := s.lstat(ctx, t.at(path.Dir(blob.Store.Temp()))); err == nil { // the first blob then need not wait
 		s.spares.begin.Do(func() { go t.openSpares(s) })
@@ -142,8 +138,7 @@ func (t *Target) useChannel(ctx context.Context, s *session, x *extended) error 
 	if _, there := x.f.(channelFile); there || c == nil {
 		return nil
 	}
-	var f channelFile
-	err := s.ask(ctx, func() (err error) { f, err = c.open(t.at(x.name), openWrite); return err })
+	f, err := c.openFile(ctx, t.at(x.name), openWrite)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package sftp
 
 import (
 	"context"
+	"errors"
 	"os"
 
 	"github.com/pkg/sftp"
@@ -12,8 +13,7 @@ import (
 // Facts implements backend.Place.
 func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err error) {
 	err = t.withSession(ctx, func(ctx context.Context, s *session) error {
-		var dir os.FileInfo
-		err := s.ask(ctx, func() (err error) { dir, err = s.client.Stat(t.remote.Path); return err })
+		dir, err := s.stat(ctx, t.remote.Path)
 		if err != nil {
 			return err
 		}
@@ -37,18 +37,25 @@ func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err e
 		if !s.statVFS {
 			return nil
 		}
-		return s.ask(ctx, func() error {
-			v, err := s.client.StatVFS(t.remote.Path)
-			if err == nil {
-				f.Free = int64(v.Bavail * v.Frsize)
-			}
-			if err == nil && v.Files > 0 {
-				f.Files = int64(v.Favail)
-			}
+		v, err := s.disk(ctx, t.remote.Path)
+		if err != nil {
 			return err
-		})
+		}
+		f.Free = int64(v.Bavail * v.Frsize)
+		if v.Files > 0 {
+			f.Files = int64(v.Favail)
+		}
+		return nil
 	})
 	return f, t.explain(ctx, err)
+}
+
+// disk returns the room on the server's disk. A server without statvfs@openssh.com is an error.
+func (s *session) disk(ctx context.Context, path string) (*sftp.StatVFS, error) {
+	if !s.statVFS {
+		return nil, errors.ErrUnsupported
+	}
+	return askFor(ctx, s, func() (*sftp.StatVFS, error) { return s.client.StatVFS(path) })
 }
 
 func groupOf(fi os.FileInfo) uint32 {

@@ -78,8 +78,8 @@ func (t *Target) syncDir(ctx context.Context, s *session, h *handle, dir string)
 		}
 		defer leave()
 		if c != nil {
-			var f channelFile
-			if err := s.ask(ctx, func() (err error) { f, err = c.open(dir, openRead); return err }); err != nil {
+			f, err := c.openFile(ctx, dir, openRead)
+			if err != nil {
 				return t.unopened(ctx, s, h, dir, err)
 			}
 			return t.synced(h, dir, s.flush(ctx, func() error { return c.sync(f.handle) }))

@@ -125,8 +125,8 @@ func (p *put) attempt(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	var fi os.FileInfo
-	if err := s.ask(ctx, func() (err error) { fi, err = f.Stat(); return err }); err != nil {
+	fi, err := askFor(ctx, s, f.Stat)
+	if err != nil {
 		return err
 	}
 	if fi.Size() != p.size {

@@ -83,9 +83,8 @@ func (t *Target) openFile(ctx context.Context, s *session, name string, flags in
 }
 
 // open opens a file.
-func (s *session) open(ctx context.Context, path string, flags int) (f *sftp.File, err error) {
-	err = s.ask(ctx, func() (err error) { f, err = s.client.OpenFile(path, flags); return err })
-	return f, err
+func (s *session) open(ctx context.Context, path string, flags int) (*sftp.File, error) {
+	return askFor(ctx, s, func() (*sftp.File, error) { return s.client.OpenFile(path, flags) })
 }
 
 // release closes a file without waiting for the answer.
@@ -186,8 +185,8 @@ func (s *session) readAt(ctx context.Context, f *sftp.File, off, n int64) ([]byt
 		return b, nil
 	}
 	if rerr == io.EOF && s.dead() == nil {
-		var fi os.FileInfo
-		if err := s.ask(ctx, func() (err error) { fi, err = f.Stat(); return err }); err != nil {
+		fi, err := askFor(ctx, s, f.Stat)
+		if err != nil {
 			return b[:m], err
 		}
 		if fi.Size() <= off+int64(m) {

@@ -265,6 +265,12 @@ func (s *session) ask(ctx context.Context, request func() error) error {
 	return s.classify(request())
 }
 
+// askFor is ask for a request with a result.
+func askFor[T any](ctx context.Context, s *session, request func() (T, error)) (result T, err error) {
+	err = s.ask(ctx, func() (err error) { result, err = request(); return err })
+	return result, err
+}
+
 // classify returns an answer of the server unchanged, and every other error as a LineError. io.EOF becomes a
 // LineError: pkg/sftp returns it for the end of a file and for that of the connection, so a reader must distinguish
 // them itself.

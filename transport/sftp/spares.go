@@ -69,12 +69,10 @@ func (t *Target) putOnSpare(ctx context.Context, s *session, name string, conten
 	default:
 		return false
 	}
-	names := channelFile{c: f.c}
+	var names channelFile
 	err := together(
 		func() error { return s.flush(ctx, func() error { return f.finish(content) }) },
-		func() error {
-			return s.ask(ctx, func() (err error) { names, err = f.c.open(dir, openRead); return err })
-		},
+		func() (err error) { names, err = f.c.openFile(ctx, dir, openRead); return err },
 		func() error {
 			_, err := s.lstat(ctx, to)
 			if errors.Is(err, fs.ErrNotExist) {
@@ -147,11 +145,8 @@ func (t *Target) makeStore(ctx context.Context, s *session) error {
 // openSpare adds a spare file, which is counted.
 func (t *Target) openSpare(s *session, c *channel) {
 	ctx := context.Background()
-	f := spare{path: t.at(path.Join(blob.Store.Temp(), blob.TempName(blob.ID{}, fmt.Sprintf("%016x", rand.Uint64()))))}
-	err := s.ask(ctx, func() (err error) {
-		f.channelFile, err = c.open(f.path, openWrite|openCreate|openExclusive)
-		return err
-	})
+	name := t.at(path.Join(blob.Store.Temp(), blob.TempName(blob.ID{}, fmt.Sprintf("%016x", rand.Uint64()))))
+	f, err := c.openFile(ctx, name, openWrite|openCreate|openExclusive)
 	if err == nil {
 		err = unlessRefused(s.ask(ctx, f.setMode))
 	}
@@ -159,7 +154,7 @@ func (t *Target) openSpare(s *session, c *channel) {
 		s.spares.count.Add(-1)
 		return
 	}
-	s.spares.free <- f // there are never more than spareFiles
+	s.spares.free <- spare{f, name} // there are never more than spareFiles
 }
 
 // sweepSpares removes the spare files that sessions have left which did not end in order.

@@ -73,8 +73,7 @@ func (t *Target) find(ctx context.Context, s *session) error {
 	if t.found.Load() {
 		return nil
 	}
-	var fi os.FileInfo
-	err := s.ask(ctx, func() (err error) { fi, err = s.client.Stat(t.remote.Path); return err })
+	fi, err := s.stat(ctx, t.remote.Path)
 	switch {
 	case isLineError(err):
 		return err
@@ -192,11 +191,14 @@ func (t *Target) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	return entries, nil
 }
 
+func (s *session) stat(ctx context.Context, path string) (os.FileInfo, error) {
+	return askFor(ctx, s, func() (os.FileInfo, error) { return s.client.Stat(path) })
+}
+
 // lstat also measures the round trip.
-func (s *session) lstat(ctx context.Context, path string) (fi os.FileInfo, err error) {
+func (s *session) lstat(ctx context.Context, path string) (os.FileInfo, error) {
 	defer s.answered(time.Now())
-	err = s.ask(ctx, func() (err error) { fi, err = s.client.Lstat(path); return err })
-	return fi, err
+	return askFor(ctx, s, func() (os.FileInfo, error) { return s.client.Lstat(path) })
 }
 
 // url returns the URL of a file, for messages.

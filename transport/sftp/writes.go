@@ -71,8 +71,7 @@ func (w *writes) begin(f io.WriterAt) bool {
 func (w *writes) beginMore() {
 	ctx := context.WithoutCancel(w.ctx) // a request that is cancelled would cost the connection
 	for _, c := range w.s.openMore(ctx, maxChannels-1) {
-		var f channelFile
-		err := w.s.ask(ctx, func() (err error) { f, err = c.open(w.t.temp(w.name), openWrite); return err })
+		f, err := c.openFile(ctx, w.t.temp(w.name), openWrite)
 		if err != nil {
 			return // the first channel is enough, and its writes report the error
 		}
@@ -95,8 +94,7 @@ func (w *writes) write(f io.WriterAt) {
 		if n == 0 {
 			return
 		}
-		var written int
-		err := w.s.ask(w.ctx, func() (err error) { written, err = f.WriteAt(buf[:n], off); return err })
+		written, err := askFor(w.ctx, w.s, func() (int, error) { return f.WriteAt(buf[:n], off) })
 		if err == nil && written != n {
 			err = fmt.Errorf("%s: %d of %d bytes were written at %d", w.t.temp(w.name), written, n, off)
 		}
