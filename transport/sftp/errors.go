@@ -87,7 +87,7 @@ func (t *Target) explain(ctx context.Context, err error) error {
 // explainFailure finds the reason when a server reports only a failure: a full disk, most likely.
 func (t *Target) explainFailure(ctx context.Context, cause error) error {
 	e := fault.New(nil, "%s", t).Because(cause)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.timing().Handshake)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.options.Timing.Handshake)
 	defer cancel()
 	var v *sftp.StatVFS
 	s, err := t.session(ctx)

@@ -52,8 +52,6 @@ func New(r Remote, o ssh.Options) *Target { return &Target{remote: r, options: o
 // String returns the URL.
 func (t *Target) String() string { return t.remote.String() }
 
-func (t *Target) timing() ssh.Timing { return t.options.Timing }
-
 // reach connects for the first time.
 func (t *Target) reach(ctx context.Context) error {
 	if t.known.Load() {
@@ -143,25 +141,6 @@ func (t *Target) withRetries(ctx context.Context,
 		}
 	}
 	return err
-}
-
-// retryFor is withRetries with another patience, and without looking for the directory.
-func (t *Target) retryFor(ctx context.Context, patience time.Duration,
-	op func(s *session, n int, progressed *atomic.Int64) error) error {
-	return retry(ctx, patience, t.timing(), func(n int, progressed *atomic.Int64) error {
-		s, err := t.session(ctx)
-		if err == nil {
-			err = op(s, n, progressed)
-		}
-		var line *ssh.LineError
-		if errors.As(err, &line) && ctx.Err() == nil {
-			t.options.Log.Info("the connection failed", "target", t.String(), "err", line.Err)
-			if s != nil {
-				s.kill(err)
-			}
-		}
-		return err
-	})
 }
 
 // at returns the path of a file on the other host.
