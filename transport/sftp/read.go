@@ -23,10 +23,7 @@ const window = 128
 // Open implements backend.Source. The reader requests bytes before Read needs them, and resumes behind the last
 // byte that it returned when the connection broke.
 func (t *Target) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	r := &remoteFile{t: t, name: name}
+	r := &remoteFile{t: t, name: name, ctx: ctx}
 	err := t.withSession(ctx, func(ctx context.Context, s *session) error { return r.open(ctx, s) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notExist("open", t.url(name))
@@ -34,7 +31,6 @@ func (t *Target) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, t.explainRead(ctx, name, err)
 	}
-	r.ctx = ctx
 	return r, nil
 }
 
@@ -99,7 +95,7 @@ func (r *remoteFile) Read(p []byte) (n int, err error) {
 	if isLineError(err) && n == 0 {
 		r.s.kill(err)
 		err = r.t.withRetries(r.ctx, func(s *session, _ int, _ *atomic.Int64) error {
-			r.close()
+			r.Close()
 			if err := r.open(r.ctx, s); err != nil {
 				return err
 			}
@@ -114,60 +110,48 @@ func (r *remoteFile) Read(p []byte) (n int, err error) {
 	return 0, r.t.explainRead(r.ctx, r.name, err)
 }
 
-// close releases the handle, without waiting.
-func (r *remoteFile) close() {
+// Close releases the handle, without waiting.
+func (r *remoteFile) Close() error {
 	if r.ahead != nil {
 		r.ahead.stop()
 		r.s.release(r.f)
 		r.ahead = nil
 	}
-}
-
-// Close implements io.Closer.
-func (r *remoteFile) Close() error {
-	r.close()
 	return nil
 }
 
 // readAhead reads from off to size, in order, with a window of requests under way.
 type readAhead struct {
-	pieces chan *piece
-	cancel context.CancelFunc
-	now    *piece
+	pieces chan (<-chan piece) // the requests under way
+	stop   context.CancelFunc  // the answers to those are dropped
+	now    piece
 }
 
-// piece is a request for a part of a file, and its answer.
+// piece is the answer to a request for a part of a file.
 type piece struct {
-	done chan struct{}
-	b    []byte
-	err  error
+	b   []byte
+	err error // follows b
 }
 
 func newReadAhead(ctx context.Context, s *session, f *sftp.File, off, size int64) *readAhead {
-	// cancel stops new requests only: to cancel a request under way would cost the connection.
-	more, cancel := context.WithCancel(ctx)
-	a := &readAhead{pieces: make(chan *piece, window), cancel: cancel}
-	ask := func(off, n int64) *piece {
-		p := &piece{done: make(chan struct{})}
+	// stop stops new requests only: to cancel a request under way would cost the connection.
+	more, stop := context.WithCancel(ctx)
+	a := &readAhead{pieces: make(chan (<-chan piece), window), stop: stop}
+	ask := func(off, n int64) <-chan piece {
+		answer := make(chan piece, 1)
 		go func() {
-			defer close(p.done)
-			p.b, p.err = s.readAt(ctx, f, off, n)
+			b, err := s.readAt(ctx, f, off, n)
+			answer <- piece{b, err}
 		}()
-		return p
+		return answer
 	}
 	go func() {
 		defer close(a.pieces)
-		for off < size {
-			n := min(packet, size-off)
-			if more.Err() != nil {
-				return
-			}
+		for ; off < size && more.Err() == nil; off += packet {
 			select {
-			case a.pieces <- ask(off, n):
+			case a.pieces <- ask(off, min(packet, size-off)):
 			case <-more.Done():
-				return
 			}
-			off += n
 		}
 	}()
 	return a
@@ -200,37 +184,17 @@ func (s *session) readAt(ctx context.Context, f *sftp.File, off, n int64) ([]byt
 
 // Read returns the next bytes; io.EOF behind the last.
 func (a *readAhead) Read(p []byte) (int, error) {
-	if a.now == nil {
+	for len(a.now.b) == 0 {
+		if a.now.err != nil {
+			return 0, a.now.err
+		}
 		next, ok := <-a.pieces
 		if !ok {
 			return 0, io.EOF
 		}
-		a.now = next
+		a.now = <-next
 	}
-	<-a.now.done
 	n := copy(p, a.now.b)
 	a.now.b = a.now.b[n:]
-	if len(a.now.b) > 0 {
-		return n, nil
-	}
-	err := a.now.err
-	if err == nil {
-		a.now = nil
-	}
-	if n > 0 {
-		return n, nil
-	}
-	if err == nil && len(p) > 0 {
-		return a.Read(p)
-	}
-	return 0, err
-}
-
-// stop ends it. The answers to requests under way are dropped.
-func (a *readAhead) stop() {
-	a.cancel()
-	go func() {
-		for range a.pieces {
-		}
-	}()
+	return n, nil
 }
