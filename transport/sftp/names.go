@@ -41,8 +41,13 @@ func (t *Target) Publish(ctx context.Context, name, to string) error {
 		return together(func() error { return t.confirmLink(ctx, s, to) },
 			func() error { return t.syncBoth(ctx, s, name, to) }, tidy)
 	})
+	return t.endPut(ctx, "publish", name, err)
+}
+
+// endPut returns the error of giving the file of a Put its name, and forgets that Put if there is none.
+func (t *Target) endPut(ctx context.Context, op, name string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) { // without the text of the server
-		return notExist("publish", t.url(name)+durable.TempSuffix)
+		return notExist(op, t.url(name)+durable.TempSuffix)
 	}
 	if err == nil {
 		t.puts.Delete(name)
@@ -112,29 +117,19 @@ func (t *Target) Replace(ctx context.Context, name string) error {
 		if err := t.checkDir(ctx, s, path.Dir(name)); err != nil {
 			return err
 		}
-		done := func() error {
-			if n > 0 && !s.posixRename { // an attempt that broke off may have left the old file
-				if err := s.remove(ctx, to+ReplacedSuffix); err != nil {
-					return err
-				}
+		if n == 0 || !t.replaced(ctx, s, name) {
+			if err := s.replace(ctx, from, to); err != nil {
+				return err
 			}
-			return t.syncNames(ctx, s, path.Dir(name))
 		}
-		if n > 0 && t.replaced(ctx, s, name) {
-			return done()
+		if n > 0 && !s.posixRename { // an attempt that broke off may have left the old file
+			if err := s.remove(ctx, to+ReplacedSuffix); err != nil {
+				return err
+			}
 		}
-		if err := s.replace(ctx, from, to); err != nil {
-			return err
-		}
-		return done()
+		return t.syncNames(ctx, s, path.Dir(name))
 	})
-	if errors.Is(err, fs.ErrNotExist) { // without the text of the server
-		return notExist("rename", t.url(name)+durable.TempSuffix)
-	}
-	if err == nil {
-		t.puts.Delete(name)
-	}
-	return t.explain(ctx, err)
+	return t.endPut(ctx, "rename", name, err)
 }
 
 // replaced reports whether the file of a finished Put has its final name.
@@ -149,16 +144,11 @@ func (t *Target) replaced(ctx context.Context, s *session, name string) bool {
 // wasPut reports whether a file is that of the last finished Put of name, whose temporary name is gone.
 func (t *Target) wasPut(name string, fi os.FileInfo) bool {
 	state, ok := t.puts.Load(name)
-	return ok && fi.Mode().IsRegular() && state.(putState).is(fi)
+	return ok && fi.Mode().IsRegular() && looksSame(state.(os.FileInfo), fi)
 }
 
-// putState distinguishes a file from its predecessor: SFTP has no inode numbers.
-type putState struct {
-	size int64
-	time time.Time
-}
-
-func (p putState) is(fi os.FileInfo) bool { return fi.Size() == p.size && fi.ModTime().Equal(p.time) }
+// looksSame distinguishes a file from its predecessor: SFTP has no inode numbers.
+func looksSame(a, b os.FileInfo) bool { return a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) }
 
 // Rename implements backend.Place. It connects again before the renaming, not after it: when the answer is lost,
 // another host may have renamed the file, and Rename reports that the outcome is unknown.

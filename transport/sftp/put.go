@@ -137,7 +137,7 @@ func (p *put) attempt(ctx context.Context, s *session) error {
 	if err := p.stored(s.ask(ctx, closing.Close)); err != nil {
 		return err
 	}
-	p.t.puts.Store(p.name, putState{p.size, fi.ModTime()})
+	p.t.puts.Store(p.name, fi)
 	return nil
 }
 

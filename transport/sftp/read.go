@@ -53,7 +53,7 @@ func (r *remoteFile) open(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	if r.info != nil && (fi.Size() != r.info.Size() || !fi.ModTime().Equal(r.info.ModTime())) {
+	if r.info != nil && !looksSame(fi, r.info) {
 		s.release(f)
 		return fmt.Errorf("%s was replaced while it was read", r.t.url(r.name))
 	}

@@ -40,7 +40,7 @@ type Target struct {
 
 	channels channelLimit
 
-	puts sync.Map // name -> putState: of a finished Put, for Publish and Replace
+	puts sync.Map // name -> os.FileInfo: of a finished Put, for Publish and Replace
 }
 
 // firstPatience limits the patience with a host that was never reached: its name may be wrong, and a person may wait.
