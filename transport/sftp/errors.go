@@ -13,18 +13,6 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-// unreachable is a server that could not be reached for as long as the patience lasted.
-func (t *Target) unreachable(cause error) error {
-	return fault.New(fault.Unreachable, "%s cannot be reached", t).Because(cause).Keeping(putResumes).
-		Remedy("check that the host is up and can be reached")
-}
-
-// full is a server whose disk has no room.
-func (t *Target) full(cause error) error {
-	return fault.New(nil, "target %s is full", t).Because(cause).Keeping(putResumes).
-		Remedy("free some space on the disk of the target")
-}
-
 const putResumes = "the increments there are unchanged; the partly sent file will be resumed"
 
 // unreadable is a directory or file that the account may not read.
@@ -55,8 +43,7 @@ func (t *Target) explainRead(ctx context.Context, name string, err error) error 
 	if errors.Is(err, fs.ErrPermission) && !errors.As(err, new(*fault.Error)) {
 		return unreadable(t.url(name), err)
 	}
-	var line *ssh.LineError
-	if errors.As(err, &line) {
+	if line, ok := errors.AsType[*ssh.LineError](err); ok {
 		err = &ssh.LineError{Err: fmt.Errorf("reading %s: %w", name, line.Err)}
 	}
 	return t.explain(ctx, err)
@@ -64,21 +51,19 @@ func (t *Target) explainRead(ctx context.Context, name string, err error) error 
 
 // explain names the target in an error, and the remedy.
 func (t *Target) explain(ctx context.Context, err error) error {
-	var explained *fault.Error
-	var status *sftp.StatusError
 	var line *ssh.LineError
-	var content *contentError
 	switch {
-	case err == nil, errors.As(err, &explained), errors.As(err, &content),
+	case err == nil, errors.As(err, new(*fault.Error)), errors.As(err, new(*contentError)),
 		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return err
 	case errors.As(err, &line):
-		return t.unreachable(line.Err)
+		return fault.New(fault.Unreachable, "%s cannot be reached", t).Because(line.Err).Keeping(putResumes).
+			Remedy("check that the host is up and can be reached")
 	case errors.Is(err, fs.ErrPermission):
 		return fault.New(nil, "%s cannot be written", t).Because(err).
 			Remedy("give the SSH account permission to write there; a read-only account is enough only for " +
 				"reading (watch --from)")
-	case errors.As(err, &status):
+	case errors.As(err, new(*sftp.StatusError)):
 		return t.explainFailure(ctx, err)
 	}
 	return fmt.Errorf("target %s: %w", t, err)
@@ -104,7 +89,8 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 		return fault.New(nil, "target %s cannot be written: its file system is mounted read-only", t).Because(cause).
 			Remedy("mount that file system read-write on the server")
 	case v.Bavail*v.Frsize < 16*packet || v.Files > 0 && v.Favail == 0:
-		return t.full(cause)
+		return fault.New(nil, "target %s is full", t).Because(cause).Keeping(putResumes).
+			Remedy("free some space on the disk of the target")
 	}
 	return e.Remedy("the disk there has %s free; check the quota and the log of the server",
 		units.Bytes(int64(v.Bavail*v.Frsize)))

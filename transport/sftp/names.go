@@ -169,8 +169,7 @@ func (t *Target) Rename(ctx context.Context, from, to string) error {
 			return err
 		}
 		err := s.replace(ctx, t.at(from), t.at(to))
-		var line *ssh.LineError
-		if errors.As(err, &line) {
+		if line, ok := errors.AsType[*ssh.LineError](err); ok {
 			return fmt.Errorf("cannot determine whether %s was renamed to %s: %w", t.url(from), to, line.Err)
 		}
 		if err != nil {

@@ -149,8 +149,7 @@ func (s *session) list(ctx context.Context, dir string) (infos []os.FileInfo, er
 		}
 	}()
 	err = s.ask(ctx, func() (err error) { infos, err = s.client.ReadDirContext(ctx, dir); return err })
-	var endless *fault.Error
-	if errors.As(context.Cause(ctx), &endless) {
+	if endless, ok := errors.AsType[*fault.Error](context.Cause(ctx)); ok {
 		return nil, endless
 	}
 	return infos, err
@@ -275,12 +274,11 @@ func askFor[T any](ctx context.Context, s *session, request func() (T, error)) (
 // LineError: pkg/sftp returns it for the end of a file and for that of the connection, so a reader must distinguish
 // them itself.
 func (s *session) classify(err error) error {
-	var status *sftp.StatusError
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, sftp.ErrSSHFxConnectionLost), s.dead() != nil:
-	case errors.As(err, &status), errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
+	case errors.As(err, new(*sftp.StatusError)), errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
 		return err
 	}
 	if cause := s.dead(); cause != nil {

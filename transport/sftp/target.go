@@ -104,8 +104,7 @@ func (t *Target) session(ctx context.Context) (*session, error) {
 	if t.ended = again; again {
 		err = &ssh.LineError{Err: err}
 	}
-	var name *net.DNSError
-	if errors.As(err, &name) && t.known.Load() {
+	if name, ok := errors.AsType[*net.DNSError](err); ok && t.known.Load() {
 		err = &ssh.LineError{Err: name} // without a network, names cannot be resolved either
 	}
 	return t.live, err

@@ -42,8 +42,7 @@ func (p *put) send(ctx context.Context, s *session, f *sftp.File, off int64) err
 	}
 	w.all.Wait()
 	failed := w.failed
-	var status *sftp.StatusError
-	if errors.As(failed, &status) && s.dead() == nil {
+	if errors.As(failed, new(*sftp.StatusError)) && s.dead() == nil {
 		failed = p.t.explain(ctx, failed) // before the truncation makes room on a full disk and hides the reason
 	}
 	if failed != nil && s.dead() == nil {
