@@ -211,7 +211,8 @@ func (n *newFile) writeTemp(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	err = together(func() error { return s.write(ctx, f, n.Content, 0) }, func() error { return s.setMode(ctx, f) })
+	write := func() error { _, err := f.WriteAt(n.Content, 0); return err }
+	err = together(func() error { return s.ask(ctx, write) }, func() error { return s.setMode(ctx, f) })
 	if err == nil {
 		err = n.t.syncFile(ctx, s, f)
 	}
@@ -244,9 +245,4 @@ func (n *newFile) finish(ctx context.Context, s *session) error {
 		n.asked = false
 	}
 	return err
-}
-
-// write writes a small content at an offset, one request after the other.
-func (s *session) write(ctx context.Context, f *sftp.File, content []byte, at int64) error {
-	return s.ask(ctx, func() error { _, err := f.WriteAt(content, at); return err })
 }

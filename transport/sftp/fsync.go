@@ -18,9 +18,6 @@ import (
 // false from then on. Or it fails: the call fails, and a later fsync must not hide that. Linux reports a failed write
 // to the disk only once, and goes on showing the bytes that it has in memory.
 
-// sync makes a file durable.
-func (s *session) sync(ctx context.Context, f *sftp.File) error { return s.flush(ctx, f.Sync) }
-
 // flush is ask for requests that make something durable. The limit is that for Flush.
 func (s *session) flush(ctx context.Context, request func() error) error {
 	s.flushing.Add(1)
@@ -34,7 +31,7 @@ func (t *Target) syncFile(ctx context.Context, s *session, f *sftp.File) error {
 		t.undurable.Store(true)
 		return nil
 	}
-	return s.sync(ctx, f)
+	return s.flush(ctx, f.Sync)
 }
 
 // syncNames makes the names in directories durable, and once for each connection their own: another process may have
@@ -91,7 +88,7 @@ func (t *Target) syncDir(ctx context.Context, s *session, h *handle, dir string)
 			return t.unopened(ctx, s, h, dir, err)
 		}
 	}
-	err := s.sync(ctx, h.f)
+	err := s.flush(ctx, h.f.Sync)
 	if err != nil { // the handle may be stale
 		s.release(h.f)
 		h.f = nil

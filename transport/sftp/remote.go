@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -66,13 +67,9 @@ func ParseURL(u *url.URL) (Remote, error) {
 		}
 		r.Port = strconv.FormatUint(n, 10)
 	}
-	if home && (rest == "" || rest[0] == '/') {
-		r.Path = strings.TrimPrefix(path.Clean("/"+rest), "/")
-		if r.Path == "" {
-			r.Path = "."
-		}
-		return r, nil
-	}
 	r.Path = path.Clean(u.Path)
+	if home && (rest == "" || rest[0] == '/') {
+		r.Path = cmp.Or(strings.TrimPrefix(path.Clean("/"+rest), "/"), ".")
+	}
 	return r, nil
 }

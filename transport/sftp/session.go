@@ -218,14 +218,7 @@ func (s *session) start(r io.Reader, w io.WriteCloser) error {
 
 // watchdog ends the session when the peer owes an answer and no byte moves.
 func (s *session) watchdog() {
-	tick := time.NewTicker(max(s.timing.Stall/8, time.Millisecond))
-	defer tick.Stop()
-	for {
-		select {
-		case <-s.ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for clock.Sleep(s.ctx, max(s.timing.Stall/8, time.Millisecond)) == nil {
 		limit := s.timing.Stall
 		if s.flushing.Load() > 0 {
 			limit = s.timing.Flush

@@ -162,7 +162,7 @@ func (w *writes) flush() {
 		f, err := w.s.open(w.ctx, w.t.temp(w.name), os.O_RDWR)
 		var synced error
 		if err == nil {
-			synced = w.s.sync(w.ctx, f)
+			synced = w.s.flush(w.ctx, f.Sync)
 			w.s.release(f)
 		}
 		w.Lock()
