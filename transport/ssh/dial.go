@@ -269,7 +269,6 @@ func (d *dialer) tcp(ctx context.Context, below *link, family, addr string) (net
 
 // explainHandshake separates the failures of a handshake that need a person from those of the network.
 func explainHandshake(err error, host *hostConfig, addr string, id *identity) error {
-	var kinds *ssh.AlgorithmNegotiationError
 	switch text := err.Error(); {
 	case strings.Contains(text, "unable to authenticate") ||
 		strings.Contains(text, "Too many authentication failures"):
@@ -277,7 +276,7 @@ func explainHandshake(err error, host *hostConfig, addr string, id *identity) er
 			Remedy("if the host does not have the public key: add it to ~%s/.ssh/authorized_keys there\n"+
 				"if the right key was not offered: set IdentityFile in ~/.ssh/config (passwords are not used)\n"+
 				"otherwise: read the log of sshd on that host", host.user)
-	case errors.As(err, &kinds):
+	case errors.As(err, new(*ssh.AlgorithmNegotiationError)):
 		return unsent("%s has no SSH algorithm in common with zodbrepl", addr).Because(err).
 			Remedy("if ssh's configuration restricts the algorithms: allow one that the server has\n" +
 				"if the SSH server there is old: update it\notherwise use --ssh-command ssh")

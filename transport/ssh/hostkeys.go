@@ -1,7 +1,6 @@
 package ssh
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -61,7 +60,6 @@ func (k *hostKeys) algorithms() []string {
 	algos := slices.DeleteFunc(k.db.HostKeyAlgorithms(k.host.keyName), unsupported)
 	// A certificate proves nothing without an authority in known_hosts. The library looks only at the kind of the
 	// authority's own key, which does not determine the kinds of the keys that it has signed.
-	isAuthority := func(key knownhosts.PublicKey) bool { return key.Cert }
 	authority := slices.ContainsFunc(k.db.HostKeys(k.host.keyName), isAuthority)
 	for _, certificates := range []bool{true, false} {
 		for _, a := range supported {
@@ -74,16 +72,7 @@ func (k *hostKeys) algorithms() []string {
 	return algos
 }
 
-// preference returns the place of an algorithm in ssh's order of kinds.
-func preference(algorithm string) int {
-	switch {
-	case strings.Contains(algorithm, "ed25519"):
-		return 0
-	case strings.Contains(algorithm, "ecdsa"):
-		return 1
-	}
-	return 2
-}
+func isAuthority(key knownhosts.PublicKey) bool { return key.Cert }
 
 // check is a ssh.HostKeyCallback. It ignores the address at which the host was reached.
 func (k *hostKeys) check(_ string, _ net.Addr, key ssh.PublicKey) error {
@@ -93,7 +82,6 @@ func (k *hostKeys) check(_ string, _ net.Addr, key ssh.PublicKey) error {
 
 func (k *hostKeys) verdict(key ssh.PublicKey) error {
 	err := k.db.HostKeyCallback()(k.host.keyName, &net.TCPAddr{IP: net.IPv4zero}, key)
-	var unknown *xknownhosts.KeyError
 	var revoked *xknownhosts.RevokedError
 	switch {
 	case err == nil:
@@ -103,12 +91,12 @@ func (k *hostKeys) verdict(key ssh.PublicKey) error {
 			Because(fmt.Errorf("%s:%d", revoked.Revoked.Filename, revoked.Revoked.Line)).
 			Remedy("do not connect: another person may have that key. Give the host a new one, and put that into " +
 				"known_hosts")
-	case !errors.As(err, &unknown):
+	case !errors.As(err, new(*xknownhosts.KeyError)):
 		return unsent("host certificate of %s is not valid: %s", k.host.keyName, fingerprint(key)).Because(err).
 			Remedy("check the expiry date and the host names of the certificate, on that host: " +
 				"ssh-keygen -Lf /etc/ssh/ssh_host_*-cert.pub")
 	}
-	if known := k.known(); len(known) > 0 {
+	if known := slices.DeleteFunc(k.db.HostKeys(k.host.keyName), isAuthority); len(known) > 0 {
 		return k.changed(key, known)
 	}
 	if k.knownWithoutPort(key) {
@@ -134,16 +122,6 @@ func (k *hostKeys) knownWithoutPort(key ssh.PublicKey) bool {
 	host, port, err := net.SplitHostPort(k.host.keyName)
 	return err == nil && port != "22" &&
 		k.db.HostKeyCallback()(net.JoinHostPort(host, "22"), &net.TCPAddr{IP: net.IPv4zero}, key) == nil
-}
-
-// known returns the keys of the host itself, without those of certificate authorities.
-func (k *hostKeys) known() (keys []knownhosts.PublicKey) {
-	for _, key := range k.db.HostKeys(k.host.keyName) {
-		if !key.Cert {
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }
 
 func (k *hostKeys) changed(key ssh.PublicKey, known []knownhosts.PublicKey) error {
@@ -190,7 +168,7 @@ func (k *hostKeys) add(key ssh.PublicKey) error {
 		return err
 	}
 	last := make([]byte, 1)
-	if n, _ := f.ReadAt(last, fi.Size()-1); n == 1 && !bytes.Equal(last, []byte("\n")) {
+	if n, _ := f.ReadAt(last, fi.Size()-1); n == 1 && last[0] != '\n' {
 		line = append([]byte("\n"), line...)
 	}
 	if _, err := f.Write(line); err != nil {
@@ -206,14 +184,14 @@ func fingerprint(key ssh.PublicKey) string {
 	return fmt.Sprintf("%s (%s)", ssh.FingerprintSHA256(key), shortType(key))
 }
 
-// shortType returns the kind of a key as the names of sshd's key files contain it.
-func shortType(key ssh.PublicKey) string {
-	t := key.Type()
-	switch {
-	case strings.Contains(t, "ed25519"):
-		return "ed25519"
-	case strings.Contains(t, "ecdsa"):
-		return "ecdsa"
-	}
-	return "rsa"
+// keyKinds are the kinds of keys in ssh's order, as the names of sshd's key files contain them.
+var keyKinds = []string{"ed25519", "ecdsa", "rsa"}
+
+// preference returns the place of an algorithm in keyKinds. Any other kind counts as the last.
+func preference(algorithm string) int {
+	return slices.IndexFunc(keyKinds, func(kind string) bool {
+		return strings.Contains(algorithm, kind) || kind == "rsa"
+	})
 }
+
+func shortType(key ssh.PublicKey) string { return keyKinds[preference(key.Type())] }

@@ -55,8 +55,6 @@ func (o Options) WithDefaults() Options {
 		MaxPause:  cmp.Or(t.MaxPause, 10*time.Second),
 	}
 	o.Patience = cmp.Or(o.Patience, DefaultPatience)
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return o
 }
