@@ -23,14 +23,13 @@ type commandConn struct {
 	Options
 	host Host
 
-	mu      sync.Mutex // guards the fields below while the process starts
-	started bool
-	closed  bool
-	cmd     *exec.Cmd
-	stderr  tail
-	ended   chan struct{} // closed when the process has ended
-	in      io.Closer
-	out     io.Closer
+	mu     sync.Mutex // guards the fields below while the process starts
+	closed bool
+	cmd    *exec.Cmd // nil until it has started
+	stderr tail
+	ended  chan struct{} // closed when the process has ended
+	in     io.Closer
+	out    io.Closer
 }
 
 // OpenSubsystem implements Conn.
@@ -40,7 +39,7 @@ func (c *commandConn) OpenSubsystem(name string) (io.Reader, io.WriteCloser, err
 	switch {
 	case c.closed:
 		return nil, nil, ErrClosed
-	case c.started:
+	case c.cmd != nil:
 		return nil, nil, errors.New("a command can carry only one subsystem")
 	}
 	// The shell splits the operator's words, with their quotes, and appends ours.
@@ -64,7 +63,7 @@ func (c *commandConn) OpenSubsystem(name string) (io.Reader, io.WriteCloser, err
 		r.Close()
 		return nil, nil, badCommand(err)
 	}
-	c.cmd, c.in, c.out, c.ended, c.started = cmd, w, r, make(chan struct{}), true
+	c.cmd, c.in, c.out, c.ended = cmd, w, r, make(chan struct{})
 	go func() {
 		_ = cmd.Wait()
 		close(c.ended)
@@ -110,7 +109,7 @@ func (c *commandConn) KeepAlive(context.Context, func(error)) {}
 func (c *commandConn) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || !c.started {
+	if c.closed || c.cmd == nil {
 		c.closed = true
 		return
 	}
@@ -146,7 +145,7 @@ var sshMessages = []struct{ text, remedy string }{
 
 // Explain implements Conn: it reads the messages of ssh.
 func (c *commandConn) Explain(ctx context.Context, cause error) error {
-	if !c.started {
+	if c.cmd == nil {
 		return cause
 	}
 	c.waitEnded()
