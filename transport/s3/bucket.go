@@ -58,9 +58,7 @@ var _ backend.Place = (*Bucket)(nil)
 func New(at Location, o Options) *Bucket {
 	o.Timeout = cmp.Or(o.Timeout, 40*time.Second)
 	o.WriteTimeout = cmp.Or(o.WriteTimeout, 5*time.Minute)
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Bucket{at: at, options: o, in: streams.NewLimiter(o.LimitRate), out: streams.NewLimiter(o.LimitRate),
 		buffers: semaphore.NewWeighted(maxBuffered), checking: semaphore.NewWeighted(1), puts: map[string]*pending{},
 		past: past{indexing: semaphore.NewWeighted(listingsAtOnce)}}

@@ -145,13 +145,10 @@ func (b *Bucket) ProveLock(ctx context.Context) error {
 }
 
 func (b *Bucket) requireObjectLock(ctx context.Context) error {
-	enabled := false
-	err := b.request(mayGetLockConfiguration, "").do(ctx, func(c *client) error {
-		out, err := c.GetObjectLockConfiguration(ctx, &s3.GetObjectLockConfigurationInput{Bucket: &b.at.bucket})
-		enabled = err == nil && out.ObjectLockConfiguration != nil &&
-			out.ObjectLockConfiguration.ObjectLockEnabled == types.ObjectLockEnabledEnabled
-		return err
-	})
+	out, err := call(ctx, b.request(mayGetLockConfiguration, ""), (*client).GetObjectLockConfiguration,
+		&s3.GetObjectLockConfigurationInput{Bucket: &b.at.bucket})
+	enabled := err == nil && out.ObjectLockConfiguration != nil &&
+		out.ObjectLockConfiguration.ObjectLockEnabled == types.ObjectLockEnabledEnabled
 	if f := failureIn(err); err == nil && !enabled || f.hasNoLock() || f.status == http.StatusNotImplemented {
 		return b.cannotLock("the bucket does not have object lock enabled")
 	}
@@ -203,12 +200,9 @@ func (b *Bucket) ExtendLock(ctx context.Context, name string) error {
 }
 
 func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) error {
-	err := b.request(mayPutRetention, name).do(ctx, func(c *client) error {
-		_, err := c.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name)),
-			Retention: &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance,
-				RetainUntilDate: &until}})
-		return err
-	})
+	retention := &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance, RetainUntilDate: &until}
+	_, err := call(ctx, b.request(mayPutRetention, name), (*client).PutObjectRetention,
+		&s3.PutObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name)), Retention: retention})
 	switch f := failureIn(err); {
 	case f.is(noSuchKey, "MethodNotAllowed"): // the latter for a delete marker
 		return b.notExist("lock", name)
@@ -222,14 +216,11 @@ func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) er
 
 // lockedUntil returns the end of a lock in compliance mode, or the zero time.
 func (b *Bucket) lockedUntil(ctx context.Context, name string) (until time.Time, err error) {
-	err = b.request(mayGetRetention, name).do(ctx, func(c *client) error {
-		out, err := c.GetObjectRetention(ctx,
-			&s3.GetObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
-		if err == nil && out.Retention != nil && out.Retention.Mode == types.ObjectLockRetentionModeCompliance {
-			until = aws.ToTime(out.Retention.RetainUntilDate)
-		}
-		return err
-	})
+	out, err := call(ctx, b.request(mayGetRetention, name), (*client).GetObjectRetention,
+		&s3.GetObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
+	if err == nil && out.Retention != nil && out.Retention.Mode == types.ObjectLockRetentionModeCompliance {
+		until = aws.ToTime(out.Retention.RetainUntilDate)
+	}
 	if failureIn(err).hasNoLock() {
 		err = nil
 	}

@@ -93,12 +93,9 @@ func (b *Bucket) checkPast(ctx context.Context) (time.Time, error) {
 	if b.past.checked.Load() {
 		return b.now()
 	}
-	versioned := false
-	err := b.request(mayGetVersioning, "").do(ctx, func(c *client) error {
-		out, err := c.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &b.at.bucket})
-		versioned = err == nil && out.Status != "" // a suspension keeps the earlier versions
-		return err
-	})
+	out, err := call(ctx, b.request(mayGetVersioning, ""), (*client).GetBucketVersioning,
+		&s3.GetBucketVersioningInput{Bucket: &b.at.bucket})
+	versioned := err == nil && out.Status != "" // a suspension keeps the earlier versions
 	if err == nil && !versioned || failureIn(err).status == http.StatusNotImplemented {
 		err = fault.New(fault.Usage, "%s: as-of= needs a bucket with versioning, and this one has none", b).
 			Keeping(unchanged).Remedy("remove as-of= from the URL; --at selects an earlier recovery point")

@@ -175,10 +175,8 @@ func (b *Bucket) remove(ctx context.Context, name string) error {
 	if k, err := b.check(ctx); err != nil || !k.exists {
 		return err
 	}
-	err := b.request(mayDelete, name).do(ctx, func(c *client) error {
-		_, err := c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
-		return err
-	})
+	_, err := call(ctx, b.request(mayDelete, name), (*client).DeleteObject,
+		&s3.DeleteObjectInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
 	if failureIn(err).is(noSuchKey) {
 		return nil
 	}

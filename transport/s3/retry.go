@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/cenkalti/backoff/v5"
 
 	"zodbrepl/internal/clock"
@@ -39,6 +40,13 @@ func (r *request) do(ctx context.Context, send func(*client) error) error {
 			return err
 		}
 	}
+}
+
+// call is do for an operation of the SDK whose answer needs no check, such as (*client).ListParts.
+func call[In, Out any](ctx context.Context, r *request,
+	operation func(*client, context.Context, In, ...func(*s3.Options)) (Out, error), in In) (out Out, err error) {
+	err = r.do(ctx, func(c *client) (err error) { out, err = operation(c, ctx, in); return err })
+	return out, err
 }
 
 // once calls send, and repeats it only after a rejection that new credentials, another region or a corrected clock may

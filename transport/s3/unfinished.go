@@ -42,33 +42,27 @@ func (u *upload) resume(ctx context.Context, content io.ReaderAt) error {
 
 // findOthers lists the unfinished uploads of the key, the newest first. One page is enough.
 func (u *upload) findOthers(ctx context.Context) error {
-	return u.bucket.request(mayListUploads, u.name).do(ctx, func(c *client) error {
-		out, err := c.ListMultipartUploads(ctx,
-			&s3.ListMultipartUploadsInput{Bucket: &u.bucket.at.bucket, Prefix: &u.key})
-		if err != nil {
-			return err
-		}
-		slices.SortStableFunc(out.Uploads, func(a, b types.MultipartUpload) int {
-			return aws.ToTime(b.Initiated).Compare(aws.ToTime(a.Initiated))
-		})
-		for _, there := range out.Uploads {
-			if aws.ToString(there.Key) == u.key {
-				u.others = append(u.others, aws.ToString(there.UploadId))
-			}
-		}
-		return nil
+	out, err := call(ctx, u.bucket.request(mayListUploads, u.name), (*client).ListMultipartUploads,
+		&s3.ListMultipartUploadsInput{Bucket: &u.bucket.at.bucket, Prefix: &u.key})
+	if err != nil {
+		return err
+	}
+	slices.SortStableFunc(out.Uploads, func(a, b types.MultipartUpload) int {
+		return aws.ToTime(b.Initiated).Compare(aws.ToTime(a.Initiated))
 	})
+	for _, there := range out.Uploads {
+		if aws.ToString(there.Key) == u.key {
+			u.others = append(u.others, aws.ToString(there.UploadId))
+		}
+	}
+	return nil
 }
 
 // matchingParts returns the parts of an upload, or nil if it cannot be adopted.
 func (u *upload) matchingParts(ctx context.Context, id string, content io.ReaderAt) (parts []part, err error) {
 	in := &s3.ListPartsInput{Bucket: &u.bucket.at.bucket, Key: &u.key, UploadId: &id}
 	for {
-		var page *s3.ListPartsOutput
-		err := u.bucket.request(mayListParts, u.name).do(ctx, func(c *client) (err error) {
-			page, err = c.ListParts(ctx, in)
-			return err
-		})
+		page, err := call(ctx, u.bucket.request(mayListParts, u.name), (*client).ListParts, in)
 		if failureIn(err).lostUpload() {
 			return nil, nil
 		} else if err != nil {
