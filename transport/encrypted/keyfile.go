@@ -52,10 +52,7 @@ func Generate(dir string) (*Key, error) {
 		return nil, err
 	}
 	k := newKey(metadata, data, data.Recipient())
-	err := durable.MakeDirs(filepath.Clean(dir))
-	if err == nil {
-		err = writeNew(dir, RecoveryFile, fmt.Sprintf(recoveryText, k.ID(), metadata, data))
-	}
+	err := writeNew(dir, RecoveryFile, fmt.Sprintf(recoveryText, k.ID(), metadata, data))
 	if err == nil {
 		err = k.writeWriter(dir)
 	}
@@ -72,11 +69,7 @@ func (k *Key) DeriveWriter(dir string) error {
 	if err := refuseExisting(dir, WriterFile); err != nil {
 		return err
 	}
-	err := durable.MakeDirs(filepath.Clean(dir))
-	if err == nil {
-		err = k.writeWriter(dir)
-	}
-	if err != nil {
+	if err := k.writeWriter(dir); err != nil {
 		return fault.Unwritable(WriterFile+" to "+dir, err, "give another directory").
 			Keeping("no existing key was changed")
 	}
@@ -97,8 +90,11 @@ func refuseExisting(dir string, names ...string) error {
 	return nil
 }
 
-// writeNew creates a file exclusively, whole and durable, for its owner only.
+// writeNew creates a file exclusively, whole and durable, for its owner only. It makes dir if necessary.
 func writeNew(dir, name, content string) error {
+	if err := durable.MakeDirs(filepath.Clean(dir)); err != nil {
+		return err
+	}
 	d, err := durable.OpenDir(dir)
 	if err != nil {
 		return err
