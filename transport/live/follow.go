@@ -183,10 +183,7 @@ func (m *master) take(ctx context.Context, f *os.File, data *filestorage.File) (
 	// The server makes a transaction durable after it has marked it as committed. No standby may have it before.
 	synced := make(chan error, 1)
 	go func() { synced <- f.Sync() }()
-	if err := m.add(ctx, data, end, synced); err != nil {
-		return 0, err
-	}
-	return 0, nil
+	return 0, m.add(ctx, data, end, synced)
 }
 
 // add puts the transactions up to a boundary into the journal, when they are durable in Data.fs. Its blobs are in the

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -129,15 +130,10 @@ func run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer lock.Close()
-	m := &master{Options: o, stream: newStream(o.Observer), delivered: delivered{news: make(chan struct{}, 1)}}
-	return m.serve(ctx)
-}
-
-// serve is run with the lock.
-func (m *master) serve(ctx context.Context) error {
+	m := &master{Options: o, stream: newStream(o.Observer), delivered: delivered{news: make(chan struct{}, 1)},
+		sweepers: map[string]*sweeper{}}
 	inner, stop := context.WithCancelCause(ctx)
 	var sending sync.WaitGroup
-	m.sweepers = map[string]*sweeper{}
 	for _, t := range append([]Target{{Place: m.Repository}}, m.Targets...) {
 		s := &sender{Target: t, repository: m.Repository, stream: m.stream, log: m.Log, stop: stop,
 			delivered: m.deliver, tidy: m.tidy, removeOlder: m.removeOlder, durableEvery: m.DurableEvery}
@@ -150,7 +146,7 @@ func (m *master) serve(ctx context.Context) error {
 	}
 	sending.Go(func() { m.record(inner) })
 	sending.Go(func() { m.stepAside(inner, stop) })
-	err := m.run(inner)
+	err = m.run(inner)
 	stop(err)
 	sending.Wait()
 	cause := context.Cause(inner)
@@ -170,21 +166,13 @@ func (m *master) serve(ctx context.Context) error {
 }
 
 func (o Options) withDefaults() Options {
-	if o.Every == 0 {
-		o.Every = DefaultEvery
-	}
-	if o.Size == 0 {
-		o.Size = DefaultSize
-	}
-	if o.Poll == 0 {
-		o.Poll = DefaultPoll
-	}
+	o.Every = cmp.Or(o.Every, DefaultEvery)
+	o.Size = cmp.Or(o.Size, DefaultSize)
+	o.Poll = cmp.Or(o.Poll, DefaultPoll)
 	if o.Observer == nil {
 		o.Observer = unobserved{}
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return o
 }
 
@@ -323,41 +311,41 @@ func (m *master) begin(ctx context.Context) error {
 	}
 	m.hint = sight.Hint()
 	head := sight.Line().At
-	if head != m.head {
-		if err := m.mustHaveWritten(ctx, log, head); err != nil {
-			return err
-		}
-		r, ok, err := log.NewestIncrement(ctx, head)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			return fault.New(fault.Gap, "%s has no increment", m.Repository).
-				Remedy("check the repository: %s", fault.Run("list"))
-		}
-		magic := m.magic
-		if r.Data.Chain != m.chain {
-			if magic, err = repository.MagicOf(ctx, m.Repository, r); err != nil {
-				return err
-			}
-		}
-		h := journal.Header{Lineage: r.Lineage, Entry: head, Boundary: r.Data.Boundary}
-		enc, begin, err := journal.Begin(h)
-		if err != nil {
-			return err
-		}
-		if m.enc != nil && magic == m.magic {
-			m.lead(ctx, head, h.Boundary)
-		}
-		m.head, m.at, m.enc, m.size = head, h.Boundary, enc, 0
-		m.chain, m.magic = r.Data.Chain, magic
-		if r.Kind == history.Full || m.brought.Position < m.at.Position {
-			m.brought = m.at
-		}
-		m.stream.begin(head.Name, begin)
+	if head == m.head {
+		m.stream.ship()
 		return nil
 	}
-	m.stream.ship()
+	if err := m.mustHaveWritten(ctx, log, head); err != nil {
+		return err
+	}
+	r, ok, err := log.NewestIncrement(ctx, head)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return fault.New(fault.Gap, "%s has no increment", m.Repository).
+			Remedy("check the repository: %s", fault.Run("list"))
+	}
+	magic := m.magic
+	if r.Data.Chain != m.chain {
+		if magic, err = repository.MagicOf(ctx, m.Repository, r); err != nil {
+			return err
+		}
+	}
+	h := journal.Header{Lineage: r.Lineage, Entry: head, Boundary: r.Data.Boundary}
+	enc, begin, err := journal.Begin(h)
+	if err != nil {
+		return err
+	}
+	if m.enc != nil && magic == m.magic {
+		m.lead(ctx, head, h.Boundary)
+	}
+	m.head, m.at, m.enc, m.size = head, h.Boundary, enc, 0
+	m.chain, m.magic = r.Data.Chain, magic
+	if r.Kind == history.Full || m.brought.Position < m.at.Position {
+		m.brought = m.at
+	}
+	m.stream.begin(head.Name, begin)
 	return nil
 }
 

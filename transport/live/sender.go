@@ -314,15 +314,10 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 			}()
 		}
 	}
-	if !s.beside {
-		err = <-s.shipping
-	} else {
-		select {
-		case err = <-s.shipping:
-		default:
-			return nil
-		}
+	if s.beside && len(s.shipping) == 0 {
+		return nil
 	}
+	err = <-s.shipping
 	s.shipping = nil
 	if err == nil && s.increments == (history.Name{}) {
 		err = s.tidy(ctx, s.Place, s.asked.entry)
