@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -15,6 +14,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 const useArchive = "to use the store for backups and recovery, but not for promotions, add archive=yes to the URL"
@@ -124,15 +124,9 @@ func (b *Bucket) compare(ctx context.Context, name string, p *payload) (holding,
 	if d.size != p.size {
 		return other, nil
 	}
-	ours, theirs := make([]byte, min(p.size, chunkSize)), make([]byte, min(p.size, chunkSize))
-	for at := int64(0); at < p.size; at += chunkSize {
-		n := min(chunkSize, p.size-at)
-		if _, err := io.ReadFull(d, theirs[:n]); err != nil {
-			return other, err
-		}
-		if err := readAt(p.content, ours[:n], p.at+at); err != nil || !bytes.Equal(ours[:n], theirs[:n]) {
-			return other, err
-		}
+	c := &streams.Comparer{With: p.content, Pos: p.at, End: p.at + p.size}
+	if err := c.Compare(d); err != nil || c.Pos < c.End {
+		return other, err
 	}
 	return same, nil
 }
