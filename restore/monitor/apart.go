@@ -86,7 +86,9 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File) error {
 			c.regained = newest
 			s.Findings = slices.DeleteFunc(s.Findings, func(f RecordedFinding) bool { return f == refusal })
 		}
-		refused, isForeign = cmp.Or(refused, v.Lost), isForeign || v.Relation == continuity.Foreign
+		if i == 0 { // another copy may be a stale one
+			refused, isForeign = cmp.Or(refused, v.Lost), isForeign || v.Relation == continuity.Foreign
+		}
 		apart := v.Refusal(s.Data, c.Where, s.blobs)
 		c.apart = apart != nil || superseded && c.newest.Entry.Epoch > s.Epoch
 		isUnexplained := v.Relation == continuity.Unknown || v.Relation == continuity.Damaged && !k.HasEnd
