@@ -225,6 +225,8 @@ func TestNoFullBridgesToAnotherHistory(t *testing.T) {
 			goBack(m, target)
 			m.refuses(target, fault.Diverged)
 			m.pack()
+			m.backup()
+			require.NoError(m.t, os.Remove(m.g.Path()+".old")) // it would show that the pack explains nothing
 			m.moveOn()
 		},
 		"another host was promoted to an epoch that the repository begins after": func(m *master, target string) {
