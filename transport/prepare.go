@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"github.com/google/uuid"
@@ -117,7 +116,7 @@ func (s *shipment) noteSource(ctx context.Context) {
 		return
 	}
 	note, err := json.Marshal(hints.Hint{Host: s.hint.Host,
-		Told: map[string]string{"repository": s.Repository.String(), "data": s.data}})
+		Told: map[string]string{"repository": s.Repository.String(), "data": s.data, "target": LocalDir(s.where)}})
 	if err == nil && backend.WriteFile(ctx, s.target, "hints/"+sourceNote, note) == nil {
 		s.reported().IsNewReason(sourceNote, about)
 	}
@@ -128,11 +127,13 @@ func (s *shipment) noteSource(ctx context.Context) {
 // if the repository is empty, or ends in an earlier epoch: Prepare then continues what the directory has.
 func RefuseTarget(ctx context.Context, dir backend.Dir, data string) error {
 	note := hints.Read(ctx, dir, sourceNote).Told
-	source := backend.Dir(note["repository"])
-	if path, err := incremental.ResolveData(data); source == "" || err != nil ||
-		note["data"] != history.Printable(path) || errors.Is(checkPlace(ctx, source, dir.String()), fault.Usage) {
-		return nil // the last: the target was moved to the path of the repository
+	if note == nil || !isSameDir(ctx, dir, backend.Dir(note["target"])) { // a copy of a target is none
+		return nil
 	}
+	if path, err := incremental.ResolveData(data); err != nil || note["data"] != history.Printable(path) {
+		return nil
+	}
+	source := backend.Dir(note["repository"])
 	here := repository.ReadLog(dir).Sight(ctx, history.Line{}, history.Hint{})
 	own, err := timeout.Get(ctx, timeout.Limit{Where: source, After: defaultTimeout}, func() (history.Sight, error) {
 		s := repository.ReadLog(source).Sight(ctx, history.Line{}, history.Hint{})

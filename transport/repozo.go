@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"slices"
 
 	"zodbrepl/incremental/backend"
@@ -12,15 +13,33 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/problem"
 )
 
 // warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
-// It lists the repository only if something has changed it since the last backup.
-func warnOfUnlogged(ctx context.Context, o ShipOptions) {
-	own := hints.Own(ctx, o.Repository)
-	if o.AfterBackup || !hasBackedUp(ctx, o.Repository) || own.Tidy.Unchanged(o.Repository) {
-		return
+// It lists the repository only if its directory has changed since the last backup, and since the last shipment, at
+// whose end done records that: a shipment may add a lock file.
+func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
+	if o.AfterBackup || !hasBackedUp(ctx, o.Repository) {
+		return func() {}
 	}
+	// isNew records the time of the directory in a hint, and reports whether that had another.
+	isNew := func(h *hints.Hint) bool {
+		fi, err := os.Stat(o.Repository.String())
+		return err == nil && !hints.Own(ctx, o.Repository).Tidy.Unchanged(o.Repository) &&
+			(*problem.Tracker)(&h.Told).IsNewReason("directory", fi.ModTime().UTC().String())
+	}
+	if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
+		reportUnlogged(ctx, o)
+	}
+	return func() {
+		if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
+			remember(ctx, o, sourceHint, h)
+		}
+	}
+}
+
+func reportUnlogged(ctx context.Context, o ShipOptions) {
 	c, err := catalog.Read(ctx, o.Repository, catalog.Options{Skim: true})
 	if err != nil || c.Usable() != nil || repository.TryLock(o.Repository) != nil { // a backup may be publishing it
 		return

@@ -102,7 +102,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnOfUnlogged(ctx, o)
+	defer warnOfUnlogged(ctx, o)()
 	results := make([]TargetResult, len(o.Targets))
 	errs, damage := make([]error, len(o.Targets)), make([]error, len(o.Targets))
 	var wg sync.WaitGroup
@@ -165,26 +165,27 @@ func remember(ctx context.Context, o ShipOptions, name string, h hints.Hint) {
 	}
 }
 
-// checkPlace refuses a name that OpenWith refuses, and the repository itself. A target that does not answer at once is
-// not the repository, which was read before.
+// checkPlace refuses a name that OpenWith refuses, and the repository itself.
 func checkPlace(ctx context.Context, repo backend.Dir, where string) error {
 	at, _, err := parse(where)
-	if err != nil {
-		return err
+	if err == nil && isSameDir(ctx, repo, backend.Dir(at.dir)) {
+		return fault.New(fault.Usage, "target %s is the repository itself", where).
+			Keeping("nothing was sent").Remedy("give a directory on another host, or at least on another disk")
 	}
-	dir := backend.Dir(at.dir)
+	return err
+}
+
+// isSameDir reports whether a directory is the repository. One that does not answer at once is not: the repository was
+// read before.
+func isSameDir(ctx context.Context, repo, dir backend.Dir) bool {
 	var from, to os.FileInfo
-	err = timeout.Do(ctx, timeout.Limit{Where: dir, After: time.Second}, func() (err error) {
+	err := timeout.Do(ctx, timeout.Limit{Where: dir, After: time.Second}, func() (err error) {
 		if from, err = os.Stat(string(repo)); err == nil {
 			to, err = os.Stat(string(dir))
 		}
 		return err
 	})
-	if err == nil && os.SameFile(from, to) {
-		return fault.New(fault.Usage, "target %s is the repository itself", where).
-			Keeping("nothing was sent").Remedy("give a directory on another host, or at least on another disk")
-	}
-	return nil
+	return err == nil && os.SameFile(from, to)
 }
 
 // explained returns the failure that a verdict is. An error of the place itself has a remedy of its own.
