@@ -45,7 +45,7 @@ func (v *verifier) blobs(ctx context.Context, chains []repository.Chain) error {
 	c.incs = append(c.incs, v.past.Stale...)
 	if live, err := v.past.Journal(ctx, v.repo.Source()); err == nil {
 		c.incs = append(c.incs, live)
-	} else if !errors.Is(err, fault.Diverged) && !isDamage(err) && !errors.Is(err, backend.ErrSealed) {
+	} else if !errors.Is(err, fault.Diverged) && !fault.IsDamage(err) && !errors.Is(err, backend.ErrSealed) {
 		return err // the others are no part of the history, or are reported elsewhere
 	}
 	lines := int64(0)

@@ -2,18 +2,15 @@ package verify
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/fault"
 )
 
 // found has the first damage that a verification has found in each of its subjects.
@@ -24,12 +21,6 @@ type found struct {
 	compared    bool // the blob directory was
 	// incomplete is true if a part of the repository has a fault or could not be read.
 	incomplete bool
-}
-
-// isDamage reports whether an error shows damage, and not a cause that may pass, such as a lost connection.
-func isDamage(err error) bool {
-	return !errors.Is(err, fault.LaterFormat) &&
-		(errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, syscall.EIO))
 }
 
 // openFindings reads the record of findings before the verification begins. It returns nil if none is kept.

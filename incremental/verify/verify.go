@@ -239,7 +239,7 @@ func newVerifier(repo *repository.Repository, past *repository.Past, o Options, 
 
 // fail counts a fault of the repository.
 func (v *verifier) fail(err error) {
-	if v.found.incomplete = true; v.found.repository == nil && isDamage(err) {
+	if v.found.incomplete = true; v.found.repository == nil && fault.IsDamage(err) {
 		v.found.repository = err
 	}
 	v.note(err)
