@@ -2,7 +2,6 @@ package verify
 
 import (
 	"context"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -41,15 +40,12 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	if record == nil {
 		return
 	}
-	log, depth := v.Log, finding.Thorough
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	depth := finding.Thorough
 	if v.Quick {
 		depth = finding.Broad
 	}
 	if v.found.repository != nil || v.readAllSince(record) {
-		record.Settle(ctx, log, finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
+		record.Settle(ctx, v.Log, finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
 	}
 	if v.found.repository != nil && v.MaxTime == 0 && v.writes() { // a round that has read a part proves nothing
 		h := hints.Read(ctx, v.Local, layout.VerifiedHint)
@@ -69,36 +65,36 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	}
 	isMasters, isCurrent := v.isBackedUp(ctx, record), v.StandbyEntry.Compare(newest) >= 0
 	if isMasters {
-		v.recordBlobs(ctx, log, record, true)
+		v.recordBlobs(ctx, record, true)
 	}
 	if v.StandbyData != "" {
-		v.recordBlobs(ctx, log, finding.Open(ctx, v.StandbyData, nil), isCurrent)
+		v.recordBlobs(ctx, finding.Open(ctx, v.StandbyData, nil), isCurrent)
 	}
 	const unrecorded = "this result is not recorded as a finding, so check does not report it"
 	switch {
 	case isMasters:
 	case v.StandbyData == "" && (v.found.blobSizes != nil || v.found.blobContent != nil):
-		log.Warn(unrecorded, "directory", v.Blobs, "reason", "the directory is not known to be backed up into this "+
+		v.Log.Warn(unrecorded, "directory", v.Blobs, "reason", "the directory is not known to be backed up into this "+
 			"repository, nor to be a standby's", "next", "if it is the master's, verify it with the master's own "+
 			"repository, not a target; if it is a standby's, give the --storage of that standby")
 	case !isCurrent && v.found.blobSizes != nil && v.found.blobContent == nil:
-		log.Warn(unrecorded, "directory", v.Blobs, "reason", "the standby may have yet to get these blobs",
+		v.Log.Warn(unrecorded, "directory", v.Blobs, "reason", "the standby may have yet to get these blobs",
 			"next", "run verify again when the standby is current")
 	}
 }
 
 // recordBlobs records the result for the blob directory. Unless it isCurrent, blobs may still be on their way.
-func (v *verifier) recordBlobs(ctx context.Context, log *slog.Logger, record *finding.Record, isCurrent bool) {
+func (v *verifier) recordBlobs(ctx context.Context, record *finding.Record, isCurrent bool) {
 	dir, err := filepath.Abs(v.Blobs)
 	if err != nil {
 		dir = v.Blobs
 	}
 	if isCurrent || v.found.blobSizes == nil {
-		record.Settle(ctx, log, finding.DamagedBlobs, finding.Broad, dir, v.found.blobSizes)
+		record.Settle(ctx, v.Log, finding.DamagedBlobs, finding.Broad, dir, v.found.blobSizes)
 	}
 	readAll := !v.Quick && !v.turn.cut && !v.turn.continued && v.found.blobSizes == nil
 	if v.found.blobContent != nil || readAll {
-		record.Settle(ctx, log, finding.DamagedBlobs, finding.Thorough, dir, v.found.blobContent)
+		record.Settle(ctx, v.Log, finding.DamagedBlobs, finding.Thorough, dir, v.found.blobContent)
 	}
 }
 

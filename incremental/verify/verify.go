@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,10 +114,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err != nil {
 		return res, err
 	}
-	v, completed := newVerifier(repo, past, o, &res), false
-	for _, c := range chains {
-		v.total += c.End()
-	}
+	v, completed := newVerifier(repo, past, chains, o, &res), false
 	record := v.openFindings(ctx)
 	defer func() { // damage stays known if the verification cannot be completed
 		v.found.incomplete = v.found.incomplete || !completed
@@ -179,10 +177,7 @@ func Chains(ctx context.Context, repo *repository.Repository, chains []repositor
 	if err != nil {
 		return nil, err
 	}
-	v := newVerifier(repo, past, o, &Result{})
-	for _, c := range chains {
-		v.total += c.End()
-	}
+	v := newVerifier(repo, past, chains, o, &Result{})
 	for _, c := range chains {
 		v.problems(c.Problems)
 		if err := v.chain(ctx, c); err != nil {
@@ -231,10 +226,15 @@ type verifier struct {
 	total int64
 }
 
-func newVerifier(repo *repository.Repository, past *repository.Past, o Options, res *Result) *verifier {
+func newVerifier(repo *repository.Repository, past *repository.Past, chains []repository.Chain, o Options,
+	res *Result) *verifier {
 	jobs := codec.Jobs(o.Jobs, maxJobs)
-	return &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs,
-		free: semaphore.NewWeighted(int64(jobs))}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	v := &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs, free: semaphore.NewWeighted(int64(jobs))}
+	for _, c := range chains {
+		v.total += c.End()
+	}
+	return v
 }
 
 // fail counts a fault of the repository.
@@ -253,9 +253,7 @@ func (v *verifier) failBlobs(err error) {
 }
 
 func (v *verifier) note(err error) {
-	if v.first == nil {
-		v.first = err
-	}
+	v.first = cmp.Or(v.first, err)
 	v.count++
 }
 
