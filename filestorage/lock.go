@@ -210,11 +210,7 @@ func CheckLock(dataPath string) error {
 }
 
 func flock(f *os.File, how int) error {
-	for {
-		if err := unix.Flock(int(f.Fd()), how); err != unix.EINTR {
-			return err
-		}
-	}
+	return durable.Uninterrupted(func() error { return unix.Flock(int(f.Fd()), how) })
 }
 
 // readPID returns the number that the lock file begins with, 0 for none.

@@ -148,7 +148,8 @@ func (d Dir) Publish(ctx context.Context, name, to string) error {
 	temp, base := path.Base(name)+durable.TempSuffix, path.Base(to)
 	err = old.giveName(ctx, temp, dir, base)
 	crashpoint.At(ctx, "name given")
-	if err != nil && !sameFile(old, temp, dir, base) { // if it is, an earlier Publish died, or NFS repeated a request
+	// If the names are linked, an earlier Publish died, or NFS repeated a request.
+	if err != nil && !durable.IsLinked(old.fd(), temp, dir.fd(), base) {
 		if errors.Is(err, fs.ErrExist) {
 			return Taken(d, to)
 		}
@@ -163,14 +164,6 @@ func (d Dir) Publish(ctx context.Context, name, to string) error {
 	}
 	crashpoint.At(ctx, "name durable")
 	return nil
-}
-
-// sameFile reports whether two names are of one file.
-func sameFile(a *folder, nameA string, b *folder, nameB string) bool {
-	var one, other unix.Stat_t
-	err := errors.Join(unix.Fstatat(a.fd(), nameA, &one, unix.AT_SYMLINK_NOFOLLOW),
-		unix.Fstatat(b.fd(), nameB, &other, unix.AT_SYMLINK_NOFOLLOW))
-	return err == nil && one.Dev == other.Dev && one.Ino == other.Ino
 }
 
 // giveName gives a file of the directory another name, exclusively. It links the file, or renames it where there are

@@ -210,14 +210,9 @@ func syncNames(dirs ...*os.File) error {
 	errs := make([]error, len(dirs))
 	var wg sync.WaitGroup
 	for i, dir := range dirs {
-		if slices.ContainsFunc(dirs[:i], func(d *os.File) bool { return d.Name() == dir.Name() }) {
-			continue
+		if !slices.ContainsFunc(dirs[:i], func(d *os.File) bool { return d.Name() == dir.Name() }) {
+			wg.Go(func() { errs[i] = durable.SyncNames(dir) })
 		}
-		wg.Go(func() {
-			if err := dir.Sync(); !isOneOf(err, unix.EINVAL, unix.ENOTSUP) {
-				errs[i] = err
-			}
-		})
 	}
 	wg.Wait()
 	return errors.Join(errs...)

@@ -35,7 +35,7 @@ func RenameNew(dir *os.File, from string, into *os.File, to string) error {
 	if err == unix.EINVAL {
 		linked := unix.Linkat(at, from, there, to, 0)
 		switch {
-		case linked == nil, linked == unix.EEXIST && isLinked(at, from, there, to):
+		case linked == nil, linked == unix.EEXIST && IsLinked(at, from, there, to):
 			err = unix.Unlinkat(at, from, 0)
 		case linked == unix.EEXIST:
 			err = linked
@@ -49,8 +49,8 @@ func RenameNew(dir *os.File, from string, into *os.File, to string) error {
 		Err: err}
 }
 
-// isLinked reports whether two names are of one file.
-func isLinked(at int, from string, there int, to string) bool {
+// IsLinked reports whether two names are of one file.
+func IsLinked(at int, from string, there int, to string) bool {
 	var a, b unix.Stat_t
 	return unix.Fstatat(at, from, &a, unix.AT_SYMLINK_NOFOLLOW) == nil &&
 		unix.Fstatat(there, to, &b, unix.AT_SYMLINK_NOFOLLOW) == nil && a.Dev == b.Dev && a.Ino == b.Ino
@@ -199,7 +199,7 @@ func Rename(from, to string) error {
 		if err != nil {
 			return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
 		}
-		return syncNames(dir)
+		return SyncNames(dir)
 	})
 }
 
@@ -231,7 +231,7 @@ func removeIn(path string, files []string) error {
 			errs = append(errs, &os.PathError{Op: "remove", Path: p, Err: err})
 		}
 	}
-	return errors.Join(append(errs, syncNames(dir))...)
+	return errors.Join(append(errs, SyncNames(dir))...)
 }
 
 // SyncDir makes the names in a directory durable. It returns nil where the file system cannot do so: such a file
@@ -242,10 +242,11 @@ func SyncDir(path string) error {
 		return err
 	}
 	defer dir.Close()
-	return syncNames(dir)
+	return SyncNames(dir)
 }
 
-func syncNames(dir *os.File) error {
+// SyncNames is SyncDir for an open directory.
+func SyncNames(dir *os.File) error {
 	if err := dir.Sync(); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTSUP) {
 		return err
 	}

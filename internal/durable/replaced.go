@@ -22,8 +22,8 @@ func KeepReplaced(path string) (kept string, err error) {
 		for at, n := int(dir.Fd()), 1; ; n++ {
 			kept = ReplacedName(path, n)
 			switch err := Uninterrupted(func() error { return unix.Linkat(at, name, at, ReplacedName(name, n), 0) }); {
-			case err == nil, isLinked(at, name, at, ReplacedName(name, n)):
-				return syncNames(dir)
+			case err == nil, IsLinked(at, name, at, ReplacedName(name, n)):
+				return SyncNames(dir)
 			case err != unix.EEXIST:
 				return &os.LinkError{Op: "link", Old: path, New: kept, Err: err}
 			}
