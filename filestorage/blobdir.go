@@ -142,7 +142,7 @@ func MakeBlobDir(dir string, layout BlobLayout) error {
 	if err := durable.MustBeMounted(dir); err != nil {
 		return err
 	}
-	if err := makeDir(dir, 0o770|fs.ModeSetgid); err != nil {
+	if err := durable.MakeSubdir(dir, 0o770|fs.ModeSetgid); err != nil {
 		return err
 	}
 	marker := filepath.Join(dir, BlobLayoutFile)
@@ -156,25 +156,5 @@ func MakeBlobDir(dir string, layout BlobLayout) error {
 	if err := durable.Share(marker); err != nil {
 		return err
 	}
-	return makeDir(filepath.Join(dir, blobTempDir), fs.ModePerm|fs.ModeSetgid)
-}
-
-// makeDir makes a directory that belongs to whom the one around it belongs, with those of its rights that mode has.
-func makeDir(path string, mode fs.FileMode) error {
-	d, err := durable.MakeDir(path)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	up, err := os.Stat(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	if err := durable.SetRights(d, up, up.Mode()&mode); err != nil {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(path))
+	return durable.MakeSubdir(filepath.Join(dir, blobTempDir), fs.ModePerm|fs.ModeSetgid)
 }

@@ -17,10 +17,15 @@ func MakeDirs(path string) error {
 	if err := MakeDirs(parent); err != nil {
 		return err
 	}
-	above, err := os.Stat(parent)
-	if err != nil {
+	if _, err := os.Stat(parent); err != nil { // it may be a link to nothing
 		return err
 	}
+	return MakeSubdir(path, 0o770|fs.ModeSetgid)
+}
+
+// MakeSubdir makes a directory, durably, unless it exists. It gets the owner and the group of its parent, and those of
+// the parent's rights that mask has.
+func MakeSubdir(path string, mask fs.FileMode) error {
 	d, err := MakeDir(path)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -29,5 +34,9 @@ func MakeDirs(path string) error {
 		return err
 	}
 	defer d.Close()
-	return errors.Join(SetRights(d, above, above.Mode()&(0o770|fs.ModeSetgid)), SyncDir(parent))
+	parent, err := os.Stat(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(SetRights(d, parent, parent.Mode()&mask), SyncDir(filepath.Dir(path)))
 }
