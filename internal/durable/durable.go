@@ -57,11 +57,13 @@ func IsLinked(at int, from string, there int, to string) bool {
 }
 
 // QuarantineName returns the nth name, from 1 on, that a file may get to leave its own: the first may be taken.
-func QuarantineName(name string, n int) string {
+func QuarantineName(name string, n int) string { return numbered(name, n, QuarantineSuffix) }
+
+func numbered(name string, n int, suffix string) string {
 	if n == 1 {
-		return name + QuarantineSuffix
+		return name + suffix
 	}
-	return fmt.Sprintf("%s.%d%s", name, n, QuarantineSuffix)
+	return fmt.Sprintf("%s.%d%s", name, n, suffix)
 }
 
 // WriteFile replaces the file at path by content. A crash leaves the old file or the new one, whole, and perhaps a
@@ -97,22 +99,16 @@ func write(path string, fill func(*os.File) error) error {
 	if err != nil {
 		return err
 	}
-	err = fill(f)
-	if err = errors.Join(err, finish(f, err == nil)); err == nil {
+	if err = fill(f); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
 		err = Rename(tmp, path)
 	}
 	if err != nil {
 		_ = Remove(tmp)
 	}
 	return err
-}
-
-func finish(f *os.File, sync bool) error {
-	var err error
-	if sync {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
 }
 
 // Create makes a new file, which only its owner may read, in the place of a file that a crash left. Anything but a

@@ -28,7 +28,7 @@ var listeners struct {
 // use as they are. It is called once for a Data.fs's directory, a repository or a blob directory, with an error that
 // has a next step. If several functions are registered, the newest one is called.
 func OnForeign(report func(dir string, err error)) (stop func()) {
-	l := &listener{report: report}
+	l := &listener{report: report, told: map[string]bool{}}
 	listeners.Lock()
 	defer listeners.Unlock()
 	listeners.all = append(listeners.all, l)
@@ -49,9 +49,6 @@ func firstIn(dir string) *listener {
 	l := listeners.all[len(listeners.all)-1]
 	if l.told[dir] {
 		return nil
-	}
-	if l.told == nil {
-		l.told = map[string]bool{}
 	}
 	l.told[dir] = true
 	return l

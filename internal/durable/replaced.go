@@ -1,19 +1,13 @@
 package durable
 
 import (
-	"fmt"
 	"os"
 
 	"golang.org/x/sys/unix"
 )
 
 // ReplacedName returns the nth name, from 1 on, for a file that is kept when another takes its place.
-func ReplacedName(path string, n int) string {
-	if n == 1 {
-		return path + ".replaced"
-	}
-	return fmt.Sprintf("%s.%d.replaced", path, n)
-}
+func ReplacedName(path string, n int) string { return numbered(path, n, ".replaced") }
 
 // KeepReplaced gives the file at path its first free ReplacedName as a second name, durably, and returns it. That
 // needs no space, and no read of a failing disk. After a crash, the next call returns the same name.
