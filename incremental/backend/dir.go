@@ -201,9 +201,9 @@ func (d Dir) Rename(ctx context.Context, from, to string) error {
 		return unix.Renameat(old.fd(), path.Base(from), dir.fd(), path.Base(to))
 	})
 	if err != nil {
-		return d.explainWrite(&os.LinkError{Op: "rename", Old: d.Path(from), New: d.Path(to), Err: err})
+		return d.ExplainWrite(&os.LinkError{Op: "rename", Old: d.Path(from), New: d.Path(to), Err: err})
 	}
-	return d.explainWrite(syncBoth(old, dir))
+	return d.ExplainWrite(syncBoth(old, dir))
 }
 
 // Remove implements Place. Several files of one directory take one fsync: a journal keeps the order of their removal.
@@ -235,7 +235,7 @@ func (d Dir) removeIn(ctx context.Context, sub string, names []string) error {
 			break
 		}
 	}
-	return d.explainWrite(errors.Join(err, dir.sync()))
+	return d.ExplainWrite(errors.Join(err, dir.sync()))
 }
 
 // Durable implements Place. A local file system has fsync.

@@ -83,7 +83,7 @@ func (d Dir) create(ctx context.Context, c Creation) (again bool, err error) {
 		if isOneOf(err, fs.ErrNotExist, fs.ErrExist) { // the directory was removed, or a server made the file twice
 			return true, n.Unknown(err)
 		}
-		return false, n.d.explainWrite(err)
+		return false, n.d.ExplainWrite(err)
 	}
 	crashpoint.At(ctx, "temporary file written")
 	if err := ctx.Err(); err != nil {
@@ -153,14 +153,14 @@ func (d Dir) Publish(ctx context.Context, name, to string) error {
 		if errors.Is(err, fs.ErrExist) {
 			return Taken(d, to)
 		}
-		return d.explainWrite(&os.LinkError{Op: "link", Old: d.temp(name), New: d.Path(to), Err: err})
+		return d.ExplainWrite(&os.LinkError{Op: "link", Old: d.temp(name), New: d.Path(to), Err: err})
 	}
 	if err := old.unlink(temp); err != nil {
-		return d.explainWrite(err)
+		return d.ExplainWrite(err)
 	}
 	crashpoint.At(ctx, "temporary file removed")
 	if err := syncBoth(old, dir); err != nil {
-		return d.explainWrite(err)
+		return d.ExplainWrite(err)
 	}
 	crashpoint.At(ctx, "name durable")
 	return nil
@@ -210,11 +210,11 @@ func (n *newFile) settle(ctx context.Context, cause error) (again bool, err erro
 	case isOneOf(cause, fs.ErrNotExist, fs.ErrExist):
 		return true, n.Unknown(cause) // the temporary file, or what had the name, was removed
 	case errors.As(cause, &told), isOneOf(cause, definite...):
-		return false, n.d.explainWrite(cause)
+		return false, n.d.ExplainWrite(cause)
 	case rerr != nil:
 		return false, n.Unknown(errors.Join(cause, rerr))
 	}
-	return false, n.d.explainWrite(cause)
+	return false, n.d.ExplainWrite(cause)
 }
 
 // definite are answers of a file system that has done nothing.

@@ -64,7 +64,7 @@ func (d Dir) folder(ctx context.Context, sub string, create bool) (*folder, erro
 	case isOneOf(err, unix.ENOTDIR, unix.ELOOP):
 		return nil, NotFile(d, sub, modeAt(root, sub), "directory")
 	case missing && create:
-		return nil, d.explainWrite(err)
+		return nil, d.ExplainWrite(err)
 	case missing:
 		return nil, err
 	}
@@ -228,10 +228,5 @@ func modeAt(dir *os.File, name string) fs.FileMode {
 }
 
 func isOneOf(err error, kinds ...error) bool {
-	for _, e := range kinds {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }

@@ -33,12 +33,12 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 	temp := path.Base(name) + durable.TempSuffix
 	f, err := dir.make(temp, 0)
 	if err != nil {
-		return 0, d.explainWrite(err)
+		return 0, d.ExplainWrite(err)
 	}
 	defer func() { f.Close() }()
 	var there unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &there); err != nil {
-		return 0, d.explainWrite(err)
+		return 0, d.ExplainWrite(err)
 	}
 	same := &streams.Comparer{With: content, End: min(there.Size, size)}
 	if there.Size > 0 {
@@ -51,15 +51,15 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 		// A Publish died before it removed the temporary name: the published file must not change.
 		f.Close()
 		if err := dir.unlink(temp); err != nil {
-			return 0, d.explainWrite(err)
+			return 0, d.ExplainWrite(err)
 		}
 		if f, err = dir.make(temp, os.O_EXCL); err != nil {
-			return 0, d.explainWrite(err)
+			return 0, d.ExplainWrite(err)
 		}
 		done = 0
 	}
 	if err := f.Truncate(done); err != nil {
-		return 0, d.explainWrite(err)
+		return 0, d.ExplainWrite(err)
 	}
 	in := &streams.Meter{Ctx: ctx, R: io.NewSectionReader(content, done, size-done)}
 	if progress != nil {
@@ -71,17 +71,17 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 	case in.Err != nil:
 		return sent, fmt.Errorf("reading %s to ship it: %w", name, in.Err)
 	case err != nil:
-		return sent, d.explainWrite(err)
+		return sent, d.ExplainWrite(err)
 	case done+sent < size:
 		return sent, fmt.Errorf("reading %s to ship it: %w", name, io.ErrUnexpectedEOF)
 	}
 	fi, err := f.Stat()
 	if err != nil {
-		return sent, d.explainWrite(err)
+		return sent, d.ExplainWrite(err)
 	}
 	if err := syncAndClose(ctx, f); err != nil {
 		// Linux reports the failure once, and keeps the bytes in memory: the next Put would find them equal.
-		return sent, d.explainWrite(errors.Join(err, dir.unlink(temp)))
+		return sent, d.ExplainWrite(errors.Join(err, dir.unlink(temp)))
 	}
 	if fi.Size() != size {
 		return sent, fmt.Errorf("%s: %d bytes arrived, should be %d", d.temp(name), fi.Size(), size)
@@ -94,11 +94,11 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 func (d Dir) CreateTemp(name string) (*os.File, error) {
 	f, err := durable.Create(d.temp(name))
 	if err != nil {
-		return nil, d.explainWrite(err)
+		return nil, d.ExplainWrite(err)
 	}
 	if err := d.giveRights(f, FileMode); err != nil {
 		f.Close()
-		return nil, d.explainWrite(err)
+		return nil, d.ExplainWrite(err)
 	}
 	return f, nil
 }
@@ -118,7 +118,7 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 			return err
 		}
 		if err != nil {
-			return d.explainWrite(err)
+			return d.ExplainWrite(err)
 		}
 	}
 	return nil
@@ -158,19 +158,19 @@ func (d Dir) extend(ctx context.Context, name string, at int64, content []byte, 
 		return Short(d, name, 0, at)
 	}
 	if err != nil {
-		return d.explainWrite(err)
+		return d.ExplainWrite(err)
 	}
 	defer f.Close()
 	fi, err := f.Stat()
 	if err != nil {
-		return d.explainWrite(err)
+		return d.ExplainWrite(err)
 	}
 	if fi.Size() < at {
 		return Short(d, name, fi.Size(), at)
 	}
 	if at == 0 { // it may be new; the accounts that write to the repository must be able to extend it
 		if err := d.giveRights(f, FileMode); err != nil {
-			return d.explainWrite(err)
+			return d.ExplainWrite(err)
 		}
 	}
 	switch err = extend(ctx, f, at, content); {
@@ -179,7 +179,7 @@ func (d Dir) extend(ctx context.Context, name string, at int64, content []byte, 
 	case err == nil:
 		err = crashpoint.Wrap[closing](ctx, (*os.File).Close)(f)
 	}
-	return d.explainWrite(err)
+	return d.ExplainWrite(err)
 }
 
 // syncing and closing are the last steps for a file that was written. Tests put others in their place.
@@ -228,10 +228,7 @@ func extend(ctx context.Context, f *os.File, at int64, content []byte) error {
 
 // ExplainWrite adds the repository and a next step to the error of a write to a file in d, such as one of CreateTemp.
 // The errors of d's own methods have both already.
-func (d Dir) ExplainWrite(err error) error { return d.explainWrite(err) }
-
-// explainWrite names the place in the error of an operation that changes it, and the remedy.
-func (d Dir) explainWrite(err error) error {
+func (d Dir) ExplainWrite(err error) error {
 	switch {
 	case err == nil, errors.As(err, new(*fault.Error)):
 		return err

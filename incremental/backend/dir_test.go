@@ -39,7 +39,7 @@ func TestFailuresOfADirectorySayWhatToDo(t *testing.T) {
 		{&os.PathError{Op: "write", Path: "x", Err: unix.EDQUOT}, "is full"},
 		{&os.PathError{Op: "write", Path: "x", Err: unix.EIO}, "/mnt"},
 	} {
-		err := Dir("/mnt").explainWrite(c.err)
+		err := Dir("/mnt").ExplainWrite(c.err)
 		require.ErrorContains(t, err, c.says)
 		require.ErrorIs(t, err, c.err)
 		require.Equal(t, c.says == "/mnt", fault.Next(err) == "")

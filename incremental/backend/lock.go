@@ -162,7 +162,7 @@ func (d Dir) TryLock(name string) error {
 	if err == nil {
 		err = l.Close()
 	}
-	return d.explainWrite(err)
+	return d.ExplainWrite(err)
 }
 
 // Lock is LockFile for a file in d, but writes nothing until the lock is announced: a run that finds nothing to do
@@ -172,5 +172,5 @@ func (d Dir) Lock(name string) (*Lock, error) {
 	if err == nil && l.died {
 		_ = l.f.Truncate(0) // whoever reads the id would look for that process
 	}
-	return l, d.explainWrite(err)
+	return l, d.ExplainWrite(err)
 }
