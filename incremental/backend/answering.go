@@ -38,10 +38,6 @@ func (a answering) Abilities() Abilities { return AbilitiesOf(a.Place) }
 
 func (a answering) reads() timeout.Limit { return timeout.Limit{Where: a, After: a.Limits.Read} }
 
-func (a answering) writes(moved <-chan struct{}) timeout.Limit {
-	return timeout.Limit{Where: a, After: a.Write, Moved: moved}
-}
-
 func (a answering) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	defer a.Moved()
 	return timeout.Get(ctx, a.reads(), func() ([]fs.DirEntry, error) { return a.Place.List(ctx, dir) }, nil)
@@ -68,46 +64,47 @@ func (a answering) Facts(ctx context.Context, name string) (Facts, error) {
 	return timeout.Get(ctx, a.reads(), func() (Facts, error) { return a.Place.Facts(ctx, name) }, nil)
 }
 
-func (a answering) Put(ctx context.Context, name string, content io.ReaderAt, size int64, progress Progress) (int64,
+// transfer runs a long write, which calls moved after each progress.
+func (a answering) transfer(ctx context.Context, do func(ctx context.Context, moved func()) (int64, error)) (int64,
 	error) {
 	ctx, cancel := context.WithCancel(ctx) // when it is left behind, it must not go on for long
 	defer cancel()
-	moved := make(chan struct{}, 1)
-	report := func(done, total int64) {
-		if ctx.Err() != nil {
-			return
-		}
+	moves := make(chan struct{}, 1)
+	moved := func() {
 		select {
-		case moved <- struct{}{}:
+		case moves <- struct{}{}:
 		default:
 		}
-		if progress != nil {
-			progress(done, total)
-		}
 	}
-	put := func() (int64, error) { return a.Place.Put(ctx, name, content, size, report) }
-	return timeout.Get(ctx, a.writes(moved), put, nil)
+	limit := timeout.Limit{Where: a, After: a.Write, Moved: moves}
+	return timeout.Get(ctx, limit, func() (int64, error) { return do(ctx, moved) }, nil)
+}
+
+func (a answering) Put(ctx context.Context, name string, content io.ReaderAt, size int64, progress Progress) (int64,
+	error) {
+	return a.transfer(ctx, func(ctx context.Context, moved func()) (int64, error) {
+		return a.Place.Put(ctx, name, content, size, func(done, total int64) {
+			if moved(); progress != nil && ctx.Err() == nil {
+				progress(done, total)
+			}
+		})
+	})
 }
 
 func (a answering) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], from Dir,
 	progress func(int64)) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	moved := make(chan struct{}, 1)
-	report := func(bytes int64) {
-		select {
-		case moved <- struct{}{}:
-		default:
-		}
-		if progress != nil && ctx.Err() == nil {
-			progress(bytes)
-		}
-	}
-	return timeout.Do(ctx, a.writes(moved), func() error { return a.Place.PutBlobs(ctx, blobs, from, report) })
+	_, err := a.transfer(ctx, func(ctx context.Context, moved func()) (int64, error) {
+		return 0, a.Place.PutBlobs(ctx, blobs, from, func(bytes int64) {
+			if moved(); progress != nil && ctx.Err() == nil {
+				progress(bytes)
+			}
+		})
+	})
+	return err
 }
 
 func (a answering) change(ctx context.Context, do func() error) error {
-	return timeout.Do(ctx, a.writes(nil), do)
+	return timeout.Do(ctx, timeout.Limit{Where: a, After: a.Write}, do)
 }
 
 func (a answering) Publish(ctx context.Context, name, to string) error {
