@@ -38,18 +38,12 @@ func (x *Index) Set(oid OID, pos int64) { x.swap(oid, pos) }
 
 // swap sets the position of the current record of oid, and returns the former one. ok is false for a new oid.
 func (x *Index) swap(oid OID, pos int64) (old int64, ok bool) {
-	i, ok := x.leaf(oid)
-	if !ok { // before all others
-		x.begin(0, oid, pos)
-		return 0, false
-	}
-	l := x.leaves[i]
-	d := uint64(oid - x.first[i])
-	if d > leafSpan {
+	i, off, ok := x.leaf(oid)
+	if !ok {
 		x.begin(i+1, oid, pos)
 		return 0, false
 	}
-	off := uint32(d)
+	l := x.leaves[i]
 	if n := len(l.off); l.off[n-1] < off { // the usual case when an index is built
 		if n == leafMax {
 			x.begin(i+1, oid, pos)
@@ -95,16 +89,19 @@ func lowerBound[T uint32 | OID](sorted []T, v T) int {
 	return base
 }
 
-// leaf returns the number of the leaf where oid belongs. ok is false when oid is before all leaves.
-func (x *Index) leaf(oid OID) (i int, ok bool) {
-	if n := len(x.first); n > 0 && oid >= x.first[n-1] {
-		return n - 1, true
+// leaf returns the number of the last leaf that does not begin after oid, -1 if there is none. ok is true when oid is
+// within the span of that leaf, at the distance off.
+func (x *Index) leaf(oid OID) (i int, off uint32, ok bool) {
+	i = len(x.first) - 1
+	if i >= 0 && oid < x.first[i] {
+		if i = lowerBound(x.first, oid); x.first[i] != oid {
+			i--
+		}
 	}
-	i = lowerBound(x.first, oid)
-	if i < len(x.first) && x.first[i] == oid {
-		return i, true
+	if i < 0 || oid-x.first[i] > leafSpan {
+		return i, 0, false
 	}
-	return i - 1, i > 0
+	return i, uint32(oid - x.first[i]), true
 }
 
 // begin inserts a leaf of one object as number i.
@@ -133,12 +130,11 @@ func (x *Index) split(i int) {
 
 // Get returns the position of the current record of oid. ok is false when oid is not in the index.
 func (x *Index) Get(oid OID) (pos int64, ok bool) {
-	i, ok := x.leaf(oid)
-	if !ok || uint64(oid-x.first[i]) > leafSpan {
+	i, off, ok := x.leaf(oid)
+	if !ok {
 		return 0, false
 	}
 	l := x.leaves[i]
-	off := uint32(oid - x.first[i])
 	k := lowerBound(l.off, off)
 	if k == len(l.off) || l.off[k] != off {
 		return 0, false
@@ -148,20 +144,14 @@ func (x *Index) Get(oid OID) (pos int64, ok bool) {
 
 // Next returns the first oid from the given one on. ok is false when there is none.
 func (x *Index) Next(oid OID) (next OID, ok bool) {
-	i, ok := x.leaf(oid)
-	if !ok {
-		i = 0
+	i, off, ok := x.leaf(oid)
+	if ok {
+		if k := lowerBound(x.leaves[i].off, off); k < len(x.leaves[i].off) {
+			return x.first[i] + OID(x.leaves[i].off[k]), true
+		}
 	}
-	for ; i < len(x.leaves); i++ {
-		l := x.leaves[i]
-		if x.first[i] >= oid {
-			return x.first[i], true
-		}
-		if d := uint64(oid - x.first[i]); d <= leafSpan {
-			if k := lowerBound(l.off, uint32(d)); k < len(l.off) {
-				return x.first[i] + OID(l.off[k]), true
-			}
-		}
+	if i+1 < len(x.first) {
+		return x.first[i+1], true
 	}
 	return 0, false
 }
