@@ -39,22 +39,27 @@ func (g *File) Size() (int64, error) {
 
 // ReadAt reads as os.File's does.
 func (g *File) ReadAt(p []byte, off int64) (n int, err error) {
-	for !g.unable.Load() && n < len(p) {
-		k, err := g.try(func(fd int) (int, error) { return kernel.Pread(fd, p[n:], off+int64(n), dontCache) })
-		if refused(err) {
-			g.unable.Store(true)
-			break
-		}
-		if err != nil || k == 0 { // the plain read below reports the end or the error
-			break
-		}
-		n += k
-	}
-	if n == len(p) {
+	if n = g.uncached(kernel.Pread, p, off); n == len(p) {
 		return n, nil
 	}
 	k, err := g.readBack(p[n:], off+int64(n))
 	return n + k, err
+}
+
+// uncached reads or writes as much of p as it can with dontCache, and returns how much. The caller's plain call for
+// the rest reports the end or the error.
+func (g *File) uncached(call func(fd int, p []byte, off int64, flags int) (int, error), p []byte, off int64) (n int) {
+	for !g.unable.Load() && n < len(p) {
+		k, err := g.try(func(fd int) (int, error) { return call(fd, p[n:], off+int64(n), dontCache) })
+		if refused(err) {
+			g.unable.Store(true)
+		}
+		if err != nil || k == 0 {
+			break
+		}
+		n += k
+	}
+	return n
 }
 
 // try calls a system call with the descriptor, and again after EINTR. The descriptor cannot be closed meanwhile.
@@ -70,10 +75,7 @@ func (g *File) try(call func(fd int) (int, error)) (n int, err error) {
 			}
 		}
 	})
-	if n < 0 {
-		n = 0
-	}
-	return n, errors.Join(err, cerr)
+	return max(n, 0), errors.Join(err, cerr)
 }
 
 // refused reports whether err means that dontCache is unknown.

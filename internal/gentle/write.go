@@ -66,17 +66,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 }
 
 func (w *Writer) write(p []byte) (n int, err error) {
-	for at := w.n; at >= w.keep && !w.g.unable.Load() && n < len(p); {
-		k, err := w.g.try(func(fd int) (int, error) { return kernel.Pwrite(fd, p[n:], at, dontCache) })
-		if refused(err) {
-			w.g.unable.Store(true)
-			break
-		}
-		if err != nil || k == 0 { // the plain write below reports the error
-			break
-		}
-		n += k
-		at += int64(k)
+	if w.n >= w.keep {
+		n = w.g.uncached(kernel.Pwrite, p, w.n)
 	}
 	if n == len(p) {
 		return n, nil
