@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -37,6 +38,20 @@ func RenameNew(dir int, from string, into int, to string) error {
 	return unix.Renameat2(dir, from, into, to, unix.RENAME_NOREPLACE)
 }
 
+// isOn reports whether f is known to be on one of these types of file systems.
+func isOn(f *os.File, types ...uint32) bool {
+	var st unix.Statfs_t
+	return unix.Fstatfs(int(f.Fd()), &st) == nil && slices.Contains(types, uint32(st.Type))
+}
+
+const zfsMagic = 0x2fc12fc1
+
+// IsLocal reports whether f is known to be on a file system that no other host can have open.
+func IsLocal(f *os.File) bool {
+	return isOn(f, unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC,
+		unix.F2FS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC, zfsMagic)
+}
+
 // LeaseRead takes a lease, which fails with EAGAIN while any process has the file open for writing.
 func LeaseRead(f *os.File) error {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
@@ -47,12 +62,8 @@ func LeaseRead(f *os.File) error {
 // and CIFS do so unless their server has delegated the file to this host, which it decides for each file. Any other
 // one is tried with a new file without a name, which no other process can have open.
 func RefusesLeases(f *os.File) bool {
-	var st unix.Statfs_t
-	if unix.Fstatfs(int(f.Fd()), &st) == nil {
-		switch uint32(st.Type) {
-		case unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC:
-			return true
-		}
+	if isOn(f, unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC) {
+		return true
 	}
 	path, err := filepath.EvalSymlinks(f.Name())
 	if err != nil {
@@ -96,9 +107,8 @@ func Clone(to, from *os.File, n int64) error {
 // SyncsAll reports whether SyncAll makes all files of the directory's file system durable, and returns their errors:
 // since Linux 5.8, on local disks.
 func SyncsAll(dir *os.File) bool {
-	var st unix.Statfs_t
 	var u unix.Utsname
-	if unix.Fstatfs(int(dir.Fd()), &st) != nil || unix.Uname(&u) != nil {
+	if unix.Uname(&u) != nil {
 		return false
 	}
 	major, minor := 0, 0
@@ -106,11 +116,7 @@ func SyncsAll(dir *os.File) bool {
 		major < 5 || major == 5 && minor < 8 {
 		return false
 	}
-	switch st.Type {
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC:
-		return true
-	}
-	return false
+	return isOn(dir, unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC)
 }
 
 // SyncAll makes all files of the directory's file system durable: see SyncsAll.

@@ -32,6 +32,7 @@ func RenameNew(dir int, from string, into int, to string) error {
 	return err
 }
 
+func IsLocal(*os.File) bool       { return false }
 func LeaseRead(*os.File) error    { return unix.ENOSYS }
 func RefusesLeases(*os.File) bool { return false }
 
