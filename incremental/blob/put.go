@@ -91,6 +91,7 @@ func (t *Tree) Put(ctx context.Context, want iter.Seq2[Blob, error], from Source
 			o.Progress = func(int64) {}
 		}
 		p := &put{Tree: t, Options: o, from: from, id: fmt.Sprintf("%016x", rand.Uint64())}
+		p.prepared = sync.OnceValue(p.prepare)
 		defer p.close()
 		var batch []*arrival
 		size := int64(0)
@@ -135,11 +136,10 @@ type put struct {
 	from Source
 	id   string // random, in the names of its unfinished files
 
-	begin    sync.Once
-	temp     *os.File // the directory of unfinished files
-	group    bool     // syncfs is good enough there
-	beginErr error
-	named    bool // many names were given, which the last sync makes durable
+	prepared func() error // calls prepare once
+	temp     *os.File     // the directory of unfinished files
+	group    bool         // syncfs is good enough there
+	named    bool         // many names were given, which the last sync makes durable
 }
 
 // arrival is a blob on its way.
@@ -152,25 +152,22 @@ type arrival struct {
 }
 
 // prepare opens the directory of unfinished files, and removes those of a run that died.
-func (p *put) prepare() error {
-	p.begin.Do(func() {
-		name := p.layout.Temp()
-		// Blobs below a mount point would be hidden later. There may be a directory of blobs, from before the mount.
-		p.beginErr = durable.MustBeMounted(filepath.Join(p.root.Name(), path.Dir(name)))
-		if p.beginErr == nil {
-			p.temp, p.beginErr = p.folder(name)
-		}
-		if p.beginErr != nil {
-			return
-		}
-		p.group = kernel.SyncsAll(p.temp)
-		// Each Put holds this lock, shared, and a process that dies gives it back.
-		if unix.Flock(int(p.temp.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			p.beginErr = p.sweep(ours())
-		}
-		_ = unix.Flock(int(p.temp.Fd()), unix.LOCK_SH)
-	})
-	return p.beginErr
+func (p *put) prepare() (err error) {
+	name := p.layout.Temp()
+	// Blobs below a mount point would be hidden later. There may be a directory of blobs, from before the mount.
+	if err := durable.MustBeMounted(filepath.Join(p.root.Name(), path.Dir(name))); err != nil {
+		return err
+	}
+	if p.temp, err = p.folder(name); err != nil {
+		return err
+	}
+	p.group = kernel.SyncsAll(p.temp)
+	// Each Put holds this lock, shared, and a process that dies gives it back.
+	if unix.Flock(int(p.temp.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+		err = p.sweep(ours())
+	}
+	_ = unix.Flock(int(p.temp.Fd()), unix.LOCK_SH)
+	return err
 }
 
 // close removes the unfinished files of a loop that was ended early: on a full disk others need the room.
@@ -228,7 +225,7 @@ func (p *put) fetch(ctx context.Context, w wanted) *arrival {
 	if has, a.err = p.Have(w.Blob); has || a.err != nil {
 		return a
 	}
-	if a.err = cmp.Or(p.prepare(), p.hasRoom()); a.err != nil {
+	if a.err = cmp.Or(p.prepared(), p.hasRoom()); a.err != nil {
 		return a
 	}
 	in, err := OpenListed(ctx, p.from, w.Blob)
@@ -334,14 +331,13 @@ func (p *put) copy(ctx context.Context, a *arrival, in io.Reader) error {
 		if fi.Size() >= large {
 			n := gentle.Clone(f, source, fi.Size())
 			if n == 0 {
-				err = f.Truncate(0)
+				if err := f.Truncate(0); err != nil {
+					return err
+				}
 			}
 			// What is hashed is what is stored.
 			in = io.MultiReader(section(g, 0, n), section(gentle.Open(source), n, math.MaxInt64))
 			out = g.WriterAfter(n)
-		}
-		if err != nil {
-			return err
 		}
 	}
 	return errors.Join(a.hash(ctx, in, out, p.Progress), out.Close())
