@@ -64,10 +64,7 @@ func parseCalendar(s string, now time.Time) (Value, error) {
 		}
 		readings = append(readings, v)
 	}
-	if len(readings) > 1 {
-		return Value{}, &ambiguity{"the order of day and month is ambiguous", readings}
-	}
-	return readings[0], nil
+	return only(readings, "the order of day and month is ambiguous")
 }
 
 // clockText are the parts of a time of day. Those that were not given are empty.

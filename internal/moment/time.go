@@ -64,14 +64,11 @@ func inTwoZones(utc, local string, now time.Time) (Value, error) {
 		return v, err
 	}
 	other, err := parseCalendar(local, v.Start.In(now.Location()))
-	readings := []Value{other}
-	if a, ok := errors.AsType[*ambiguity](err); ok {
-		readings = a.readings
-	} else if err != nil {
+	if err != nil && !errors.As(err, new(*ambiguity)) {
 		return v, err
 	}
 	same := func(r Value) bool { return !v.Start.Before(r.Start) && v.Start.Before(r.End) }
-	if !slices.ContainsFunc(readings, same) {
+	if !slices.ContainsFunc(readingsOf(other, err), same) {
 		return v, &mistake{"the times before and after the = differ", "give only one of them"}
 	}
 	return v, nil
