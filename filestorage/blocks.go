@@ -1,6 +1,7 @@
 package filestorage
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -46,10 +47,7 @@ func (f *File) blocks(ctx context.Context, from, to int64) iter.Seq2[[]byte, err
 	}
 	return func(yield func([]byte, error) bool) {
 		for pos, read := range streams.Ahead(ctx, starts, blockCount, read) {
-			err := read.err
-			if err == nil {
-				err = ctx.Err()
-			}
+			err := cmp.Or(read.err, ctx.Err())
 			if !yield(read.b[:min(blockSize, to-pos)], err) || err != nil {
 				return
 			}

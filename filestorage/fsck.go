@@ -91,9 +91,7 @@ func (f *File) CheckCurrent(ctx context.Context, progress func(pos, size int64))
 
 func (c *fsck) check(ctx context.Context, progress func(pos, size int64)) (FileReport, error) {
 	err := c.run(ctx, progress)
-	if err == nil {
-		err = c.first
-	}
+	err = cmp.Or(err, c.first)
 	return c.report(err), err
 }
 

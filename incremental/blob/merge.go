@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"cmp"
 	"container/heap"
 	"iter"
 )
@@ -92,9 +93,7 @@ func Without(list, others iter.Seq2[Blob, error]) iter.Seq2[Blob, error] {
 			for more && oerr == nil && other.Compare(b.ID) < 0 {
 				other, oerr, more = next()
 			}
-			if err == nil && oerr != nil {
-				err = oerr
-			}
+			err = cmp.Or(err, oerr)
 			if err == nil && more && other.ID == b.ID {
 				continue
 			}

@@ -81,9 +81,7 @@ func (e *ReadError) Unwrap() error { return e.Err }
 //	blob named      some of them under their names
 func (t *Tree) Put(ctx context.Context, want iter.Seq2[Blob, error], from Source, o Options) iter.Seq2[Blob, error] {
 	return func(yield func(Blob, error) bool) {
-		if o.Jobs == 0 {
-			o.Jobs = defaultJobs
-		}
+		o.Jobs = cmp.Or(o.Jobs, defaultJobs)
 		if o.Have == nil {
 			o.Have = t.Has
 		}

@@ -2,6 +2,7 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"io"
 	"time"
@@ -34,11 +35,8 @@ func (Gzip) Suffix() string          { return "z" }
 func (Gzip) Levels() (int, int, int) { return 1, 9, gzipLevel }
 
 func (Gzip) NewWriter(w io.Writer, e Effort) io.WriteCloser {
-	if e.Level == 0 {
-		e.Level = gzipLevel
-	}
 	p := pieceWriter{raws: members, encode: func(raw []byte, out *bytes.Buffer) error {
-		return compressMember(raw, out, e.Level)
+		return compressMember(raw, out, cmp.Or(e.Level, gzipLevel))
 	}}
 	return p.start(w, Jobs(e.Jobs, gzipJobs))
 }

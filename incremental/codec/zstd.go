@@ -3,6 +3,7 @@ package codec
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -43,11 +44,8 @@ func (Zstd) Suffix() string          { return "zst" }
 func (Zstd) Levels() (int, int, int) { return 1, zstdLevels, zstdLevel }
 
 func (Zstd) NewWriter(w io.Writer, e Effort) io.WriteCloser {
-	if e.Level == 0 {
-		e.Level = zstdLevel
-	}
 	p := pieceWriter{raws: frames, ended: true, encode: func(raw []byte, out *bytes.Buffer) error {
-		return compressFrame(raw, out, e.Level)
+		return compressFrame(raw, out, cmp.Or(e.Level, zstdLevel))
 	}}
 	return p.start(w, Jobs(e.Jobs, zstdJobs))
 }

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -192,10 +193,7 @@ func (d *Decoder) header(b []byte) (n int, err error) {
 		}
 		return 0, err
 	}
-	if err := h.Entry.Validate(); err != nil {
-		return 0, err
-	}
-	if err := h.Boundary.Validate(); err != nil {
+	if err := cmp.Or(h.Entry.Validate(), h.Boundary.Validate()); err != nil {
 		return 0, err
 	}
 	d.Header, d.begun, d.sum, d.end = h, true, sum, h.Boundary.Position

@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"cmp"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -77,12 +78,7 @@ func FanOut(in io.Reader, slabs int, writers ...io.Writer) (n int64, err error) 
 			slabBuffers.Put(s.bytes)
 		}
 	}
-	for _, failure := range errs {
-		if failure != nil {
-			return n, failure
-		}
-	}
-	return n, unlessEOF(err)
+	return n, cmp.Or(cmp.Or(errs...), unlessEOF(err))
 }
 
 func unlessEOF(err error) error {

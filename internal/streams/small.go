@@ -20,9 +20,7 @@ func ReadSmall(r io.Reader, name string, limit int64) ([]byte, error) {
 		n, err = limited.Read(b[len(b):cap(b)])
 		b = b[:len(b)+n]
 	}
-	if err == io.EOF {
-		err = nil
-	}
+	err = unlessEOF(err)
 	if err == nil && int64(len(b)) > limit {
 		return nil, fault.New(fault.Corrupt, "%s: larger than %d bytes, the limit for this kind of file", name, limit).
 			Remedy("find out which program wrote the file, then restore the file from its source")
