@@ -130,17 +130,14 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 	if c.Size, err = c.file.Size(); err != nil {
 		return err
 	}
-	var magic [MagicSize]byte
-	if err := c.file.readFull(magic[:], 0); err != nil {
+	magic, err := c.file.Magic()
+	if err != nil {
 		return err
 	}
-	c.Magic = string(magic[:])
+	c.Magic = magic
 	// A server may be writing behind the last commit. So damage counts only in a transaction that is committed.
 	err = c.stream(ctx, c.Size)
-	if isCorrupt(err) || errors.As(err, new(*ShrunkError)) {
-		err = nil
-	}
-	if err != nil {
+	if err != nil && !isCorrupt(err) && !errors.As(err, new(*ShrunkError)) {
 		return err
 	}
 	for t, err := range c.file.Transactions(c.End) {

@@ -40,8 +40,8 @@ func (f *File) LoadIndex(path string) (*Index, int64, error) {
 		return nil, 0, err
 	}
 	err = f.fits(x, pos)
-	var misfit *CorruptError
-	if errors.As(err, &misfit) { // the index leads to a wrong place: Data.fs is not to blame
+	// The index leads to a wrong place: Data.fs is not to blame.
+	if misfit, ok := errors.AsType[*CorruptError](err); ok {
 		err = fmt.Errorf("%w: at offset %d: %s", ErrStaleIndex, misfit.Pos, misfit.Cause)
 	}
 	if err != nil {
@@ -111,10 +111,7 @@ func (f *File) sample(oid OID, at int64) error {
 	return err
 }
 
-func isCorrupt(err error) bool {
-	var c *CorruptError
-	return errors.As(err, &c)
-}
+func isCorrupt(err error) bool { return errors.As(err, new(*CorruptError)) }
 
 // ExtendIndex turns x, an index of f at the commit boundary from, into one at the commit boundary to. As in
 // FileStorage (ZODB: read_index in FileStorage.py), a deleted object stays in the index.

@@ -74,10 +74,7 @@ func AcquireLock(dataPath string) (*Lock, error) {
 		return nil, err
 	}
 	err = flock(f, unix.LOCK_EX|unix.LOCK_NB)
-	for range 10 { // LockHolder has it for some microseconds
-		if !errors.Is(err, unix.EWOULDBLOCK) {
-			break
-		}
+	for i := 0; i < 10 && errors.Is(err, unix.EWOULDBLOCK); i++ { // LockHolder has it for some microseconds
 		time.Sleep(time.Millisecond)
 		err = flock(f, unix.LOCK_EX|unix.LOCK_NB)
 	}
