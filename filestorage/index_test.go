@@ -43,6 +43,14 @@ func requireSame(t require.TestingT, model map[OID]int64, x *Index) {
 			require.FailNow(t, "the index differs", "oid %s: %d, %v, not %d", oid, pos, ok, want)
 		}
 	}
+	for _, key := range keys {
+		for _, from := range []OID{key - 1, key, key + 1, key + 1<<32} {
+			k, _ := slices.BinarySearch(keys, from)
+			if next, ok := x.Next(from); ok != (k < len(keys)) || ok && next != keys[k] {
+				require.FailNow(t, "the next oid differs", "from %s: %s, %v", from, next, ok)
+			}
+		}
+	}
 }
 
 func TestIndexIsAMap(t *testing.T) {
