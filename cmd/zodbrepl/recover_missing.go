@@ -42,6 +42,10 @@ func runRecoverIfMissing(ctx context.Context, o *recoverOptions, out *console) (
 		return nil, fault.New(fault.Usage, "recover --if-missing: --output or the setting data is required")
 	}
 	res, err := o.recoverIfMissing(ctx, out)
+	if fault.IsDamage(err) && o.unusable == nil && fault.Next(err) != "" { // the step may be an earlier recovery point
+		err = fault.New(nil, "").Because(err).
+			Remedy("%s\n--if-missing takes no --at: give that option to %s", fault.NextStep(err), fault.Run("recover"))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -90,9 +94,6 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)
-	} else if fault.IsDamage(err) { // its next step may be an earlier recovery point
-		err = fault.New(nil, "").Because(err).
-			Remedy("%s\n--if-missing takes no --at: give that option to %s", fault.Advice(err), fault.Run("recover"))
 	}
 	return res, err
 }

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
@@ -270,4 +272,31 @@ func (p printedCommand) checkDatabase(d *draft, c, run *common) error {
 		}
 	}
 	return nil
+}
+
+func TestTheReviewFindsEachKindOfFault(t *testing.T) {
+	t.Chdir(t.TempDir())
+	said(t, 0, "keygen -o keys")
+	run := strings.Fields("zodbrepl backup -f /Data.fs -r /own --ship s3://b/p?region=x --key keys/writer.key")
+	for step, want := range map[string]string{
+		"run zodbrepl backup --full -f /Data.fs -r /own, then wait": "",
+		"zodbrepl verify reads everything":                          "",
+		`one\x0aanother`:                                            "an escaped line break",
+		"zodbrepl list -r /own --unknown":                           "unknown option",
+		"zodbrepl rejoin":                                           "--data is required",
+		"zodbrepl ship --anew -r /own":                              "it has no target",
+		"zodbrepl ship -r sftp://h/x --to /own":                     "not a plain directory",
+		"zodbrepl recover -r /own -o FILE":                          "nothing says what to give",
+		"zodbrepl list -r REPOSITORY\n    for REPOSITORY, give one": "the run knows",
+		"zodbrepl list -r s3://b/p?region=x":                        "has lost its key",
+		"zodbrepl drill -r s3://b/p?region=x --key keys/writer.key": "cannot decrypt",
+		"on the standby: zodbrepl status --config /z":               "another host gets",
+	} {
+		for _, printed := range []string{"  next: " + step, fmt.Sprintf("level=WARN next=%q", step)} {
+			faults := strings.Join(review(run, printed), "\n")
+			require.Contains(t, faults, want, printed)
+			require.Equal(t, want == "", faults == "", faults)
+		}
+	}
+	require.NotEmpty(t, review(strings.Fields("zodbrepl recover --if-missing -r /own -o /x"), "next: give --at 03f6"))
 }
