@@ -191,7 +191,8 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 	}
 	if !ok {
 		return nil, fault.New(fault.Gap, "%s is missing the full backup of its newest chain", where).
-			Keeping("nothing was changed").Remedy("run zodbrepl verify on that target to list the missing files")
+			Keeping("nothing was changed").
+			Remedy("to list the missing files: %s", fault.Run("verify", "-r", where))
 	}
 	zeros, err := log.Zeros(ctx, head)
 	if err != nil {

@@ -46,7 +46,8 @@ func reportUnlogged(ctx context.Context, o ShipOptions) {
 	}
 	if last := c.Newest().Last(); last.Entry == nil && !catalog.IsJournal(last) {
 		o.Log.Warn("the newest increment has no entry, so it is not shipped: it is of repozo, or of a killed backup",
-			"repository", o.Repository, "increment", last.File, "next", "run zodbrepl backup, then ship again")
+			"repository", o.Repository, "increment", last.File, "next",
+			fault.Stepf("run %s, then ship again", fault.Run("backup")))
 	}
 }
 

@@ -39,7 +39,8 @@ func (s *shipment) run(ctx context.Context) error {
 		if last = v; again == maxAgain {
 			return fault.New(fault.Busy, "%s; tried %d times, but the target did not change as expected", v.Text(),
 				again).Keeping("every increment there is unchanged").
-				Remedy("if the next shipment fails too, compare the target and this repository with zodbrepl log")
+				Remedy("if the next shipment fails too, compare the log of the target with that of this "+
+					"repository: %s", fault.Run("log", "-r", s.where))
 		}
 		done := false
 		switch v.Step {

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 )
@@ -25,7 +23,8 @@ type advisor struct {
 	config   string // its file, unless a command finds that by itself
 	nodeName string // "": a command finds it by itself
 	key, ssh string // of the command line
-	ships    bool   // the run ships with that key; recovery.key is not suggested for a backup
+	// ships: the run ships with that key, so it is not a recovery.key that was fetched for the occasion.
+	ships, areTargetsTyped bool
 	// recovery has the options of a recovery that has failed. A suggested recovery repeats them: without one of them
 	// it would write another recovery point, or to another place. nil: the run is no recovery.
 	recovery *recoveryAdvice
@@ -46,7 +45,9 @@ func (c *common) advisorFor(data string) advisor {
 	db := c.db
 	db.Data = data
 	a := advisor{db: db, storage: c.storage, nodeName: c.advisedName, ships: c.use.Has(site.Ships),
-		known: sync.OnceValue(func() site.Known { return db.Known(adviceLimit) }), implied: sync.OnceValue(db.Implied)}
+		areTargetsTyped: c.areTargetsTyped,
+		known:           sync.OnceValue(func() site.Known { return db.Known(adviceLimit) }),
+		implied:         sync.OnceValue(db.Implied)}
 	if c.config != defaultConfig && c.config != os.Getenv("ZODBREPL_CONFIG") {
 		a.config = site.Absolute(c.config)
 	}
@@ -80,10 +81,18 @@ func (a advisor) explain(err error) error {
 // complete gives a command the options that it needs. Only a value that this host cannot know remains a placeholder.
 func (a advisor) complete(suggested fault.Command) fault.Command {
 	c := findCommand(suggested.Name)
-	if c == nil || len(c.arguments) > 0 || c.ownShortHelp != "" {
+	if c == nil || c.ownShortHelp != "" {
 		return suggested
 	}
 	d, k := newDraft(c, suggested.Args()), a.known()
+	if len(c.arguments) > 0 { // they say what it works on
+		for i, o := range d.options {
+			if d.options[i].spelled = spelledIn(k, o.spelled); o.spelled == "DATA.FS" && k.Data != "" {
+				d.options[i].spelled = k.Data
+			}
+		}
+		return d.line()
+	}
 	s := k.For(c.use)
 	data := d.path("data")
 	hasPath := cmp.Or(data, d.path("repository"), d.path("from")) != "" || d.repairsRepository()
@@ -133,7 +142,9 @@ func (a advisor) addAccess(d *draft, s site.Settings, isSelected bool) {
 		d.add("key", site.NoKey) // the own repository is never encrypted
 	case d.use.Has(site.Decrypts) && !d.has("quick") && slices.ContainsFunc(opened, site.Address.IsSealed):
 		d.add("key", "RECOVERY.KEY")
-	case (isSelected || a.key == site.NoKey) && (a.ships || !d.use.Has(site.Ships)): // else the URLs have it
+	case d.use.Has(site.Ships) && (!a.ships || a.areTargetsTyped && !d.has(d.optionOf("targets"))):
+		// The key was not meant for the configured targets: none would send them plain text.
+	case isSelected || a.key == site.NoKey: // else the URLs have it
 		d.add("key", a.key)
 	}
 	if slices.ContainsFunc(opened, func(o site.Address) bool { return o.IsURL && o.Dir == "" && !o.IsBucket }) {
@@ -156,139 +167,4 @@ func (a advisor) addOutput(d *draft) {
 			d.options = append(d.options, draftOption{name: name, spelled: "--" + name})
 		}
 	}
-}
-
-// draft is a suggested command while it is completed.
-type draft struct {
-	*command
-	flags   []cli.Flag
-	options []draftOption
-}
-
-type draftOption struct {
-	name, spelled, value string // name is the long one
-	isOptional           bool   // it is left out if its value is not known
-}
-
-func newDraft(c *command, args []string) *draft {
-	d := &draft{command: c, flags: c.flagsOf(c.options())}
-	for _, p := range phrasesOf(args, d.flags) {
-		d.options = append(d.options, draftOption{name: p.name, spelled: p.words[0], value: cmp.Or(p.words[1:]...)})
-	}
-	return d
-}
-
-func (d *draft) takes(name string) bool { return findFlag(d.flags, name) != nil }
-
-func (d *draft) has(name string) bool {
-	return slices.ContainsFunc(d.options, func(o draftOption) bool { return o.name == name })
-}
-
-// repairsRepository reports whether the command is for a repository alone: --storage would add the Data.fs.
-func (d *draft) repairsRepository() bool { return d.use.Has(site.Repairs) && !d.has("data") }
-
-// path returns the value of an option, unless that is a placeholder for something that the database has.
-func (d *draft) path(name string) string {
-	for _, o := range d.options {
-		if o.name == name && settingFor[o.value] == "" {
-			return o.value
-		}
-	}
-	return ""
-}
-
-// addresses returns the repositories and targets among the options.
-func (d *draft) addresses() (all []site.Address) {
-	for _, o := range d.options {
-		if hasWord("repository from "+d.optionOf("targets"), o.name) && !fault.IsPlaceholder(o.value) {
-			all = append(all, site.Parse(o.value))
-		}
-	}
-	return all
-}
-
-// add adds an option with a value, if the command takes it and does not have it yet.
-func (d *draft) add(name, value string) {
-	if f := findFlag(d.flags, name); f != nil && value != "" && !d.has(name) {
-		_, short := namesOf(f)
-		d.options = append(d.options, draftOption{name: name, spelled: dashed(cmp.Or(short, name)), value: value})
-	}
-}
-
-func (d *draft) line() fault.Command {
-	line := fault.Run(d.name)
-	for _, o := range d.options {
-		if line = line.With(o.spelled); o.value != "" {
-			line = line.With(o.value)
-		}
-	}
-	return line
-}
-
-// settingFor has the placeholders that the database may know, and placeholderFor those of the options that select it.
-var (
-	settingFor = map[string]string{"DATA.FS": "data", "DIR": "blobs", "REPOSITORY": "repository", "TARGET": "targets",
-		"OTHER": "copies"}
-	placeholderFor = map[string]string{"data": "DATA.FS", "blobs": "DIR", "repository": "REPOSITORY",
-		"from": "REPOSITORY", "to": "TARGET", "target": "TARGET"}
-)
-
-// fill adds the options that select the database, and replaces the placeholders by the values in s. It leaves out
-// those that the command gets from its configuration anyway.
-func (d *draft) fill(k site.Known, s, implied site.Settings) {
-	for _, f := range d.flags {
-		name, _ := namesOf(f)
-		if isNeeded := d.needs(f); !d.has(name) && (isNeeded || hasWord(d.selectedBy, name)) {
-			d.add(name, placeholderFor[name])
-			d.options[len(d.options)-1].isOptional = !isNeeded
-		}
-	}
-	if d.repairsRepository() && !cmp.Or(site.Parse(d.path("repository")), s.Repository).Is(k.Repository) {
-		d.add("from", k.Repository.String()) // a target does not know the other copies
-	}
-	named, wanted := d.addresses(), d.options
-	d.options = nil
-	for _, o := range wanted {
-		setting, values := settingFor[o.value], []string(nil)
-		if setting == "repository" && o.name == "from" {
-			setting = "from"
-		}
-		switch {
-		case setting == "" && slices.Contains(named, site.Parse(o.value)):
-			values = []string{spelledIn(k, o.value)}
-		case setting == "copies" && !d.use.Has(site.Follows): // only the operator knows which one to follow
-			values = site.Texts(k.Copies())
-		case setting != "blobs" || o.name == "blobs":
-			values = s.Values(setting)
-		}
-		values = slices.DeleteFunc(values, func(value string) bool {
-			a := site.Parse(value)
-			return setting != "" && (value == "" || slices.ContainsFunc(named, a.Is) ||
-				o.name == "repository" && d.use.Has(site.Ships) && a.Local() == "")
-		})
-		if len(values) > 0 && d.optionOf(setting) == o.name && slices.Equal(values, implied.Values(setting)) {
-			continue
-		}
-		if len(values) == 0 && !o.isOptional {
-			values = []string{o.value}
-		}
-		for i, value := range values {
-			// A service runs in another directory.
-			if d.is.has(serves) && !fault.IsPlaceholder(value) && setting != "" {
-				value = site.Absolute(value)
-			}
-			if o.value = value; i == 0 || setting == "targets" && o.name == d.optionOf("targets") {
-				d.options = append(d.options, o)
-			}
-		}
-	}
-}
-
-// spelledIn returns a repository with the options and the key of its URL, which a message may have left out.
-func spelledIn(k site.Known, where string) string {
-	if known := site.Parse(where).Among(k.Copies()...).String(); !strings.Contains(where, "?") &&
-		strings.Contains(known, "?") {
-		return known
-	}
-	return where
 }

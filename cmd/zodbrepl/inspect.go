@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,6 +81,8 @@ func (o *inspectOptions) flags() []cli.Flag {
 }
 
 func (o *inspectOptions) complete(line commandLine) error { return o.completeArguments(line) }
+
+func (o *inspectOptions) advisor() advisor { return o.advisorFor(cmp.Or(o.arguments...)) }
 
 func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 	in := inspection{json: o.json, records: o.records, description: o.description,

@@ -204,7 +204,8 @@ var sentences = map[Rule]sentence{
 		what: "{place} holds another history: its {entry} is not the one that this node has applied; the master " +
 			"went back to an older state, or the history there was started anew",
 		kept: "nothing was applied",
-		next: advise(rejoinHere+"\nto compare the histories first: zodbrepl diff", fault.Run("rejoin"))},
+		next: advise(rejoinHere+"\nto compare the histories first: %s", fault.Run("rejoin"),
+			fault.Run("diff", "{place}", "DATA.FS"))},
 	OtherWriter: {kind: fault.Refused,
 		what: "{host} writes epoch {epoch} in {place}, and this node has another host name or Data.fs path",
 		kept: "nothing was written",
