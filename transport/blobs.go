@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"iter"
 	"path"
-	"sync"
 	"sync/atomic"
 
 	"zodbrepl/incremental/blob"
@@ -26,16 +25,14 @@ func (s *shipment) sendEarly(ctx context.Context) {
 	if err != nil { // the judge leads to the reason
 		return
 	}
-	sent := make(chan history.Name, 1)
-	go func() {
-		defer close(sent)
+	s.early = inBackground(func() history.Name {
 		if err := s.sendBlobs(ctx, []history.Record{full}); err == nil {
-			sent <- full.Name
+			return full.Name
 		} else if !errors.Is(err, errUnsendable) { // a second try would skip the blobs that are there, durable or not
 			s.earlyErr = err
 		}
-	}()
-	s.early = sync.OnceValue(func() history.Name { return <-sent })
+		return history.Name{}
+	})
 }
 
 // sendBlobs sends the blobs that the increments of a batch list, before any of the lists gets its name. A run that

@@ -66,6 +66,13 @@ func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err e
 	return end()
 }
 
+// inBackground begins work, and returns the function that waits for its result.
+func inBackground[T any](work func() T) (wait func() T) {
+	wait = sync.OnceValue(work)
+	go wait()
+	return wait
+}
+
 // chainLease is the lease on the chain that is being sent.
 type chainLease struct {
 	*repository.Lease
@@ -90,16 +97,15 @@ func (s *shipment) settleJournals(ctx context.Context) func() error {
 	}
 	left := repository.LeftJournals{Data: s.data, Blobs: s.Blobs, Repository: s.Repository, Replaced: s.Replaced,
 		Log: s.Log}
-	done, head := make(chan error, 1), s.hint.Log.Head.Name
+	head := s.hint.Log.Head.Name
 	hasEnded := head.Epoch < s.from.Line().At.Epoch
-	go func() {
+	return inBackground(func() error {
 		err := left.Before(ctx, s.target, head)
 		if left.Replaced = hasEnded && errors.Is(err, repository.ErrWentBack); left.Replaced {
 			err = left.Before(ctx, s.target, head) // the promoted host did not have these commits: they are stale
 		}
-		done <- orNewTarget(err)
-	}()
-	return sync.OnceValue(func() error { return <-done })
+		return orNewTarget(err)
+	})
 }
 
 // gather reads the entries of the next batch, from name on. end is nil when others follow, else it returns the result
@@ -173,13 +179,11 @@ func (c creation) failed() bool { return len(c.rest) > 0 }
 
 // createAll creates the entries of a batch in the background; s.created waits for the outcome.
 func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
-	done := make(chan creation, 1)
-	go func() {
+	s.created = inBackground(func() creation {
 		for i, r := range batch {
 			there, won, err := s.create(ctx, r)
 			if err != nil || !won {
-				done <- creation{err, there, batch[i:]}
-				return
+				return creation{err, there, batch[i:]}
 			}
 			s.hint.Log = s.hint.Log.After(r)
 			if r.Data != nil {
@@ -189,9 +193,8 @@ func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
 					"tid", r.Data.LastTID)
 			}
 		}
-		done <- creation{}
-	}()
-	s.created = sync.OnceValue(func() creation { return <-done })
+		return creation{}
+	})
 }
 
 // create gives an entry its name. When something has that name, or the answer was lost, the log finds out by the

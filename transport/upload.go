@@ -26,19 +26,18 @@ func (s *shipment) putChecking(ctx context.Context, f *file, content *steady.Fil
 	progress backend.Progress) (sent int64, err error) {
 	sending, cancel := context.WithCancel(ctx)
 	defer cancel()
-	checked := make(chan error, 1)
-	go func() {
+	checked := inBackground(func() error {
 		err := f.check(sending, openedFile{s.Repository, content})
 		if err != nil && sending.Err() == nil {
 			err = fault.New(errUnsendable, "").Because(err)
 			cancel()
 		}
-		checked <- err
-	}()
+		return err
+	})
 	if sent, err = s.target.Put(sending, f.temp, content, content.Size(), progress); err != nil {
 		cancel()
 	}
-	problem := <-checked
+	problem := checked()
 	if errors.Is(problem, errUnsendable) {
 		_ = s.target.Remove(ctx, f.temp) // at worst, an unfinished upload remains
 		return sent, problem
