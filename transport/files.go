@@ -149,22 +149,11 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 	if err != nil {
 		return err
 	}
-	during := s.checksDuringUpload(ctx, f)
-	if !during {
-		if err := f.check(ctx, openedFile{s.Repository, content}); err != nil {
-			return fault.New(errUnsendable, "").Because(err)
-		}
-	}
 	var progress backend.Progress
 	if alone && f.size > 0 {
 		progress = func(done, total int64) { s.report(f.name, done, total) }
 	}
-	var sent int64
-	if during {
-		sent, err = s.putChecking(ctx, f, content, progress)
-	} else {
-		sent, err = s.target.Put(ctx, f.temp, content, content.Size(), progress)
-	}
+	sent, err := s.putChecking(ctx, f, content, progress)
 	if f.size > 0 {
 		f.sent = sent
 		if err == nil {

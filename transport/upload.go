@@ -14,7 +14,7 @@ import (
 // checksDuringUpload reports whether a file is verified while it is sent, and not before. A bucket shows nothing
 // before Publish. A crash may leave parts of a corrupt file, but only parts that match the content are resumed.
 func (s *shipment) checksDuringUpload(ctx context.Context, f *file) bool {
-	if f.size <= batchBytes || !backend.AbilitiesOf(s.target).Has(backend.StoresObjects) {
+	if f.size <= batchBytes || !s.storesObjects() {
 		return false
 	}
 	facts, err := s.Repository.Facts(ctx, f.name)
@@ -24,6 +24,12 @@ func (s *shipment) checksDuringUpload(ctx context.Context, f *file) bool {
 // putChecking is Put of the target, and fails with errUnsendable if the content is not that of the file.
 func (s *shipment) putChecking(ctx context.Context, f *file, content *steady.File,
 	progress backend.Progress) (sent int64, err error) {
+	if !s.checksDuringUpload(ctx, f) {
+		if err := f.check(ctx, openedFile{s.Repository, content}); err != nil {
+			return 0, fault.New(errUnsendable, "").Because(err)
+		}
+		return s.target.Put(ctx, f.temp, content, content.Size(), progress)
+	}
 	sending, cancel := context.WithCancel(ctx)
 	defer cancel()
 	checked := inBackground(func() error {
