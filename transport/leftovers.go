@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"path"
 	"strings"
 	"time"
 
@@ -71,9 +72,7 @@ func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirE
 		if !ours && !old && !backend.IsCreateTemp(name) && !backend.IsOldProbe(name, age) {
 			continue // perhaps of another host that is shipping
 		}
-		if dir != "" {
-			name = dir + "/" + name
-		}
+		name = path.Join(dir, name)
 		if err := s.target.Remove(ctx, name); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -80,9 +81,7 @@ type TargetResult struct {
 // A test stops a run, and fails its calls, through crashpoint.Wrap of the backend.Place of each target.
 func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	started := time.Now()
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	o.Connect.Log, o.Connect.MayBegin = o.Log, true
 	o.Connect = o.Connect.or(o.Options) // no defaults yet: they would override the timeout of a URL
 	for _, where := range o.Targets {

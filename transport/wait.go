@@ -27,6 +27,9 @@ type WaitOptions struct {
 	Timeout  time.Duration // of the whole wait; there is no default
 }
 
+// waitPause is the time between two readings of the statuses.
+const waitPause = 200 * time.Millisecond
+
 // Wait returns the statuses of the standbys that have a transaction durably, as soon as there are enough. A greater
 // tid alone does not count: the standby may follow another master. After the timeout the error is of the kind Gap.
 // Wait changes nothing, and does not close the places.
@@ -34,22 +37,7 @@ func Wait(ctx context.Context, o WaitOptions) ([]repository.StandbyStatus, error
 	if len(o.Places) == 0 {
 		return nil, fault.New(fault.Usage, "no repository is given in which to wait for standbys")
 	}
-	return (&waiting{WaitOptions: o}).wait(ctx)
-}
-
-// waitPause is the time between two readings of the statuses.
-const waitPause = 200 * time.Millisecond
-
-// waiting is the state of a Wait.
-type waiting struct {
-	WaitOptions
-	held  *repository.Held // the transaction, once it was found in the place
-	again time.Time        // when to look for it again
-	later error            // of a status of a later format, whose standby does not count
-}
-
-// wait returns the standbys that have it, as soon as they are enough.
-func (w *waiting) wait(ctx context.Context) ([]repository.StandbyStatus, error) {
+	w := &waiting{WaitOptions: o}
 	short, cancel := clock.Within(ctx, w.Timeout)
 	defer cancel()
 	var have []repository.StandbyStatus
@@ -83,6 +71,14 @@ func (w *waiting) wait(ctx context.Context) ([]repository.StandbyStatus, error) 
 			Remedy("%s", fault.UnlessLater(w.later, fault.Stepf("check the condition of the standbys: %s",
 				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))))
 	}
+}
+
+// waiting is the state of a Wait.
+type waiting struct {
+	WaitOptions
+	held  *repository.Held // the transaction, once it was found in the place
+	again time.Time        // when to look for it again
+	later error            // of a status of a later format, whose standby does not count
 }
 
 // have returns the standbys that have the transaction. A place that cannot be read is an error if it is the only one:
