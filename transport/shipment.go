@@ -104,7 +104,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	if err == nil {
 		err = s.finish(ctx)
 	}
-	if err == nil || errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
+	if err == nil || fault.IsDamage(err) {
 		s.collectDamage(ctx, id)
 	}
 	if err == nil && s.Findings && !s.hint.Sound {
