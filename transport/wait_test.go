@@ -58,7 +58,7 @@ func TestWaitCountsOnlyStandbysThatHaveTheTransaction(t *testing.T) {
 			require.EqualError(t, err, "timed out after 1s: transaction "+o.TID.String()+
 				" has reached 1 of 2 required standbys")
 			require.Equal(t, "check the condition of the standbys: zodbrepl status --data DATA.FS --target "+
-				fault.Quote(m.repo.String()), fault.Next(err))
+				fault.Quote(m.repo.String())+"\nfor DATA.FS, give the path of the Data.fs", fault.Next(err))
 		})
 	}
 }
