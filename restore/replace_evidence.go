@@ -48,7 +48,8 @@ func (r *recovery) surplusOf(ctx context.Context, old, result *filestorage.File)
 		return s, err
 	}
 	for _, c := range slices.Backward(r.catalog.Chains) {
-		if len(s.tids) == 0 || r.catalog.Repo.IsAbridged(c.Stamp) && s.tids[0] > c.Last().Entry.Data.LastTID {
+		last := c.Last().Entry
+		if len(s.tids) == 0 || r.catalog.Repo.IsAbridged(c.Stamp) && last != nil && s.tids[0] > last.Data.LastTID {
 			continue
 		}
 		if c, err = r.catalog.Whole(ctx, c); err != nil {

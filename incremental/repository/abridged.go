@@ -17,6 +17,9 @@ import (
 // its full backup and its last increment: the entries and files between them are left out of Past, Chains, Names and
 // Files. Only a chain that names alone show to be regular is abridged; see abridgeable.
 
+// RecentEntries is the usual number of entries whose chains are not abridged: more than a day of backups each minute.
+const RecentEntries = 2000
+
 // ends are those of an abridged chain.
 type ends struct {
 	full, last history.Name
@@ -56,7 +59,8 @@ func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repos
 }
 
 // abridgeable returns the old chains that lie within one epoch of the timeline, that have all their entries and the
-// files of both ends, and among whose stamps no other chain begins. It reads two entries of each.
+// files of both ends, among whose stamps no other chain begins, and that repozo has not continued. It reads two entries
+// of each.
 func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 	p, dats, newer := r.begun, []Stamp(nil), Stamp("")
 	entries := p.Listing.Entries
@@ -97,7 +101,7 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 		case slices.ContainsFunc(p.Listing.Pruned, func(m history.Range) bool {
 			return e.full.Compare(m.First) < 0 && m.First.Compare(e.last) < 0
 		}):
-		case dat < len(dats) && dats[dat] <= e.to:
+		case dat < len(dats) && dats[dat] <= e.to || r.isBeforeDelta(e.to):
 		case !isIn(r.listing, full.File) || !last.Empty() && !isIn(r.listing, last.File):
 		default:
 			all = append(all, e)
@@ -106,6 +110,16 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 	}
 	slices.Reverse(all)
 	return all
+}
+
+// isBeforeDelta reports whether the first stored increment after a stamp is a delta.
+func (r *Repository) isBeforeDelta(s Stamp) bool {
+	for _, f := range r.listing[r.after(s):] {
+		if inc, ok := ParseFileName(f.Name()); ok {
+			return inc.Kind == history.Delta
+		}
+	}
+	return false
 }
 
 // from returns the index of the first name in the listing that is not before a text.
@@ -205,13 +219,33 @@ func (r *Repository) Whole(ctx context.Context, c Chain) (Chain, []Problem, erro
 	}
 	chains, others, err := r.Alone(c.Stamp).Chains(ctx)
 	if err == nil && (len(chains) == 0 || chains[0].Stamp != c.Stamp) {
-		err = fault.New(fault.Gap, "%s: the chain %s changed while it was read", r.src, c.Stamp).
-			Remedy("run the command again")
+		err = r.changed(c.Stamp)
 	}
 	if err != nil {
 		return c, nil, err
 	}
 	return chains[0], others, nil
+}
+
+// Logged returns one of the chains of ByChain with all its entries, whether their files are there or not, and the
+// faults of those that Past has not read.
+func (r *Repository) Logged(ctx context.Context, chain []Increment) ([]Increment, []Problem, error) {
+	if !r.IsAbridged(chain[0].Stamp) {
+		return chain, nil, nil
+	}
+	past, err := r.Alone(chain[0].Stamp).Past(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(past.Increments) == 0 {
+		return nil, nil, r.changed(chain[0].Stamp)
+	}
+	return past.Increments, past.Problems, nil
+}
+
+func (r *Repository) changed(chain Stamp) error {
+	return fault.New(fault.Gap, "%s: the chain %s changed while it was read", r.src, chain).
+		Remedy("run the command again")
 }
 
 // Abridged returns the chain with only its first and its last increment.

@@ -44,20 +44,13 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 		}
 	}
 	ours := make(map[Stamp]bool)
-	for rest := p.Increments; len(rest) > 0; {
-		end := slices.IndexFunc(rest, func(inc Increment) bool {
-			return inc.Entry.Data.Chain != rest[0].Entry.Data.Chain
-		})
-		if end < 0 {
-			end = len(rest)
-		}
-		c, err := r.chain(ctx, rest[0].Stamp, rest[:end])
+	for _, incs := range ByChain(p.Increments) {
+		c, err := r.chain(ctx, incs[0].Stamp, incs)
 		if err != nil {
 			return nil, nil, err
 		}
 		ours[c.Stamp] = true
 		add(len(chains), c)
-		rest = rest[end:]
 	}
 	for _, name := range r.names {
 		stamp := StampOf(name)
@@ -78,6 +71,17 @@ func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Probl
 		add(at, c)
 	}
 	return p.beforeLater(chains), others, nil
+}
+
+// ByChain divides increments with entries, which are in the order of the log, by the full backups that they continue.
+func ByChain(incs []Increment) (chains [][]Increment) {
+	first := 0
+	for i, inc := range incs {
+		if i+1 == len(incs) || incs[i+1].Entry.Data.Chain != inc.Entry.Data.Chain {
+			chains, first = append(chains, slices.Clip(incs[first:i+1])), i+1
+		}
+	}
+	return chains
 }
 
 // FirstNewer returns the index of the first chain whose entries show that it went on after a chain without entries, or
@@ -102,8 +106,8 @@ func (r *Repository) FirstNewer(ctx context.Context, unlogged Chain, chains []Ch
 // when ctx is done.
 func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (Chain, error) {
 	c := Chain{Stamp: full}
-	if r.IsAbridged(full) && len(incs) == 2 {
-		return Chain{Stamp: full, Increments: slices.Clip(incs)}, nil
+	if r.IsAbridged(full) && len(incs) > 0 {
+		return Chain{Stamp: full, Increments: incs}, nil
 	}
 	listed, _, err := r.Dat(ctx, full)
 	switch {
@@ -138,7 +142,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 					Remedy("%s\notherwise, make a new full backup", fault.FromCopy(r.src.String()))})
 		}
 	}
-	c.build(ctx, r, append(incs[:len(incs):len(incs)], r.listed(listed)...))
+	c.build(ctx, r, append(incs, r.listed(listed)...))
 	return c, nil
 }
 

@@ -3,6 +3,7 @@ package repository
 import (
 	"cmp"
 	"context"
+	"maps"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -94,6 +95,11 @@ func (r *Repository) List(ctx context.Context, each func(*ListedChain)) (Listing
 			return l, err
 		}
 		if others = append(others, faults...); r.IsAbridged(c.Stamp) {
+			more, err := r.SizesWithoutEntry(ctx, []Chain{c})
+			if err != nil {
+				return l, err
+			}
+			maps.Copy(sizes, more)
 			chains[n] = c.Abridged()
 		}
 		lc := ListedChain{Chain: c.Stamp, Increments: make([]ListedIncrement, 0, len(c.Increments))}

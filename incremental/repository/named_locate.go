@@ -30,7 +30,8 @@ type NamePlace struct {
 
 // LocateName finds the chain from which a recovery takes a named moment: the one in which the name was given, or
 // else another that reaches it and was not packed beyond it. chains are those of r.Chains, or the last ones of them.
-// It goes by entries and the journal, so a moment in an increment of repozo is NotStored.
+// It goes by entries and the journal, so a moment in an increment of repozo is NotStored. Increments may count only
+// the ends of an abridged chain.
 func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMoment) (NamePlace, error) {
 	past, err := r.Past(ctx)
 	if err != nil || len(past.Increments) == 0 {
@@ -39,6 +40,17 @@ func (r *Repository) LocateName(ctx context.Context, chains []Chain, m NamedMome
 	doubt, err := r.doubtAbout(ctx, past, m)
 	if err != nil {
 		return NamePlace{}, err
+	}
+	chains = slices.Clone(chains)
+	for _, p := range m.places(chains) {
+		if doubt == "" && chains[p.Chain].Stamp == m.Chain {
+			return p, nil
+		}
+		if p.Increments > 1 { // the increment that has the tid may lie between the ends of an abridged chain
+			if chains[p.Chain], _, err = r.Whole(ctx, chains[p.Chain]); err != nil {
+				return NamePlace{}, err
+			}
+		}
 	}
 	for _, p := range m.places(chains) {
 		c := chains[p.Chain]

@@ -24,6 +24,37 @@ type digest struct {
 	stored  int64
 }
 
+// increments reads those of the abridged chain c again. It fails unless it gets all of them: the blobs that only an
+// unread one lists would count as unused.
+func (d digest) increments(ctx context.Context, repo *repository.Repository,
+	c repository.Chain) ([]repository.Increment, error) {
+	incs, problems, err := repo.Logged(ctx, c.Increments)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(problems) > 0:
+		return nil, problems[0]
+	case len(incs) != len(d.moments):
+		return nil, fault.New(fault.Busy, "%s: the chain %s changed while it was read", repo.Source(), c.Stamp).
+			Remedy("run the command again")
+	}
+	return incs, nil
+}
+
+// ends identifies an abridged chain by the stamps of its first and its last increment.
+type ends [2]repository.Stamp
+
+func endsOf(c repository.Chain) ends { return ends{c.Stamp, c.Last().Stamp} }
+
+// abridged is an abridged chain of a plan.
+type abridged struct {
+	repository.Chain
+	digest
+	stay int // how many of its increments are to stay
+}
+
+func (a abridged) loses() bool { return a.stay < len(a.moments) }
+
 // open reads the repository, with the chains of the batch whole.
 func (p *prune) open(ctx context.Context) (*repository.Repository, error) {
 	recent := catalog.Recent
@@ -48,12 +79,12 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 		if !repo.IsAbridged(chain.Stamp) {
 			continue
 		}
-		d, isKnown := p.digests[chain.Last().Entry.Ref()]
+		d, isKnown := p.digests[endsOf(chain)]
 		if !isKnown {
 			if d, err = digestOf(ctx, repo.Alone(chain.Stamp)); err != nil {
 				return err
 			}
-			p.digests[chain.Last().Entry.Ref()] = d
+			p.digests[endsOf(chain)] = d
 		}
 		if d.moments == nil {
 			irregular = append(irregular, chain.Stamp)
@@ -63,7 +94,7 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 		return p.load(ctx, repo.Unabridged(irregular...))
 	}
 	p.repo, p.past, p.chains, p.orphans, p.res.Chains = repo, c.Past, c.Stored, nil, []PrunedChain{}
-	p.keep, p.later = make([]int, len(p.chains)), map[repository.Stamp]int{}
+	p.keep, p.abridged = make([]int, len(p.chains)), nil
 	return p.understand(c.Others)
 }
 
@@ -91,7 +122,7 @@ func digestOf(ctx context.Context, alone *repository.Repository) (d digest, err 
 // digestOf returns that of one of the chains, abridged or not.
 func (p *prune) digestOf(c repository.Chain) (d digest) {
 	if p.repo.IsAbridged(c.Stamp) {
-		return p.digests[c.Last().Entry.Ref()]
+		return p.digests[endsOf(c)]
 	}
 	for _, inc := range c.Increments {
 		d.moments, d.stored = append(d.moments, momentOf(inc)), d.stored+p.sizes[inc.File]
@@ -106,9 +137,9 @@ func (p *prune) digestOf(c repository.Chain) (d digest) {
 // It ends with the chain that makes it longer than the recent part of a log.
 func (p *prune) nextBatch() (batch []repository.Stamp) {
 	n := 0
-	for _, c := range p.chains {
-		if _, loses := p.later[c.Stamp]; loses && n <= catalog.Recent && !slices.Contains(p.batched, c.Stamp) {
-			batch, n = append(batch, c.Stamp), n+len(p.digestOf(c).moments)
+	for _, c := range p.abridged {
+		if c.loses() && n <= catalog.Recent && !slices.Contains(p.batched, c.Stamp) {
+			batch, n = append(batch, c.Stamp), n+len(c.moments)
 		}
 	}
 	return batch
@@ -116,41 +147,43 @@ func (p *prune) nextBatch() (batch []repository.Stamp) {
 
 // withoutAbridged returns some stored blobs without those that the abridged chains list. For a dry run, it first adds
 // those of the increments that later rounds would remove, unless kept has them.
-func (r *removal) withoutAbridged(ctx context.Context, blobs, kept iter.Seq2[blob.Blob, error]) (rest []blob.Blob,
-	err error) {
-	collect := func(from iter.Seq2[blob.Blob, error]) {
-		var all []blob.Blob
-		for b, failed := range from {
-			if err = failed; err != nil {
-				break
-			}
-			all = append(all, b)
-		}
-		rest = all
+func (r *removal) withoutAbridged(ctx context.Context, blobs, kept iter.Seq2[blob.Blob, error]) ([]blob.Blob, error) {
+	rest, err := collect(blobs)
+	if err != nil {
+		return nil, err
 	}
-	collect(blobs)
 	for _, isGoing := range []bool{true, false} {
 		for _, c := range r.abridged {
-			stay, loses := r.foreseen[c.Stamp]
-			if err != nil || isGoing && !loses || !isGoing && (len(rest) == 0 || loses && stay == 0) {
+			if isGoing && !c.loses() || !isGoing && (len(rest) == 0 || c.stay == 0) {
 				continue
 			}
-			if c, _, err = r.repo.Whole(ctx, c); err != nil {
-				break
+			incs, err := c.increments(ctx, r.repo, c.Chain)
+			if err != nil {
+				return nil, err
 			}
-			if !loses {
-				stay = len(c.Increments)
-			}
-			if stay = min(stay, len(c.Increments)); isGoing {
-				theirs := repository.AllBlobs(ctx, r.place, c.Increments[stay:])
-				collect(blob.Merge(blob.Each(rest), blob.InStore(blob.Without(theirs, kept))))
+			if isGoing {
+				theirs := repository.AllBlobs(ctx, r.place, incs[c.stay:])
+				rest, err = collect(blob.Merge(blob.Each(rest), blob.InStore(blob.Without(theirs, kept))))
 			} else {
-				collect(blob.Without(blob.Each(rest), repository.AllBlobs(ctx, r.place, c.Increments[:stay])))
+				rest, err = collect(blob.Without(blob.Each(rest), repository.AllBlobs(ctx, r.place, incs[:c.stay])))
+			}
+			if fault.IsDamage(err) {
+				err = errors.Join(errDamagedList, err)
+			}
+			if err != nil {
+				return nil, err
 			}
 		}
 	}
-	if fault.IsDamage(err) {
-		err = errors.Join(errDamagedList, err)
+	return rest, nil
+}
+
+func collect(blobs iter.Seq2[blob.Blob, error]) (all []blob.Blob, _ error) {
+	for b, err := range blobs {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, b)
 	}
-	return rest, err
+	return all, nil
 }

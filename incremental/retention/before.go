@@ -99,7 +99,7 @@ func (r *removal) findBefore(ctx context.Context, keep repository.Increment) err
 			return err
 		}
 		for _, c := range chains {
-			if reasons := reading.reasons(c); len(reasons) > 0 && c.Stamp < stamp {
+			if reasons := reading.reasons(c, false); len(reasons) > 0 && c.Stamp < stamp {
 				log.Warn("a chain is being read: it is kept, and removed after a later full backup", "chain", c.Stamp,
 					"reason", reasons[0])
 				stamp = c.Stamp

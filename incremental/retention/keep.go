@@ -274,7 +274,7 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 				because("standby "+s.Host, count)
 			}
 		}
-		for _, reader := range p.readers.reasons(c) {
+		for _, reader := range p.readers.reasons(c, p.repo.IsAbridged(c.Stamp)) {
 			because(reader, count)
 		}
 		first := firstEntry(c.Increments)
@@ -295,14 +295,12 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 			p.keep[i] = count
 		}
 		if d.Removed = count - p.keep[i]; p.repo.IsAbridged(c.Stamp) {
-			if d.Removed > 0 {
-				p.later[c.Stamp] = p.keep[i]
-			}
-			p.keep[i] = len(c.Increments)
+			p.abridged, p.keep[i] = append(p.abridged, abridged{c, digest, p.keep[i]}), len(c.Increments)
 		}
 		p.res.Chains = append(p.res.Chains, d)
 	}
 	slices.Reverse(p.res.Chains)
+	slices.Reverse(p.abridged)
 	for _, o := range p.orphans {
 		p.res.Chains = append(p.res.Chains, o.result(p.now))
 	}

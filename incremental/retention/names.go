@@ -85,12 +85,19 @@ func (p *prune) pinNames(ctx context.Context) error {
 	}
 	for i, pin := range p.pins {
 		c := p.chains[slices.IndexFunc(p.chains, func(c repository.Chain) bool { return c.Stamp == pin.chain })]
-		for n := len(c.Increments); n > pin.increments; n-- {
-			if listsBlobOf(ctx, p.repo.Source(), c.Increments[n-1], pin) {
-				p.pins[i].increments = n
-				break
+		if p.repo.IsAbridged(c.Stamp) {
+			if c.Increments, err = p.digestOf(c).increments(ctx, p.repo, c); err != nil {
+				return err
 			}
+			pin.increments = 1 + slices.IndexFunc(c.Increments, func(inc repository.Increment) bool {
+				return inc.Entry.Data.LastTID >= pin.TID
+			})
 		}
+		n := len(c.Increments)
+		for n > pin.increments && !listsBlobOf(ctx, p.repo.Source(), c.Increments[n-1], pin) {
+			n--
+		}
+		p.pins[i].increments = n
 	}
 	return ctx.Err()
 }

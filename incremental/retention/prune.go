@@ -94,7 +94,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		return res, err
 	}
 	p := &prune{Options: o, removal: removal{place: place, log: o.Log}, res: &res, now: now,
-		digests: map[history.Ref]digest{}}
+		digests: map[ends]digest{}}
 	if err := p.requireDeletion(ctx, place); err != nil {
 		return res, err
 	}
@@ -108,6 +108,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		if p.batched, p.batch = append(p.batched, p.batch...), nil; p.nextBatch() == nil {
 			break
 		}
+		res.Freed, res.Blobs, res.Expired = 0, 0, 0
 		more, err = p.round(ctx, place)
 		res = before.with(res, p.batch)
 	}
@@ -238,12 +239,9 @@ func (p *prune) plan(ctx context.Context) error {
 		if err = repository.RefuseLaterJournals(ctx, p.removal.place, p.past.Head.Name); err == nil {
 			err = p.judge(ctx)
 		}
-		p.removal.abridged = slices.DeleteFunc(slices.Clone(p.chains), func(c repository.Chain) bool {
-			return !p.repo.IsAbridged(c.Stamp)
-		})
 		switch {
 		case err != nil:
-		case p.damage.ofRepository && len(p.removal.abridged) > 0:
+		case p.damage.ofRepository && len(p.abridged) > 0:
 			repo, err = p.open(ctx)
 		case p.batch == nil && p.nextBatch() != nil:
 			p.batch = p.nextBatch()
@@ -289,7 +287,7 @@ func Outlook(ctx context.Context, r *repository.Repository, _ []repository.Chain
 		return nil, err
 	}
 	o.Orphans = false
-	p := &prune{Options: o, now: now, res: &Result{}, digests: map[history.Ref]digest{}}
+	p := &prune{Options: o, now: now, res: &Result{}, digests: map[ends]digest{}}
 	if err = p.load(ctx, r); err == nil {
 		err = p.judge(ctx)
 	}
@@ -329,8 +327,12 @@ func (p *prune) judge(ctx context.Context) error {
 // choose finds all that is to be removed.
 func (p *prune) choose(ctx context.Context, r *removal) error {
 	defer func() { p.res.Freed, p.res.Blobs = r.bytes, r.blobs }()
-	if r.repo, r.past, r.keepBlobs = p.repo, p.past, p.keepsUnlisted(); p.DryRun {
-		r.foreseen = p.later
+	r.repo, r.past, r.keepBlobs = p.repo, p.past, p.keepsUnlisted()
+	for _, c := range p.abridged {
+		if !p.DryRun { // only a later round removes anything from it
+			c.stay = len(c.moments)
+		}
+		r.abridged = append(r.abridged, c)
 	}
 	if err := p.collect(ctx, r); err != nil {
 		if *r = r.findUnreadable(ctx, p.goes); len(r.unreadable) == 0 {
@@ -360,14 +362,16 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 		for _, inc := range c.Increments[p.keep[i]:] {
 			r.bytes += p.sizes[inc.File]
 		}
-		if stay, ok := r.foreseen[c.Stamp]; ok && stay == 0 {
-			r.bytes += p.digestOf(c).stored
-		} else if ok {
-			whole, _, err := p.repo.Whole(ctx, c)
+	}
+	for _, c := range r.abridged {
+		if c.stay == 0 {
+			r.bytes += c.stored
+		} else if c.loses() {
+			incs, err := c.increments(ctx, p.repo, c.Chain)
 			if err != nil {
 				return err
 			}
-			for _, inc := range whole.Increments[stay:] {
+			for _, inc := range incs[c.stay:] {
 				r.bytes += inc.Entry.Data.StoredSize
 			}
 		}
@@ -398,11 +402,11 @@ type prune struct {
 	res     *Result
 	now     time.Time
 
-	proven  []repository.Stamp       // the newest chains, once they are verified
-	digests map[history.Ref]digest   // of abridged chains, by their last entry
-	later   map[repository.Stamp]int // how many increments are to stay of the abridged chains that lose some
-	batch   []repository.Stamp       // the old chains that this round holds whole
-	batched []repository.Stamp       // those of the rounds before
+	proven   []repository.Stamp // the newest chains, once they are verified
+	digests  map[ends]digest    // of abridged chains
+	abridged []abridged         // the oldest first
+	batch    []repository.Stamp // the old chains that this round holds whole
+	batched  []repository.Stamp // those of the rounds before
 
 	quarantined     map[history.Name]bool // see findStale
 	damage          damage

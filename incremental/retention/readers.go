@@ -33,9 +33,10 @@ func findReaders(ctx context.Context, src backend.Source, dir string) (found rea
 }
 
 // reasons returns a reason to keep a chain for each of its readers.
-func (rs readers) reasons(c repository.Chain) (reasons []string) {
+func (rs readers) reasons(c repository.Chain, isAbridged bool) (reasons []string) {
 	for _, r := range rs.running {
-		if slices.ContainsFunc(c.Increments, func(inc repository.Increment) bool { return inc.Stamp == r.Stamp }) {
+		isRead := func(inc repository.Increment) bool { return inc.Stamp == r.Stamp }
+		if slices.ContainsFunc(c.Increments, isRead) || isAbridged && c.Stamp < r.Stamp && r.Stamp < c.Last().Stamp {
 			reasons = append(reasons, "reader "+cmp.Or(r.Host, r.File))
 		}
 	}

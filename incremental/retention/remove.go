@@ -39,10 +39,8 @@ type removal struct {
 	// unnamed are the blob lists without an entry, and how many blobs were read of each.
 	unnamed map[string]int
 
-	// abridged are the chains of which past has only the ends. foreseen has, in a dry run, how many increments would
-	// stay of those that lose some.
-	abridged []repository.Chain
-	foreseen map[repository.Stamp]int
+	// abridged are the chains of which past has only the ends. Only in a dry run do they lose increments.
+	abridged []abridged
 
 	names  []history.Name
 	listed []repository.Increment // of them
@@ -122,7 +120,7 @@ func (r *removal) entry(ctx context.Context, name history.Name) (history.Record,
 // removed as orphans. While the increment stays, all blobs do.
 func (r *removal) findUnreadable(ctx context.Context, goes func(history.Name) bool) removal {
 	again := removal{place: r.place, repo: r.repo, past: r.past, log: r.log, keepBlobs: r.keepBlobs,
-		abridged: r.abridged, foreseen: r.foreseen, unreadable: make(map[history.Name]bool)}
+		abridged: r.abridged, unreadable: make(map[history.Name]bool)}
 	for _, inc := range slices.Concat(r.past.Increments, r.past.Stale) {
 		err := repository.CheckBlobs(ctx, r.repo.Source(), inc)
 		if errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
@@ -157,11 +155,11 @@ func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 			theirs = append(theirs, inc)
 		}
 	}
-	if len(theirs)+len(r.foreseen) == 0 || r.keepBlobs {
+	if len(theirs) == 0 && !slices.ContainsFunc(r.abridged, abridged.loses) || r.keepBlobs {
 		return none
 	}
 	for _, inc := range slices.Concat(r.past.Increments, r.past.Stale) {
-		isEnd := slices.ContainsFunc(r.abridged, func(c repository.Chain) bool { // see withoutAbridged
+		isEnd := slices.ContainsFunc(r.abridged, func(c abridged) bool { // see withoutAbridged
 			return c.Increments[0].Entry == inc.Entry || c.Last().Entry == inc.Entry
 		})
 		if !going[inc.Entry.Name] && !isEnd {

@@ -15,9 +15,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// Recent is the number of entries whose chains are never abridged: more than a day of backups each minute. Tests
-// change it.
-var Recent = 2000
+// Recent is the number of entries whose chains are never abridged. Tests change it.
+var Recent = repository.RecentEntries
 
 // Options are those of Read.
 type Options struct {
@@ -47,13 +46,18 @@ type Catalog struct {
 	whole   repository.Chain          // the last result of Whole
 }
 
-// Open lists a repository and reads the recent part of its log. It sets Repo, Past, Stored and Others.
+// Open lists a repository and reads the recent part of its log. It sets Repo, Past, Stored, whose last chain is
+// whole, and Others.
 func Open(ctx context.Context, src backend.Source) (*Catalog, error) {
 	repo, err := repository.OpenAbridged(ctx, src, Recent)
 	if err != nil {
 		return nil, err
 	}
-	return Of(ctx, repo)
+	c, err := Of(ctx, repo)
+	for err == nil && len(c.Stored) > 0 && c.Repo.IsAbridged(newest(c.Stored).Stamp) { // the later ones are lost
+		c, err = Of(ctx, c.Repo.Unabridged(newest(c.Stored).Stamp))
+	}
+	return c, err
 }
 
 // Of is Open for a repository that is open.
@@ -69,9 +73,6 @@ func Of(ctx context.Context, repo *repository.Repository) (c *Catalog, err error
 // Read is Open, and also determines the history. A repository that holds nothing is no error: see Usable.
 func Read(ctx context.Context, src backend.Source, o Options) (*Catalog, error) {
 	c, err := Open(ctx, src)
-	for err == nil && len(c.Stored) > 0 && c.Repo.IsAbridged(newest(c.Stored).Stamp) { // the later ones are lost
-		c, err = Of(ctx, c.Repo.Unabridged(newest(c.Stored).Stamp))
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -218,41 +219,39 @@ func (c *Catalog) WithBlobs(ctx context.Context, chains []repository.Chain) (inc
 // file is missing: another copy may have it.
 func (c *Catalog) Recorded(ctx context.Context) iter.Seq2[[]repository.Increment, error] {
 	return func(yield func([]repository.Increment, error) bool) {
-		rest := c.Past.Increments
-		// pop returns the last chain of the log that remains.
-		pop := func() (logged []repository.Increment) {
-			n := len(rest) - 1
-			for n > 0 && rest[n-1].Entry.Data.Chain == rest[n].Entry.Data.Chain {
-				n--
-			}
-			rest, logged = rest[:n], slices.Clip(rest[n:])
-			return logged
-		}
+		logged := repository.ByChain(c.Past.Increments)
 		for _, chain := range slices.Backward(c.Chains) {
 			incs := chain.Increments
 			if i := slices.IndexFunc(incs, hasEntry); i >= 0 {
-				logged := pop()
-				for logged[0].Entry.Data.Chain != incs[i].Entry.Data.Chain { // its full backup is missing
-					if !yield(logged, nil) {
+				at := slices.IndexFunc(logged, func(l []repository.Increment) bool {
+					return l[0].Entry.Data.Chain == incs[i].Entry.Data.Chain
+				})
+				if at < 0 { // a wrong clock has put an older chain after it
+					continue
+				}
+				for _, later := range slices.Backward(logged[at+1:]) { // their full backups are missing
+					if !yield(later, nil) {
 						return
 					}
-					logged = pop()
 				}
-				if c.Repo.IsAbridged(chain.Stamp) {
-					past, err := c.Repo.Alone(chain.Stamp).Past(ctx)
-					if err != nil {
-						yield(nil, err)
-						return
-					}
-					incs, logged = nil, past.Increments
+				all, _, err := c.Repo.Logged(ctx, logged[at])
+				if err != nil {
+					yield(nil, err)
+					return
 				}
-				incs = merged(incs, logged)
+				if logged = logged[:at]; c.Repo.IsAbridged(chain.Stamp) {
+					incs = nil
+				}
+				incs = merged(incs, all)
 			}
 			if !yield(incs, nil) {
 				return
 			}
 		}
-		for len(rest) > 0 && yield(pop(), nil) {
+		for _, earlier := range slices.Backward(logged) {
+			if !yield(earlier, nil) {
+				return
+			}
 		}
 	}
 }
