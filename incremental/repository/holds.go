@@ -20,7 +20,7 @@ type Held struct {
 // it: it is stale, was packed or pruned away, or did not arrive yet. The newest increments are read first, and only
 // those whose entry does not exclude the tid.
 func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TID) (held Held, ok bool, err error) {
-	repo, err := Open(ctx, src)
+	repo, err := OpenAbridged(ctx, src, RecentEntries)
 	if err != nil {
 		return held, false, err
 	}
@@ -36,17 +36,22 @@ func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TI
 			return held, has, err
 		}
 	}
-	for _, inc := range slices.Backward(past.Increments) {
-		d := inc.Entry.Data
-		held.Epoch = inc.Entry.Epoch
-		if d.LastTID == tid {
-			return held, true, nil
+	for _, chain := range slices.Backward(ByChain(past.Increments)) {
+		if chain, _, err = repo.Logged(ctx, chain); err != nil {
+			return held, false, err
 		}
-		if inc.Empty() || tid < d.FirstTID || tid > d.LastTID {
-			continue
-		}
-		if has, err := inc.Has(ctx, src, tid); has || err != nil {
-			return held, has, err
+		for _, inc := range slices.Backward(chain) {
+			d := inc.Entry.Data
+			held.Epoch = inc.Entry.Epoch
+			if d.LastTID == tid {
+				return held, true, nil
+			}
+			if inc.Empty() || tid < d.FirstTID || tid > d.LastTID {
+				continue
+			}
+			if has, err := inc.Has(ctx, src, tid); has || err != nil {
+				return held, has, err
+			}
 		}
 	}
 	return held, false, nil

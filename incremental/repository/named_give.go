@@ -74,7 +74,7 @@ func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMomen
 
 // newestChain returns the stamp of the last full backup of the log, or "".
 func newestChain(ctx context.Context, src backend.Source) (Stamp, error) {
-	repo, err := Open(ctx, src)
+	repo, err := OpenAbridged(ctx, src, RecentEntries)
 	if err != nil {
 		return "", err
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -32,7 +33,7 @@ type Needs struct {
 // named recovery points. It omits the files of those increments up to the entry known, which may be zero. It reads
 // no transaction and no blob.
 func Needed(ctx context.Context, src backend.Source, from, known history.Name) (n Needs, err error) {
-	repo, err := repository.Open(ctx, src)
+	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
 	if err != nil {
 		return n, err
 	}
@@ -47,18 +48,32 @@ func Needed(ctx context.Context, src backend.Source, from, known history.Name) (
 	}
 	var needed, omitted []repository.Increment
 	skipped := map[history.Name]bool{}
-	for _, inc := range past.Increments {
-		switch d := inc.Entry.Data; {
-		case d.Chain.Compare(from) < 0 && !named[d.Chain]:
-			skipped[inc.Entry.Name] = true
-		case inc.Entry.Name.Compare(known) <= 0:
-			skipped[inc.Entry.Name], omitted = true, append(omitted, inc)
-		default:
-			if needed = append(needed, inc); !inc.Empty() {
-				n.Files = append(n.Files, inc.File)
-			}
-			if d.Blobs != nil {
-				n.Files = append(n.Files, d.Blobs.File)
+	var unread []history.Range // the abridged chains that are not needed
+	for _, chain := range repository.ByChain(past.Increments) {
+		first, last := chain[0].Entry, chain[len(chain)-1].Entry
+		isOld := first.Data.Chain.Compare(from) < 0 && !named[first.Data.Chain]
+		if isOld && repo.IsAbridged(chain[0].Stamp) {
+			unread = append(unread, history.Range{First: first.Name, Last: last.Name})
+			continue
+		}
+		chain, problems, err := repo.Logged(ctx, chain)
+		n.note(err)
+		for _, problem := range problems {
+			n.note(problem)
+		}
+		for _, inc := range chain {
+			switch d := inc.Entry.Data; {
+			case isOld:
+				skipped[inc.Entry.Name] = true
+			case inc.Entry.Name.Compare(known) <= 0:
+				skipped[inc.Entry.Name], omitted = true, append(omitted, inc)
+			default:
+				if needed = append(needed, inc); !inc.Empty() {
+					n.Files = append(n.Files, inc.File)
+				}
+				if d.Blobs != nil {
+					n.Files = append(n.Files, d.Blobs.File)
+				}
 			}
 		}
 	}
@@ -66,7 +81,9 @@ func Needed(ctx context.Context, src backend.Source, from, known history.Name) (
 		delete(skipped, end.Name)
 	}
 	needed, omitted = n.withReadableLists(ctx, src, needed), n.withReadableLists(ctx, src, omitted)
-	frame, err := framework(ctx, repo, past, skipped)
+	frame, err := framework(ctx, repo, past, func(name history.Name) bool {
+		return skipped[name] || slices.ContainsFunc(unread, func(r history.Range) bool { return r.Has(name) })
+	})
 	n.Files = slices.Compact(slices.Sorted(slices.Values(append(n.Files, frame...))))
 	n.Blobs = blob.Without(repository.AllBlobs(ctx, src, needed), blob.InStore(repository.AllBlobs(ctx, src, omitted)))
 	return n, cmp.Or(err, n.failure, ctx.Err())
@@ -121,7 +138,7 @@ func namedFulls(ctx context.Context, repo *repository.Repository) (map[history.N
 // framework returns the files that make a history of the increments: the log without the skipped entries, the marks,
 // the names, and the journals that no increment has replaced.
 func framework(ctx context.Context, repo *repository.Repository, past *repository.Past,
-	skipped map[history.Name]bool) (files []string, err error) {
+	isSkipped func(history.Name) bool) (files []string, err error) {
 	src := repo.Source()
 	if backend.AbilitiesOf(src).Has(backend.IsEncrypted) {
 		files = append(files, layout.EncryptedMarker)
@@ -144,7 +161,7 @@ func framework(ctx context.Context, repo *repository.Repository, past *repositor
 		}
 		for _, e := range entries {
 			name, err := history.ParseName(e.Name())
-			if !e.IsDir() && (err != nil || !skipped[name] && !past.Listing.Removed(name)) {
+			if !e.IsDir() && (err != nil || !isSkipped(name) && !past.Listing.Removed(name)) {
 				files = append(files, dir+"/"+e.Name())
 			}
 		}

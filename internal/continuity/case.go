@@ -8,6 +8,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/salvage"
 )
 
@@ -122,11 +123,11 @@ func (c *Case) seekPastDamage(ctx context.Context) (Presence, error) {
 
 // seekAny looks for any transaction of the newest chain, also of one of repozo.
 func (c *Case) seekAny(ctx context.Context) Presence {
-	repo, err := repository.Open(ctx, c.Repository)
+	stored, err := catalog.Open(ctx, c.Repository)
 	shares := false
 	if err == nil {
-		repo.Jobs = c.Jobs
-		shares, err = repo.Shares(ctx, c.File, c.Log)
+		stored.Repo.Jobs = c.Jobs
+		shares, err = stored.Repo.Shares(ctx, c.File, c.Log)
 	}
 	switch c.Unread = cmp.Or(c.Unread, err); {
 	case err != nil:
