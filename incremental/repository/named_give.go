@@ -1,9 +1,7 @@
 package repository
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -11,12 +9,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 )
-
-// nameLockLimit is how long GiveName waits for another one, which holds the lock for a few small files.
-const nameLockLimit = 30 * time.Second
 
 // CheckFreeName returns an error of kind Usage if a name is in force for another transaction than that of tid, which
 // is only called if the name is in force. If it is for that transaction, it is returned; otherwise the zero value.
@@ -47,13 +41,10 @@ func CheckFreeName(ctx context.Context, src backend.Source, name string, tid fun
 // The name gets the newest chain. If the transaction has that name with another chain, the new name replaces it; a
 // crash may leave both.
 func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMoment, err error) {
-	var lock *backend.Lock
-	stopped := clock.Poll(ctx, nameLockLimit, 20*time.Millisecond, func() bool {
-		lock, err = dir.Lock(layout.NamesLock)
-		return !errors.Is(err, fault.Busy)
-	})
+	// Another run holds the lock for a few small files.
+	lock, err := await(ctx, 20*time.Millisecond, func() (*backend.Lock, error) { return dir.Lock(layout.NamesLock) })
 	if err != nil {
-		return NamedMoment{}, cmp.Or(stopped, err)
+		return NamedMoment{}, err
 	}
 	defer lock.Close()
 	same, err := CheckFreeName(ctx, dir, m.Name, func() (filestorage.TID, error) { return m.TID, nil })

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
@@ -390,6 +392,22 @@ func Lock(dir backend.Dir) (*backend.Lock, error) {
 		return nil, err
 	}
 	return dir.Lock(layout.LockName)
+}
+
+// patience is how long a run waits for another one that holds a lock.
+const patience = 30 * time.Second
+
+// AwaitLock is Lock, and waits a while for a backup that is at work.
+func AwaitLock(ctx context.Context, dir backend.Dir) (*backend.Lock, error) {
+	return await(ctx, 50*time.Millisecond, func() (*backend.Lock, error) { return Lock(dir) })
+}
+
+func await(ctx context.Context, pause time.Duration, take func() (*backend.Lock, error)) (l *backend.Lock, err error) {
+	stopped := clock.Poll(ctx, patience, pause, func() bool {
+		l, err = take()
+		return !errors.Is(err, fault.Busy)
+	})
+	return l, cmp.Or(stopped, err)
 }
 
 // TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing.

@@ -3,7 +3,6 @@ package retention
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -194,19 +193,12 @@ func (p *prune) confirmedPlan(ctx context.Context) error {
 	return p.removal.unconfirmed()
 }
 
-// patience is how long a prune waits for a backup that is at work.
-const patience = 30 * time.Second
-
 // lock takes the lock of the repository if it is on this host.
 func (p *prune) lock(ctx context.Context) (err error) {
-	if p.Local == "" || p.DryRun || p.held != nil {
-		return nil
+	if p.Local != "" && !p.DryRun && p.held == nil {
+		p.held, err = repository.AwaitLock(ctx, p.Local)
 	}
-	stopped := clock.Poll(ctx, patience, 50*time.Millisecond, func() bool {
-		p.held, err = repository.Lock(p.Local)
-		return !errors.Is(err, fault.Busy)
-	})
-	return cmp.Or(stopped, err)
+	return err
 }
 
 func (p *prune) unlock() {

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"slices"
-	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
@@ -16,7 +15,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 )
@@ -281,17 +279,13 @@ func (r *repositoryRepair) write(ctx context.Context, name string, content []byt
 }
 
 // locked keeps backups and prunes away, which would remove the temporary file.
-func (r *repositoryRepair) locked(ctx context.Context, do func() error) (err error) {
+func (r *repositoryRepair) locked(ctx context.Context, do func() error) error {
 	if r.Local == "" {
 		return do()
 	}
-	var lock *backend.Lock
-	stopped := clock.Poll(ctx, 30*time.Second, 50*time.Millisecond, func() bool {
-		lock, err = repository.Lock(r.Local)
-		return !errors.Is(err, fault.Busy)
-	})
-	if err != nil || lock == nil {
-		return cmp.Or(stopped, err)
+	lock, err := repository.AwaitLock(ctx, r.Local)
+	if err != nil {
+		return err
 	}
 	defer lock.Close()
 	lock.Announce()
