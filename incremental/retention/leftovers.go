@@ -52,29 +52,25 @@ func (o orphans) result(now time.Time) PrunedChain {
 
 // findOrphans finds the orphans of each chain of the log.
 func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbyStatus) error {
-	whole := make(map[history.Name]*repository.Chain) // by the entries that can be recovered
+	whole := make(map[history.Name]bool) // the entries that can be recovered
 	chains := make(map[history.Name]*repository.Chain)
 	for i := range p.chains {
 		for _, inc := range p.chains[i].Increments {
 			if inc.Entry != nil {
-				whole[inc.Entry.Name], chains[inc.Entry.Data.Chain] = &p.chains[i], &p.chains[i]
+				whole[inc.Entry.Name], chains[inc.Entry.Data.Chain] = true, &p.chains[i]
 			}
 		}
 	}
 	strange := p.repo.Unpublished(ctx, p.chains)
-	for rest := p.past.Increments; len(rest) > 0; {
-		name, n := rest[0].Entry.Data.Chain, 0
-		o := orphans{}
-		for ; n < len(rest) && rest[n].Entry.Data.Chain == name; n++ {
-			if whole[rest[n].Entry.Name] == nil {
-				o.incs = append(o.incs, rest[n])
-			}
-		}
-		if rest = rest[n:]; len(o.incs) == 0 {
+	for _, incs := range repository.ByChain(p.past.Increments) {
+		o := orphans{incs: slices.DeleteFunc(slices.Clone(incs), func(inc repository.Increment) bool {
+			return whole[inc.Entry.Name]
+		})}
+		if len(o.incs) == 0 {
 			continue
 		}
 		end := int64(0)
-		if c := chains[name]; c != nil {
+		if c := chains[incs[0].Entry.Data.Chain]; c != nil {
 			o.of, end = c.Stamp, c.End()
 		}
 		var err error

@@ -197,11 +197,11 @@ func (r *repositoryRepair) blobs(ctx context.Context, incs []repository.Incremen
 
 // dats writes the .dat of a chain from its entries, if it is missing, cannot be read, or contradicts them.
 func (r *repositoryRepair) dats(ctx context.Context, repo *repository.Repository, incs []repository.Increment) error {
-	for len(incs) > 0 {
-		full, want := incs[0], repository.Dat{}
-		for ; len(incs) > 0 && incs[0].Entry.Data.Chain == full.Entry.Data.Chain; incs = incs[1:] {
-			if !incs[0].Empty() {
-				want = append(want, incs[0].DatLine())
+	for _, chain := range repository.ByChain(incs) {
+		full, want := chain[0], repository.Dat{}
+		for _, inc := range chain {
+			if !inc.Empty() {
+				want = append(want, inc.DatLine())
 			}
 		}
 		var lines repository.Dat
