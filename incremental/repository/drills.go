@@ -95,10 +95,7 @@ func (s Stamp) drill() string { return layout.DrillsDir + "/" + string(s) + dril
 
 // listDrills returns the stamps of the drills of a repository, the newest last.
 func listDrills(ctx context.Context, src backend.Source) (stamps []Stamp, err error) {
-	entries, err := src.List(ctx, layout.DrillsDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	entries, err := ListIfAny(ctx, src, layout.DrillsDir)
 	for _, e := range entries {
 		name, isDrill := strings.CutSuffix(e.Name(), drillExt)
 		if stamp, err := ParseStamp(name); err == nil && isDrill {

@@ -64,16 +64,14 @@ func (r *Repository) dropForged(ctx context.Context, p *Past) error {
 	files, forged := make([]Increment, 0, len(r.files)), make(map[string]bool)
 	for _, inc := range r.files {
 		if !p.named[inc.File] {
-			switch f, err := r.src.Open(ctx, inc.File); {
-			case err == nil:
-				f.Close()
+			switch err := opens(ctx, r.src, inc.File); {
 			case errors.Is(err, fault.Corrupt):
 				p.add(Problem{inc.File, err})
 				forged[inc.File] = true
 				continue
 			case errors.Is(err, fs.ErrNotExist): // removed since the listing
 				continue
-			case !errors.Is(err, backend.ErrSealed):
+			case err != nil && !errors.Is(err, backend.ErrSealed):
 				return err
 			}
 		}

@@ -54,16 +54,12 @@ func laterJournal(file string, err error) *fault.Error {
 }
 
 func journalProblems(ctx context.Context, src backend.Source, head history.Ref) (found []Problem, err error) {
-	files, err := src.List(ctx, journal.Dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	all, err := Journals(ctx, src)
 	var names []history.Name
-	for _, f := range files {
-		name, err := history.ParseName(f.Name())
-		if err == nil && name.Compare(head.Name) >= 0 { // else an increment has it
+	for _, name := range all {
+		if name.Compare(head.Name) >= 0 { // else an increment has it
 			names = append(names, name)
-		} else if err == nil && name.Next() == head.Name { // it may go on after that increment
+		} else if name.Next() == head.Name { // it may go on after that increment
 			if err := refuseLaterJournal(ctx, src, name); err != nil {
 				found = append(found, Problem{journal.Name(name), err})
 			}

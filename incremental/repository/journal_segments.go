@@ -20,10 +20,7 @@ func hasSegments(src backend.Source) bool {
 }
 
 func segmentsOf(ctx context.Context, src backend.Source, of history.Name) ([]int64, error) {
-	files, err := src.List(ctx, journal.Name(of))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	files, err := ListIfAny(ctx, src, journal.Name(of))
 	return journal.Offsets(files), err
 }
 

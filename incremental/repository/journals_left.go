@@ -36,9 +36,8 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 		if found {
 			break
 		}
-		f, err := p.Open(ctx, journal.Name(of))
+		err := opens(ctx, p, journal.Name(of))
 		if err == nil {
-			f.Close()
 			opened = of
 		}
 		found = err == nil || errors.Is(err, backend.ErrSealed) || hasSegments(p) && isDamage(err)
@@ -214,10 +213,7 @@ func putAside(ctx context.Context, p backend.Place, name string) (string, error)
 
 // Journals returns the entries behind which a place has a journal.
 func Journals(ctx context.Context, p backend.Source) (behind []history.Name, err error) {
-	files, err := p.List(ctx, journal.Dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	files, err := ListIfAny(ctx, p, journal.Dir)
 	for _, f := range files {
 		if of, err := history.ParseName(f.Name()); err == nil {
 			behind = append(behind, of)

@@ -115,9 +115,14 @@ func (p logPlace) pruned(ctx context.Context) (marks []history.Range, err error)
 }
 
 func (p logPlace) files(ctx context.Context, dir string) ([]fs.DirEntry, error) {
-	entries, err := refusingEncrypted{p.Source}.List(ctx, dir)
+	return ListIfAny(ctx, refusingEncrypted{p.Source}, dir)
+}
+
+// ListIfAny lists a directory that a repository may not have yet.
+func ListIfAny(ctx context.Context, src backend.Source, dir string) ([]fs.DirEntry, error) {
+	entries, err := src.List(ctx, dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // a repository that has no such directory yet
+		return nil, nil
 	}
 	return entries, err
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -104,10 +103,7 @@ type NameIDs struct{ InForce, Dropped []string }
 
 // ListNames lists the names of a repository without reading one.
 func ListNames(ctx context.Context, src backend.Source) (ids NameIDs, err error) {
-	entries, err := src.List(ctx, layout.NamesDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return ids, nil
-	}
+	entries, err := ListIfAny(ctx, src, layout.NamesDir)
 	for _, e := range entries {
 		switch id, dropped := strings.CutSuffix(e.Name(), droppedExt); {
 		case !isNameID(id):

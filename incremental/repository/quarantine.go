@@ -167,14 +167,11 @@ func freeQuarantineName(ctx context.Context, src backend.Source, name string, is
 		if isListed(to) {
 			continue
 		}
-		f, err := src.Open(ctx, to)
-		if errors.Is(err, fs.ErrNotExist) {
+		if err := opens(ctx, src, to); errors.Is(err, fs.ErrNotExist) {
 			return to, nil
-		}
-		if err != nil {
+		} else if err != nil {
 			return "", err
 		}
-		f.Close()
 	}
 }
 

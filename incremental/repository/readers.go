@@ -182,10 +182,7 @@ func (r Reader) Expired() bool { return time.Since(r.Renewed).Abs() > leaseLasts
 // be read, as that of another account, has no Host, and the time of its file.
 func ReadReaders(ctx context.Context, src backend.Source, dir string) (readers []Reader, err error) {
 	dir = path.Join(dir, layout.ReadersDir)
-	entries, err := src.List(ctx, dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	entries, err := ListIfAny(ctx, src, dir)
 	if err != nil {
 		return nil, err
 	}

@@ -3,9 +3,7 @@ package repository
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"time"
 
 	"github.com/google/uuid"
@@ -89,8 +87,8 @@ func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) e
 // read is among problems; err is non-nil only when the listing fails or ctx is done.
 func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []StandbyStatus, problems []Problem,
 	err error) {
-	entries, err := src.List(ctx, layout.StandbyDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // then no standby of this release has followed it
+	entries, err := ListIfAny(ctx, src, layout.StandbyDir) // standbys of the first release have no such directory
+	if err != nil {
 		return nil, nil, err
 	}
 	for i, e := range entries {

@@ -248,10 +248,7 @@ func (p *prune) expired(ctx context.Context, r *removal) error {
 		return err
 	}
 	look := func(dir string) error {
-		entries, err := p.repo.Source().List(ctx, dir)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
+		entries, err := repository.ListIfAny(ctx, p.repo.Source(), dir)
 		for _, e := range entries {
 			name := strings.TrimPrefix(dir+"/"+e.Name(), "/")
 			changed, size := lastChange(e)

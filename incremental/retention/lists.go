@@ -29,8 +29,8 @@ func (r *removal) allLists(ctx context.Context, incs []repository.Increment) (it
 	}
 	add := func(name string) { r.unnamed[name] = max(r.unnamed[name], 0) }
 	for _, dir := range append([]string{layout.HintsDir}, r.repo.QuarantineDirs()...) {
-		entries, err := r.repo.Source().List(ctx, dir)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		entries, err := repository.ListIfAny(ctx, r.repo.Source(), dir)
+		if err != nil {
 			return nil, err
 		}
 		for _, e := range entries {

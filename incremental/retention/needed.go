@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"iter"
 	"slices"
 
@@ -155,8 +154,8 @@ func framework(ctx context.Context, repo *repository.Repository, past *repositor
 		dirs = append(dirs, journal.Name(of))
 	}
 	for _, dir := range dirs {
-		entries, err := src.List(ctx, dir)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		entries, err := repository.ListIfAny(ctx, src, dir)
+		if err != nil {
 			return nil, err
 		}
 		for _, e := range entries {

@@ -3,7 +3,6 @@ package repair
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"io/fs"
 	"path"
@@ -11,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 // view is a repository as it would be with some files of another copy.
@@ -36,8 +36,8 @@ func (v *view) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if err != nil || dir != history.Dir || len(v.replaced) == 0 {
 		return own, err
 	}
-	others, err := v.other.List(ctx, dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	others, err := repository.ListIfAny(ctx, v.other, dir)
+	if err != nil {
 		return nil, err
 	}
 	others = slices.DeleteFunc(others, func(e fs.DirEntry) bool { return !v.replaced[path.Join(dir, e.Name())] })
