@@ -41,9 +41,8 @@ type Range struct {
 // Part is an increment or a journal with the bounds of its transactions.
 type Part struct {
 	repository.Increment
-	First, Last filestorage.TID // 0: it has none, or they are not known
-	packed      filestorage.TID // the last transaction that a pack has touched
-	isKnown     bool
+	Span    // zero: it has no transactions, or they are not known
+	isKnown bool
 }
 
 // chain is the parts of a chain, the oldest first.
@@ -92,8 +91,7 @@ func chainOf(incs []repository.Increment) (c chain) {
 		p := &Part{Increment: inc}
 		switch {
 		case inc.Entry != nil:
-			d := inc.Entry.Data
-			p.First, p.Last, p.packed, p.isKnown = d.FirstTID, d.LastTID, d.PackedTo, true
+			p.Span, p.isKnown = LoggedSpan(incs[i:i+1]), true
 			if logged >= 0 { // a delta whose entry is lost lies between its neighbours
 				for _, lost := range c[logged+1:] {
 					lost.First, lost.Last, lost.isKnown = c[logged].Last+1, cmp.Or(p.First, p.Last+1)-1, true
@@ -109,17 +107,18 @@ func chainOf(incs []repository.Increment) (c chain) {
 }
 
 // bounds are those of the known beginning of a chain. The zero value: it has no transaction.
-type bounds struct{ first, from, stored, last filestorage.TID }
+type bounds struct {
+	Span
+	stored filestorage.TID // the last transaction before the journal
+}
 
 func (c chain) bounds() (b bounds) {
 	for _, p := range c {
 		if !p.isKnown {
 			break
 		}
-		b.first = cmp.Or(b.first, p.First)
-		b.from, b.last = max(b.from, b.first, p.packed), max(b.last, p.Last)
-		if p.Stamp != "" || p.Entry != nil {
-			b.stored = b.last
+		if b.Span = b.then(p.Span); !IsJournal(p.Increment) {
+			b.stored = b.Last
 		}
 	}
 	return b
@@ -138,22 +137,22 @@ func (t *Timeline) divide() {
 	}
 	all, cuts := make([]bounds, len(order)), []filestorage.TID{1}
 	for i, c := range order {
-		if b := c.bounds(); b.first != 0 {
-			all[i], cuts = b, append(cuts, b.first, b.from, b.stored+1, b.last+1)
+		if b := c.bounds(); b.First != 0 {
+			all[i], cuts = b, append(cuts, b.First, b.From(), b.stored+1, b.Last+1)
 		}
 	}
 	slices.Sort(cuts)
 	t.ranges = nil
 	for _, tid := range slices.Compact(cuts) {
 		h := held{Range: Range{Gap, tid, End}}
-		if i := slices.IndexFunc(all, func(b bounds) bool { return b.from <= tid && tid <= b.last }); i >= 0 {
+		if i := slices.IndexFunc(all, func(b bounds) bool { return b.From() <= tid && tid <= b.Last }); i >= 0 {
 			h.Kind, h.chain = Stored, order[i]
 			if _, isDamaged := order[i][0].GoodChain(); isDamaged {
 				h.Kind = Damaged
 			} else if tid > all[i].stored {
 				h.Kind = Journal
 			}
-		} else if i := slices.IndexFunc(all, func(b bounds) bool { return b.first <= tid && tid <= b.last }); i >= 0 {
+		} else if i := slices.IndexFunc(all, func(b bounds) bool { return b.First <= tid && tid <= b.Last }); i >= 0 {
 			h.Kind, h.chain = Packed, order[i]
 		}
 		if h.Kind <= Packed && len(t.Unexamined(tid)) > 0 {
@@ -192,7 +191,7 @@ func (t *Timeline) Examine(ctx context.Context, p *Part, w io.Writer) error {
 	s, err := Fold(ctx, ReaderFunc(both), p.Increment, SpanUpTo(0))
 	switch {
 	case err == nil:
-		p.First, p.Last, p.packed, p.isKnown = s.First, s.Last, s.Packed, true
+		p.Span, p.isKnown = s, true
 	case fault.IsDamage(err):
 		for i, c := range t.chains {
 			if at := slices.Index(c, p); at >= 0 {

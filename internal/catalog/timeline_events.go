@@ -20,10 +20,10 @@ func (t *Timeline) Packs() (packs []Pack) {
 	var before filestorage.TID
 	for _, c := range t.chains {
 		if full := c[0]; full.Entry != nil {
-			if full.packed > before {
-				packs = append(packs, Pack{full.Entry.Created, full.packed})
+			if full.Packed > before {
+				packs = append(packs, Pack{full.Entry.Created, full.Packed})
 			}
-			before = full.packed
+			before = full.Packed
 		}
 	}
 	return packs
