@@ -8,8 +8,6 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -67,7 +65,7 @@ func (r *recovery) refuseBlobDirectory() error {
 	if dir == "" {
 		return nil
 	}
-	if r.inRepository(dir) || r.inRepository(filepath.Dir(dir)) {
+	if isRepository(r.Source, dir) || isRepository(r.Source, filepath.Dir(dir)) {
 		return fault.New(fault.Usage, "the blob directory %s is in the repository itself", dir).
 			Keeping("nothing was written").Remedy("give the blob directory of the output")
 	}
@@ -171,14 +169,7 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 		return err
 	}
 	r.warnOfAnother()
-	layout, err := filestorage.FindBlobLayout(dir)
-	if err == nil {
-		err = filestorage.MakeBlobDir(dir, layout)
-	}
-	if err != nil {
-		return r.unbrought(err)
-	}
-	tree, err := blob.Open(dir, layout)
+	tree, err := r.makeBlobs(dir)
 	if err != nil {
 		return r.unbrought(err)
 	}
@@ -192,13 +183,7 @@ func (r *recovery) warnOfAnother() {
 	if r.Output == "" {
 		return
 	}
-	d, err := durable.OpenDir(r.Blobs.Directory)
-	if err != nil {
-		return
-	}
-	defer d.Close()
-	names, _ := d.Readdirnames(5) // an empty one has .layout and tmp, and perhaps two marks
-	some := slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "0x") })
+	some, _ := isUsedForBlobs(r.Blobs.Directory) // the copy reports a directory that cannot be read
 	if _, err := os.Lstat(r.Output); some && errors.Is(err, fs.ErrNotExist) {
 		r.Log.Warn("the blob directory has blobs already; if the server of another Data.fs uses it, give the output "+
 			"a directory of its own: the next recovery moves away the blobs that only this output refers to",
@@ -281,6 +266,18 @@ func openBlobs(dir string) (*blob.Tree, error) {
 		return nil, err
 	}
 	return blob.Open(dir, layout)
+}
+
+// makeBlobs opens a directory for blobs. One that is missing gets the layout of the blob directory.
+func (r *recovery) makeBlobs(dir string) (*blob.Tree, error) {
+	layout, err := filestorage.FindBlobLayout(r.Blobs.Directory)
+	if err == nil {
+		err = filestorage.MakeBlobDir(dir, layout)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return openBlobs(dir)
 }
 
 // listReplaced lists the blobs that only the old output names. It keeps what an earlier run has listed and not moved.
@@ -395,14 +392,7 @@ func (r *recovery) moveTo(ctx context.Context, dir string) error {
 		return err
 	}
 	defer from.Close()
-	layout, err := filestorage.FindBlobLayout(r.Blobs.Directory)
-	if err == nil {
-		err = filestorage.MakeBlobDir(dir, layout)
-	}
-	if err != nil {
-		return err
-	}
-	to, err := openBlobs(dir)
+	to, err := r.makeBlobs(dir)
 	if err != nil {
 		return err
 	}

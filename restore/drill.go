@@ -49,9 +49,7 @@ type DrillOptions struct {
 func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error) {
 	started := time.Now()
 	o.Source = o.Place
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	d := &drill{DrillOptions: o}
 	res = repository.Drill{Repository: o.Place.String(), Moments: []repository.DrilledMoment{}}
 	if err := backend.RequireUnsealed(o.Place); err != nil {
@@ -127,7 +125,7 @@ func (d *drill) complete(c fault.Command) fault.Command {
 
 // recoverBoth recovers the newest moment, then an earlier one.
 func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
-	if (&recovery{RecoverOptions: d.RecoverOptions}).inRepository(d.Scratch) {
+	if isRepository(d.Source, d.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", d.Scratch)
 	}
 	for at := (Moment{}); ; {
@@ -181,7 +179,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 	if err := d.hasRoom(ctx, o); err != nil {
 		return m, err
 	}
-	start, r := time.Now(), &recovery{RecoverOptions: o, scratch: d.Scratch}
+	start, r := time.Now(), newRecovery(o, d.Scratch)
 	if err := r.run(ctx); err != nil {
 		return m, err
 	}
@@ -220,7 +218,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 // there is.
 func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	o.DryRun, o.Log = true, nil
-	r := &recovery{RecoverOptions: o, scratch: d.Scratch}
+	r := newRecovery(o, d.Scratch)
 	if err := r.run(ctx); err != nil {
 		return err
 	}

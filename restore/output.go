@@ -274,7 +274,7 @@ func (r *recovery) refuseOutput() error {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	if r.inRepository(filepath.Dir(r.Output)) {
+	if isRepository(r.Source, filepath.Dir(r.Output)) {
 		return fault.New(fault.Usage, "output %s is in the repository itself", r.Output).
 			Keeping("nothing was written").
 			Remedy("recover to another directory")
@@ -289,9 +289,9 @@ func (r *recovery) refuseOutput() error {
 			"if this Data.fs is no longer a standby, move the state file away")
 }
 
-// inRepository reports whether a directory is that of the repository.
-func (r *recovery) inRepository(dir string) bool {
-	one, err1 := os.Stat(repository.DirectoryOf(r.Source))
+// isRepository reports whether a directory is that of a repository.
+func isRepository(src backend.Source, dir string) bool {
+	one, err1 := os.Stat(repository.DirectoryOf(src))
 	other, err2 := os.Stat(dir)
 	return err1 == nil && err2 == nil && os.SameFile(one, other)
 }

@@ -84,7 +84,7 @@ type RecoverResult struct {
 // The blobs that the moment names are in the blob directory before the output names them. Only then those that the
 // output does not name any more are moved out. So the output has all its blobs at any time.
 func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
-	r := &recovery{RecoverOptions: o}
+	r := newRecovery(o, "")
 	err := r.run(ctx)
 	if r.failedVerification(err) {
 		err = r.rescue(ctx, err)
@@ -112,18 +112,12 @@ func (r *recovery) run(ctx context.Context) error {
 			return err
 		}
 		r.Log.Info("the repository was pruned meanwhile: starting again", "repository", r.Source)
-		*r = recovery{RecoverOptions: r.RecoverOptions}
+		*r = recovery{RecoverOptions: r.RecoverOptions, scratch: r.scratch}
 	}
 }
 
 func (r *recovery) attempt(ctx context.Context) (err error) {
 	o := r.RecoverOptions
-	if r.Log == nil {
-		r.Log = slog.New(slog.DiscardHandler)
-	}
-	if r.Progress == nil {
-		r.Progress = func(int64, int64) {}
-	}
 	if o.Output == "" && o.Stdout == nil && o.Blobs.Directory == "" && !o.DryRun {
 		return fault.New(fault.Usage, "recover: no output is given").Keeping("nothing was done")
 	}
@@ -215,6 +209,13 @@ type recovery struct {
 	excused  int64                       // lacking blobs that are no reason to fail
 	lacking  iter.Seq2[blob.Blob, error] // those that were found before the copy
 	uncopied []blob.Blob                 // those that were found by it
+}
+
+func newRecovery(o RecoverOptions, scratch string) *recovery {
+	if o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler)); o.Progress == nil {
+		o.Progress = func(int64, int64) {}
+	}
+	return &recovery{RecoverOptions: o, scratch: scratch}
 }
 
 // foresee fills in the result of a dry run from the entries, the lists of blobs and the journal, without reading the

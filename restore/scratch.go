@@ -19,24 +19,20 @@ func MakeScratch(parent, command string) (dir string, remove func() error, err e
 	dir = filepath.Join(parent, fmt.Sprintf("zodbrepl-%s-%d", command, os.Geteuid()))
 	busy := fault.New(fault.Busy, "another zodbrepl %s is running in %s", command, dir).
 		Remedy("wait until that run has finished\notherwise give another directory: --scratch DIR")
-	unusable := func(err error) error {
-		return fault.New(nil, "the scratch directory %s", dir).Because(err).
-			Remedy("give a directory that has free space and that this user may write to: --scratch DIR")
-	}
 	if old, err := lockDir(dir); err == nil {
 		err = os.RemoveAll(dir)
 		old.Close()
 		if err != nil {
-			return "", nil, unusable(err)
+			return "", nil, unusableScratch(dir, err)
 		}
 	} else if errors.Is(err, unix.EWOULDBLOCK) {
 		return "", nil, busy
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		return "", nil, unusable(err)
+		return "", nil, unusableScratch(dir, err)
 	}
 	made, err := durable.MakeDir(dir)
 	if err != nil {
-		return "", nil, unusable(err)
+		return "", nil, unusableScratch(dir, err)
 	}
 	made.Close()
 	lock, err := lockDir(dir) // unless another drill has taken it for one that was left
@@ -44,6 +40,11 @@ func MakeScratch(parent, command string) (dir string, remove func() error, err e
 		return "", nil, busy
 	}
 	return dir, func() error { return errors.Join(os.RemoveAll(dir), lock.Close()) }, nil
+}
+
+func unusableScratch(dir string, err error) *fault.Error {
+	return fault.New(nil, "the scratch directory %s", dir).Because(err).
+		Remedy("give a directory that has free space and that this user may write to: --scratch DIR")
 }
 
 // lockDir opens a directory and takes its lock, which ends with the process.

@@ -54,17 +54,11 @@ type Snapshot struct {
 //
 // The errors are those of use and of Recover, and one that matches unix.ENOSPC if Scratch has too little space.
 func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more bool, err error)) (err error) {
-	r := &recovery{RecoverOptions: RecoverOptions{Source: o.Source, At: o.At, Jobs: o.Jobs, Log: o.Log,
-		Progress: o.Progress}, scratch: o.Scratch}
-	if r.Log == nil {
-		r.Log = slog.New(slog.DiscardHandler)
-	}
-	if r.Progress == nil {
-		r.Progress = func(int64, int64) {}
-	}
-	if r.inRepository(o.Scratch) {
+	if isRepository(o.Source, o.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", o.Scratch)
 	}
+	r := newRecovery(RecoverOptions{Source: o.Source, At: o.At, Jobs: o.Jobs, Log: o.Log, Progress: o.Progress},
+		o.Scratch)
 	if err := r.choose(ctx); err != nil {
 		return err
 	}
@@ -143,10 +137,7 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 	if r.chain[0].Stamp != r.catalog.Newest().Stamp {
 		lease.Renew(ctx) // the next prune may remove it
 	}
-	unusable := func(err error) error {
-		return fault.New(nil, "the scratch directory %s", o.Scratch).Because(err).Keeping("nothing was written").
-			Remedy("give a directory that has free space and that this user may write to: --scratch DIR")
-	}
+	unusable := func(err error) error { return unusableScratch(o.Scratch, err).Keeping("nothing was written") }
 	s := &Snapshot{Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r}
 	size := r.increments[len(r.increments)-1].End
 	if err := space.Require(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
