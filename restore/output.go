@@ -125,8 +125,7 @@ func (r *recovery) describes(inc repository.Increment, check *filestorage.Checke
 // blame attributes invalid Data.fs bytes to the increment that they were read from.
 func (r *recovery) blame(inc repository.Increment, err error) error {
 	e := fault.New(nil, "recover").Because(err).Keeping("the output is unchanged")
-	var corrupt *filestorage.CorruptError
-	if errors.As(err, &corrupt) || errors.Is(err, filestorage.ErrNotFileStorage) {
+	if errors.As(err, new(*filestorage.CorruptError)) || errors.Is(err, filestorage.ErrNotFileStorage) {
 		e.Kind, e.What = fault.Corrupt, fmt.Sprintf("recover: increment %s", inc.File)
 		return backend.Damaged(r.Source.String(), e.Remedy("%s", inc.NextStep(r.Source.String())))
 	}
@@ -220,15 +219,13 @@ func (r *recovery) file(ctx context.Context) (err error) {
 		return err
 	}
 	release, err := filestorage.HoldLock(r.Output)
+	if locked, ok := errors.AsType[*filestorage.LockedError](err); ok {
+		return fault.New(fault.Busy, "%s is locked by %s: a server is running on it", r.Output, locked.Holder()).
+			Because(err).
+			Keeping("the output is unchanged").
+			Remedy("to keep this Data.fs, recover to another path\nto replace it, stop that server first")
+	}
 	if err != nil {
-		var locked *filestorage.LockedError
-		if errors.As(err, &locked) {
-			return fault.New(fault.Busy, "%s is locked by %s: a server is running on it", r.Output,
-				locked.Holder()).
-				Because(err).
-				Keeping("the output is unchanged").
-				Remedy("to keep this Data.fs, recover to another path\nto replace it, stop that server first")
-		}
 		return fault.New(nil, "output %s", r.Output).Because(err).Keeping("nothing was written").
 			Remedy("give the path of a Data.fs in a directory that exists and that this user may write to")
 	}

@@ -89,8 +89,8 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	if r.failedVerification(err) {
 		err = r.rescue(ctx, err)
 	}
-	var before *replacedError
-	if !errors.As(err, &before) {
+	before, ok := errors.AsType[*replacedError](err)
+	if !ok {
 		return r.res, err
 	}
 	before.warn(r.Log)

@@ -39,8 +39,6 @@ func Chains(ctx context.Context, src backend.Source) (chains [][]repository.Incr
 	return chains, c.Past.Problems, nil
 }
 
-func lastOf(chain []repository.Increment) repository.Increment { return chain[len(chain)-1] }
-
 // FileOptions say which Data.fs to compare, and with what. Path and Sources are required. Of the embedded Options,
 // Data, Name, End and Chain are set by File.
 type FileOptions struct {

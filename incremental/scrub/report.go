@@ -146,15 +146,10 @@ func (r *Report) Close() error {
 	return r.good.close()
 }
 
-// from returns the sorted ranges that end after a position.
-func from(ranges []Range, pos int64) []Range {
-	i, _ := slices.BinarySearchFunc(ranges, pos+1, func(r Range, pos int64) int { return cmp.Compare(r.End, pos) })
-	return ranges[i:]
-}
-
 // within returns the sorted ranges that have a byte between two positions.
 func within(ranges []Range, start, end int64) []Range {
-	ranges = from(ranges, start)
+	i, _ := slices.BinarySearchFunc(ranges, start+1, func(r Range, pos int64) int { return cmp.Compare(r.End, pos) })
+	ranges = ranges[i:]
 	n, _ := slices.BinarySearchFunc(ranges, end, func(r Range, end int64) int { return cmp.Compare(r.Start, end) })
 	return ranges[:n]
 }
