@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"iter"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -233,7 +232,7 @@ func (s *follower) tryBlobs(ctx context.Context, incs []repository.Increment, t 
 
 // blobFault returns the error of a blob as the fault of the repository or of the blob directory.
 func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
-	var reading *readError
+	var reading *blob.ReadError
 	switch {
 	case b.State == blob.Missing:
 		return unusable(fault.New(fault.Gap, "%s is missing the %s, which is in its blob list", s.src, b.ID).
@@ -242,7 +241,7 @@ func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
 	case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Gap):
 		return unusable(fault.New(nil, "blobs").Because(err))
 	case errors.As(err, &reading):
-		return &unusableError{node.Unreadable(reading.error)}
+		return &unusableError{node.Unreadable(reading.Err)}
 	}
 	return fault.Unwritable(dir, err, "start watch again unless it is running").Keeping("Data.fs is unchanged")
 }
@@ -250,55 +249,27 @@ func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
 // blobSource returns the store of the repository. A local one gives files, which can be linked.
 func (s *follower) blobSource() (blob.Source, io.Closer, error) {
 	if s.blobs.Store == "" {
-		return readBlobs{blob.In(s.src)}, io.NopCloser(nil), nil
+		return blob.In(s.src), io.NopCloser(nil), nil
 	}
 	store, err := blob.Open(s.blobs.Store, blob.Store)
 	if err != nil {
 		return nil, nil, &unusableError{node.Unreadable(err)}
 	}
-	return readBlobs{store}, store, nil
+	return store, store, nil
 }
 
-// readBlobs marks the errors of a source, which are not those of the blob directory.
-type readBlobs struct{ blob.Source }
-
-type readError struct{ error }
-
-func (e *readError) Unwrap() error { return e.error }
-
-func (r readBlobs) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser, error) {
-	in, err := r.Source.OpenBlob(ctx, id)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		err = &readError{err}
-	}
-	if file, ok := in.(*os.File); ok || err != nil {
-		return file, err
-	}
-	return blobReader{in}, nil
-}
-
-// ofSource marks the errors of a blob list in the same way.
+// ofSource marks the errors of a blob list as those of the source, as Put marks those of a blob.
 func ofSource(list iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
 	return func(yield func(blob.Blob, error) bool) {
 		for b, err := range list {
 			if err != nil {
-				err = &readError{err}
+				err = &blob.ReadError{Err: err}
 			}
 			if !yield(b, err) {
 				return
 			}
 		}
 	}
-}
-
-type blobReader struct{ io.ReadCloser }
-
-func (r blobReader) Read(p []byte) (int, error) {
-	n, err := r.ReadCloser.Read(p)
-	if err != nil && err != io.EOF {
-		err = &readError{err}
-	}
-	return n, err
 }
 
 // completeBlobs brings the blobs of all that is applied, when the blob directory is new.
