@@ -11,8 +11,8 @@ import (
 	"zodbrepl/internal/moment"
 )
 
-// Moment is a point in a database's history: every transaction up to its TID, included, has happened. The zero value is
-// the newest one.
+// Moment is a point in a database's history: every transaction up to its TID, included, has happened. The zero value
+// is the newest one.
 type Moment = catalog.Moment
 
 // Location describes how a repository holds a moment, to compare it with other copies.

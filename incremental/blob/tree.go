@@ -61,7 +61,8 @@ func (r repositoryStore) OpenBlob(ctx context.Context, id ID) (io.ReadCloser, er
 	return r.repository.Open(ctx, Store.Path(id.OID, id.TID))
 }
 
-// OpenListed opens a blob of a list. If the source is the store of several copies, that is one with the listed content.
+// OpenListed opens a blob of a list. If the source is the store of several copies, that is one with the listed
+// content.
 func OpenListed(ctx context.Context, from Source, b Blob) (io.ReadCloser, error) {
 	if store, ok := from.(repositoryStore); ok && b.State == Stored {
 		intact.Choose(ctx, store.repository, Store.Path(b.OID, b.TID),

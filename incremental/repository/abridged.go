@@ -59,8 +59,8 @@ func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repos
 }
 
 // abridgeable returns the old chains that lie within one epoch of the timeline, that have all their entries and the
-// files of both ends, among whose stamps no other chain begins, and that repozo has not continued. It reads two entries
-// of each.
+// files of both ends, among whose stamps no other chain begins, and that repozo has not continued. It reads two
+// entries of each.
 func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 	p, dats, newer := r.begun, []Stamp(nil), Stamp("")
 	entries := p.Listing.Entries

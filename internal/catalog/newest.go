@@ -114,8 +114,8 @@ func (c *Copy) yieldTo(ctx context.Context, best *Copy, log *slog.Logger) error 
 			fault.Run("recover", "-r", c.Source), fault.Run("recover", "-r", best.Source))
 	}
 	if c.Unusable != nil {
-		log.Warn("a repository is incomplete: using another copy", "repository", c.Source, "target", best.Source, "err",
-			c.Unusable)
+		log.Warn("a repository is incomplete: using another copy", "repository", c.Source, "target", best.Source,
+			"err", c.Unusable)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ type Plan struct {
 	Request
 	Chain      []repository.Increment // that has the recovery point, whole
 	Increments []repository.Increment // its beginning, up to the recovery point
-	End        int64                  // the position after all that is backed up; 0 if that is not in Chain, or unknown
+	End        int64                  // the position after all that is backed up; 0: not in Chain, or unknown
 	// Ended is the last transaction of the chain before, if the full backup of this one is later than the moment. If
 	// the recovery ends before it, Data.fs was replaced or packed in between.
 	Ended filestorage.TID
@@ -85,7 +85,8 @@ func (p *Plan) IsNewest() bool { return p.Chain[0].Stamp == p.Newest().Stamp }
 
 // Later returns the chains after that of the plan.
 func (p *Plan) Later() []repository.Chain {
-	return p.Chains[1+slices.IndexFunc(p.Chains, func(c repository.Chain) bool { return c.Stamp == p.Chain[0].Stamp }):]
+	isOwn := func(c repository.Chain) bool { return c.Stamp == p.Chain[0].Stamp }
+	return p.Chains[1+slices.IndexFunc(p.Chains, isOwn):]
 }
 
 // chooseWhole returns the chain of the recovery point. It chooses again if an abridged one proves to have a gap.

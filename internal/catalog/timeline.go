@@ -49,9 +49,9 @@ type Part struct {
 type chain []*Part
 
 // Timeline divides the history into ranges of moments, and knows which increment holds the transactions of each. A
-// range is recoverable only if a Plan finds each of its moments. It reads no increment unless it is asked to, so damage
-// inside a stored file is left to verify, and what repozo has written is Unexamined. An abridged chain counts as
-// complete until Catalog.Whole has read it.
+// range is recoverable only if a Plan finds each of its moments. It reads no increment unless it is asked to, so
+// damage inside a stored file is left to verify, and what repozo has written is Unexamined. An abridged chain counts
+// as complete until Catalog.Whole has read it.
 type Timeline struct {
 	// Hidden is why the repository may have later transactions that cannot be read; nil: it has none.
 	Hidden error

@@ -36,8 +36,8 @@ func (c *Catalog) addUnlisted(ctx context.Context) error {
 const afterPromotion = "no log entry lists this increment, and another host was promoted since"
 
 // dropStale leaves out what a stale master may have written: it could list its files in a .dat, but not publish them.
-// These are the deltas after the last entry of an earlier epoch, and the chains after the last one of the log that have
-// transactions after the promotion and none of the new master.
+// These are the deltas after the last entry of an earlier epoch, and the chains after the last one of the log that
+// have transactions after the promotion and none of the new master.
 func (c *Catalog) dropStale(ctx context.Context) error {
 	epoch, logged := c.Past.Head.Epoch, -1
 	for i, chain := range c.Chains {

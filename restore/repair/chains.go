@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -57,9 +58,8 @@ func (r *dataRepair) bestBytes(ctx context.Context, found scrub.Result, ranges [
 		} else if err != nil {
 			return nil, nil, err
 		}
-		trial := patched{best, report.Mended(), slices.DeleteFunc(slices.Clone(report.All()), func(d scrub.Range) bool {
-			return d.Problem != "" || !overlaps(broken, d)
-		})}
+		isUseless := func(d scrub.Range) bool { return d.Problem != "" || !overlaps(broken, d) }
+		trial := patched{best, report.Mended(), slices.DeleteFunc(slices.Clone(report.All()), isUseless)}
 		still := broken
 		if len(trial.ranges) > 0 {
 			still, err = r.brokenIn(ctx, trial, found.End)
@@ -84,11 +84,11 @@ func (r *dataRepair) bestBytes(ctx context.Context, found scrub.Result, ranges [
 }
 
 func backUpAgain() fault.Step {
-	return fault.Stepf("make a new full backup of the intact file on the master: %s", fault.Run("backup", "--replaced"))
+	return fault.Stepf("make a new full backup on the master: %s", fault.Run("backup", "--replaced"))
 }
 
 // otherChains yields the chains of all copies that are older than one, each once.
-func (r *dataRepair) otherChains(ctx context.Context, newest repository.Stamp) func(func([]repository.Increment) bool) {
+func (r *dataRepair) otherChains(ctx context.Context, newest repository.Stamp) iter.Seq[[]repository.Increment] {
 	return func(yield func([]repository.Increment) bool) {
 		seen := map[string]bool{}
 		for _, src := range r.Sources {
@@ -109,8 +109,8 @@ func (r *dataRepair) otherChains(ctx context.Context, newest repository.Stamp) f
 	}
 }
 
-// brokenIn returns the sorted parts of a Data.fs, up to a position, that ZODB cannot read. After a damaged header, that
-// is all the rest.
+// brokenIn returns the sorted parts of a Data.fs, up to a position, that ZODB cannot read. After a damaged header,
+// that is all the rest.
 func (r *dataRepair) brokenIn(ctx context.Context, data filestorage.Reader, end int64) (all []scrub.Range, _ error) {
 	f := filestorage.NewPart(scrub.Tolerant(data), r.Path, filestorage.MagicSize)
 	whole := int64(filestorage.MagicSize)

@@ -185,7 +185,8 @@ func (r *dataRepair) findWhole() fault.Step {
 }
 
 // eachBroken calls found with the records between two commit boundaries that cannot be unpickled.
-func eachBroken(ctx context.Context, f *filestorage.File, from, to int64, found func(filestorage.Record, error)) error {
+func eachBroken(ctx context.Context, f *filestorage.File, from, to int64,
+	found func(filestorage.Record, error)) error {
 	var parser objects.Parser
 	check := filestorage.NewChecker(f.Name(), max(from, filestorage.MagicSize))
 	objects.Gather(check, hasData, func(rec filestorage.Record, data []byte, _ error) error {

@@ -1,4 +1,4 @@
-"""The rows about a year of backups, one each minute in weekly chains, against a repository with only the last chain."""
+"""The rows about a year of backups, one each minute in weekly chains, against a repository of one chain."""
 
 import glob
 import os

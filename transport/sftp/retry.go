@@ -12,10 +12,10 @@ import (
 	"zodbrepl/transport/ssh"
 )
 
-// retryFor runs op on a connection, with the number of the attempt from 0, until it succeeds or fails for a reason that
-// another attempt would not change. It repeats after a LineError, after growing pauses, until nothing has progressed
-// for patience. op stores the time in progressed whenever it has achieved something that a later attempt need not do
-// again.
+// retryFor runs op on a connection, with the number of the attempt from 0, until it succeeds or fails for a reason
+// that another attempt would not change. It repeats after a LineError, after growing pauses, until nothing has
+// progressed for patience. op stores the time in progressed whenever it has achieved something that a later attempt
+// need not do again.
 func (t *Target) retryFor(ctx context.Context, patience time.Duration,
 	op func(s *session, n int, progressed *atomic.Int64) error) error {
 	var progressed atomic.Int64
