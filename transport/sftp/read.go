@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,6 +125,7 @@ func (r *remoteFile) Close() error {
 type readAhead struct {
 	pieces chan (<-chan piece) // the requests under way
 	stop   context.CancelFunc  // the answers to those are dropped
+	ended  func() error        // why no further request is made before the end
 	now    piece
 }
 
@@ -136,7 +138,7 @@ type piece struct {
 func newReadAhead(ctx context.Context, s *session, f *sftp.File, off, size int64) *readAhead {
 	// stop stops new requests only: to cancel a request under way would cost the connection.
 	more, stop := context.WithCancel(ctx)
-	a := &readAhead{pieces: make(chan (<-chan piece), window), stop: stop}
+	a := &readAhead{pieces: make(chan (<-chan piece), window), stop: stop, ended: ctx.Err}
 	ask := func(off, n int64) <-chan piece {
 		answer := make(chan piece, 1)
 		go func() {
@@ -190,7 +192,7 @@ func (a *readAhead) Read(p []byte) (int, error) {
 		}
 		next, ok := <-a.pieces
 		if !ok {
-			return 0, io.EOF
+			return 0, cmp.Or(a.ended(), io.EOF)
 		}
 		a.now = <-next
 	}
