@@ -286,7 +286,7 @@ func (o ContinueOptions) node(ctx context.Context, log *history.Log, s history.S
 func (p *past) mayContinue(o ContinueOptions) error {
 	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt || o.TakeOver, Node: p.node})
 	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
-	takeOver := fault.Run("backup", "--take-over")
+	takeOver := fault.Run("backup", "--take-over", "--ship", "TARGET")
 	var kind error
 	if !p.lacks && p.lost == nil {
 		kind = origin.ErrOtherMaster
