@@ -29,6 +29,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/readtest"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
@@ -224,6 +225,41 @@ func TestAnUnreadEntryOfAnAbridgedChainCostsNoBlob(t *testing.T) {
 	})
 	require.FileExists(t, v.Repo.Path(blob.Store.Path(0, tids[1])))
 	require.ErrorIs(t, err, syscall.EIO)
+}
+
+func TestAFailedReadMakesAPruneOfAbridgedChainsRemoveNoMore(t *testing.T) {
+	v, blobs := restoretest.NewVault(t), t.TempDir()
+	for i := range 10 { // three chains with common blobs, and one with none of them
+		v.Tick()
+		if tid := restoretest.CommitBlobs(t, v.G, blobs, 0); i == 9 {
+			require.NoError(t, v.G.Pack(tid))
+		}
+		v.Backup(func(o *incremental.BackupOptions) { o.Full, o.Blobs.Directory = i%3 == 0, blobs })
+	}
+	incs := v.Increments()
+	nameEnd(t, v.Repo, incs[3].Stamp, incs[4], incs[4].Entry.Lineage)
+	var stay map[string]string
+	readtest.Each(testkit.Size(101, 5), func(f *readtest.Fault) {
+		dir := t.TempDir()
+		defer os.RemoveAll(dir)
+		require.NoError(t, os.CopyFS(dir, os.DirFS(string(v.Repo))))
+		err := withRecent(0, func() error {
+			_, err := retention.Prune(t.Context(), f.In(backend.Dir(dir)),
+				retention.Options{Keep: retention.Keep{Last: 1}, Now: v.Now})
+			return err
+		})
+		left := restoretest.Tree(t, dir)
+		if stay == nil {
+			require.NoError(t, err)
+			require.NoFileExists(t, filepath.Join(dir, incs[6].File))
+			stay = left
+		}
+		for name := range stay {
+			if _, err := os.Stat(v.Repo.Path(name)); err == nil {
+				require.Contains(t, left, name, f.String())
+			}
+		}
+	})
 }
 
 func TestAChainThatIsPrunedUnderACatalogIsAnError(t *testing.T) {
