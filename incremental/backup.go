@@ -56,7 +56,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	defer r.dir.Close()
 
 	seen, err := r.observe(ctx)
-	defer seen.file.Close()
+	defer func() { seen.file.Close() }() // conclude uses it also after an error
 	var done outcome
 	if err == nil {
 		done, err = r.save(ctx, seen, seen.isHeadless)

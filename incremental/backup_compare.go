@@ -233,7 +233,7 @@ func (r *run) compareMagic(ctx context.Context, last history.Record, c compariso
 	known := &r.dir.Hint.Magic
 	if known.Chain != last.Data.Chain {
 		magic, err := repository.MagicOf(ctx, r.Repository, last)
-		if isLost(err) {
+		if fault.IsUnusable(err) {
 			return fmt.Sprintf("the chain is broken: %s", err), nil
 		} else if err != nil {
 			return "", err

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/salvage"
 )
 
@@ -121,7 +122,7 @@ func (r *run) mustContinue(ctx context.Context, seen observation, p plan, newest
 			r.dir.Findings.Keep(ctx, r.Log, f)
 		}
 		return c, err
-	case k.Unread != nil && !(isLost(k.Unread) && k.IsShared()):
+	case k.Unread != nil && !(fault.IsUnusable(k.Unread) && k.IsShared()):
 		err = k.Unread
 	case k.IsBroken && (v.Relation == continuity.Unknown || p.prev != nil && k.Newest.Is != continuity.Present):
 		err = k.Damage

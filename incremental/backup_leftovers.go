@@ -165,9 +165,9 @@ func (t *tidying) completeOrphans(ctx context.Context) error {
 		}
 		more, gap, err := t.listing.DatWithFile(ctx, lines, files[i])
 		switch {
-		case isLost(err) && gap: // it was there before; it is for people
+		case fault.IsUnusable(err) && gap: // it was there before; it is for people
 			return err
-		case isLost(err):
+		case fault.IsUnusable(err):
 			err = t.quarantine(ctx, err.Error(), files[i])
 		case err == nil:
 			t.Log.Warn("an interrupted run stored an increment but did not publish it: completing it", "increment",

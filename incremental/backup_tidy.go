@@ -88,11 +88,11 @@ func (t *tidying) all(ctx context.Context) error {
 	t.dir.Files.Last = t.listing.LastStamp()
 	t.recordLostFile(ctx)
 	switch {
-	case t.Full && (isLost(err) || errors.Is(err, errDatUnread)):
+	case t.Full && (fault.IsUnusable(err) || errors.Is(err, errDatUnread)):
 		t.Log.Warn("the newest chain is damaged and is left unchanged", "repository", t.Repository, "err", err)
 		t.broken = err.Error()
 		return nil
-	case isLost(err):
+	case fault.IsUnusable(err):
 		next := cmp.Or(fault.NextStep(err), fault.Stepf("begin a new chain: %s", fault.Run("backup", "--full")))
 		return fault.New(nil, "the newest chain of %s cannot be continued", t.Repository).Because(err).
 			Keeping("nothing new was written").Remedy("%s", next)

@@ -225,8 +225,5 @@ func (r *run) findLast(ctx context.Context, at *tip) error {
 // is damaged or missing, or on a failing disk when a full backup was asked for. After any other failure the next run
 // may read it.
 func (r *run) mayIgnore(err error) bool {
-	return isLost(err) || errors.Is(err, fs.ErrNotExist) || r.Full && errors.Is(err, syscall.EIO)
+	return fault.IsUnusable(err) || errors.Is(err, fs.ErrNotExist) || r.Full && errors.Is(err, syscall.EIO)
 }
-
-// isLost reports whether an error is about a damaged or missing part of a repository.
-func isLost(err error) bool { return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) }

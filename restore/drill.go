@@ -78,7 +78,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 		d.first, res.Moments = nil, res.Moments[:0]
 		err = d.recoverBoth(ctx, &res)
 	}
-	isFault := errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, fault.Diverged)
+	isFault := fault.IsUnusable(err) || errors.Is(err, fault.Diverged)
 	isRepository := len(log.Entries) > 0 || d.first != nil // and not any directory
 	if err != nil && (!isFault || !isRepository || errors.Is(err, fault.LaterFormat)) {
 		return res, err

@@ -63,7 +63,7 @@ func (s *shipment) sendBlobs(ctx context.Context, batch []history.Record) error 
 			s.report(what, min(done.Add(bytes), size), size)
 		})
 	s.res.BlobBytes += done.Load()
-	if errors.Is(err, fault.Gap) || errors.Is(err, fault.Corrupt) {
+	if fault.IsUnusable(err) {
 		err = fault.New(errUnsendable, "").Because(err)
 	}
 	return err

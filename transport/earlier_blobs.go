@@ -61,7 +61,7 @@ func (s *shipment) withUnstoredBlobs(ctx context.Context) (incs []repository.Inc
 	for _, inc := range past.Increments {
 		some := false
 		for b, err := range repository.Blobs(ctx, s.Repository, inc) {
-			if errors.Is(err, fault.Gap) || errors.Is(err, fault.Corrupt) { // pruned, or for verify to report
+			if fault.IsUnusable(err) { // pruned, or for verify to report
 				s.Log.Info("a blob list cannot be read: its earlier blobs are not shipped", "target", s.where,
 					"err", err)
 				some = false

@@ -180,7 +180,7 @@ func newFullHelps(err error) bool {
 		errors.Is(err, context.Canceled) {
 		return false
 	}
-	return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap)
+	return fault.IsUnusable(err)
 }
 
 // isAboutData reports whether err is about damage in Data.fs.

@@ -74,7 +74,7 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 
 // unlessLogProblem returns nil for a missing or damaged entry, which the readers of the log report themselves.
 func unlessLogProblem(err error) error {
-	if isDamage(err) {
+	if isUndecodable(err) {
 		return nil
 	}
 	return unlessUnusable(err)
@@ -200,7 +200,7 @@ func readFramesOnce(ctx context.Context, src backend.Source, behind history.Name
 	if errors.Is(err, fs.ErrNotExist) {
 		return j, nil
 	}
-	if hasSegments(src) && isDamage(err) { // b has the segments before
+	if hasSegments(src) && isUndecodable(err) { // b has the segments before
 		j.damage = err
 	} else if err != nil {
 		return j, err

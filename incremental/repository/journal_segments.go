@@ -36,7 +36,7 @@ func lastInSegments(ctx context.Context, src backend.Source, of history.Name) (e
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return end, nil
-	case isDamage(err) && !backend.AbilitiesOf(src).Has(backend.IsSealed):
+	case isUndecodable(err) && !backend.AbilitiesOf(src).Has(backend.IsSealed):
 		return end, errReadAll
 	case err != nil && !errors.Is(err, fault.Corrupt):
 		return end, err
@@ -62,8 +62,8 @@ func lastInSegments(ctx context.Context, src backend.Source, of history.Name) (e
 	return end, errReadAll
 }
 
-// isDamage reports whether an error of reading a journal is about its stored bytes, so that no retry helps.
-func isDamage(err error) bool {
+// isUndecodable reports whether an error of reading a journal is about its stored bytes, so that no retry helps.
+func isUndecodable(err error) bool {
 	return errors.Is(err, fault.Corrupt) || errors.Is(err, fault.LaterFormat)
 }
 

@@ -40,7 +40,7 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 		if err == nil {
 			opened = of
 		}
-		found = err == nil || errors.Is(err, backend.ErrSealed) || hasSegments(p) && isDamage(err)
+		found = err == nil || errors.Is(err, backend.ErrSealed) || hasSegments(p) && isUndecodable(err)
 		if !found && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

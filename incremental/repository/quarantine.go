@@ -101,7 +101,7 @@ func dataOfTemporary(ctx context.Context, src backend.Source, name history.Name,
 
 // unlessUnusable returns nil for the error of a file that is missing or has other content.
 func unlessUnusable(err error) error {
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fault.Gap) || errors.Is(err, fault.Corrupt) {
+	if errors.Is(err, fs.ErrNotExist) || fault.IsUnusable(err) {
 		return nil
 	}
 	return err

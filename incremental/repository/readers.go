@@ -132,7 +132,7 @@ func (r *Repository) PrunedUnder(ctx context.Context, err error) bool {
 }
 
 func mayBeOfPrune(err error) bool {
-	return errors.Is(err, fault.Gap) || errors.Is(err, fault.Corrupt) || errors.Is(err, fs.ErrNotExist)
+	return fault.IsUnusable(err) || errors.Is(err, fs.ErrNotExist)
 }
 
 // anyPruned reports whether it is known that retention has removed one of the increments: pruned/ names its entry, or,

@@ -61,8 +61,7 @@ func (r *Repository) Shares(ctx context.Context, data *filestorage.File, log *sl
 		}
 		if err := r.Copy(ctx, inc, check); found || ctx.Err() != nil {
 			return found, ctx.Err()
-		} else if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) ||
-			errors.Is(err, filestorage.ErrNotFileStorage) {
+		} else if fault.IsUnusable(err) || errors.Is(err, filestorage.ErrNotFileStorage) {
 			log.Warn("an increment cannot be read", "increment", inc.File, "err", err)
 		} else if err != nil {
 			return false, err

@@ -89,7 +89,7 @@ func Needed(ctx context.Context, src backend.Source, from, known history.Name) (
 }
 
 func (n *Needs) note(err error) {
-	if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) || errors.Is(err, fault.Diverged) {
+	if fault.IsUnusable(err) || errors.Is(err, fault.Diverged) {
 		n.Problem = cmp.Or(n.Problem, err)
 	} else {
 		n.failure = cmp.Or(n.failure, err)

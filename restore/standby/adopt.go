@@ -2,7 +2,6 @@ package standby
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -102,7 +101,7 @@ func (s *follower) adopt(ctx context.Context) error {
 		return s.adopted(st)
 	}
 	for _, p := range chain.Problems {
-		if errors.Is(p, fault.Gap) || errors.Is(p, fault.Corrupt) {
+		if fault.IsUnusable(p) {
 			return fault.New(fault.Gap, "%s ends at position %d, the chain %s can be compared up to %d only",
 				s.data, ext.End, chain.Stamp, chain.End()).
 				Because(p).Keeping("Data.fs is unchanged").Remedy("%s", bringAgain)

@@ -205,7 +205,7 @@ func (s *follower) applyFrames(ctx context.Context, t *tail, limit int64) error 
 		err = s.bringBlobs(ctx, false, inc)
 	}
 	_, unusable := errors.AsType[*unusableError](err)
-	if unusable && (errors.Is(err, fault.Gap) || errors.Is(err, fault.Corrupt)) { // the source has lost a blob
+	if unusable && fault.IsUnusable(err) { // the source has lost a blob
 		s.leaveJournal(t, err)
 		t.lost = err
 		return nil

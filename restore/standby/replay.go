@@ -101,7 +101,7 @@ func (seg segment) blame(ctx context.Context, err error) error {
 	if fault.Next(err) == "" {
 		e = e.Remedy("%s", bringAgain)
 	}
-	if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Gap) {
+	if fault.IsUnusable(err) {
 		return &unusableError{e}
 	}
 	return &unusableError{node.Unreadable(err)}
