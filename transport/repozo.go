@@ -17,8 +17,8 @@ import (
 )
 
 // warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
-// It lists the repository only if its directory has changed since the last backup, and since the last shipment, at
-// whose end done records that: a shipment may add a lock file.
+// It lists the repository only if its directory has changed since the last backup, and since the last successful
+// shipment, at whose end done records that: a shipment may add a lock file.
 func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 	if o.AfterBackup || !hasBackedUp(ctx, o.Repository) {
 		return func() {}

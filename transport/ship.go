@@ -101,7 +101,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer warnOfUnlogged(ctx, o)()
+	recordListing := warnOfUnlogged(ctx, o)
 	results := make([]TargetResult, len(o.Targets))
 	errs, damage := make([]error, len(o.Targets)), make([]error, len(o.Targets))
 	var wg sync.WaitGroup
@@ -120,6 +120,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	}
 	wg.Wait()
 	if err = errors.Join(errs...); err == nil {
+		recordListing()
 		isNews := slices.ContainsFunc(results, func(r TargetResult) bool { return len(r.Increments) > 0 })
 		hints.Shipments.Succeeded(ctx, o.Repository, now, time.Since(started), isNews)
 	}

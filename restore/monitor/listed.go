@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"io/fs"
+	"sync"
 
 	"zodbrepl/incremental/backend"
 )
@@ -14,7 +15,7 @@ import (
 // kept, and the others are dropped before it: memory holds one listing of a long history at a time.
 type listedOnce struct {
 	backend.Source
-	lists map[string]listing
+	lists *sync.Map // of listing, by directory
 }
 
 type listing struct {
@@ -23,21 +24,21 @@ type listing struct {
 }
 
 func listOnce(src backend.Source) backend.Source {
-	return listedOnce{src, map[string]listing{}}
+	return listedOnce{src, new(sync.Map)}
 }
 
 // List implements backend.Source.
 func (s listedOnce) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if dir == "" {
-		clear(s.lists)
+		s.lists.Clear()
 		return s.Source.List(ctx, dir)
 	}
-	l, known := s.lists[dir]
-	if !known {
-		l.entries, l.err = s.Source.List(ctx, dir)
-		s.lists[dir] = l
+	if l, known := s.lists.Load(dir); known {
+		return l.(listing).entries, l.(listing).err
 	}
-	return l.entries, l.err
+	entries, err := s.Source.List(ctx, dir)
+	s.lists.Store(dir, listing{entries, err})
+	return entries, err
 }
 
 // Abilities returns those of the source.
