@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
@@ -180,6 +181,9 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 // warnOfAnother warns if the output is new and the blob directory is not. It may be that of another Data.fs: somebody
 // wants to look at a moment beside that.
 func (r *recovery) warnOfAnother() {
+	if _, isAgain := r.Source.(*catalog.Union); isAgain { // the first attempt may have filled it
+		return
+	}
 	if r.Output == "" {
 		return
 	}

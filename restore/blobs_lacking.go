@@ -89,7 +89,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 				"err", err)
 		} else if near != (fault.Step{}) {
 			nearest = fault.Stepf("if another recovery point is acceptable, recover the nearest one with all blobs; "+
-				"an earlier one omits the later transactions: %s\n", near)
+				"an earlier one omits the later transactions%s\n", near)
 		}
 	}
 	old, example := " (an old revision)", ""
@@ -187,9 +187,10 @@ func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) 
 	if first.at == "" {
 		return none, nil
 	}
-	step := fault.Stepf("%s%s", fault.Run("recover", "--at", first.at), first.time)
+	step := fault.Stepf("%s: %s", first.time, fault.Run("recover", "--at", first.at))
 	if before.at != "" && after.at != "" {
-		step = fault.Stepf("%s, or --at %s%s", step, after.at, after.time)
+		step = fault.Stepf("%s\nfor the next one with all blobs%s: %s", step, after.time,
+			fault.Run("recover", "--at", after.at))
 	}
 	return step, nil
 }
@@ -197,7 +198,7 @@ func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) 
 // wholeMoment is a moment that lacks no blob.
 type wholeMoment struct {
 	at   string // the value of --at; "": there is no such moment
-	time string // printed after the option; may be empty
+	time string // in parentheses, after a space; may be empty
 }
 
 func wholeAt(tid filestorage.TID) wholeMoment {

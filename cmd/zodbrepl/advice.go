@@ -122,6 +122,9 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	}
 	d.add("node-name", a.nodeName)
 	if c.is.has(recovers) {
+		if site.IsSamePath(d.path("output"), k.Data) && a.recovery == nil {
+			d.add("blobs", k.Blobs) // what went back with Data.fs comes back with it
+		}
 		a.addOutput(d)
 	}
 	return d.line()

@@ -59,7 +59,10 @@ func (c *common) exportFromAny(ctx context.Context, progress *exportProgress,
 				continue
 			}
 		}
-		progress.tell(fmt.Sprintf("%s; trying %s", last, other))
+		if progress.tell(fmt.Sprintf("%s; trying %s", last, other)); errors.As(last, new(unsearched)) {
+			s.log.Warn("a copy that may be newer was not searched: the object may be outdated", "target", other,
+				"err", last)
+		}
 		if last = (unsearched{failed}); failed == nil {
 			last = try(source, restore.Moment{})
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
@@ -35,7 +36,11 @@ func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
 		ctx.Err() != nil {
 		return
 	}
-	where = site.Parse(where).Among(c.db.From, c.db.Repository).String() // with the options of its URL
+	known := []site.Address{c.db.From, c.db.Repository}
+	if !slices.ContainsFunc(known, site.Parse(where).Is) {
+		known = c.db.OtherCopies(shortPatience)
+	}
+	where = site.Parse(where).Among(known...).String() // with the options of its URL
 	place, failed := c.openBriefly(ctx, where, nil, log)
 	if failed != nil {
 		log.Warn("cannot record a finding, so check does not report it", "err", failed)

@@ -61,6 +61,13 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 	if err != nil {
 		return err
 	}
+	if !o.isRepositoryTyped && len(c.Stored) > 0 {
+		newer := o.searchBeside(source, out.logger()).ahead(ctx)
+		if newer != nil && newer.Epoch > c.Past.Head.Epoch {
+			out.logger().Warn("the repository ends at a failover or handover: another copy has the later backups",
+				"repository", source, "target", newer, "next", fault.Run("list", "-r", newer.argument()).Step())
+		}
+	}
 	var text bytes.Buffer // of the chains, whose increments would take much more memory
 	table := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
 	all := o.increments || o.chain != ""

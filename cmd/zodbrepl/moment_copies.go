@@ -96,12 +96,16 @@ type search struct {
 
 // newSearch opens the repository of the command, which the caller closes.
 func (c *common) newSearch(log *slog.Logger) (s *search, err error) {
-	s = &search{common: c, log: log}
+	own, err := c.openUnsealed(c.repository, log)
+	return c.searchBeside(own, log), err
+}
+
+func (c *common) searchBeside(own backend.Place, log *slog.Logger) *search {
+	s := &search{common: c, own: own, log: log}
 	for _, where := range c.db.OtherCopies(shortPatience) {
 		s.copies = append(s.copies, &otherCopy{where: where})
 	}
-	s.own, err = c.openUnsealed(c.repository, log)
-	return s, err
+	return s
 }
 
 type otherCopy struct {
@@ -130,7 +134,7 @@ func (s *search) newest(ctx context.Context, do func(backend.Place, restore.Mome
 	if s.isRepositoryTyped || s.copies == nil {
 		return do(s.own, restore.Moment{})
 	}
-	if !s.isOvertaken(ctx) {
+	if s.ahead(ctx) == nil {
 		s.warnOfUnknown()
 		if failure = do(s.own, restore.Moment{}); !isMissing(failure) {
 			return failure
@@ -151,18 +155,21 @@ func (s *search) newest(ctx context.Context, do func(backend.Place, restore.Mome
 	return s.explain(failure)
 }
 
-// isOvertaken reports whether the log of another copy goes on after that of the repository. That takes a few reads of
-// each copy that is up to date.
-func (s *search) isOvertaken(ctx context.Context) (is bool) {
+// ahead returns another copy whose log goes on after that of the repository, or nil. That takes a few reads of each
+// copy that is up to date.
+func (s *search) ahead(ctx context.Context) (ahead *otherCopy) {
 	own := repository.ReadLog(s.own).Sight(ctx, history.Line{}, hints.Own(ctx, s.own).Log).Hint()
 	for _, c := range s.copies {
 		_ = s.ask(ctx, c, func(p backend.Place) error { // c.unknown has the error
 			other := repository.ReadLog(p).Sight(ctx, history.Line{}, own)
-			is = is || other.Hint().Head.Compare(own.Head.Name) > 0
+			head := other.Hint().Head
+			if head.Compare(own.Head.Name) > 0 && (ahead == nil || head.Epoch > ahead.Epoch) {
+				ahead, c.Epoch = c, head.Epoch
+			}
 			return other.Err
 		})
 	}
-	return is
+	return ahead
 }
 
 // mending calls do with a copy, and again with the files of the others in place of damaged ones if it has met any. The
@@ -191,7 +198,7 @@ func (s *search) mending(ctx context.Context, source backend.Place, do func(back
 	}
 	union := catalog.NewUnion(source, others, s.log)
 	err := do(union)
-	if damage := union.Damage(); damage != nil {
+	for _, damage := range union.Damage() {
 		recordDamage(ctx, s.common, s.log, damage)
 	}
 	return err

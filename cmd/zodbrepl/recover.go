@@ -114,10 +114,13 @@ func (o *recoverOptions) flags() []cli.Flag {
 }
 
 func (o *recoverOptions) advisor() advisor {
-	a := o.common.advisor()
+	c, data := o.common, o.data
 	if o.storage == "" {
-		a = o.advisorFor(o.output)
+		data = o.output
+	} else if o.output != "" && !site.IsSamePath(o.output, c.db.Configured.Data) || o.stdout {
+		c.db.Blobs = "" // they are those of the output: no other command may take them for the database's
 	}
+	a := c.advisorFor(data)
 	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: cmp.Or(o.exactAt, o.at)}
 	a.recovery.switches = map[string]bool{
 		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,
@@ -228,7 +231,11 @@ func warnOfRoot(o restore.RecoverOptions, r restore.RecoverResult) {
 	}
 	var next []string
 	if isOfRoot(r.Output) {
-		next = append(next, "chown USER: "+fault.Quote(filepath.Dir(r.Output))+" "+fault.Quote(r.Output)+"*")
+		dir := fault.Quote(filepath.Dir(r.Output)) + " "
+		if fi, err := os.Stat(filepath.Dir(r.Output)); err == nil && fi.Mode()&0o002 != 0 { // such as /tmp
+			dir = ""
+		}
+		next = append(next, "chown USER: "+dir+fault.Quote(r.Output)+"*")
 	}
 	if isOfRoot(r.BlobDirectory) {
 		next = append(next, "chown -R USER: "+fault.Quote(r.BlobDirectory))

@@ -88,9 +88,11 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 	if chosen := r.Source; catalog.MayHelp(err) && len(all) > 1 {
 		isChosen := func(s backend.Source) bool { return s.String() == chosen.String() }
 		union := catalog.NewUnion(chosen.(backend.Place), slices.DeleteFunc(all, isChosen), r.Log)
-		recordDamage(ctx, &o.common, r.Log, err)
 		r.Source = union
 		res, err = o.recoverWith(ctx, r, out)
+		for _, damage := range union.Damage() {
+			recordDamage(ctx, &o.common, r.Log, damage)
+		}
 	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)

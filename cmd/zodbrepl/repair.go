@@ -12,6 +12,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -32,8 +33,8 @@ repair reads it from an older chain, from --from or from a target.
 
 Without -f, repair replaces the damaged or missing files of the repository by
 those of --from and of the targets, and then verifies the repository. With a
-configuration it repairs Data.fs, and before that the repository, if a
-command has found it damaged.
+configuration it repairs Data.fs, and also the repository if that is known to
+be damaged, or if Data.fs needs nothing.
 
 Everything that repair writes is verified by its hash, so it can be killed
 and run again. It lists the damage that it cannot repair, changes nothing
@@ -82,21 +83,29 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		sources = append(sources, p)
 	}
 	tell, tellBlobs, done := out.siteProgress("repair")
+	local := backend.Dir(o.db.Repository.Local())
+	ofRepository := func() (repair.Result, error) {
+		return repair.Repository(ctx, repair.RepositoryOptions{Place: places[0], From: places[1], Others: sources[2:],
+			Local: local, DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
+	}
 	var res repair.Result
-	if len(places) > 1 && (o.data == "" || o.includesRepository(ctx, places[0])) {
-		res, err = repair.Repository(ctx, repair.RepositoryOptions{Place: places[0], From: places[1],
-			Others: sources[2:], Local: backend.Dir(o.db.Repository.Local()), DryRun: o.dryRun, Jobs: o.jobs,
-			Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
-	} else if !o.isDataTyped {
-		if known, ok := finding.Open(ctx, "", places[0]).Get(finding.DamagedRepository); ok {
-			err = fault.New(fault.Corrupt, "no other copy of %s is known", places[0]).Because(known.Err())
-		}
+	isRepositoryFirst := len(places) > 1 && (o.data == "" || o.includesRepository(ctx, places[0]))
+	if isRepositoryFirst {
+		res, err = ofRepository()
 	}
 	if _, lost := os.Stat(o.data); o.data != "" && ctx.Err() == nil && (lost == nil || res.Repository == "") {
 		o.data = site.Absolute(o.data)
 		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.data, Blobs: site.Absolute(o.blobs),
 			Sources: sources, DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs,
 			Log: out.logger()})
+		// No server waits for this repair, and "nothing needs a repair" must hold for the backups too.
+		if failed == nil && data.Bytes+data.FileCount == 0 && !isRepositoryFirst && !o.isDataTyped {
+			_, err = verify.Repository(ctx, places[0], verify.Options{Local: local, Jobs: o.jobs, Progress: tell,
+				Record: !o.dryRun, Log: out.logger()})
+			if fault.IsDamage(err) && len(places) > 1 {
+				res, err = ofRepository()
+			}
+		}
 		if data.Repository != "" {
 			data.Files, data.FileCount = append(res.Files, data.Files...), res.FileCount+data.FileCount
 			data.Problems, data.OK = append(res.Problems, data.Problems...), data.OK && err == nil

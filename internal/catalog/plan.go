@@ -130,6 +130,12 @@ func (p *Plan) reaches(ctx context.Context, c repository.Chain, missing []reposi
 	if n := len(p.Increments); n < len(c.Increments) && (p.Until == "" || c.Increments[n].Stamp != "") {
 		return nil // the chain continues beyond the moment
 	}
+	if last := c.Last().Entry; len(missing) > 0 && last != nil && p.At.TID != 0 {
+		next, err := p.Repo.Log().Read(ctx, last.Name.Next())
+		if err == nil && next.Kind == history.Delta && *next.Previous == last.Ref() && p.At.TID < next.Data.FirstTID {
+			return nil // only the file is missing, and it begins after the moment
+		}
+	}
 	for _, problem := range missing {
 		if p.Until != "" && repository.StampOf(problem.File) > p.Until {
 			continue

@@ -1,12 +1,12 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"syscall"
@@ -27,12 +27,13 @@ type Union struct {
 	mu     sync.Mutex
 	others []backend.Source // that have not timed out
 	chosen map[string]backend.Source
-	damage error // of the first of them
+	damage map[string]error // of the first file in each copy that has failed its check
 }
 
 // NewUnion returns the union of a repository with other copies. log gets a warning for the files that are read there.
 func NewUnion(own backend.Place, others []backend.Source, log *slog.Logger) *Union {
-	return &Union{Place: own, log: log, others: others, chosen: map[string]backend.Source{}}
+	return &Union{Place: own, log: log, others: others, chosen: map[string]backend.Source{},
+		damage: map[string]error{}}
 }
 
 // namedFiles is how many files of other copies are logged one by one.
@@ -53,29 +54,37 @@ func (u *Union) Choose(ctx context.Context, name string, check func(intact.Sourc
 	for _, other := range others {
 		switch err := check(other); {
 		case err == nil:
+			u.note(u.Place, damage)
 			u.mu.Lock()
 			defer u.mu.Unlock()
-			if u.chosen[name], u.damage = other, cmp.Or(u.damage, damage); len(u.chosen) <= namedFiles {
+			if u.chosen[name] = other; len(u.chosen) <= namedFiles {
 				u.log.Warn("a file is damaged or missing: using another copy", "repository", u.Place, "target", other,
 					"err", damage, "next", fault.Next(damage))
 			}
 			return true
 		case errors.Is(err, fault.Unreachable) && ctx.Err() == nil:
 			u.forget(other, err)
+		case errors.Is(err, fault.Corrupt): // it need not have every file
+			u.note(other, err)
 		}
 	}
 	return false
 }
 
-// Damage returns the error of the first file that was read from another copy, or nil.
-func (u *Union) Damage() error {
+func (u *Union) note(src backend.Source, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if fault.IsDamage(u.damage) || errors.Is(u.damage, fs.ErrNotExist) {
-		return backend.Damaged(u.String(), fault.New(fault.Corrupt, "").Because(u.damage).
-			Remedy("%s", fault.FromCopy(u.String())))
+	if where := src.String(); u.damage[where] == nil && (fault.IsDamage(err) || errors.Is(err, fs.ErrNotExist)) {
+		u.damage[where] = backend.Damaged(where,
+			fault.New(fault.Corrupt, "").Because(err).Remedy("%s", fault.FromCopy(where)))
 	}
-	return nil
+}
+
+// Damage returns an error for each copy in which a file was found damaged.
+func (u *Union) Damage() []error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.Collect(maps.Values(u.damage))
 }
 
 // MayHelp reports whether an error is about a stored file that another copy may have intact.

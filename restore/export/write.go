@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -109,12 +110,16 @@ func (e *exporter) putBlob(ctx context.Context, z *zexp, b *blobs, id blob.ID, c
 		return err
 	}
 	one, sources := b.get(id)
+	_, isElsewhere := b.elsewhere[id]
 	start := z.out.N
 	var first error
-	for _, from := range sources {
+	for i, from := range sources {
 		z.put(blobMark, uint64(one.Size))
 		size, err := copyBlob(ctx, z.out, from, one)
 		if err == nil {
+			if first != nil {
+				e.Log.Warn("a blob is damaged: using that of the blob directory", "err", first)
+			}
 			if e.res.BlobBytes += size; size != one.Size { // it was not known
 				z.change(func(f *os.File) error {
 					_, err := f.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(size)), start+int64(len(blobMark)))
@@ -125,6 +130,9 @@ func (e *exporter) putBlob(ctx context.Context, z *zexp, b *blobs, id blob.ID, c
 		}
 		if z.out.Err != nil || !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fault.Corrupt) {
 			return err
+		}
+		if i == 0 && e.Source != nil && !isElsewhere {
+			err = backend.Damaged(e.Source.String(), err)
 		}
 		first = cmp.Or(first, err)
 		z.cut(start)

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
@@ -253,9 +254,13 @@ func (r *repositoryRepair) file(ctx context.Context, name string, check func(bac
 }
 
 func (r *repositoryRepair) leaveFile(name string, damage, other error) {
+	anew := fault.Stepf("make a new full backup on the master: %s", fault.Run("backup", "--full"))
+	if strings.HasPrefix(name, "blobs/") { // a full backup copies no blob that the repository has
+		anew = fault.Stepf("copy it again from the master's blob directory: %s",
+			fault.Run("backup", "--deep", "--blobs", "DIR"))
+	}
 	r.res.leave(fault.New(nil, "%s; and in the other copy: %s", repository.Problem{File: name, Err: damage}, other).
-		Remedy("if a further copy has the file, give that with --from\n"+
-			"otherwise make a new full backup on the master: %s", fault.Run("backup", "--full")))
+		Remedy("if a further copy has the file, give that with --from\notherwise %s", anew))
 }
 
 func (r *repositoryRepair) replaced(ctx context.Context, name string) {
