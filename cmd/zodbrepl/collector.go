@@ -11,9 +11,11 @@ import (
 const gcPercent = 25
 
 // tightHeap is the size, in bytes, that the heap does not outgrow while little enough is in use, down to a GOGC of
-// tightPercent. With the pages of the program, that is just under 100 MiB.
+// tightPercent. With the pages of the program, that is just under 100 MiB. From lostHeap on, no effort of the
+// collector keeps the process under that.
 const (
-	tightHeap    = 70 << 20
+	lostHeap     = 78 << 20
+	tightHeap    = 66 << 20
 	tightPercent = 5
 )
 
@@ -60,7 +62,7 @@ func percentFor(used int) int {
 	if used < roomyHeap/(100+roomyPercent)*100 {
 		return roomyPercent
 	}
-	if room := (tightHeap - used) * 100 / used; room >= 0 && room < gcPercent {
+	if room := (tightHeap - used) * 100 / used; used < lostHeap && room < gcPercent {
 		return max(tightPercent, room)
 	}
 	return max(gcPercent, (roomyHeap-used)*100/used)

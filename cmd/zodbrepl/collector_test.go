@@ -26,7 +26,7 @@ func TestLittleMemoryInUseGivesNoRoomForMuchGarbage(t *testing.T) {
 }
 
 func TestGarbageDoesNotTakeACommandOverItsLimit(t *testing.T) {
-	for _, used := range []int{50 << 20, 60 << 20, 66 << 20} {
+	for _, used := range []int{50 << 20, 56 << 20, 62 << 20} {
 		require.LessOrEqual(t, used+used*percentFor(used)/100, tightHeap, "%d bytes in use", used)
 	}
 }

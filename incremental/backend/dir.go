@@ -63,7 +63,7 @@ func (d Dir) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if err == io.EOF {
 		err = nil
 	}
-	return listing.Sorted(), d.explain(err)
+	return listing.Sort().Entries(0, listing.Len()), d.explain(err)
 }
 
 // explain names the repository in the error of an operation on the directory as a whole, and the remedy.

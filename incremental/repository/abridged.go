@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
 
@@ -33,7 +34,7 @@ func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repos
 	listed := make(chan error)
 	go func() {
 		var err error
-		r.listing, err = refusingEncrypted{src}.List(ctx, "")
+		r.listing, err = listPacked(ctx, src)
 		listed <- err
 	}()
 	err = r.begin(ctx)
@@ -67,8 +68,8 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 	if len(entries) <= recent {
 		return nil
 	}
-	for _, e := range r.listing {
-		if name := e.Name(); isDatName(name) {
+	for name := range r.AllNames() {
+		if isDatName(name) {
 			dats = append(dats, StampOf(name))
 		}
 	}
@@ -102,7 +103,7 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 			return e.full.Compare(m.First) < 0 && m.First.Compare(e.last) < 0
 		}):
 		case dat < len(dats) && dats[dat] <= e.to || r.isBeforeDelta(e.to):
-		case !isIn(r.listing, full.File) || !last.Empty() && !isIn(r.listing, last.File):
+		case !r.listing.Has(full.File) || !last.Empty() && !r.listing.Has(last.File):
 		default:
 			all = append(all, e)
 		}
@@ -114,27 +115,16 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 
 // isBeforeDelta reports whether the first stored increment after a stamp is a delta.
 func (r *Repository) isBeforeDelta(s Stamp) bool {
-	for _, f := range r.listing[r.after(s):] {
-		if inc, ok := ParseFileName(f.Name()); ok {
+	for name := range r.listing.Names(r.after(s), r.listing.Len()) {
+		if inc, ok := ParseFileName(name); ok {
 			return inc.Kind == history.Delta
 		}
 	}
 	return false
 }
 
-// from returns the index of the first name in the listing that is not before a text.
-func (r *Repository) from(text string) int {
-	return sort.Search(len(r.listing), func(i int) bool { return r.listing[i].Name() >= text })
-}
-
 // after returns the index of the first name in the listing after those with a stamp.
-func (r *Repository) after(s Stamp) int { return r.from(string(s) + "/") } // it sorts after the dot
-
-func isIn(listing []fs.DirEntry, name string) bool {
-	_, ok := slices.BinarySearchFunc(listing, name,
-		func(e fs.DirEntry, n string) int { return cmp.Compare(e.Name(), n) })
-	return ok
-}
+func (r *Repository) after(s Stamp) int { return r.listing.Search(string(s) + "/") } // it sorts after the dot
 
 // view returns the repository of the same listings with these chains abridged.
 func (r *Repository) view(abridged []ends) *Repository {
@@ -142,12 +132,12 @@ func (r *Repository) view(abridged []ends) *Repository {
 	var files []fs.DirEntry
 	next := 0
 	for _, e := range abridged {
-		files, next = append(files, r.listing[next:r.after(e.from)]...), r.from(string(e.to))
+		files, next = append(files, r.listing.Entries(next, r.after(e.from))...), r.listing.Search(string(e.to))
 		full, _ := slices.BinarySearchFunc(entries, e.full, history.Name.Compare)
 		v.entries, entries = append(v.entries, entries[:full+1]...), entries[full+int(e.last.Number-e.full.Number):]
 	}
 	v.abridged, v.entries = abridged, append(v.entries, entries...)
-	if v.setListed(append(files, r.listing[next:]...)); len(abridged) > 0 {
+	if v.setListed(append(files, r.listing.Entries(next, r.listing.Len())...)); len(abridged) > 0 {
 		v.listing = r.listing
 	}
 	return v
@@ -181,8 +171,8 @@ func (r *Repository) Counted(chain Stamp) int {
 		return 0
 	}
 	e, files := r.endsAround(chain), int64(0)
-	for _, f := range r.listing[r.from(string(e.from)):r.after(e.to)] {
-		if _, ok := ParseFileName(f.Name()); ok {
+	for name := range r.listing.Names(r.listing.Search(string(e.from)), r.after(e.to)) {
+		if _, ok := ParseFileName(name); ok {
 			files++
 		}
 	}
@@ -208,7 +198,7 @@ func (r *Repository) Alone(chain Stamp) *Repository {
 	full, _ := slices.BinarySearchFunc(begun.Listing.Entries, e.full, history.Name.Compare)
 	v.entries = begun.Listing.Entries[full:][:1+e.last.Number-e.full.Number]
 	begun.Listing.Entries, v.begun = v.entries, &begun
-	v.setListed(r.listing[r.from(string(e.from)):r.after(e.to)])
+	v.setListed(r.listing.Entries(r.listing.Search(string(e.from)), r.after(e.to)))
 	return v
 }
 
@@ -259,21 +249,18 @@ func (r *Repository) AllNames() iter.Seq[string] {
 	if r.listing == nil {
 		return slices.Values(r.names)
 	}
-	return namesOf(r.listing)
+	return r.listing.Names(0, r.listing.Len())
 }
 
 // ListFiles is Open for a caller that needs only AllNames.
 func ListFiles(ctx context.Context, src backend.Source) (iter.Seq[string], error) {
-	listing, err := refusingEncrypted{src}.List(ctx, "")
-	return namesOf(listing), err
+	listing, err := listPacked(ctx, src)
+	return listing.Names(0, listing.Len()), err
 }
 
-func namesOf(listing []fs.DirEntry) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for _, e := range listing {
-			if !yield(e.Name()) {
-				return
-			}
-		}
-	}
+func listPacked(ctx context.Context, src backend.Source) (*dirlimit.Listing, error) {
+	entries, err := refusingEncrypted{src}.List(ctx, "")
+	var l dirlimit.Listing
+	l.Add(entries)
+	return l.Sort(), err
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"sort"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -37,7 +38,10 @@ type refusingEncrypted struct{ backend.Source }
 func (s refusingEncrypted) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	entries, err := s.Source.List(ctx, dir)
 	guardDir, guard := path.Split(EncryptedGuard)
-	has := func(name string) bool { return isIn(entries, name) }
+	has := func(name string) bool {
+		i := sort.Search(len(entries), func(i int) bool { return entries[i].Name() >= name })
+		return i < len(entries) && entries[i].Name() == name
+	}
 	if dir == "" && has(EncryptedMarker) || dir+"/" == guardDir && has(guard) {
 		return nil, needsKey(s.Source)
 	}

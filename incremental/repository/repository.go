@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
@@ -35,9 +36,9 @@ type Repository struct {
 	begun       *Past    // what the listing of the log and its newest entries tell; nil until begin
 	past        *Past    // nil until the log was read
 
-	abridged []ends         // oldest first
-	listing  []fs.DirEntry  // with the files of the abridged chains; nil if there is none
-	entries  []history.Name // that Past reads; nil: all
+	abridged []ends            // oldest first
+	listing  *dirlimit.Listing // with the files of the abridged chains; nil if there is none
+	entries  []history.Name    // that Past reads; nil: all
 
 	dats    map[Stamp]datFile
 	surplus int // the sum of those in dats
@@ -136,7 +137,7 @@ func (r *Repository) QuarantineDirs() []string { return r.quarantined }
 // Has reports whether the listing shows a file.
 func (r *Repository) Has(name string) bool {
 	_, found := slices.BinarySearch(r.names, name)
-	return found || r.endsAround(StampOf(name)) != nil && isIn(r.listing, name)
+	return found || r.endsAround(StampOf(name)) != nil && r.listing.Has(name)
 }
 
 // fullOf returns the stamp of the newest full up to a stamp, "" when there is none: so repozo finds the chain of a

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"runtime"
 	"slices"
 	"time"
 
@@ -215,7 +216,9 @@ func (p *prune) plan(ctx context.Context) error {
 	}
 	// A long history takes much memory, and this may be the second plan.
 	p.repo, p.past, p.chains, p.orphans = nil, nil, nil, nil
-	p.removal = removal{place: p.removal.place, log: p.Log}
+	if p.removal = (removal{place: p.removal.place, log: p.Log}); len(p.digests) > 0 {
+		runtime.GC() // the new listings come faster than the collector notices that the old plan is gone
+	}
 	if p.Brief {
 		if names, err := repository.ListFiles(ctx, p.removal.place); err != nil || p.nothingIsOld(names) {
 			return err

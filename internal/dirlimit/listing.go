@@ -3,23 +3,30 @@ package dirlimit
 import (
 	"cmp"
 	"io/fs"
+	"iter"
 	"os"
 	"slices"
 	"sort"
 )
 
-// Listing collects the entries of a local directory. A regular file of the history takes 32 bytes in the result, a
-// third of what the entry of package os does.
+// Listing holds the entries of a directory. A regular file of the history takes 8 bytes, and 32 as an fs.DirEntry: a
+// third of what one of package os does. Add all entries, then call Sort.
 type Listing struct {
-	Dir string // its path
+	Dir string // its path, for Info
 
 	pattern  string   // of the packed names: digits order only the names of one pattern
 	suffixes []string // of them
 	keys     []uint64 // the digits of each, and the index of its suffix
 	others   []fs.DirEntry
+
+	shapes []shape // by the index of the suffix
+	places []int   // of the others among all entries
 }
 
-const suffixBits = 6
+const (
+	suffixBits = 6
+	suffixMask = 1<<suffixBits - 1
+)
 
 // shape is what many names have in common: all but their digits.
 type shape struct{ dir, pattern, suffix string }
@@ -31,6 +38,7 @@ type packedFile struct {
 
 // Add adds entries.
 func (l *Listing) Add(entries []fs.DirEntry) {
+	l.keys = slices.Grow(l.keys, len(entries))
 	for _, e := range entries {
 		if key, ok := l.pack(e); ok {
 			l.keys = append(l.keys, key)
@@ -41,6 +49,11 @@ func (l *Listing) Add(entries []fs.DirEntry) {
 }
 
 func (l *Listing) pack(e fs.DirEntry) (digits uint64, ok bool) {
+	if f, ok := e.(*packedFile); ok && f.pattern == l.pattern { // its name need not be spelled out
+		if suffix := slices.Index(l.suffixes, f.suffix); suffix >= 0 {
+			return f.digits<<suffixBits | uint64(suffix), true
+		}
+	}
 	name := e.Name()
 	if l.pattern == "" {
 		l.pattern = patternOf(name)
@@ -63,37 +76,74 @@ func (l *Listing) pack(e fs.DirEntry) (digits uint64, ok bool) {
 	return digits<<suffixBits | uint64(suffix), true
 }
 
-// Sorted returns the entries in the order of their names. Call it once.
-func (l *Listing) Sorted() []fs.DirEntry {
-	const mask = 1<<suffixBits - 1
-	shapes, ranks := make([]shape, len(l.suffixes)), make([]uint64, len(l.suffixes))
+// Sort puts the entries in the order of their names, and returns l.
+func (l *Listing) Sort() *Listing {
+	ranks := make([]uint64, len(l.suffixes))
 	for rank, suffix := range slices.Sorted(slices.Values(l.suffixes)) {
-		shapes[rank], ranks[slices.Index(l.suffixes, suffix)] = shape{l.Dir, l.pattern, suffix}, uint64(rank)
+		l.shapes = append(l.shapes, shape{l.Dir, l.pattern, suffix})
+		ranks[slices.Index(l.suffixes, suffix)] = uint64(rank)
 	}
 	for i, key := range l.keys {
-		l.keys[i] = key&^mask | ranks[key&mask]
+		l.keys[i] = key&^suffixMask | ranks[key&suffixMask]
 	}
 	slices.Sort(l.keys)
-	files := make([]packedFile, len(l.keys))
-	for i, key := range l.keys {
-		files[i] = packedFile{key >> suffixBits, &shapes[key&mask]}
-	}
-	l.keys = nil
 	slices.SortFunc(l.others, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
-	all, others := make([]fs.DirEntry, 0, len(files)+len(l.others)), l.others
-	for len(files) > 0 {
-		n := len(files)
-		if len(others) > 0 {
-			n = sort.Search(n, func(i int) bool { return files[i].Name() > others[0].Name() })
-		}
-		for i := range n {
-			all = append(all, &files[i])
-		}
-		if files = files[n:]; len(files) > 0 {
-			all, others = append(all, others[0]), others[1:]
+	for n, other := range l.others {
+		isLater := func(i int) bool { return new(l.file(i)).Name() > other.Name() }
+		l.places = append(l.places, n+sort.Search(len(l.keys), isLater))
+	}
+	return l
+}
+
+func (l *Listing) file(key int) packedFile {
+	return packedFile{l.keys[key] >> suffixBits, &l.shapes[l.keys[key]&suffixMask]}
+}
+
+// Len returns the number of entries.
+func (l *Listing) Len() int { return len(l.keys) + len(l.others) }
+
+// Name returns that of an entry.
+func (l *Listing) Name(i int) string {
+	others, isOther := slices.BinarySearch(l.places, i)
+	if isOther {
+		return l.others[others].Name()
+	}
+	f := l.file(i - others)
+	return f.Name()
+}
+
+// Search returns the index of the first entry whose name is not before a text.
+func (l *Listing) Search(text string) int {
+	return sort.Search(l.Len(), func(i int) bool { return l.Name(i) >= text })
+}
+
+// Has reports whether an entry has a name.
+func (l *Listing) Has(name string) bool {
+	i := l.Search(name)
+	return i < l.Len() && l.Name(i) == name
+}
+
+// Names yields those of the entries from an index up to another.
+func (l *Listing) Names(from, to int) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for i := from; i < to && yield(l.Name(i)); i++ {
 		}
 	}
-	return append(all, others...)
+}
+
+// Entries returns those from an index up to another.
+func (l *Listing) Entries(from, to int) []fs.DirEntry {
+	others, _ := slices.BinarySearch(l.places, from)
+	all, files := make([]fs.DirEntry, to-from), make([]packedFile, 0, min(to-from, len(l.keys)))
+	for i := range all {
+		if others < len(l.places) && l.places[others] == from+i {
+			all[i], others = l.others[others], others+1
+		} else {
+			files = append(files, l.file(from+i-others))
+			all[i] = &files[len(files)-1]
+		}
+	}
+	return all
 }
 
 func (f *packedFile) Name() string {

@@ -33,10 +33,15 @@ func TestAListingHasTheEntriesOfTheDirectory(t *testing.T) {
 		for some := range slices.Chunk(order, 9) {
 			l.Add(some)
 		}
-		got := l.Sorted()
+		got, again := l.Sort().Entries(0, l.Len()), dirlimit.Listing{Dir: dir}
+		again.Add(got)
+		again.Sort()
 		require.Len(t, got, len(want))
 		for i, e := range got {
 			require.Equal(t, want[i].Name(), e.Name())
+			require.Equal(t, e.Name(), again.Name(i))
+			require.Equal(t, e.Name(), again.Entries(i, len(got))[0].Name())
+			require.True(t, again.Has(e.Name()) && !again.Has(e.Name()+"~"))
 			require.Equal(t, want[i].Type(), e.Type())
 			fi, err := e.Info()
 			require.NoError(t, err)
