@@ -85,8 +85,12 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	tell, tellBlobs, done := out.siteProgress("repair")
 	local := backend.Dir(o.db.Repository.Local())
 	ofRepository := func() (repair.Result, error) {
-		return repair.Repository(ctx, repair.RepositoryOptions{Place: places[0], From: places[1], Others: sources[2:],
-			Local: local, DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()})
+		r := repair.RepositoryOptions{Place: places[0], Others: sources[1:], Local: local, DryRun: o.dryRun,
+			Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()}
+		if o.from != "" {
+			r.From, r.Others = sources[1], sources[2:]
+		}
+		return repair.Repository(ctx, r)
 	}
 	var res repair.Result
 	isRepositoryFirst := len(places) > 1 && (o.data == "" || o.includesRepository(ctx, places[0]))

@@ -20,7 +20,7 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// RepositoryOptions say which repository to repair, and from where. Place and From are required.
+// RepositoryOptions say which repository to repair, and from where. Place is required, and From or Others.
 type RepositoryOptions struct {
 	Place backend.Place
 	Local backend.Dir // the repository if it is a directory of this host: no backup runs while a file is replaced
@@ -63,12 +63,16 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
 	var unread error // of the first copy, while none was read
 	var own backend.Source = o.Place
-	for _, o.From = range append([]backend.Source{o.From}, o.Others...) {
+	for i, from := range append([]backend.Source{o.From}, o.Others...) {
+		if o.From = from; from == nil {
+			continue
+		}
 		_, err := o.From.List(ctx, "")
 		if err = cmp.Or(backend.RequireUnsealed(o.From), err); err != nil {
-			if unread = cmp.Or(unread, err); len(o.Others) > 0 {
-				o.Log.Warn("it is not known whether another copy has the damaged files", "target", o.From, "err", err)
+			if unread = cmp.Or(unread, err); i == 0 {
+				break
 			}
+			o.Log.Warn("it is not known whether another copy has the damaged files", "target", from, "err", err)
 			continue
 		}
 		res.Problems, res.left = nil, 0
