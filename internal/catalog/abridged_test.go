@@ -239,7 +239,7 @@ func TestAFailedReadMakesAPruneOfAbridgedChainsRemoveNoMore(t *testing.T) {
 	incs := v.Increments()
 	nameEnd(t, v.Repo, incs[3].Stamp, incs[4], incs[4].Entry.Lineage)
 	var stay map[string]string
-	readtest.Each(testkit.Size(101, 5), func(f *readtest.Fault) {
+	readtest.Each(testkit.Size(101, 11), func(f *readtest.Fault) {
 		dir := t.TempDir()
 		defer os.RemoveAll(dir)
 		require.NoError(t, os.CopyFS(dir, os.DirFS(string(v.Repo))))
