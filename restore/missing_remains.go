@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
@@ -78,16 +79,22 @@ func beginsAfterBackups(ctx context.Context, f *filestorage.File, copies func() 
 	}
 	all, _ := copies()
 	for _, src := range all {
-		log := repository.ReadLog(src)
-		sight := log.Sight(ctx, history.Line{}, history.Hint{})
-		if len(sight.Epochs) == 0 {
-			continue
-		}
-		if r, ok, _ := log.NewestIncrement(ctx, sight.Line().At); ok && r.Data.LastTID != 0 {
+		if r := lastIncrement(ctx, src); r.Entry != nil && r.Data.LastTID != 0 {
 			return first.TID > r.Data.LastTID
 		}
 	}
 	return false
+}
+
+// lastIncrement returns the zero Record if the log has no increment, or cannot be read.
+func lastIncrement(ctx context.Context, src backend.Source) history.Record {
+	log := repository.ReadLog(src)
+	if sight := log.Sight(ctx, history.Line{}, history.Hint{}); len(sight.Epochs) > 0 {
+		if r, ok, _ := log.NewestIncrement(ctx, sight.Line().At); ok {
+			return r
+		}
+	}
+	return history.Record{}
 }
 
 func unusable(data string, err error) error {
@@ -147,10 +154,13 @@ func refuseOlder(ctx context.Context, f *filestorage.File, copies func() ([]back
 	if err != nil {
 		return unusable(f.Name(), err)
 	}
-	switch has, packed, err := repository.KeepsBefore(ctx, f, ext.End, newest.Upto); {
+	c := continuity.Descent(f, newest.Source, lastIncrement(ctx, newest.Source))
+	c.Newest.TID, c.Budget = newest.Upto, continuity.Glance
+	switch v, err := c.Decide(ctx); {
 	case err != nil:
 		return unusable(f.Name(), err)
-	case has, packed && ext.Last > newest.Upto: // a truncated file may end with a packed transaction, too
+	case ext.Last < newest.Upto && c.Newest.Is != continuity.Present: // it ends too early, whatever marks it has
+	case v.Descends(), v.Relation != continuity.RolledBack && c.Newest.Is == continuity.Packable:
 		return nil
 	}
 	return fault.New(fault.Diverged, "%s is incomplete or a new database: it is missing transaction %s (%s), which "+

@@ -3,6 +3,7 @@ package transport
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 
@@ -13,6 +14,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
@@ -34,7 +36,7 @@ type ContinueOptions struct {
 	Log        *slog.Logger // nil: discarded
 	// Node is the promoted node by its state, if known. Its id and its promotions identify its entries.
 	Node history.Node
-	// TakeOver continues the newest epoch in the place of its master, which is lost: Data.fs was recovered.
+	// TakeOver promotes this host in place of a master that is lost: Data.fs was recovered. See Prepare.
 	TakeOver bool
 }
 
@@ -151,7 +153,9 @@ type past struct {
 	needed []history.Name // the entries that the next backup needs
 	family codec.Family   // of the newest chain
 	lost   error          // Data.fs is missing commits of the journal
-	lacks  bool           // Data.fs lacks the newest transactions
+	lacks  *fault.Error   // it is missing some of the increments, or may be
+	newest history.Record // the last increment
+	zeros  history.Zeros
 
 	isNewHost bool // see ContinueOptions.isNewHost
 }
@@ -201,7 +205,8 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 	if p.node, err = o.node(ctx, log, p.sight); err != nil {
 		return nil, err
 	}
-	shares, err := p.compare(ctx, o.Data, newest, full, zeros)
+	p.newest, p.zeros = newest, zeros
+	shares, err := p.compare(ctx, o, target, full)
 	if err != nil || !shares {
 		return nil, err
 	}
@@ -218,47 +223,42 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 	return p, nil
 }
 
-// compare reports whether a Data.fs is of the history, and sets lacks. A file that was packed since has other
-// positions, and the same last transactions. One that lacks the newest ones, as that of a stale master, has an older
-// boundary.
-func (p *past) compare(ctx context.Context, data string, newest, full history.Record, zeros history.Zeros) (
-	bool, error) {
-	f, closer, err := filestorage.Open(data)
+// compare reports whether Data.fs is of the history, and sets lacks.
+func (p *past) compare(ctx context.Context, o ContinueOptions, target backend.Source, full history.Record) (bool,
+	error) {
+	f, closer, err := filestorage.Open(o.Data)
 	if err != nil {
 		return false, err
 	}
 	defer closer.Close()
-	if holds, err := (repository.Boundary{Boundary: newest.Data.Boundary}).Holds(f); err != nil || holds {
-		return holds, err
+	c := continuity.Descent(f, target, p.newest)
+	c.IsStranger, c.Log, c.Ancestors = true, o.Log, append(p.forks(), full.Data.LastTID)
+	if o.Replaced || p.head().Epoch < o.Promoted { // nobody asks what it lacks
+		c.Tried |= continuity.ProbeChain
 	}
-	older := map[filestorage.TID]bool{full.Data.LastTID: true}
-	oldest := full.Data.LastTID
-	for _, e := range zeros {
+	v, err := c.Decide(ctx)
+	switch {
+	case v.Descends():
+	case err != nil || c.IsBroken || c.Outage() != nil:
+		return false, cmp.Or(err, c.Damage, c.Outage())
+	case v.Relation == continuity.Unknown:
+		p.lacks = fault.New(fault.Diverged, "cannot determine whether a pack has removed the last transaction of %s "+
+			"from %s: %v", p.where, o.Data, cmp.Or(c.Unread, errors.New("there is no new mark of a pack")))
+	default:
+		p.lacks = fault.New(fault.Diverged, "%s has transactions of this database that are missing from %s", p.where,
+			o.Data)
+	}
+	return c.IsShared(), nil
+}
+
+// forks returns the last transaction that each promoted host had.
+func (p *past) forks() (tids []filestorage.TID) {
+	for _, e := range p.zeros {
 		if e.Kind == history.Promoted {
-			tid := e.Promotion.Boundary.LastTID
-			older[tid], oldest = true, min(oldest, tid)
+			tids = append(tids, e.Promotion.Boundary.LastTID)
 		}
 	}
-	ext, err := f.LastCommit(ctx)
-	if err != nil {
-		return false, err
-	}
-	for t, err := range f.Backwards(ext.End) {
-		switch {
-		case err != nil:
-			return false, err
-		case ctx.Err() != nil:
-			return false, ctx.Err()
-		case t.TID == newest.Data.LastTID:
-			return true, nil
-		case older[t.TID]:
-			p.lacks = true
-			return true, nil
-		case t.TID < oldest:
-			return false, nil
-		}
-	}
-	return false, nil
+	return tids
 }
 
 // node returns this node. A stale master has written an earlier epoch, whatever its repository has lost.
@@ -276,41 +276,48 @@ func (o ContinueOptions) node(ctx context.Context, log *history.Log, s history.S
 		n.ID, n.Turns, n.At.Name.Epoch = o.Node.ID, o.Node.Turns, o.Promoted
 		return n, nil
 	}
-	if o.TakeOver {
-		return n, nil
-	}
 	return n, log.Identify(ctx, s, &n)
 }
 
-// mayContinue asks the judge whether this host and path may write the next entry.
+// mayContinue returns an error unless this host and path may write the next entry, and Data.fs has the history.
 func (p *past) mayContinue(o ContinueOptions) error {
-	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt || o.TakeOver, Node: p.node})
-	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
-	takeOver := fault.Run("backup", "--take-over", "--ship", "TARGET")
-	var kind error
-	if !p.lacks && p.lost == nil {
-		kind = origin.ErrOtherMaster
+	if err := p.mayWrite(o); err != nil && !o.TakeOver {
+		return err
 	}
-	switch host := p.sight.Epochs[len(p.sight.Epochs)-1].Host; {
-	case p.isNewHost && v.Rule == history.OtherWriter:
-		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\n"+
-			"if this host is a copy of the master, stop its zodbrepl jobs\n"+
-			"if this is the master in a new container, set node-name to %s", host, takeOver, host)
-	case p.isNewHost && v.Rule == history.Superseded && !p.lacks:
-		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
-	case p.isNewHost && !p.lacks && (v.Rule == history.OfferOpen || v.Rule == history.NoMaster):
-		return fault.New(nil, "").Because(v.Error()).Remedy("if every other host is lost for good, make this one a "+
-			"standby of that target with watch --once, and promote it; an encrypted target needs recovery.key for "+
-			"both\notherwise %s", v.NextStep())
-	case v.Step != history.RecordHead && v.Step != history.CreateNext:
-		return incremental.Refusal(v)
-	case p.lacks && !o.Replaced:
-		return fault.New(fault.Diverged, "%s has transactions of this database that are missing from %s", p.where,
-			o.Data).Keeping("nothing was backed up").
+	if p.lacks != nil && !o.Replaced {
+		return p.lacks.Keeping("nothing was backed up").
 			Remedy("to see these transactions: %s\n"+
 				"to keep them: recover a Data.fs from that target\n"+
 				"to continue without them (the target keeps its recovery points), run this command with --replaced",
 				fault.Run("diff", p.where, o.Data))
 	}
 	return p.lost
+}
+
+// mayWrite asks the judge, and offers a new host to take over.
+func (p *past) mayWrite(o ContinueOptions) error {
+	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt, Node: p.node})
+	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
+	takeOver := fault.Run("backup", "--take-over", "--ship", "TARGET")
+	var kind error
+	if p.lacks == nil && p.lost == nil {
+		kind = origin.ErrOtherMaster
+	}
+	switch host := p.sight.Epochs[len(p.sight.Epochs)-1].Host; {
+	case v.Step == history.RecordHead, v.Step == history.CreateNext:
+		return nil
+	case !p.isNewHost:
+	case v.Rule == history.OtherWriter:
+		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\n"+
+			"if this host is a copy of the master, stop its zodbrepl jobs\n"+
+			"if this is the master in a new container, set node-name to %s", host, takeOver, host)
+	case p.lacks != nil:
+	case v.Rule == history.OfferOpen, v.Rule == history.NoMaster, v.Rule == history.HandedOver:
+		host = "every other host"
+		fallthrough
+	case v.Rule == history.Superseded:
+		return fault.New(kind, "").Because(incremental.Refusal(v)).
+			Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
+	}
+	return incremental.Refusal(v)
 }

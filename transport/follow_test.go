@@ -4,9 +4,11 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -61,6 +63,17 @@ func (m *master) moveOn() {
 
 func (m *master) commit() {
 	_, err := m.g.CommitRandom(m.rng, 5, 500)
+	require.NoError(m.t, err)
+}
+
+// write commits a revision of each object.
+func (m *master) write(oids ...filestorage.OID) {
+	txn := m.g.Begin("", "", nil)
+	for _, oid := range oids {
+		txn.Store(oid, []byte("revision"))
+	}
+	require.NoError(m.t, txn.Vote())
+	_, err := txn.Finish()
 	require.NoError(m.t, err)
 }
 
@@ -348,4 +361,61 @@ func TestShipSaysThatItLeavesOutWhatRepozoHasAdded(t *testing.T) {
 	_, err = Ship(t.Context(), o)
 	require.NoError(t, err)
 	require.Regexp(t, "level=WARN.*is not shipped.*"+added, said.String())
+}
+
+// The repository has no entry left to compare, and a pack has passed the last transaction of the target.
+func TestATargetIsComparedWithAPackedFile(t *testing.T) {
+	for name, c := range map[string]struct{ isRolledBack, isKept, isLost bool }{
+		"after pruning": {},
+		"after pruning, and it has that transaction":   {isKept: true},
+		"after pruning and a rollback":                 {isRolledBack: true},
+		"without a repository":                         {isLost: true},
+		"without a repository, with that transaction":  {isLost: true, isKept: true},
+		"without a repository, and after the rollback": {isLost: true, isRolledBack: true},
+	} {
+		eachKind(t, name, func(m *master, target, readable string) {
+			t := m.t
+			m.write(1000, 1001)
+			_, err := m.run(target)
+			require.NoError(t, err)
+			later, size := m.twin(), m.g.Size()
+			m.write(1000)
+			_, err = later.run(target)
+			require.NoError(t, err)
+			if m.now = m.now.Add(time.Hour); c.isRolledBack {
+				m.goBack(size)
+			} else if !c.isKept {
+				m.write(1000)
+			}
+			m.backup()
+			m.pack()
+			m.moveOn()
+			require.NoError(t, os.Remove(m.g.Path()+".old"))
+
+			log, said := logged()
+			if o := m.continuing(target); c.isLost {
+				m.lose()
+				o.Repository = m.repo
+				if _, err = Continue(t.Context(), o); err == nil {
+					m.backup()
+				}
+			}
+			if err == nil {
+				_, err = Ship(t.Context(), ShipOptions{Repository: m.repo, Targets: []string{target}, Log: log})
+			}
+			switch isUnknown := target != readable && !c.isKept; {
+			case isUnknown && c.isLost:
+				require.ErrorContains(t, err, "cannot determine")
+			case isUnknown:
+				require.NoError(t, err)
+				require.Regexp(t, "level=WARN.*cannot determine", said.String())
+			case c.isRolledBack:
+				require.Regexp(t, "may hold another history|that are missing from", err)
+			default:
+				require.NoError(t, err)
+				require.NotContains(t, said.String(), "level=WARN")
+				m.requireRecovered(readable)
+			}
+		})
+	}
 }

@@ -5,14 +5,19 @@ import (
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/origin"
 )
 
 // origin returns how the target's head stands in the repository, and from which full the target continues if not with
 // the next entry.
 func (s *shipment) origin(ctx context.Context, line history.Line, head history.Ref) (history.Origin, error) {
-	o, err := origin.Source{Repository: s.Repository, Log: s.own, Line: line, Data: s.data,
-		Hint: hints.Hint{Log: history.Hint{Head: s.sent}, Told: s.hint.Told}}.Of(ctx, s.log, s.there)
+	warn := func(err error) {
+		s.hint.Warn(s.Log, "uncompared", head.Name.String(), "cannot determine whether Data.fs continues the last "+
+			"backup in the target", "target", s.where, "err", err, "next", fault.Next(err))
+	}
+	o, err := origin.Source{Repository: s.Repository, Log: s.own, Line: line, Data: s.data, Target: s.target,
+		Hint: hints.Hint{Log: history.Hint{Head: s.sent}, Told: s.hint.Told}, Warn: warn}.Of(ctx, s.log, s.there)
 	if s.lacks == head.Next() || s.onlyNewest && o.Chain.Compare(head.Next()) > 0 {
 		o.Next = ""
 	}

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/google/uuid"
-
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
@@ -22,7 +20,7 @@ import (
 //   - It refuses a directory that is itself a target: see RefuseTarget.
 //   - A repository without a log continues the history of the targets: see Continue.
 //   - The repository of a host that is the master again gets the newest chain from a target that is a plain directory.
-//   - With TakeOver, this host continues the newest epoch, whoever wrote it.
+//   - With TakeOver, the backup begins an epoch of this host, unless it may write the newest one.
 //
 // It reads no target when the repository has a log that reaches the epoch of this node.
 func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
@@ -43,17 +41,7 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 	if !c.TakeOver {
 		return o, c.catchUp(ctx)
 	}
-	if _, err := Continue(ctx, c); err != nil {
-		return o, err
-	}
-	own := repository.ReadLog(c.Repository).Sight(ctx, history.Line{}, history.Hint{})
-	if own.Known && len(own.Epochs) == 0 { // the backup would begin a history that no target takes
-		return o, fault.New(fault.Gap, "there is no history to take over: neither %s nor a target has that of %s",
-			c.Repository, c.Data).Keeping("nothing was backed up").
-			Remedy("give the target from which Data.fs was recovered with --ship, or in the configuration")
-	}
-	o.Adopt, o.Node = true, history.Node{ID: uuid.NewString(), Line: own.Line()}
-	return o, own.Err
+	return c.takeOver(ctx, o)
 }
 
 // hasBackedUp reports whether this host has written an entry of its own to a repository, which it tests first.

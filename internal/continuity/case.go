@@ -3,12 +3,16 @@ package continuity
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/salvage"
 )
 
@@ -26,6 +30,8 @@ type Case struct {
 	// Earlier is the backup if that is a file, as a standby has it. Index is then that of File.
 	Earlier *filestorage.File
 	Index   *filestorage.Index
+	// Ancestors are further transactions of the backed-up database. One of them saves the search for a shared one.
+	Ancestors []filestorage.TID
 	// Budget is the most bytes that the file and its backup may have together to be surveyed; 0: any number.
 	Budget int64
 	Jobs   int          // pieces that are decoded at once; 0: one for each core
@@ -35,6 +41,25 @@ type Case struct {
 	// Decide sets these.
 	Damage error // why the file IsBroken
 	Unread error // the first failure to read the repository, for which evidence is missing
+}
+
+// Descent returns the case of a Data.fs and a copy that its backups do not compare it with, such as a target. newest is
+// the last increment there. The chain is read only if a pack may have removed its last transaction.
+func Descent(f *filestorage.File, src backend.Source, newest history.Record) Case {
+	c := Case{File: f, Repository: src, Evidence: Evidence{IsDescent: true, Tried: ProbeMark}}
+	if newest.Entry != nil {
+		c.End = repository.Boundary{Entry: newest.Ref(), Boundary: newest.Data.Boundary}
+	}
+	c.Newest.TID = c.End.LastTID
+	return c
+}
+
+// Outage returns Unread, unless no retry helps: a file is damaged, or the key does not decrypt it.
+func (c *Case) Outage() error {
+	if fault.IsUnusable(c.Unread) || errors.Is(c.Unread, backend.ErrSealed) {
+		return nil
+	}
+	return c.Unread
 }
 
 // Decide fetches what Judge needs until it has a verdict. The error is one of reading a file, or of ctx.
@@ -74,7 +99,9 @@ func (c *Case) fetch(ctx context.Context, p Probe) (err error) {
 		c.Chain, err = c.surveyEarlier(ctx)
 	case c.Repository == nil:
 	case p == ProbeShared:
-		c.Shared = c.seekAny(ctx)
+		if c.Shared, err = c.seekAmong(ctx, c.Ancestors...); c.Shared != Present && err == nil {
+			c.Shared = c.seekAny(ctx)
+		}
 	case c.End.Entry.Epoch == 0: // the backup has no log
 	case p == ProbeMark:
 		c.Mark, err = c.isMarkedAnew(ctx)
@@ -93,10 +120,34 @@ func (c *Case) seek(ctx context.Context, tid filestorage.TID) (Presence, error) 
 		return 0, err
 	case has, c.HasEnd && tid == c.End.LastTID: // a damaged tid may have ended the search
 		return Present, nil
+	case packed && c.IsDescent: // the marked headers cost less than the chain of a remote copy
+		found, err := c.seekAmong(ctx, tid)
+		return cmp.Or(found, Packable), err
 	case packed:
 		return Packable, nil
 	}
 	return Missing, nil
+}
+
+// seekAmong returns Present if the file has one of these transactions, marked or not, and zero otherwise.
+func (c *Case) seekAmong(ctx context.Context, tids ...filestorage.TID) (Presence, error) {
+	if len(tids) == 0 || c.IsBroken {
+		return 0, nil
+	}
+	ext, err := c.File.LastCommit(ctx)
+	if err != nil {
+		return 0, err
+	}
+	oldest := slices.Min(tids)
+	for t, err := range c.File.Backwards(ext.End) {
+		if err = cmp.Or(err, ctx.Err()); err != nil || t.TID < oldest {
+			return 0, err
+		}
+		if slices.Contains(tids, t.TID) {
+			return Present, nil
+		}
+	}
+	return 0, nil
 }
 
 // seekPastDamage looks for the newest transaction in a file with a damaged header. It never finds it Missing.

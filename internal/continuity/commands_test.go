@@ -1,11 +1,13 @@
 package continuity_test
 
 import (
+	"encoding/binary"
 	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
@@ -52,6 +54,15 @@ func (s site) put(data []byte) {
 	var err error
 	s.G, err = fixtures.Open(s.G.Path(), fixtures.Options{NoSync: true, Now: s.Now})
 	require.NoError(s.T, err)
+}
+
+// withoutLast returns Data.fs without its last n transactions.
+func (s site) withoutLast(n int) []byte {
+	data := restoretest.Read(s.T.(*testing.T), s.G.Path())
+	for range n {
+		data = data[:len(data)-8-int(binary.BigEndian.Uint64(data[len(data)-8:]))]
+	}
+	return data
 }
 
 // relationIn returns the relation that a command reports with a text, or otherwise.
@@ -196,5 +207,54 @@ func TestAllCommandsGiveTheSameAnswer(t *testing.T) {
 			}
 		}
 		t.Run(c.name, func(t *testing.T) { synctest.Test(t, test) }) // in which no command has to wait
+	}
+}
+
+// Each file has the marks of a pack where transactions are missing, and there is no Data.fs.old.
+func TestMarksHideNoLoss(t *testing.T) {
+	journal := func(s site) {
+		s.write(1)
+		_, _, ok := restoretest.WriteJournal(s.T, s.Repo, s.G.Path(), "", s.Repo)
+		require.True(s.T, ok)
+	}
+	for name, c := range map[string]struct {
+		change func(s site)
+		want   continuity.Relation
+	}{
+		"a pack removes a commit of the journal": {func(s site) {
+			journal(s)
+			s.write(0, 1)
+			s.pack(s.G.LastTID(), false)
+		}, continuity.Packed},
+		"a rollback has done that before": {func(s site) {
+			journal(s)
+			s.put(s.withoutLast(1))
+			s.write(0)
+			s.pack(s.G.LastTID(), false)
+		}, continuity.RolledBack},
+		"a packed file has lost its end, with all objects that have changed since": {func(s site) {
+			s.write(0, 3)
+			s.pack(s.G.LastTID(), false)
+			s.Step(0)
+			s.write(3)
+			s.Step(0)
+			s.put(s.withoutLast(2))
+			s.write(0)
+		}, continuity.RolledBack},
+	} {
+		test := func(t *testing.T) {
+			s, ctx := site{restoretest.NewPair(t)}, t.Context()
+			s.write(0, 1, 2)
+			s.Step(0)
+			c.change(s)
+			data := s.G.Path()
+			status, err := monitor.ReadStatus(ctx, monitor.StatusOptions{Data: data,
+				Places: []monitor.Place{{Source: s.Repo, Local: string(s.Repo)}}})
+			require.NoError(t, err)
+			assert.Equal(t, c.want == continuity.Packed, status.Copies[0].Problem == "", status.Copies[0].Problem)
+			_, err = incremental.Backup(ctx, incremental.BackupOptions{Data: data, Repository: s.Repo, Now: s.Now})
+			require.Equal(t, c.want, relationIn(textOf(err), continuity.Packed), "backup: %v", err)
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 	}
 }

@@ -98,6 +98,8 @@ type Evidence struct {
 	IsBroken   bool // a damaged header hides some of its transactions
 	IsStranger bool // no increment is known to be made of this host and path
 	IsAccepted bool // its master has backed it up, with a Data.fs.old that is not at hand
+	// IsDescent: the question is only whether the file descends from the backup. The newest transaction shows that.
+	IsDescent bool
 
 	Newest  Sought   // the last backed-up transaction, also of a journal
 	Refused Sought   // one that an earlier verdict has found lost
@@ -132,7 +134,7 @@ func Judge(e Evidence) Verdict {
 		return Verdict{}
 	case e.HasEnd && e.Bytes != Unlike:
 		return e.unlessDamaged(Continues)
-	case e.HasEnd:
+	case e.HasEnd, e.IsDescent && e.Newest.Is == Present:
 		return e.unlessDamaged(Packed)
 	case e.Refused.TID != 0 && e.lacks(ProbeRefused):
 		return Verdict{Needs: ProbeRefused}
@@ -191,8 +193,16 @@ func (e Evidence) unlessDamaged(r Relation) Verdict {
 	return Verdict{Relation: r}
 }
 
+// Descends reports whether the file is known to have the history of the backup, also if it is damaged.
+func (v Verdict) Descends() bool {
+	return v.Relation == Continues || v.Relation == Packed || v.Relation == Damaged
+}
+
 // ErrSharesNothing is the kind of the Refusal of a Foreign file that may be this database. It is a fault.Diverged.
 var ErrSharesNothing = fmt.Errorf("no transaction is shared: %w", fault.Diverged)
+
+// ErrTruncated is the kind of the error about a file that has lost its end, and is not known to be the master's.
+var ErrTruncated = fmt.Errorf("a Data.fs is truncated: %w", fault.Diverged)
 
 // Refusal returns the error about a file that is RolledBack or Foreign, and nil for any other. blobs may be "".
 func (v Verdict) Refusal(data, repo, blobs string) *fault.Error {

@@ -93,6 +93,12 @@ func TestJudge(t *testing.T) {
 		{"a chain that cannot be read shows nothing", Evidence{Bytes: Unlike, Newest: present, Tried: ProbeMark},
 			Verdict{}, ProbeNewest | surveys},
 
+		{"the newest transaction shows the descent from a target", Evidence{IsDescent: true, Newest: present},
+			Verdict{Relation: Packed}, ProbeNewest},
+		{"a mark in its place does not",
+			Evidence{IsDescent: true, Tried: ProbeMark, Newest: packable, Shared: Present},
+			Verdict{}, ProbeNewest | ProbeShared | surveys},
+
 		{"without hashes and a new mark it may be damage", Evidence{Newest: present, Chain: lossy},
 			Verdict{}, ProbeNewest | ProbeMark},
 		{"a new mark does for a file too large to survey", Evidence{Newest: present, Mark: true, Tried: surveys},

@@ -3,10 +3,12 @@ package continuity
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
@@ -94,7 +96,8 @@ func (s *surveyor) end(ctx context.Context) (Survey, filestorage.TID, error) {
 	if err = cmp.Or(err, s.findOutdated(ctx)); err != nil {
 		return Survey{}, 0, err
 	}
-	s.IsDone, s.IsRepacked = true, s.IsRepacked || mark > s.mark
+	// A file whose marks end earlier than they did was cut off among them.
+	s.IsDone, s.IsRepacked = true, s.IsRepacked && mark == s.mark || mark > s.mark
 	return s.Survey, mark, nil
 }
 
@@ -210,11 +213,28 @@ func (c *Case) chain(ctx context.Context) (chain []repository.Increment) {
 	return chain
 }
 
+// withJournal adds to a chain what a live backup has sent after it.
+func (c *Case) withJournal(ctx context.Context, chain []repository.Increment) []repository.Increment {
+	log := repository.ReadLog(c.Repository)
+	sight := log.Sight(ctx, history.Line{}, history.Hint{})
+	journal, err := repository.JournalAfter(ctx, log, c.Repository, sight.Line().At, chain[len(chain)-1])
+	if err = cmp.Or(sight.Err, err); err == nil && !journal.Empty() {
+		return append(chain, journal)
+	}
+	if !errors.Is(err, fault.Diverged) { // such a journal is no part of the history
+		c.Unread = cmp.Or(c.Unread, err)
+	}
+	return chain
+}
+
 // surveyChain surveys the stored increments. Only verified ones count.
 func (c *Case) surveyChain(ctx context.Context) (Survey, error) {
 	chain := c.chain(ctx)
 	if chain == nil {
 		return Survey{}, nil
+	}
+	if c.Newest.TID > c.End.LastTID && c.Newest.Is != Present {
+		chain = c.withJournal(ctx, chain)
 	}
 	c.Log.Info("looking for the backed-up transactions in Data.fs", "data", c.File.Name(), "bytes", c.End.Position)
 	s := c.newSurveyor()
@@ -253,7 +273,7 @@ func (c *Case) surveyChain(ctx context.Context) (Survey, error) {
 		if lost != 0 {
 			break
 		}
-		verified = inc.Entry.Data.LastTID
+		verified = max(verified, catalog.LoggedSpan([]repository.Increment{inc}).Last)
 	}
 	result, _, err := s.end(ctx)
 	return result, err

@@ -6,6 +6,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,6 +16,8 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/fault"
 )
 
 // Refused is the topic in the hint about a target that was found to hold another history, until a shipment succeeds.
@@ -34,6 +37,10 @@ type Source struct {
 	Line       history.Line
 	Data       string     // path of the live Data.fs; "": it is on another host
 	Hint       hints.Hint // about the target, as the last shipment left it
+	// Target lets Data.fs be compared with the stored increments there, and Warn gets the reason if that is needed and
+	// not possible. Only a caller that sends something sets them.
+	Target backend.Source
+	Warn   func(error)
 }
 
 // Of returns how the head of a target stands in the source. there is the sight of its log, which has an entry.
@@ -85,25 +92,49 @@ func (s Source) covers(ctx context.Context, target *history.Log, e history.Epoch
 	if err != nil || !ok {
 		return false, err
 	}
-	has, isPacked, err := s.keeps(ctx, newest.Data.LastTID)
-	// A pack would also explain the transactions of another history, so it cancels no refusal.
-	return has || isPacked && s.Hint.Told[Refused] == "", err
+	v, c, err := s.judge(ctx, newest)
+	if err = cmp.Or(err, c.Outage()); err != nil || v.Descends() {
+		return err == nil, err
+	}
+	// The backups have accepted this file, and the target keeps what it has. So a doubt does not stop its backups.
+	isOpen := v.Relation != continuity.RolledBack && c.Newest.Is == continuity.Packable
+	if isOpen && s.Warn != nil {
+		s.Warn(fault.New(nil, "transaction %s is missing, which a pack may have removed", c.Newest.TID).
+			Because(c.Unread).Remedy("if the master was rolled back, recover that point from the target before "+
+			"retention removes it: --at %s", c.Newest.TID))
+	}
+	return isOpen, nil
 }
 
-// keeps reports whether the database has a transaction, or a pack may have removed it. It prefers Data.fs, of which it
-// reads only the headers since that transaction.
-func (s Source) keeps(ctx context.Context, tid filestorage.TID) (has, isPacked bool, err error) {
-	if data, closer, err := filestorage.Open(s.Data); err == nil {
+// judge returns the relation of the database to the newest increment of the target. Without Data.fs, the evidence is
+// from the repository.
+func (s Source) judge(ctx context.Context, newest history.Record) (continuity.Verdict, *continuity.Case, error) {
+	data, closer, err := filestorage.Open(s.Data)
+	c := continuity.Descent(data, s.Target, newest)
+	if c.IsAccepted = true; s.Hint.Told[Refused] != "" {
+		c.Refused = c.Newest
+	}
+	if err == nil {
 		defer closer.Close()
-		return repository.Keeps(ctx, data, tid)
+		v, err := c.Decide(ctx)
+		return v, &c, err
+	}
+	c.Tried = ^continuity.Probe(0)
+	c.Newest.Is, err = s.seek(ctx, c.Newest.TID)
+	return continuity.Judge(c.Evidence), &c, err
+}
+
+// seek looks for a transaction in the repository.
+func (s Source) seek(ctx context.Context, tid filestorage.TID) (continuity.Presence, error) {
+	if _, has, err := repository.FindTransaction(ctx, s.Repository, tid); has || err != nil {
+		return continuity.Present, err
 	}
 	newest, ok, err := s.Log.NewestIncrement(ctx, s.Line.At)
 	if ok {
 		newest, ok, err = s.Log.FullOf(ctx, newest)
 	}
-	if err != nil || ok && tid <= newest.Data.PackedTo {
-		return false, err == nil, err
+	if ok && tid <= newest.Data.PackedTo {
+		return continuity.Packable, err
 	}
-	_, has, err = repository.FindTransaction(ctx, s.Repository, tid)
-	return has, false, err
+	return continuity.Missing, err
 }

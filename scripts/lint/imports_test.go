@@ -30,7 +30,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/stale", "internal/durable incremental/backend incremental/history incremental/journal " +
 		"incremental/repository"},
 	{"internal/origin", "filestorage incremental/backend incremental/hints incremental/history " +
-		"incremental/repository"},
+		"incremental/repository internal/continuity internal/fault"},
 	{"internal/dirlimit", "internal/fault"},
 	{"internal/readtest", "internal/fault incremental/backend"},
 	{"internal/zconfig", "internal/fault"},
@@ -47,7 +47,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/catalog", "internal/clock internal/durable internal/fault internal/intact internal/salvage " +
 		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
-		"incremental/backend incremental/repository"},
+		"incremental/backend incremental/history incremental/repository"},
 	{"internal/steady", "internal/fault"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
