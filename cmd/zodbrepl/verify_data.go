@@ -35,7 +35,8 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	}
 	res, err := o.compare(ctx, source, alone, out)
 	isRefused := errors.Is(err, repository.ErrWentBack) || errors.Is(err, continuity.ErrSharesNothing) // by backup too
-	if isAsked || err == nil || isRefused || res.Report != nil && res.IsDamaged() || ctx.Err() != nil {
+	isBad := res.Report != nil && res.IsDamaged() || errors.Is(err, continuity.ErrTruncated)
+	if isAsked || err == nil || isRefused || isBad || ctx.Err() != nil {
 		return res, err
 	}
 	// A pack has not been backed up yet, or this host only keeps the repository: that is no fault of the backups.

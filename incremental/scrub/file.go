@@ -56,11 +56,13 @@ type Result struct {
 	Partial bool // the time was over before everything was compared
 	// Gap is why the chain leaves bytes of Data.fs uncompared that were backed up; nil: it does not.
 	Gap error
-	// Behind is not nil for the file that the newest increment was made of, if it no longer continues that increment.
+	// Behind is not nil for a truncated file, and for the master's if it no longer continues the newest increment.
 	Behind error
 
 	began time.Time // when the round did, if an earlier run began it
 	file  *os.File
+
+	isEarlier bool // it has only a part of the history, and is not known to be the file of a master or a standby
 }
 
 // Original returns Data.fs as it was compared.
@@ -103,7 +105,8 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 		res.file.Close()
 		return Result{}, err
 	}
-	res.Gap, res.Behind = gapIn(res.Increments, c.Past.Problems), o.behind(ctx, res.Report, newest)
+	res.Gap = gapIn(res.Increments, c.Past.Problems)
+	res.isEarlier, res.Behind = o.behind(ctx, res.Report, newest)
 	if t := o.turn; t != nil {
 		if res.Partial = t.cut; !t.Began.Equal(t.now) {
 			res.began = t.Began
@@ -158,8 +161,12 @@ func gapIn(incs []repository.Increment, unread []repository.Problem) error {
 	return nil
 }
 
-// Settle records the result in the findings that were opened before the comparison.
+// Settle records the result in the findings that were opened before the comparison, and warns of an outdated file.
 func (r Result) Settle(ctx context.Context, log *slog.Logger, record *finding.Record, data string) {
+	if r.isEarlier {
+		log.Warn("Data.fs is an earlier state of the database: the repository has later backups", "data", data,
+			"chain", r.Chain, "position", r.End)
+	}
 	known, _ := record.Get(finding.AlteredData)
 	isWhole := !r.Partial && r.Gap == nil && r.Behind == nil && (r.began.IsZero() || !known.Found.After(r.began))
 	if r.IsDamaged() || isWhole {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"syscall"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
@@ -145,20 +147,49 @@ func lastLogged(chain []repository.Increment) (repository.Increment, bool) {
 	return repository.Increment{}, false
 }
 
-// wrote reports whether an increment was made of the file at Path.
+// wrote reports whether an increment was made of the file at Path, also under another node name.
 func (o FileOptions) wrote(inc repository.Increment) bool {
-	host, _ := nodename.Get()
 	own, err := os.Stat(o.Path)
 	written, werr := os.Stat(inc.Entry.Entry.Path)
-	return inc.Entry.Host == history.Printable(host) && err == nil && werr == nil && os.SameFile(own, written)
+	if err != nil || werr != nil || !os.SameFile(own, written) {
+		return false
+	}
+	host, _ := nodename.Get()
+	stat, _ := own.Sys().(*syscall.Stat_t)
+	read := inc.Entry.Data.Source
+	return inc.Entry.Host == history.Printable(host) || read != nil && stat != nil && read.Inode == stat.Ino
 }
 
-// behind returns an error for the master's Data.fs if it was compared with less than all of the newest chain.
-func (o FileOptions) behind(ctx context.Context, r *Report, newest []repository.Increment) error {
-	last, ok := lastLogged(newest)
-	if !ok || o.Applied.Position > 0 || r.Chain == newest[0].Stamp && r.End >= last.End || !o.wrote(last) {
-		return nil
+// behind judges a file that was compared with less than all of the newest chain. The master's must have it all, and
+// a standby's what it has applied. Any other may be an earlier recovery point, but none ends inside a transaction.
+func (o FileOptions) behind(ctx context.Context, r *Report, newest []repository.Increment) (isEarlier bool, _ error) {
+	size, err := o.Data.Size()
+	end := newest[len(newest)-1]
+	last, isLogged := lastLogged(newest)
+	switch isNewest := r.Chain == newest[0].Stamp; {
+	case err != nil:
+		return false, err
+	case size < o.Applied.Position:
+		return false, fault.New(continuity.ErrTruncated, "%s is truncated: it has %d bytes, and %d were applied",
+			o.Path, size, o.Applied.Position).Remedy("stop watch, and start it again after this command: %s",
+			fault.Run("rejoin", "--data", o.Path, "--from", o.Sources[0]))
+	case o.Applied.Position > 0, isNewest && r.End >= end.End:
+		return false, nil
+	case isLogged && o.wrote(last):
+		err := o.explain(ctx, newest, fmt.Errorf("it has the backed-up bytes only up to position %d, and does not "+
+			"continue %s", r.End, end.File))
+		if isNewest && r.End >= last.End && catalog.IsJournal(end) && !errors.Is(err, repository.ErrWentBack) {
+			return false, nil // a pack has changed only what the journal has
+		}
+		return false, err
+	case r.End < size || size <= filestorage.MagicSize || r.IsDamaged():
+		return true, nil
 	}
-	return o.explain(ctx, newest, fmt.Errorf("it has the backed-up bytes only up to position %d, and does not "+
-		"continue %s", r.End, last.File))
+	_, isBoundary, err := filestorage.NewPart(o.Data, o.Path, filestorage.MagicSize).LastBefore(size)
+	if isBoundary || err != nil {
+		return isBoundary, err
+	}
+	return false, fault.New(continuity.ErrTruncated, "%s is truncated: it ends at position %d, inside a transaction",
+		o.Path, size).Remedy("stop any server that uses it, and recover it: %s",
+		repository.RecoverCommand(o.Sources[0].String(), o.Path, ""))
 }

@@ -168,15 +168,23 @@ func TestAShortFileIsComparedAsFarAsItGoes(t *testing.T) {
 	p := backedUp(t)
 	short := restoretest.Read(t, p.G.Path())[:p.Newest().Position/2]
 	copied := t.TempDir() + "/Data.fs"
-	for path, isBehind := range map[string]bool{copied: false, p.G.Path(): true} {
+	for _, path := range []string{copied, p.G.Path()} {
 		require.NoError(t, os.WriteFile(path, short, 0o644))
 		res := compare(t.Context(), t, path, p.Repo, 0)
 		require.NoError(t, res.Err())
 		require.EqualValues(t, len(short), res.Compared)
-		require.Equal(t, isBehind, res.Behind != nil, "only the master must have all that is backed up")
+		require.ErrorIs(t, res.Behind, fault.Diverged)
 		restoretest.Overwrite(t, path, int64(len(short)-10), []byte("\xff\xff"))
 		require.Error(t, compare(t.Context(), t, path, p.Repo, 0).Err())
 	}
+}
+
+func TestTheMastersFileMustHaveTheJournal(t *testing.T) {
+	p := restoretest.NewPair(t)
+	p.Step(5)
+	p.Journal().Commit(5)
+	require.NoError(t, os.Truncate(p.G.Path(), p.Newest().Position))
+	require.ErrorContains(t, compare(t.Context(), t, p.G.Path(), p.Shipped, 0).Behind, "rolled back")
 }
 
 func TestTheJournalIsASecondCopyToo(t *testing.T) {
