@@ -162,3 +162,19 @@ func TestAJournalBesideItsNextEntryIsNotForgotten(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, lost, kept)
 }
+
+func TestAPackHidesNoRollbackOfTheJournalOfATarget(t *testing.T) {
+	m, dir := newMaster(t), t.TempDir()
+	m.write(1000)
+	m.backup()
+	m.ship(dir)
+	old := m.g.Size()
+	m.write(1000)
+	m.commitLive(dir, 0)
+	m.goBack(old)
+	m.backup()
+	m.pack()
+	require.NoError(t, os.Remove(m.g.Path()+".old"))
+	_, err := Ship(t.Context(), m.to(dir))
+	require.ErrorIs(t, err, repository.ErrWentBack)
+}

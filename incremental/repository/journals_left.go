@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/continuity/revisions"
 	"zodbrepl/internal/fault"
 )
 
@@ -85,7 +86,7 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 		end, err := confirmedJournalEnd(ctx, p, of)
 		last, lost := end.last, false
 		if err == nil && last != 0 {
-			lost, err = l.lost(ctx, data, last)
+			lost, err = l.lost(ctx, data, p, of, last)
 		}
 		if err == nil && !lost && end.isDamaged {
 			err = l.keepDamaged(ctx, p, of)
@@ -166,10 +167,15 @@ func (l LeftJournals) open(ctx context.Context) (*filestorage.File, io.Closer, e
 	return data, f, err
 }
 
-// lost reports whether what comes next lacks a transaction, and no pack explains it. data may be nil.
-func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, tid filestorage.TID) (bool, error) {
+// lost reports whether what comes next lacks the last transaction of a journal, and no pack explains it. data may be
+// nil.
+func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, p backend.Source, of history.Name,
+	tid filestorage.TID) (bool, error) {
 	if data != nil {
 		has, packed, err := Keeps(ctx, data, tid)
+		if packed && !isInNextDelta(ctx, p, of, tid) {
+			packed, err = packExplains(ctx, data, p, of)
+		}
 		if err != nil || has || packed {
 			return false, err
 		}
@@ -179,6 +185,26 @@ func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, tid file
 	}
 	_, has, err := FindTransaction(ctx, l.Repository, tid)
 	return !has, err
+}
+
+// packExplains reports whether no object of a journal has an older revision in Data.fs. Where damage or writer.key
+// prevents that comparison, the marks of the pack are all the evidence that there is.
+func packExplains(ctx context.Context, data *filestorage.File, p backend.Source, of history.Name) (bool, error) {
+	j, err := readFrames(ctx, p, of)
+	var known revisions.Set
+	for i := 0; i < len(j.frames) && err == nil; i++ {
+		scan := filestorage.NewChecker(journal.Name(of), j.frames[i].Start)
+		scan.OnRecord = func(r filestorage.Record, _ []byte) error { known.Add(r); return nil }
+		_, err = scan.Write(j.frames[i].Raw)
+	}
+	var lost filestorage.TID
+	if err == nil {
+		lost, err = known.FirstLost(ctx, data)
+	}
+	if errors.Is(err, backend.ErrSealed) {
+		err = nil
+	}
+	return lost == 0, unlessUnusable(err)
 }
 
 func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {

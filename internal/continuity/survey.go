@@ -11,11 +11,12 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/continuity/revisions"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
 
-// maxSuspects is the most objects of removed transactions that one pass over the file looks for. Each takes 32 bytes.
+// maxSuspects is the most objects of removed transactions that one pass over the file looks for.
 var maxSuspects = 1 << 20
 
 // surveyor merges the backed-up transactions, in their order, with those of the file.
@@ -23,8 +24,8 @@ type surveyor struct {
 	Survey
 	c        *Case
 	merge    *repository.Survey
-	mark     filestorage.TID   // the last transaction that was marked when it was backed up
-	suspects filestorage.Index // objects, with the tid of a removed revision in place of a position
+	mark     filestorage.TID // the last transaction that was marked when it was backed up
+	suspects revisions.Set   // of removed transactions
 }
 
 func (c *Case) newSurveyor() *surveyor { return &surveyor{c: c, merge: repository.NewSurvey(c.File)} }
@@ -52,7 +53,7 @@ func (s *surveyor) transaction(t filestorage.TxnHeader) (bool, error) {
 // removed notes a record of the transaction that was last found removed.
 func (s *surveyor) removed(ctx context.Context, r filestorage.Record) error {
 	if s.c.Index == nil {
-		s.suspects.Set(r.OID, int64(r.TID))
+		s.suspects.Add(r)
 	} else if s.merge.IsOutdated(r.OID, s.c.Index) {
 		s.Lost = r.TID
 	}
@@ -63,30 +64,11 @@ func (s *surveyor) removed(ctx context.Context, r filestorage.Record) error {
 }
 
 // findOutdated sets Lost if the current revision of a suspect is older than its removed one, and forgets the suspects.
-func (s *surveyor) findOutdated(ctx context.Context) error {
-	if s.suspects.Len() == 0 || s.Lost != 0 {
-		return nil
+func (s *surveyor) findOutdated(ctx context.Context) (err error) {
+	if s.Lost == 0 {
+		s.Lost, err = s.suspects.FirstLost(ctx, s.c.File)
+		s.suspects = revisions.Set{}
 	}
-	var current filestorage.Index
-	scan := filestorage.NewChecker(s.c.File.Name(), filestorage.MagicSize)
-	scan.NoHeads = true
-	scan.OnRecord = func(r filestorage.Record, _ []byte) error {
-		if _, ok := s.suspects.Get(r.OID); ok {
-			current.Set(r.OID, int64(r.TID))
-		}
-		return nil
-	}
-	ext, err := s.c.File.LastCommit(ctx)
-	if err == nil {
-		err = s.c.File.Feed(ctx, scan, ext.End)
-	}
-	for oid, has := range current.All() {
-		had, _ := s.suspects.Get(oid)
-		if removed := filestorage.TID(had); filestorage.TID(has) < removed && err == nil {
-			s.Lost = min(cmp.Or(s.Lost, removed), removed)
-		}
-	}
-	s.suspects = filestorage.Index{}
 	return err
 }
 

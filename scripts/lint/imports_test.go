@@ -47,7 +47,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/catalog", "internal/clock internal/durable internal/fault internal/intact internal/salvage " +
 		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
-		"incremental/backend incremental/history incremental/repository"},
+		"incremental/backend incremental/history incremental/repository internal/continuity/revisions"},
+	{"internal/continuity/revisions", "filestorage"},
 	{"internal/steady", "internal/fault"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
