@@ -25,6 +25,7 @@ type advisor struct {
 	key, ssh string // of the command line
 	// ships: the run ships with that key, so it is not a recovery.key that was fetched for the occasion.
 	ships, areTargetsTyped bool
+	mayBeNew               bool // the run can work with an empty repository
 	// recovery has the options of a recovery that has failed. A suggested recovery repeats them: without one of them
 	// it would write another recovery point, or to another place. nil: the run is no recovery.
 	recovery *recoveryAdvice
@@ -46,6 +47,7 @@ func (c *common) advisorFor(data string) advisor {
 	db.Data = data
 	a := advisor{db: db, storage: c.storage, nodeName: c.advisedName, ships: c.use.Has(site.Ships),
 		areTargetsTyped: c.areTargetsTyped,
+		mayBeNew:        c.use.Has(site.Ships | site.Follows | site.Observes | site.Configures),
 		known:           sync.OnceValue(func() site.Known { return db.Known(adviceLimit) }),
 		implied:         sync.OnceValue(db.Implied)}
 	if c.config != defaultConfig && c.config != os.Getenv("ZODBREPL_CONFIG") {
@@ -80,6 +82,9 @@ func (a advisor) explain(err error) error {
 
 // complete gives a command the options that it needs. Only a value that this host cannot know remains a placeholder.
 func (a advisor) complete(suggested fault.Command) fault.Command {
+	if suggested.Creates != "" {
+		return a.ifNew(suggested)
+	}
 	c := findCommand(suggested.Name)
 	if c == nil || c.ownShortHelp != "" {
 		return suggested
@@ -128,6 +133,19 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 		a.addOutput(d)
 	}
 	return d.line()
+}
+
+// ifNew keeps the advice to create a missing repository only where a new one can help. In place of one that is not
+// mounted, it would put the backups on another disk.
+func (a advisor) ifNew(create fault.Command) fault.Command {
+	switch {
+	case !a.mayBeNew:
+		return fault.Command{}
+	case slices.ContainsFunc(a.known().ShippedTo, site.Parse(create.Creates).Is):
+		return fault.IfNew(create.Creates,
+			"this host has shipped there before; only if that target is lost for good, replace it with an empty one")
+	}
+	return create
 }
 
 // addAccess adds the key and the SSH command with which a command opens its repositories.

@@ -96,8 +96,8 @@ func (d *draft) fill(k site.Known, s, implied site.Settings) {
 			d.options[len(d.options)-1].isOptional = !isNeeded
 		}
 	}
-	if d.repairsRepository() && !cmp.Or(site.Parse(d.path("repository")), s.Repository).Is(k.Repository) {
-		d.add("from", k.Repository.String()) // a target does not know the other copies
+	if d.repairsRepository() && !cmp.Or(site.Parse(d.path("repository")), s.Repository).Is(k.Shipper) {
+		d.add("from", "OTHER") // only the hints of its shipments tell a repository of other copies
 	}
 	named, wanted := d.addresses(), d.options
 	d.options = nil
@@ -110,7 +110,7 @@ func (d *draft) fill(k site.Known, s, implied site.Settings) {
 		case setting == "" && slices.Contains(named, site.Parse(o.value)):
 			values = []string{spelledIn(k, o.value)}
 		case setting == "copies" && !d.use.Has(site.Follows): // only the operator knows which one to follow
-			values = site.Texts(k.Copies())
+			values, named = site.Texts(k.Copies()), append(named, d.addresses()...)
 		case setting != "blobs" || o.name == "blobs":
 			values = s.Values(setting)
 		}

@@ -121,6 +121,7 @@ func (o *recoverOptions) advisor() advisor {
 		c.db.Blobs = "" // they are those of the output: no other command may take them for the database's
 	}
 	a := c.advisorFor(data)
+	a.mayBeNew = o.ifMissing
 	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: cmp.Or(o.exactAt, o.at)}
 	a.recovery.switches = map[string]bool{
 		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,

@@ -83,7 +83,7 @@ func (o repozoOptions) paths() *common {
 	c := &common{command: "repozo", data: cmp.Or(o.file, o.output), repository: o.repository}
 	of := site.Sources{Options: site.Settings{Blobs: o.blobs, Repository: site.Parse(o.repository)}}
 	if o.backup {
-		of.Use = site.Ships
+		c.use, of.Use = site.Ships, site.Ships
 	}
 	c.db, _ = site.Resolve(of) // it has no targets
 	return c

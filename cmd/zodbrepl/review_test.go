@@ -256,6 +256,8 @@ func (p printedCommand) checkDatabase(d *draft, c, run *common) error {
 		return errors.New("it has no target")
 	case p.use.Has(site.Ships) && c.db.Repository.Local() == "":
 		return errors.New("its repository is not a plain directory")
+	case p.use.Has(site.Repairs) && c.data == "" && c.db.OtherCopies(patience) == nil:
+		return errors.New("it knows no other copy")
 	case c.storage != "" && run.storage != "" && c.storage != run.storage,
 		c.data != "" && run.data != "" && !d.has("data") && !site.IsSamePath(c.data, run.data):
 		return errors.New("it is for another database")
@@ -283,6 +285,7 @@ func TestTheReviewFindsEachKindOfFault(t *testing.T) {
 		"zodbrepl verify reads everything":                          "",
 		`one\x0aanother`:                                            "an escaped line break",
 		"zodbrepl list -r /own --unknown":                           "unknown option",
+		"zodbrepl repair -r /own":                                   "no other copy",
 		"zodbrepl rejoin":                                           "--data is required",
 		"zodbrepl ship --anew -r /own":                              "it has no target",
 		"zodbrepl ship -r sftp://h/x --to /own":                     "not a plain directory",

@@ -18,6 +18,12 @@ import (
 	"zodbrepl/internal/streams"
 )
 
+// lostListStep returns what to do when a blob list is damaged or missing.
+func lostListStep(where string) fault.Step {
+	return fault.Stepf("%s recover it without blobs: %s", lostFileStep(where),
+		fault.Run("recover", "-r", where, "--no-blobs", "-o", "FILE"))
+}
+
 // Blobs yields the blobs that an increment lists, by oid and tid. One that repozo made has no list. Only after a loop
 // without an error is the list known to be that of the entry.
 func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blob.Blob, error] {
@@ -27,14 +33,14 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 	list := inc.Entry.Data.Blobs
 	bad := func(err error) error {
 		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s", fault.Path(src, list.File)).Because(err).
-			Remedy("%s", fault.FromCopy(src.String())))
+			Remedy("%s", lostListStep(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
 		intact.Choose(ctx, src, list.File, func(one intact.Source) error { return CheckBlobs(ctx, one, inc) })
 		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "%s is missing, although %s refers to it", fault.Path(src, list.File),
-				inc.Entry.Name.Path()).Remedy("%s", fault.FromCopy(src.String()))
+				inc.Entry.Name.Path()).Remedy("%s", lostListStep(src.String()))
 			err = backend.Damaged(src.String(), err)
 		} else if err != nil {
 			err = fmt.Errorf("%s: %w", fault.Path(src, list.File), err)

@@ -123,10 +123,15 @@ func (i Increment) Describes(check *filestorage.Checker) error {
 // Remedy returns NextStep as text.
 func (i Increment) Remedy(where string) string { return i.NextStep(where).String() }
 
+// lostFileStep returns the alternatives for any lost file of an increment. The caller completes the last one.
+func lostFileStep(where string) fault.Step {
+	return fault.Stepf("%s\nif no copy has the file, make a new full backup on the master: %s\n"+
+		"if Data.fs is lost too,", fault.FromCopy(where), fault.Run("backup", "--full"))
+}
+
 // NextStep returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
 func (i Increment) NextStep(where string) fault.Step {
-	copies := fault.Stepf("%s\nif no copy has the file, make a new full backup on the master: %s\n"+
-		"if Data.fs is lost too,", fault.FromCopy(where), fault.Run("backup", "--full"))
+	copies := lostFileStep(where)
 	switch {
 	case i.Kind == history.Full:
 		return fault.Stepf("%s recover from another chain: %s", copies, fault.Run("list", "-r", where))

@@ -15,6 +15,16 @@ type Command struct {
 	args string // each after a NUL, which no argument can contain; a string keeps the type comparable
 	// IsForMaster: this host cannot run it, and does not know the options of the one that can.
 	IsForMaster bool
+
+	// Creates is the repository of an IfNew, which has a text in place of a name and options.
+	Creates string
+	text    string
+}
+
+// IfNew returns the last alternative of a step, which creates a missing repository. A storage cannot tell a new one
+// from one that is down. The command line can, and then replaces this by the zero Command, which is no text.
+func IfNew(where, format string, args ...any) Command {
+	return Command{Creates: where, text: "\n" + Stepf(format, args...).String()}
 }
 
 // Run returns the command with these options and values: Run("recover", "--at", tid).
@@ -33,6 +43,9 @@ func (c Command) Args() []string { return strings.Split(c.args, "\x00")[1:] }
 
 // String returns the command line, quoted for a shell.
 func (c Command) String() string {
+	if c.Name == "" {
+		return c.text
+	}
 	line := "zodbrepl " + c.Name
 	for _, arg := range c.Args() {
 		line += " " + Quote(arg)
@@ -154,7 +167,9 @@ func (s Step) LogValue() slog.Value { return slog.StringValue(s.String()) }
 // Parts returns the form in which a step is stored with its commands. Texts and commands alternate, and a text comes
 // first and last. A text is a list of one string; a command is its name and its arguments.
 func (s Step) Parts() [][]string {
-	if rest, ok := s.rest.(Step); ok {
+	if rest, ok := s.rest.(Step); ok && s.command.Name == "" {
+		return Text(s.before + s.command.text).then(rest).Parts()
+	} else if ok {
 		command := append([]string{s.command.Name}, s.command.Args()...)
 		return append([][]string{{s.before}, command}, rest.Parts()...)
 	}

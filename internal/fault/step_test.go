@@ -72,3 +72,8 @@ func TestAnErrorCarriesTheCommandsOfItsCause(t *testing.T) {
 	require.Equal(t, []Command{Run("backup", "--full")}, commands)
 	require.Equal(t, "run zodbrepl backup --full; then again", Next(err))
 }
+
+func TestTheAdviceToCreateARepositoryIsStoredAsText(t *testing.T) {
+	step := Stepf("mount it%s\nthen %s", IfNew("/r", "or mkdir %s", "/r"), Run("ship"))
+	require.Equal(t, [][]string{{"mount it\nor mkdir /r\nthen "}, {"ship"}, {""}}, step.Parts())
+}

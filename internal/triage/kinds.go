@@ -114,6 +114,9 @@ func (k Kind) With(next fault.Step) Kind {
 // Fill replaces the arguments of the commands of a step that are among the keys of values.
 func Fill(step fault.Step, values map[string]string) fault.Step {
 	return step.Map(func(c fault.Command) fault.Command {
+		if len(c.Args()) == 0 {
+			return c
+		}
 		filled := fault.Run(c.Name)
 		for _, arg := range c.Args() {
 			filled = filled.With(cmp.Or(values[arg], arg))

@@ -91,7 +91,13 @@ func (r *dataRepair) lists(ctx context.Context, incs []repository.Increment) (ba
 		}
 		first = cmp.Or(first, failed)
 	}
-	return nil, 0, first
+	for _, inc := range incs {
+		has := func(src backend.Source) bool { return repository.CheckBlobs(ctx, src, inc) == nil }
+		if !slices.ContainsFunc(r.Sources, has) {
+			return nil, 0, inNoCopy(first)
+		}
+	}
+	return nil, 0, first // a repair of the repository gathers them
 }
 
 // damagedBlobs returns the stored blobs, up to the transaction last, that the tree does not have with their content.

@@ -87,7 +87,9 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		}
 	}
 	if _, isRead := own.(*view); !isRead {
-		return Result{}, fault.New(nil, "").Because(unread).Keeping("nothing was changed")
+		return Result{}, fault.New(nil, "cannot read the copy from which to repair %s", o.Place).Because(unread).
+			Keeping("nothing was changed").Remedy("%s\n%s",
+			cmp.Or(fault.Advice(unread), fault.Text("make that copy readable")), fault.FurtherCopy)
 	}
 	if !o.DryRun {
 		checked, err := verify.Repository(ctx, o.Place,
@@ -96,11 +98,16 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			return Result{}, err
 		}
 		if err != nil && res.left == 0 {
-			res.leave(err)
+			res.leave(inNoCopy(err))
 		}
 	}
 	err = res.end()
 	return res, err
+}
+
+// inNoCopy returns the error about a file that no known copy has intact.
+func inNoCopy(err error) error {
+	return fault.New(nil, "").Because(err).Remedy("%s", fault.NextStep(err).AfterRepair())
 }
 
 // isLost reports whether the error of a read shows a damaged or missing file.
@@ -258,13 +265,14 @@ func (r *repositoryRepair) file(ctx context.Context, name string, check func(bac
 }
 
 func (r *repositoryRepair) leaveFile(name string, damage, other error) {
-	anew := fault.Stepf("make a new full backup on the master: %s", fault.Run("backup", "--full"))
+	anew := fault.Stepf("make a new full backup on the master, unless there is a later one: %s\n"+
+		"verify and repair report the file until prune has removed its chain", fault.Run("backup", "--full"))
 	if strings.HasPrefix(name, "blobs/") { // a full backup copies no blob that the repository has
 		anew = fault.Stepf("copy it again from the master's blob directory: %s",
 			fault.Run("backup", "--deep", "--blobs", "DIR"))
 	}
 	r.res.leave(fault.New(nil, "%s; and in the other copy: %s", repository.Problem{File: name, Err: damage}, other).
-		Remedy("if a further copy has the file, give that with --from\notherwise %s", anew))
+		Remedy("%s\notherwise %s", fault.FurtherCopy, anew))
 }
 
 func (r *repositoryRepair) replaced(ctx context.Context, name string) {

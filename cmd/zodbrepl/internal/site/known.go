@@ -21,6 +21,10 @@ type Known struct {
 	Settings
 	Read      Address // the repository that the run has read
 	IsStandby bool
+
+	// The hints say that this host has shipped from that repository to these targets.
+	Shipper   Address
+	ShippedTo []Address
 }
 
 // Implied returns what a command gets from the selected database alone.
@@ -64,7 +68,12 @@ func (d Database) search(k Known) Known {
 		}
 	}
 	if a := cmp.Or(k.Repository, k.Read); a.Local() != "" {
-		k.add(d.remembered(a, k.Data))
+		s := d.remembered(a, k.Data)
+		if k.add(s); s.Targets != nil {
+			k.Shipper, k.ShippedTo = a, s.Targets
+		} else {
+			k.Shipper, k.ShippedTo = shipperOf(a)
+		}
 	}
 	st, _ := k.state() // the suggested command reports the error
 	if k.IsStandby = st.Role == node.Standby; k.IsStandby && !d.From.Is(k.From) && st.Source != "" {
@@ -93,6 +102,19 @@ func (d Database) remembered(a Address, data string) (s Settings) {
 	return s
 }
 
+// shipperOf returns the repository from which this host ships to a directory, and all its targets. The repository
+// must confirm the note in the directory, which others may write.
+func shipperOf(target Address) (Address, []Address) {
+	ctx := context.Background()
+	repo := Parse(hints.Read(ctx, backend.Dir(target.Local()), "shipped-from").Told["repository"])
+	if repo.Local() != "" {
+		if all := ParseAll(hints.Targets(ctx, backend.Dir(repo.Local()))); slices.ContainsFunc(all, target.Is) {
+			return repo, all
+		}
+	}
+	return Address{}, nil
+}
+
 // add takes what is not known yet from other settings.
 func (k *Known) add(s Settings) {
 	k.Data, k.Blobs = cmp.Or(k.Data, s.Data), cmp.Or(k.Blobs, s.Blobs)
@@ -119,7 +141,7 @@ func (k Known) For(use Use) Settings {
 }
 
 // Copies returns all repositories of the database, the own one first.
-func (k Known) Copies() []Address { return append(k.Addresses(), k.Read) }
+func (k Known) Copies() []Address { return append(k.Addresses(), k.Read, k.Shipper) }
 
 // Values returns the paths or URLs of a setting.
 func (s Settings) Values(setting string) []string {
