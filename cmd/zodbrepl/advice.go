@@ -117,7 +117,7 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	}
 	if !isSelected {
 		d.fill(k, s, site.Settings{})
-	} else if isConfigurable(c.name) { // any other finds its paths by --storage alone
+	} else if c.isConfigurable() { // any other finds its paths by --storage alone
 		d.fill(k, s, a.implied())
 	}
 	a.addAccess(d, s, isSelected)

@@ -72,6 +72,15 @@ option asked for, it prints a warning on standard error.`,
 		is:         forEach | hooked | notifies | pings | vouches | overlaps,
 		selectedBy: "blobs",
 		unchanged:  "Data.fs and the earlier backups are unchanged",
+		settings: "data repository targets:ship blobs no-blobs blob-link codec level jobs nice full-every " +
+			"full-above full-at master-address:require-address http max-lag increment-every increment-size " +
+			"durable-every prune prune-targets" + placeSettings + httpSettings,
+		unused: []unused{
+			{forHTTP, "requires --http", without("http")},
+			{"key", "requires --ship: the master's own repository is never encrypted",
+				func(v *values) bool { return site.IsKey(v.text("key")) && without("ship")(v) }},
+		},
+		listedWith: "max-lag:live",
 		options:    func() options { return &backupOptions{} },
 		run:        backupAll,
 	}

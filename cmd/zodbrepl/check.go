@@ -47,6 +47,7 @@ whatever the result is. FILE has all databases, and its name ends in .prom.`,
 		use:        site.Observes,
 		is:         forEach | plugIn,
 		selectedBy: "data repository target",
+		settings:   "data repository from targets:target blobs" + placeSettings + limitSettings,
 		options:    func() options { return &checkOptions{} },
 	}
 }

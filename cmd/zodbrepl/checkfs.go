@@ -46,13 +46,15 @@ error is recorded beside Data.fs as a finding, which check reports.
 A pack by ZODB can change the current data of an object if two undos were
 made in one transaction and a later undo goes back to it. check-fs lists such
 objects, and the earliest pack time that is safe. This is not an error.`,
-		example: "zodbrepl check-fs -f /srv/zeo/Data.fs",
-		codes:   []int{4},
-		usual:   "data objects blobs repository json",
-		use:     site.Examines,
-		is:      portable,
-		options: func() options { return &checkFSOptions{} },
-		run:     each(runCheckFS),
+		example:  "zodbrepl check-fs -f /srv/zeo/Data.fs",
+		codes:    []int{4},
+		usual:    "data objects blobs repository json",
+		use:      site.Examines,
+		is:       portable,
+		settings: "data repository blobs" + placeSettings,
+		unused:   []unused{{"blobs", "requires --objects", func(v *values) bool { return !v.isOn("objects") }}},
+		options:  func() options { return &checkFSOptions{} },
+		run:      each(runCheckFS),
 	}
 }
 

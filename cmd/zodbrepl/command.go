@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -30,9 +31,17 @@ type command struct {
 	unchanged string
 	grace     int // how many times as long as others it may take to end after a signal; 0 is 1
 
+	// settings are those that it takes besides traitSettings: setting:option if its option has another name.
+	settings   string
+	unused     []unused
+	listedWith string // option:other puts an option into the group of another one in the help
+
 	// options returns new options. Flags are built only for the command that runs.
 	options func() options
 	run     func(context.Context, *request) error
+
+	once            sync.Once
+	optionBySetting map[string]string // see optionOf
 }
 
 // trait is what sets a command apart. Shared code asks for a trait or a site.Use, never for the name of a command.
@@ -61,7 +70,7 @@ func (t trait) has(traits trait) bool { return t&traits != 0 }
 
 // namesWith returns the commands that have any of these traits.
 func namesWith(traits trait) (names []string) {
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		if c.is.has(traits) {
 			names = append(names, c.name)
 		}
@@ -69,20 +78,24 @@ func namesWith(traits trait) (names []string) {
 	return names
 }
 
-// allCommands returns the commands. The help lists them as in commandGroups.
-func allCommands() []*command {
-	return []*command{
+// allCommands are built once. The help lists them as in commandGroups.
+var allCommands []*command
+
+// The functions of the commands refer to both lists, so their declarations cannot initialize them.
+func init() {
+	allCommands = []*command{
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
 		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), verifyCommand(),
 		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
 		initCommand(), keygenCommand(), configCommand(), versionCommand(),
 	}
+	settings = slices.Concat(plainSettings, hookSettings(), notificationSettings())
 }
 
 // findCommand returns nil if no command has the name.
 func findCommand(name string) *command {
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		if c.name == name {
 			return c
 		}
@@ -155,7 +168,7 @@ func (c *common) mode() mode { return mode{plan: c.dryRun, uncounted: c.dryRun} 
 // flagsOf returns all flags of a command, which write to o: its own, and those of hooks and of the configuration.
 func (c *command) flagsOf(o options) []cli.Flag {
 	flags, shared := o.flags(), o.shared()
-	if !isConfigurable(c.name) {
+	if !c.isConfigurable() {
 		return flags
 	}
 	flags = slices.Concat(flags, shared.hookFlags(c.is),
@@ -176,6 +189,16 @@ func (c *command) needs(f cli.Flag) bool {
 
 // hasWord reports whether a list of words, separated by spaces, contains one.
 func hasWord(list, word string) bool { return strings.Contains(" "+list+" ", " "+word+" ") }
+
+// pairsIn returns the words key:value of a list. A word without a colon is both.
+func pairsIn(list string) map[string]string {
+	pairs := make(map[string]string, strings.Count(list, " ")+1)
+	for word := range strings.FieldsSeq(list) {
+		key, value, _ := strings.Cut(word, ":")
+		pairs[key] = cmp.Or(value, key)
+	}
+	return pairs
+}
 
 // description returns the help text with the example and the exit codes.
 func (c *command) description() string {

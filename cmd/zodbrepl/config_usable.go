@@ -43,7 +43,8 @@ func (s setting) usable(values []string) (err error) {
 		}
 	case "http", "serve-http", "zeo":
 		if s.name != "zeo" || !strings.Contains(value, "/") {
-			_, err = tcpAddress(s.firstCommand(), s.option(s.firstCommand()), value)
+			c, option := s.firstCommand()
+			_, err = tcpAddress(c.name, option, value)
 		}
 	case "jobs", "parallel", "level", "full-above":
 		least := map[string]int{"jobs": 1, "parallel": 1}[s.name]
@@ -104,7 +105,7 @@ func conflict(s config.Storage) (name string, err error) {
 
 // checkUsable returns an error if a command would refuse the settings of a database.
 func (e effective) checkUsable() error {
-	trials := map[string]*values{}
+	trials := map[*command]*values{}
 	for _, s := range settings {
 		if v, ok := e.variables[s.name]; ok {
 			if err := cmp.Or(s.validate(trials, v.values), s.usable(v.values)); err != nil {

@@ -32,7 +32,7 @@ func TestNoCommandRefusesAValueThatTheCheckAccepts(t *testing.T) {
 		"promote": "promote", "verify": "verify", "drill": "drill"}
 	for _, s := range settings {
 		// Commands are any text, a name in master-address would be looked up, and the others name the site itself.
-		_, kind := usageOf(findFlag(flagsOf(findCommand(s.firstCommand())), s.option(s.firstCommand())))
+		_, kind := usageOf(s.flag())
 		if kind == "COMMAND" || hasWord("data repository from", s.name) {
 			continue
 		}
@@ -63,8 +63,7 @@ func TestNoCommandRefusesAValueThatTheCheckAccepts(t *testing.T) {
 					continue
 				}
 				left := testkit.Size(1, len(lines))
-				for use := range strings.FieldsSeq(s.options) {
-					command, _, _ := strings.Cut(use, ":")
+				for _, command := range s.commands() {
 					if lines[command] == "" || left == 0 {
 						continue
 					}

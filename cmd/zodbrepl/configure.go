@@ -103,7 +103,7 @@ func (c *configFile) storage(name string) (config.Storage, error) {
 // is read if a database is named, or if the command line does not say where to work. If it has several databases, and
 // the command is for all of them, configure returns them instead.
 func (v *values) configure() (several []config.Storage, err error) {
-	if !isConfigurable(v.command.name) {
+	if !v.command.isConfigurable() {
 		return nil, nil
 	}
 	if err := v.setFromEnvironment(); err != nil {
@@ -209,9 +209,9 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 
 // missingSettings returns the settings for the options that the command needs and does not have yet.
 func (v *values) missingSettings() (names []string) {
-	for _, s := range settingsOf(v.command.name) {
-		option := s.option(v.command.name)
-		if v.command.needs(findFlag(v.flags, option)) && !v.isSet(option) {
+	for _, s := range settings {
+		option := v.command.optionOf(s.name)
+		if option != "" && v.command.needs(findFlag(v.flags, option)) && !v.isSet(option) {
 			names = append(names, s.name)
 		}
 	}

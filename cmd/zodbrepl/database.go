@@ -49,7 +49,7 @@ func (v *values) setDatabase() (err error) {
 	c, use, targets := v.options.shared(), v.command.use, v.targets()
 	if v.set.Lookup("key") == nil {
 		use |= site.Configures
-	} else if !isConfigurable(c.command) && c.key == "" && !use.Has(site.Configures) {
+	} else if !v.command.isConfigurable() && c.key == "" && !use.Has(site.Configures) {
 		env, err := setting{name: "key"}.variable()
 		if c.key = cmp.Or(env.values...); err != nil {
 			return err

@@ -43,6 +43,7 @@ first removes the files that a killed run has left in DIR.`,
 		is:        forEach | notifies | pings | vouches | readsOne,
 		unchanged: "every backup is unchanged",
 		grace:     3, // it removes what it has recovered
+		settings:  "repository no-blobs jobs nice scratch python" + placeSettings,
 		options:   func() options { return &drillOptions{} },
 		run:       each(runDrill),
 	}

@@ -144,7 +144,7 @@ func (s setting) inEnvironment() (name string, values []string) {
 // setFromEnvironment sets the options that are not set yet and have a variable.
 func (v *values) setFromEnvironment() error {
 	for _, s := range settings {
-		option := s.option(v.command.name)
+		option := v.command.optionOf(s.name)
 		if v.isSet(option) || option == "" && !hasWord(ofDatabase, s.name) {
 			continue
 		}
@@ -228,6 +228,7 @@ func isOtherName(word string, s setting) bool {
 	if word == "blob-dir" { // as in zeo.conf
 		return s.name == "blobs"
 	}
-	return len(word) > 3 && strings.HasPrefix(s.name, word) || strings.Contains(s.options+" ", ":"+word+" ") ||
-		isLonger && hasWord("url dir path fs", suffix)
+	isOption := func(c *command) bool { return c.optionOf(s.name) == word }
+	return len(word) > 3 && strings.HasPrefix(s.name, word) || isLonger && hasWord("url dir path fs", suffix) ||
+		word != "" && slices.ContainsFunc(allCommands, isOption)
 }

@@ -89,7 +89,7 @@ func TestOptionsSettingsAndVariablesHaveOneSyntax(t *testing.T) {
 
 func TestTheKindOfEverySettingIsThatOfItsOption(t *testing.T) {
 	for _, s := range settings {
-		f := findFlag(flagsOf(findCommand(s.firstCommand())), s.option(s.firstCommand()))
+		f := s.flag()
 		usage, placeholder := usageOf(f)
 		require.Equal(t, isTimeFlag(f), hasWord(durationSettings, s.name), s.name)
 		require.Equal(t, placeholder == "AGE", hasWord(ageSettings, s.name), s.name)

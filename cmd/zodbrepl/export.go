@@ -39,11 +39,18 @@ it is wrong, the error lists the nearest names.
 If references lead from the object to one of its containers, the export would
 have the whole container. Then export shows the references, and writes
 nothing without --with-parents.`,
-		example: "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
-		codes:   []int{4, 5, 6, 75},
-		usual:   "repository path output at",
-		use:     site.Examines | site.Decrypts,
-		is:      portable,
+		example:  "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
+		codes:    []int{4, 5, 6, 75},
+		usual:    "repository path output at",
+		use:      site.Examines | site.Decrypts,
+		is:       portable,
+		settings: "repository blobs jobs scratch" + placeSettings,
+		unused: []unused{
+			{"repository scratch jobs", "cannot be used with --data, which is read as it is", with("data")},
+			{"path removed-in", "cannot be used with --oid, which names the object", with("oid")},
+			{"at", "cannot be used with --removed-in, which takes the state before that transaction",
+				with("removed-in")},
+		},
 		options: func() options { return &exportOptions{} },
 		run:     each(runExport),
 	}

@@ -45,8 +45,8 @@ func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
 }
 
 func TestTheOptionsThatMayHaveNoEffectExist(t *testing.T) {
-	for _, cmd := range allCommands() {
-		for _, u := range unusedOptions[cmd.name] {
+	for _, cmd := range allCommands {
+		for _, u := range cmd.unused {
 			for name := range strings.FieldsSeq(u.options) {
 				require.NotNil(t, findFlag(flagsOf(cmd), name), name)
 			}

@@ -56,6 +56,7 @@ again.`,
 		selectedBy: "target blobs",
 		unchanged:  noLoss,
 		grace:      3, // it withdraws its offer
+		settings:   "data repository targets:target blobs no-blobs blob-link" + placeSettings,
 		options:    func() options { return &handoverOptions{} },
 		run:        eachWithResult(runHandover),
 	}

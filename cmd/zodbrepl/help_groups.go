@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -19,16 +20,14 @@ var commandGroups = []group{
 	{"Other", "init keygen config repozo version"},
 }
 
-// optionGroups are the groups that follow the own options of a command. command:option is the option of that command
-// alone.
+// optionGroups are the groups that follow the own options of a command.
 var optionGroups = []group{
-	{"Blobs", "blobs no-blobs skip-missing-blobs blob-link blob-grace recover:deep"},
+	{"Blobs", "blobs no-blobs skip-missing-blobs blob-link blob-grace"},
 	{"Full backups", "full full-every full-above full-at"},
-	{"Live backup", "live increment-every increment-size durable-every backup:max-lag"},
-	{"Monitoring limits", "max-age watch:max-lag status:max-lag check:max-lag serve:max-lag max-quiet max-drill-age " +
-		"max-verify-age min-free min-free-for"},
+	{"Live backup", "live increment-every increment-size durable-every"},
+	{"Monitoring limits", "max-age max-lag max-quiet max-drill-age max-verify-age min-free min-free-for"},
 	{"HTTP", "http refresh " + forHTTP},
-	{"ZEO clients", "zeo zeo-blobs serve:at serve:scratch " + forZEO},
+	{"ZEO clients", "zeo zeo-blobs " + forZEO},
 	{"Resources", "jobs nice limit-rate"},
 	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +
 		"ping hook-timeout"},
@@ -39,16 +38,16 @@ var optionGroups = []group{
 }
 
 // has reports whether the group has that option of a command.
-func (g group) has(command string, f cli.Flag) bool {
+func (g group) has(c *command, f cli.Flag) bool {
 	name, _ := namesOf(f)
-	return hasWord(g.names, name) || hasWord(g.names, command+":"+name)
+	return hasWord(g.names, cmp.Or(pairsIn(c.listedWith)[name], name))
 }
 
 // groupedFlags returns the flags of a command that are in no group, and those of each of optionGroups.
 func (c *command) groupedFlags() (own []cli.Flag, grouped [][]cli.Flag) {
 	grouped = make([][]cli.Flag, len(optionGroups))
 	for _, f := range c.flagsOf(c.options()) {
-		if i := slices.IndexFunc(optionGroups, func(g group) bool { return g.has(c.name, f) }); i >= 0 {
+		if i := slices.IndexFunc(optionGroups, func(g group) bool { return g.has(c, f) }); i >= 0 {
 			grouped[i] = append(grouped[i], f)
 		} else {
 			own = append(own, f)

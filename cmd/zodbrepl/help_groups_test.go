@@ -24,7 +24,7 @@ const optionName = `(?m)^   (?:-\w, |    )--([a-z-]+)`
 
 func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
 	var names []string
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		names = append(names, c.name)
 	}
 	_, help, _ := runHere(t, "--help")
@@ -38,7 +38,7 @@ func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
 }
 
 func TestTheShortHelpFitsAScreen(t *testing.T) {
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		t.Run(c.name, func(t *testing.T) {
 			for name := range strings.FieldsSeq(c.usual) {
 				if c.name == "repozo" { // it has its own parser
@@ -77,7 +77,7 @@ func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 			for _, f := range flagsOf(c) {
 				names = append(names, f.Names()[0])
 				groups := slices.DeleteFunc(slices.Clone(optionGroups),
-					func(g group) bool { return !g.has(c.name, f) })
+					func(g group) bool { return !g.has(c, f) })
 				require.LessOrEqual(t, len(groups), 1, f.Names())
 			}
 			_, help, _ := runHere(t, c.name, "--help")
@@ -95,9 +95,9 @@ func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 
 func TestTheGroupsHaveOnlyOptionsThatExist(t *testing.T) {
 	var all []string
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		for _, f := range flagsOf(c) {
-			all = append(all, f.Names()[0], c.name+":"+f.Names()[0])
+			all = append(all, f.Names()[0])
 		}
 	}
 	for _, g := range optionGroups {

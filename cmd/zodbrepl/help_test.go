@@ -41,7 +41,7 @@ var required = map[string][]string{
 // commands are those with the exit codes of zodbrepl. repozo has those of repozo, and check those of a plug-in.
 func commands() []*command {
 	var own []*command
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		if c.name != "repozo" && c.name != "check" {
 			own = append(own, c)
 		}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -27,19 +26,13 @@ type hookOptions struct {
 
 // hookSettings gives each hook a setting of its own: before-backup is the option --before of backup.
 func hookSettings() (all []setting) {
-	hookable := namesWith(hooked)
 	for _, moment := range []string{"before", "after"} {
-		for _, command := range hookable {
-			s := setting{name: moment + "-" + command, options: command + ":" + moment}
-			if s.name == "after-promote" {
-				s.options += " watch" // which becomes the master by a handover
-			}
-			all = append(all, s)
+		for _, command := range namesWith(hooked) {
+			all = append(all, setting{name: moment + "-" + command})
 		}
 	}
-	return append(all, setting{"before-replay", "watch", nil}, setting{"after-replay", "watch", nil},
-		setting{"on-failure", strings.Join(namesWith(hooked|replays), " "), nil},
-		setting{"hook-timeout", strings.Join(namesWith(hooked|notifies), " "), nil})
+	return append(all, setting{name: "before-replay"}, setting{name: "after-replay"}, setting{name: "on-failure"},
+		setting{name: "hook-timeout"})
 }
 
 func (o *hookOptions) hookFlags(is trait) []cli.Flag {

@@ -26,6 +26,7 @@ when it is complete. Data.fs is only read.`,
 		usual:     "data json",
 		is:        portable,
 		unchanged: "Data.fs is unchanged",
+		settings:  "data",
 		options:   func() options { return &indexOptions{} },
 		run:       each(runIndex),
 	}

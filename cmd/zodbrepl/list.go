@@ -27,12 +27,13 @@ func listCommand() *command {
 continue it. recover can restore the state after each of their transactions.
 Then it lists the names that backup --name has given, each with the chain
 that has its recovery point. list reads no increment.`,
-		example: "zodbrepl list -r /var/backups/zodb",
-		codes:   []int{4},
-		usual:   "repository increments json storage",
-		is:      portable,
-		options: func() options { return &listOptions{} },
-		run:     each(runList),
+		example:  "zodbrepl list -r /var/backups/zodb",
+		codes:    []int{4},
+		usual:    "repository increments json storage",
+		is:       portable,
+		settings: "repository" + placeSettings,
+		options:  func() options { return &listOptions{} },
+		run:      each(runList),
 	}
 }
 

@@ -32,12 +32,13 @@ They stay in the repository.
 
 Without --entries, consecutive deltas share one line. Entries before a full
 backup may be missing: prune removed them, or they were never shipped there.`,
-		example: "zodbrepl log -r /var/backups/zodb",
-		codes:   []int{4, 5},
-		usual:   "repository entries json storage",
-		is:      portable,
-		options: func() options { return &logOptions{} },
-		run:     each(runLog),
+		example:  "zodbrepl log -r /var/backups/zodb",
+		codes:    []int{4, 5},
+		usual:    "repository entries json storage",
+		is:       portable,
+		settings: "repository" + placeSettings,
+		options:  func() options { return &logOptions{} },
+		run:      each(runLog),
 	}
 }
 

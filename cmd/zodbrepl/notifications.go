@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -18,10 +17,9 @@ import (
 )
 
 func notificationSettings() []setting {
-	all := strings.Join(namesWith(notifies), " ")
-	settings := []setting{{"webhook", all, notify.CheckURL}, {"notify", all, nil}}
+	settings := []setting{{"webhook", notify.CheckURL}, {"notify", nil}}
 	for _, command := range namesWith(pings) {
-		settings = append(settings, setting{"ping-" + command, command + ":ping", notify.CheckURL})
+		settings = append(settings, setting{"ping-" + command, notify.CheckURL})
 	}
 	return settings
 }

@@ -34,7 +34,7 @@ var parsing sync.Mutex
 
 // parse reads a command line, or prints the help that it asks for. Only this file knows cli's App and Context.
 func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
-	line, commands := commandLine{words: args}, allCommands()
+	line, commands := commandLine{words: args}, allCommands
 	if len(args) > 1 {
 		if only := findCommand(args[1]); only != nil {
 			commands = []*command{only}

@@ -177,17 +177,17 @@ func withoutCommand(words []string) ([]string, error) {
 		return words, nil
 	}
 	var flags []cli.Flag
-	for _, c := range allCommands() {
+	for _, c := range allCommands {
 		flags = append(flags, c.acceptedFlags()...)
 	}
 	for rest := words; len(rest) > 0; {
 		p := leadingOption(rest, flags)
-		switch {
+		switch c := findCommand(rest[0]); {
 		case rest[0] == "--":
-		case rest[0] == "repozo":
-			return nil, fault.New(fault.Usage, "command line: repozo takes its options after its name").
-				Remedy("zodbrepl repozo --help shows them")
-		case findCommand(rest[0]) != nil: // for that command, it is the value of the option before it
+		case c != nil && c.ownShortHelp != "":
+			return nil, fault.New(fault.Usage, "command line: %s takes its options after its name", c.name).
+				Remedy("zodbrepl %s --help shows them", c.name)
+		case c != nil: // for that command, it is the value of the option before it
 		case !isOption(rest[0]), p.kind == unknownPhrase, p.kind == helpPhrase:
 			return rest, nil
 		}

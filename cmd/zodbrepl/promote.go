@@ -54,6 +54,7 @@ connect until its cache file is removed.`,
 		is:         hooked | notifies | changesRole,
 		selectedBy: "blobs",
 		unchanged:  noLoss,
+		settings:   "data from blobs exec drain-limit" + placeSettings,
 		options:    func() options { return &promoteOptions{} },
 		run:        eachWithResult(runPromote),
 	}

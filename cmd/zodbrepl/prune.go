@@ -60,6 +60,8 @@ next run continues its work.`,
 		codes:   []int{4, 6, 75},
 		usual:   "repository keep-within keep-last keep-daily keep-monthly dry-run",
 		is:      forEach | notifies | pings | readsOne,
+		settings: "repository jobs keep-last keep-hourly keep-daily keep-weekly keep-monthly keep-yearly " +
+			"keep-within cut-chains quarantine-age" + placeSettings,
 		options: func() options { return &pruneOptions{} },
 		run:     each(runPrune),
 	}

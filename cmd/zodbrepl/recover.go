@@ -71,8 +71,13 @@ or if its blob directory is lost.`,
 		use:       site.Examines | site.Decrypts,
 		is:        portable | hooked | recovers | readsOne,
 		unchanged: "the repository is unchanged, and no transaction of an existing output was lost",
-		options:   func() options { return &recoverOptions{} },
-		run:       runRecoveries,
+		settings:  "repository no-blobs jobs" + placeSettings,
+		unused: []unused{{"at stdout discard unverified",
+			"cannot be used with --if-missing, which writes the newest state to a new file",
+			func(v *values) bool { return v.isOn("if-missing") }}},
+		listedWith: "deep:blobs",
+		options:    func() options { return &recoverOptions{} },
+		run:        runRecoveries,
 	}
 }
 

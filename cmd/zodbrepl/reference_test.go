@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -31,6 +30,8 @@ with every setting.
 |---|---|---|---|
 `
 
+func isForOneMode(usage string) bool { return strings.HasPrefix(usage, "with --") }
+
 // reference returns docs/configuration.md, from the options and the example.
 func reference(t *testing.T) string {
 	file, err := config.Parse("example", []byte(fullExample()), settingNames())
@@ -40,11 +41,15 @@ func reference(t *testing.T) string {
 	for _, s := range settings {
 		meaning, options := "", map[string][]string{}
 		var order []string
-		for use := range strings.FieldsSeq(s.options) {
-			name, _, _ := strings.Cut(use, ":")
+		for _, name := range s.commands() {
 			for _, f := range flagsOf(findCommand(name)) {
-				if f.Names()[0] == s.option(name) {
-					meaning = cmp.Or(meaning, f.(cli.DocGenerationFlag).GetUsage())
+				if f.Names()[0] != s.option(name) {
+					continue
+				}
+				// The first command explains it, unless it has it only in one mode, or the setting names another.
+				usage := f.(cli.DocGenerationFlag).GetUsage()
+				if meaning == "" || isForOneMode(meaning) && !isForOneMode(usage) || s.name == "after-"+name {
+					meaning = usage
 				}
 			}
 			if options[s.option(name)] == nil {

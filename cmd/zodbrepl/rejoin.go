@@ -50,6 +50,7 @@ or may have been, but cannot be followed yet.`,
 		is:         hooked | notifies | changesRole,
 		selectedBy: "blobs",
 		unchanged:  noLoss,
+		settings:   "data from blobs" + placeSettings,
 		options:    func() options { return &rejoinOptions{} },
 		run:        eachWithResult(runRejoin),
 	}

@@ -45,6 +45,8 @@ there, and exits with code 4.`,
 		usual:     "data repository blobs from dry-run storage",
 		use:       site.Examines | site.Repairs | site.Decrypts,
 		unchanged: "nothing was changed but damaged bytes, to verified ones",
+		settings:  "data repository blobs jobs" + placeSettings,
+		unused:    []unused{{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
 		options:   func() options { return &repairOptions{} },
 		run:       each(runRepair),
 	}

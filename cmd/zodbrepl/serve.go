@@ -40,8 +40,22 @@ the end.`,
 		use:     site.Observes,
 		is:      forAll | serves,
 		grace:   3, // it removes what it has recovered
-		options: func() options { return &serveOptions{} },
-		run:     serveAll,
+		settings: "data repository targets:target blobs serve-http:http refresh scratch" +
+			placeSettings + httpSettings + limitSettings + zeoSettings,
+		unused: []unused{
+			{forZEO + " at scratch blobs", "requires --zeo", without("zeo")},
+			{forHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age min-free min-free-for",
+				"cannot be used with --zeo, which serves only ZEO clients", with("zeo")},
+			{"data blobs", "cannot be used with --at, which recovers the Data.fs and its blobs", with("at")},
+			{"repository scratch",
+				"has no effect with --data, which is served as it is; to recover, replace --data with --at",
+				func(v *values) bool {
+					return with("zeo")(v) && with("data")(v) && !with("at")(v)
+				}},
+		},
+		listedWith: "at:zeo scratch:zeo",
+		options:    func() options { return &serveOptions{} },
+		run:        serveAll,
 	}
 }
 

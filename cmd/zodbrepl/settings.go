@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/codec"
@@ -20,95 +18,86 @@ import (
 
 // setting is a setting of the configuration file: the value of an option that is not on the command line.
 type setting struct {
-	name string
-	// options names the commands that have the option, with its name there if that is another one: command:option.
-	options string
-	check   func(value string) error // beyond what the option itself accepts; nil: nothing
+	name  string
+	check func(value string) error // beyond what the option itself accepts; nil: nothing
 }
 
+// The settings of flags that several commands share, to be appended to their own.
 const (
-	onPlaces = "backup ship watch promote handover rejoin status check serve recover drill verify list log prune " +
-		"repair check-fs export"
-	onBackup = "backup handover"
-	onHTTP   = "watch serve backup"
-	onZEO    = "watch serve"
+	placeSettings = " key limit-rate ssh-command accept-new-host-key log-format log-level"
+	httpSettings  = " http-names:http-name http-users tls-cert tls-key"
+	limitSettings = " max-lag max-age max-drill-age max-verify-age min-free min-free-for"
+	zeoSettings   = " zeo-storage zeo-cert zeo-key zeo-clients"
 )
 
 // settings are all that a file may have. Options that are meant for one run, or that give something up, are no
 // settings.
 var settings []setting
 
-// The commands refer to the settings, so these cannot be initialized from them in their declaration.
-func init() {
-	settings = slices.Concat(plainSettings, hookSettings(), notificationSettings())
-	settings[slices.Index(settingNames(), "parallel")].options = strings.Join(namesWith(forEach), " ")
-}
-
 var plainSettings = []setting{
-	{"data", "backup watch promote handover rejoin status check serve check-fs index repair", nil},
-	{"repository", "backup ship handover status check serve recover drill verify list log prune repair check-fs " +
-		"export", nil},
-	{"from", "watch promote rejoin check", transport.CheckTarget},
-	{"targets", "backup:ship ship:to status:target check:target serve:target handover:target", transport.CheckTarget},
-	{"blobs", "backup handover watch promote rejoin status check serve repair check-fs export", nil},
-	{"no-blobs", "backup handover watch recover drill", nil},
-	{"blob-link", onBackup, nil},
-	{"blob-grace", "watch", nil},
-	{"codec", "backup", func(name string) error { _, err := codec.ByName(strings.ToLower(name)); return err }},
-	{"level", "backup", nil},
-	{"jobs", "backup recover drill verify prune repair export", nil},
-	{"parallel", "", nil},
-	{"node-name", onPlaces + " index", nodename.Check},
-	{"nice", "backup drill", func(level string) error { _, err := nice.Parse(strings.ToLower(level)); return err }},
-	{"full-every", "backup", isAge},
-	{"full-above", "backup", nil},
-	{"full-at", "backup", func(times string) error { _, err := incremental.ParseTimeOfDay(times); return err }},
-	{"master-address", "backup:require-address watch:refuse-if-address", nil},
-	{"accept-handover", "watch", nil},
-	{"exec", "watch promote", nil},
-	{"interval", "watch", nil},
-	{"http", "watch backup", nil},
-	{"serve-http", "serve:http", nil},
-	{"http-names", "watch:http-name serve:http-name backup:http-name", nil},
-	{"http-users", onHTTP, nil},
-	{"tls-cert", onHTTP, nil},
-	{"tls-key", onHTTP, nil},
-	{"refresh", "serve", nil},
-	{"zeo", "watch", nil},
-	{"zeo-storage", onZEO, nil},
-	{"zeo-cert", onZEO, nil},
-	{"zeo-key", onZEO, nil},
-	{"zeo-clients", onZEO, nil},
-	{"zeo-blobs", "watch", nil},
-	{"max-lag", "watch check serve status backup", nil},
-	{"max-age", "check serve status", nil},
-	{"max-drill-age", "check serve status", isAge},
-	{"max-verify-age", "check serve status", isAge},
-	{"min-free", "check serve status", isSize},
-	{"min-free-for", "check serve status", isAge},
-	{"drain-limit", "promote", nil},
-	{"increment-every", "backup", nil},
-	{"increment-size", "backup", isSize},
-	{"durable-every", "backup", nil},
-	{"prune", "backup", nil},
-	{"prune-targets", "backup ship", nil},
-	{"keep-last", "prune", nil},
-	{"keep-hourly", "prune", nil},
-	{"keep-daily", "prune", nil},
-	{"keep-weekly", "prune", nil},
-	{"keep-monthly", "prune", nil},
-	{"keep-yearly", "prune", nil},
-	{"keep-within", "prune", isAge},
-	{"cut-chains", "prune", nil},
-	{"quarantine-age", "prune", isAge},
-	{"scratch", "drill serve export", nil},
-	{"python", "drill", nil},
-	{"key", onPlaces, checkKeyPath},
-	{"limit-rate", onPlaces, isSize},
-	{"ssh-command", onPlaces, nil},
-	{"accept-new-host-key", onPlaces, nil},
-	{"log-format", onPlaces, nil},
-	{"log-level", onPlaces, nil},
+	{"data", nil},
+	{"repository", nil},
+	{"from", transport.CheckTarget},
+	{"targets", transport.CheckTarget},
+	{"blobs", nil},
+	{"no-blobs", nil},
+	{"blob-link", nil},
+	{"blob-grace", nil},
+	{"codec", func(name string) error { _, err := codec.ByName(strings.ToLower(name)); return err }},
+	{"level", nil},
+	{"jobs", nil},
+	{"parallel", nil},
+	{"node-name", nodename.Check},
+	{"nice", func(level string) error { _, err := nice.Parse(strings.ToLower(level)); return err }},
+	{"full-every", isAge},
+	{"full-above", nil},
+	{"full-at", func(times string) error { _, err := incremental.ParseTimeOfDay(times); return err }},
+	{"master-address", nil},
+	{"accept-handover", nil},
+	{"exec", nil},
+	{"interval", nil},
+	{"http", nil},
+	{"serve-http", nil},
+	{"http-names", nil},
+	{"http-users", nil},
+	{"tls-cert", nil},
+	{"tls-key", nil},
+	{"refresh", nil},
+	{"zeo", nil},
+	{"zeo-storage", nil},
+	{"zeo-cert", nil},
+	{"zeo-key", nil},
+	{"zeo-clients", nil},
+	{"zeo-blobs", nil},
+	{"max-lag", nil},
+	{"max-age", nil},
+	{"max-drill-age", isAge},
+	{"max-verify-age", isAge},
+	{"min-free", isSize},
+	{"min-free-for", isAge},
+	{"drain-limit", nil},
+	{"increment-every", nil},
+	{"increment-size", isSize},
+	{"durable-every", nil},
+	{"prune", nil},
+	{"prune-targets", nil},
+	{"keep-last", nil},
+	{"keep-hourly", nil},
+	{"keep-daily", nil},
+	{"keep-weekly", nil},
+	{"keep-monthly", nil},
+	{"keep-yearly", nil},
+	{"keep-within", isAge},
+	{"cut-chains", nil},
+	{"quarantine-age", isAge},
+	{"scratch", nil},
+	{"python", nil},
+	{"key", checkKeyPath},
+	{"limit-rate", isSize},
+	{"ssh-command", nil},
+	{"accept-new-host-key", nil},
+	{"log-format", nil},
+	{"log-level", nil},
 }
 
 // The settings in which the unit m is months, and minutes.
@@ -127,42 +116,43 @@ func isSize(text string) error {
 	return nil
 }
 
-// settingsOf returns the settings of a command.
-func settingsOf(command string) []setting {
-	if known, ok := settingsByCommand.Load(command); ok {
-		return known.([]setting)
-	}
-	own := slices.DeleteFunc(slices.Clone(settings), func(s setting) bool { return s.option(command) == "" })
-	settingsByCommand.Store(command, own)
-	return own
-}
-
-var settingsByCommand sync.Map
-
 // isConfigurable reports whether a command has settings.
-func isConfigurable(command string) bool { return len(settingsOf(command)) > 0 }
-
-// option returns the name of the option that the setting gives to a command, "" if that has none.
-func (s setting) option(command string) string {
-	for use := range strings.FieldsSeq(s.options) {
-		if name, option, _ := strings.Cut(use, ":"); name == command {
-			return cmp.Or(option, s.name)
-		}
-	}
-	return ""
-}
+func (c *command) isConfigurable() bool { return c.settings != "" }
 
 // optionOf returns the option of a command that a setting sets, "" if there is none.
-func (c *command) optionOf(name string) string {
-	for _, s := range settingsOf(c.name) {
-		if s.name == name {
-			return s.option(c.name)
+func (c *command) optionOf(setting string) string {
+	c.once.Do(func() {
+		if !c.isConfigurable() {
+			return
 		}
-	}
-	return ""
+		all := c.settings + " node-name"
+		for _, t := range traitSettings {
+			if c.is.has(t.is) {
+				all += " " + strings.ReplaceAll(t.settings, "*", c.name)
+			}
+		}
+		c.optionBySetting = pairsIn(all)
+	})
+	return c.optionBySetting[setting]
 }
 
-func (s setting) firstCommand() string { return s.options[:strings.IndexAny(s.options+" ", ": ")] }
+// traitSettings are the settings that a command has by its traits. * is its name.
+var traitSettings = []struct {
+	is       trait
+	settings string
+}{
+	{forEach, "parallel"},
+	{hooked, "before-*:before after-*:after on-failure hook-timeout"},
+	{replays, "before-replay after-replay after-promote on-failure"},
+	{notifies, "webhook notify hook-timeout"},
+	{pings, "ping-*:ping"},
+}
+
+// firstCommand returns a command that has the setting, and its option.
+func (s setting) firstCommand() (c *command, option string) {
+	c = allCommands[slices.IndexFunc(allCommands, func(c *command) bool { return c.optionOf(s.name) != "" })]
+	return c, c.optionOf(s.name)
+}
 
 func misplaced(path string, s setting, value config.Setting, err error) error {
 	return fault.New(fault.Usage, "%s:%d:%d: %s", path, value.Line, value.Column, s.name).Because(err)
@@ -210,7 +200,7 @@ func settingNames() []string {
 
 // checkValues returns an error when a command would not accept a value for its option.
 func checkValues(file config.File) error {
-	trials := map[string]*values{} // by command: options that only serve to try values
+	trials := map[*command]*values{} // options that only serve to try values
 	for _, storage := range file.Storages {
 		for _, s := range settings {
 			value, ok := storage.Settings[s.name]
@@ -231,18 +221,18 @@ func checkValues(file config.File) error {
 
 // validate returns an error when a command would not accept the values for its option. All commands of a setting
 // accept the same values, so it asks the first one.
-func (s setting) validate(trials map[string]*values, all []string) (err error) {
+func (s setting) validate(trials map[*command]*values, all []string) (err error) {
 	if len(all) > 1 && !s.isList() {
 		return errors.New("only one value is allowed")
 	}
-	command := s.firstCommand()
+	command, option := s.firstCommand()
 	if trials[command] == nil {
-		if trials[command], err = findCommand(command).newValues(); err != nil {
+		if trials[command], err = command.newValues(); err != nil {
 			return err
 		}
 	}
 	for _, value := range all {
-		if err := trials[command].assign(s.option(command), value); err != nil {
+		if err := trials[command].assign(option, value); err != nil {
 			return fmt.Errorf("%q is not valid: %w", value, err)
 		}
 		if err := s.accepts(value); err != nil {

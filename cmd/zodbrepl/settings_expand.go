@@ -81,8 +81,8 @@ func expandFile(file config.File) (err error) {
 func (v *values) expandGiven(o givenOption) (values []string, err error) {
 	values = slices.Clone(o.values)
 	_, placeholder := usageOf(findFlag(v.flags, o.name))
-	for _, s := range settingsOf(v.command.name) {
-		if s.isList() && s.option(v.command.name) == o.name {
+	for _, s := range settings {
+		if s.isList() && v.command.optionOf(s.name) == o.name {
 			values = s.split(values)
 		}
 	}

@@ -8,24 +8,49 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 )
 
+func (s setting) option(command string) string { return findCommand(command).optionOf(s.name) }
+
+// commands returns those that have the setting.
+func (s setting) commands() (names []string) {
+	for _, c := range allCommands {
+		if c.optionOf(s.name) != "" {
+			names = append(names, c.name)
+		}
+	}
+	return names
+}
+
+func (s setting) flag() cli.Flag {
+	c, option := s.firstCommand()
+	return findFlag(flagsOf(c), option)
+}
+
+func TestACommandDeclaresOnlySettingsThatExist(t *testing.T) {
+	for _, c := range allCommands {
+		// Without the setting key, it would ship plain text.
+		require.Equal(t, c.isConfigurable() && findFlag(flagsOf(c), "key") != nil, c.optionOf("key") != "", c.name)
+		for name := range c.optionBySetting {
+			require.Contains(t, settingNames(), name, c.name)
+		}
+	}
+}
+
 // The configuration is checked against the first command of each setting alone.
 func TestEverySettingIsAnOptionOfOneType(t *testing.T) {
 	for _, s := range settings {
 		types := map[string]bool{}
-		for use := range strings.FieldsSeq(s.options) {
-			name, _, _ := strings.Cut(use, ":")
-			require.NotNil(t, findCommand(name), use)
+		for _, name := range s.commands() {
 			f := findFlag(flagsOf(findCommand(name)), s.option(name))
 			require.NotNil(t, f, "%s has no --%s", name, s.option(name))
 			if n, ok := f.(needed); ok {
@@ -193,9 +218,5 @@ func TestAProcessHasOneNodeName(t *testing.T) {
 	for _, name := range []string{"", "-a", "a/b", "a b", strings.Repeat("a", 65)} {
 		_, err = request(two, "--node-name", name)
 		require.ErrorContains(t, err, "give 1 to 64 letters", name)
-	}
-	for _, c := range allCommands() {
-		has := slices.ContainsFunc(settingsOf(c.name), func(s setting) bool { return s.name == "node-name" })
-		require.Equal(t, isConfigurable(c.name), has, c.name)
 	}
 }

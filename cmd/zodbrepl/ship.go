@@ -60,8 +60,11 @@ environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		use:       site.Ships,
 		is:        forEach | hooked | notifies | pings | overlaps,
 		unchanged: "the repository and every increment already on a target are unchanged",
-		options:   func() options { return &shipOptions{} },
-		run:       eachWithResult(runShip),
+		settings:  "repository targets:to prune-targets" + placeSettings,
+		unused: []unused{{"all anew prune-targets", "cannot be used with --begin, which sends no backup",
+			func(v *values) bool { return v.isOn("begin") }}},
+		options: func() options { return &shipOptions{} },
+		run:     eachWithResult(runShip),
 	}
 }
 

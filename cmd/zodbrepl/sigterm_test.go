@@ -66,8 +66,8 @@ func (s stoppable) stopAtFIFO(t *testing.T, fifo, line string) int {
 func TestSIGTERMEndsEachCommandThatWaitsForItsConfiguration(t *testing.T) {
 	t.Parallel()
 	s, lines := newStoppable(t), map[string]int{"config --config config show": 1}
-	for _, c := range allCommands() {
-		if isConfigurable(c.name) {
+	for _, c := range allCommands {
+		if c.isConfigurable() {
 			lines[c.name+" --config "+c.name] = map[string]int{"check": 2, "watch": -1, "serve": -1}[c.name] + 1
 		}
 	}

@@ -39,6 +39,7 @@ A terminal gets colours, unless the environment variable NO_COLOR is set.`,
 		use:        site.Observes,
 		is:         forEach,
 		selectedBy: "data repository target",
+		settings:   "data repository targets:target blobs" + placeSettings + limitSettings,
 		options:    func() options { return &statusOptions{} },
 		run:        statusAll,
 	}

@@ -69,7 +69,7 @@ func allocations(t *testing.T, args ...string) float64 {
 // A backup from cron that finds nothing new is hardly more than the start of the program.
 func TestOnlyTheCommandThatRunsIsBuilt(t *testing.T) {
 	all := testing.AllocsPerRun(1, func() {
-		for _, c := range allCommands() {
+		for _, c := range allCommands {
 			c.flagsOf(c.options())
 		}
 	})

@@ -85,9 +85,9 @@ func (v *values) isOff(name string) bool { return v.text(name) == "false" }
 // setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.
 func (v *values) setFrom(file *configFile, storage config.Storage, only ...string) error {
 	v.options.shared().file = file
-	for _, s := range settingsOf(v.command.name) {
+	for _, s := range settings {
 		value, ok := storage.Settings[s.name]
-		if !ok || len(only) > 0 && !slices.Contains(only, s.name) {
+		if !ok || v.command.optionOf(s.name) == "" || len(only) > 0 && !slices.Contains(only, s.name) {
 			continue
 		}
 		if err := v.setDefault(s, value.Values); err != nil {
@@ -99,7 +99,7 @@ func (v *values) setFrom(file *configFile, storage config.Storage, only ...strin
 
 // setDefault sets the option of a setting, unless it is set.
 func (v *values) setDefault(s setting, values []string) error {
-	option := s.option(v.command.name)
+	option := v.command.optionOf(s.name)
 	if v.isSet(option) || v.isOn("offline") && s.name != "data" || v.isMoot(option) {
 		return nil
 	}

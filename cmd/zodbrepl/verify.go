@@ -40,13 +40,14 @@ repository, which must be a local directory unless -f is given.
 An encrypted repository needs recovery.key. With writer.key, only --quick
 works: it checks entries, blob lists, full backups, and the headers of other
 files, and clears no finding.`,
-		example: "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
-		codes:   []int{4, 5, 6},
-		usual:   "repository data quick max-time verbose storage",
-		use:     site.Examines | site.Decrypts,
-		is:      portable | forEach | notifies | pings | vouches | verifies,
-		options: func() options { return &verifyOptions{} },
-		run:     each(runVerify),
+		example:  "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
+		codes:    []int{4, 5, 6},
+		usual:    "repository data quick max-time verbose storage",
+		use:      site.Examines | site.Decrypts,
+		is:       portable | forEach | notifies | pings | vouches | verifies,
+		settings: "repository jobs" + placeSettings,
+		options:  func() options { return &verifyOptions{} },
+		run:      each(runVerify),
 	}
 }
 

@@ -66,8 +66,15 @@ the repository, of its status, and, for the watchdog, of its progress.`,
 		selectedBy: "blobs",
 		unchanged:  noLoss,
 		grace:      16, // it writes the index
-		options:    func() options { return &watchOptions{} },
-		run:        eachWithResult(runWatch),
+		settings: "data from blobs no-blobs blob-grace master-address:refuse-if-address accept-handover exec " +
+			"interval http zeo zeo-blobs max-lag" + placeSettings + httpSettings + zeoSettings,
+		unused: []unused{
+			{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},
+			{forHTTP, "requires --http", without("http")},
+			{"exec", "requires --accept-handover", func(v *values) bool { return !v.isOn("accept-handover") }},
+		},
+		options: func() options { return &watchOptions{} },
+		run:     eachWithResult(runWatch),
 	}
 }
 
