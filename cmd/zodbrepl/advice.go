@@ -92,8 +92,10 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	d, k := newDraft(c, suggested.Args()), a.known()
 	if len(c.arguments) > 0 { // they say what it works on
 		for i, o := range d.options {
-			if d.options[i].spelled = spelledIn(k, o.spelled); o.spelled == "DATA.FS" && k.Data != "" {
+			if o.spelled == "DATA.FS" && k.Data != "" {
 				d.options[i].spelled = k.Data
+			} else if o.spelled == o.address.String() {
+				d.options[i].spelled = spelledIn(k, o.address).String()
 			}
 		}
 		return d.line()
@@ -159,7 +161,7 @@ func (a advisor) addAccess(d *draft, s site.Settings, isSelected bool) {
 		opened = append(opened, source)
 	}
 	switch refilled, _ := a.db.AsTargets(s.Repository); {
-	case site.Parse(d.path("to")).Is(s.Repository) && (refilled == nil || refilled[0].Key != ""):
+	case d.address("to").Is(s.Repository) && (refilled == nil || refilled[0].Key != ""):
 		d.add("key", site.NoKey) // the own repository is never encrypted
 	case d.use.Has(site.Decrypts) && !d.has("quick") && slices.ContainsFunc(opened, site.Address.IsSealed):
 		d.add("key", "RECOVERY.KEY")

@@ -19,14 +19,20 @@ type draft struct {
 }
 
 type draftOption struct {
-	name, spelled, value string // name is the long one
-	isOptional           bool   // it is left out if its value is not known
+	name, spelled, value string       // name is the long one
+	isOptional           bool         // it is left out if its value is not known
+	address              site.Address // the value of a repository or target, or an argument
 }
 
 func newDraft(c *command, args []string) *draft {
 	d := &draft{command: c, flags: c.flagsOf(c.options())}
 	for _, p := range phrasesOf(args, d.flags) {
-		d.options = append(d.options, draftOption{name: p.name, spelled: p.words[0], value: cmp.Or(p.words[1:]...)})
+		o := draftOption{name: p.name, spelled: p.words[0], value: cmp.Or(p.words[1:]...)}
+		if text := cmp.Or(o.value, o.spelled); !fault.IsPlaceholder(text) &&
+			(!isOption(o.spelled) || hasWord("repository from to ship target", o.name)) {
+			o.address = site.Parse(text)
+		}
+		d.options = append(d.options, o)
 	}
 	return d
 }
@@ -50,11 +56,21 @@ func (d *draft) path(name string) string {
 	return ""
 }
 
+// address returns the repository or target of an option, unless that is a placeholder.
+func (d *draft) address(name string) site.Address {
+	for _, o := range d.options {
+		if o.name == name {
+			return o.address
+		}
+	}
+	return site.Address{}
+}
+
 // addresses returns the repositories and targets among the options.
 func (d *draft) addresses() (all []site.Address) {
 	for _, o := range d.options {
-		if hasWord("repository from "+d.optionOf("targets"), o.name) && !fault.IsPlaceholder(o.value) {
-			all = append(all, site.Parse(o.value))
+		if hasWord("repository from "+d.optionOf("targets"), o.name) && o.name != "" && o.address.Name != "" {
+			all = append(all, o.address)
 		}
 	}
 	return all
@@ -96,41 +112,39 @@ func (d *draft) fill(k site.Known, s, implied site.Settings) {
 			d.options[len(d.options)-1].isOptional = !isNeeded
 		}
 	}
-	if d.repairsRepository() && !cmp.Or(site.Parse(d.path("repository")), s.Repository).Is(k.Shipper) {
+	if d.repairsRepository() && !cmp.Or(d.address("repository"), s.Repository).Is(k.Shipper) {
 		d.add("from", "OTHER") // only the hints of its shipments tell a repository of other copies
 	}
 	named, wanted := d.addresses(), d.options
 	d.options = nil
 	for _, o := range wanted {
-		setting, values := settingFor[o.value], []string(nil)
+		setting, values := settingFor[o.value], []site.Address(nil)
 		if setting == "repository" && o.name == "from" {
 			setting = "from"
 		}
 		switch {
-		case setting == "" && slices.Contains(named, site.Parse(o.value)):
-			values = []string{spelledIn(k, o.value)}
+		case setting == "" && slices.Contains(named, o.address):
+			values = []site.Address{spelledIn(k, o.address)}
 		case setting == "copies" && !d.use.Has(site.Follows): // only the operator knows which one to follow
-			values, named = site.Texts(k.Copies()), append(named, d.addresses()...)
+			values, named = k.Copies(), append(named, d.addresses()...)
 		case setting != "blobs" || o.name == "blobs":
 			values = s.Values(setting)
 		}
-		values = slices.DeleteFunc(values, func(value string) bool {
-			a := site.Parse(value)
-			return setting != "" && (value == "" || slices.ContainsFunc(named, a.Is) ||
+		values = slices.DeleteFunc(values, func(a site.Address) bool {
+			return setting != "" && (a.String() == "" || slices.ContainsFunc(named, a.Is) ||
 				o.name == "repository" && d.use.Has(site.Ships) && a.Local() == "")
 		})
 		if len(values) > 0 && d.optionOf(setting) == o.name && slices.Equal(values, implied.Values(setting)) {
 			continue
 		}
 		if len(values) == 0 && !o.isOptional {
-			values = []string{o.value}
+			d.options = append(d.options, o)
 		}
-		for i, value := range values {
-			// A service runs in another directory.
-			if d.is.has(serves) && !fault.IsPlaceholder(value) && setting != "" {
-				value = site.Absolute(value)
+		for i, a := range values {
+			if o.address, o.value = a, a.String(); d.is.has(serves) && setting != "" {
+				o.value = site.Absolute(o.value) // a service runs in another directory
 			}
-			if o.value = value; i == 0 || setting == "targets" && o.name == d.optionOf("targets") {
+			if i == 0 || setting == "targets" && o.name == d.optionOf("targets") {
 				d.options = append(d.options, o)
 			}
 		}
@@ -138,9 +152,9 @@ func (d *draft) fill(k site.Known, s, implied site.Settings) {
 }
 
 // spelledIn returns a repository with the options and the key of its URL, which a message may have left out.
-func spelledIn(k site.Known, where string) string {
-	if known := site.Parse(where).Among(k.Copies()...).String(); !strings.Contains(where, "?") &&
-		strings.Contains(known, "?") {
+func spelledIn(k site.Known, where site.Address) site.Address {
+	if known := where.Among(k.Copies()...); !strings.Contains(where.String(), "?") &&
+		strings.Contains(known.String(), "?") {
 		return known
 	}
 	return where

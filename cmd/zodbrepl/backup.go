@@ -172,10 +172,10 @@ type backup struct {
 }
 
 func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, error) {
-	if err := checkTargets(o.targets); err != nil {
+	if err := checkTargets(o.db.Targets); err != nil {
 		return nil, err
 	}
-	repo, err := localRepository(o.repository)
+	repo, err := localRepository(o.db.Repository)
 	if err != nil {
 		return nil, err
 	}

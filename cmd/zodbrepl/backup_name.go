@@ -34,7 +34,7 @@ func (o *backupOptions) checkName(ctx context.Context) error {
 			Keeping("nothing was backed up").
 			Remedy("while the live backup runs, use %s", fault.Run("backup", "--name", name))
 	}
-	repo, err := localRepository(o.repository)
+	repo, err := localRepository(o.db.Repository)
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 	err = cmp.Or(err, b.out.quietly(doc, func(w io.Writer) { doc.print(w) }))
 	daily := dailyPrune{&b.common, b.out, b.base.Repository}
 	if err == nil && b.prune {
-		err = daily.ofRepository(ctx, b.targets)
+		err = daily.ofRepository(ctx)
 	}
 	if b.pruneTargets {
 		daily.ofTargets(ctx, doc.Ship)

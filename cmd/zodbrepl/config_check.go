@@ -67,12 +67,13 @@ func suspicious(file config.File) (warnings []oddity) {
 				}
 			}
 		}
-		examineKeys(s, warn)
+		db := site.Of(s)
+		examineKeys(db, warn)
 		if first(s, "repository") == "" && first(s, "from") == "" {
 			warnings = append(warnings, oddity{storage: s.Name,
 				text: s.Name + " has neither repository nor from: it is not backed up and follows no repository"})
 		}
-		if _, err := localRepository(first(s, "repository")); err != nil && first(s, "data") != "" {
+		if _, err := localRepository(db.Repository); err != nil && first(s, "data") != "" {
 			warn("repository", "backup needs a directory of this host: give the URL in targets")
 		}
 		for name := range strings.FieldsSeq("serve-http refresh http-names http-users tls-cert tls-key " +

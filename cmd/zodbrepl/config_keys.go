@@ -1,17 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"path/filepath"
 	"regexp"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/config"
 	"zodbrepl/transport/encrypted"
 )
 
 // examineKeys reads the keys of a database. A problem is a warning: hosts may share the file, but not their keys.
-func examineKeys(s config.Storage, warn func(name, format string, args ...any)) {
+func examineKeys(s site.Settings, warn func(name, format string, args ...any)) {
 	read := func(name, path string) {
 		if !site.IsKey(path) {
 			return
@@ -21,17 +19,17 @@ func examineKeys(s config.Storage, warn func(name, format string, args ...any)) 
 		}
 	}
 	const relative = "is not an absolute path: cron and systemd run in other directories"
-	key := first(s, "key")
+	key := s.Key
 	if read("key", key); site.IsKey(key) && !filepath.IsAbs(key) {
 		warn("key", "%s %s", key, relative)
 	}
-	if site.IsKey(key) && first(s, "data") != "" && cmp.Or(first(s, "targets"), first(s, "from")) == "" {
+	if site.IsKey(key) && s.Data != "" && len(s.Targets) == 0 && s.From.Name == "" {
 		warn("key", "nothing is encrypted: there is no target, and the master's own repository stays plain")
 	}
 	for _, name := range []string{"repository", "targets", "from"} {
-		for _, where := range s.Settings[name].Values {
-			key := site.Parse(where).Key
-			if read(name, key); key != "" && !regexp.MustCompile(`[?&]key=(/|%2[fF])`).MatchString(where) {
+		for _, where := range s.Values(name) {
+			key := where.Key
+			if read(name, key); key != "" && !regexp.MustCompile(`[?&]key=(/|%2[fF])`).MatchString(where.String()) {
 				warn(name, "the key in %s %s", where, relative)
 			}
 		}

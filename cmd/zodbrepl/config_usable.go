@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
@@ -30,7 +31,7 @@ func (s setting) usable(values []string) (err error) {
 	value := values[0]
 	switch s.name {
 	case "targets":
-		return checkTargets(values)
+		return checkTargets(site.ParseAll(values))
 	case "master-address":
 		return node.CheckAddresses("require-address", values)
 	case "repository":

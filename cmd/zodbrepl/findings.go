@@ -22,26 +22,26 @@ import (
 // recordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
 func recordDamage(ctx context.Context, c *common, log *slog.Logger, err error) {
 	pointToDamage(ctx, c, log, err)
-	where, damage := backend.DamageIn(err)
+	named, damage := backend.DamageIn(err)
+	where := site.Parse(named)
 	if p, ok := errors.AsType[repository.Problem](err); ok && damage == nil && fault.IsDamage(p) {
 		damage = p
 	}
 	// An error that names no repository is about the only one that the command reads, if it has no other files.
-	if where == "" && c.is.has(readsOne) {
-		where = c.repository
+	if where.Name == "" && c.is.has(readsOne) {
+		where = c.db.Repository
 	}
 	// A standby waits for a missing file: it may be on its way, and its condition reports that.
 	isPassing := errors.Is(err, repository.ErrPruned) || c.is.has(replays) && !errors.Is(damage, fault.Corrupt)
-	if damage == nil || where == "" || c.is.has(verifies) || isPassing || errors.Is(damage, fault.LaterFormat) ||
+	if damage == nil || where.Name == "" || c.is.has(verifies) || isPassing || errors.Is(damage, fault.LaterFormat) ||
 		ctx.Err() != nil {
 		return
 	}
 	known := []site.Address{c.db.From, c.db.Repository}
-	if !slices.ContainsFunc(known, site.Parse(where).Is) {
+	if !slices.ContainsFunc(known, where.Is) {
 		known = c.db.OtherCopies(shortPatience)
 	}
-	where = site.Parse(where).Among(known...).String() // with the options of its URL
-	place, failed := c.openBriefly(ctx, where, nil, log)
+	place, failed := c.openBriefly(ctx, where.Among(known...), nil, log) // with the options of its URL
 	if failed != nil {
 		log.Warn("cannot record a finding, so check does not report it", "err", failed)
 		return
@@ -56,7 +56,7 @@ func pointToDamage(ctx context.Context, c *common, log *slog.Logger, err error) 
 	if !errors.Is(err, fault.Corrupt) || c.data == "" || c.repository == "" || c.dryRun {
 		return
 	}
-	place, err := c.openBriefly(ctx, c.repository, nil, log)
+	place, err := c.openBriefly(ctx, c.db.Repository, nil, log)
 	if err == nil {
 		defer place.Close()
 		err = unrepaired.PointTo(ctx, place, site.Absolute(c.data))

@@ -101,7 +101,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	dir, err := localRepository(o.repository)
+	dir, err := localRepository(o.db.Repository)
 	if err != nil {
 		return nil, err
 	}
@@ -114,25 +114,25 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	places := append(slices.Clone(o.targets), repo)
+	places := append(slices.Clone(o.db.Targets), o.db.Repository.AsPath())
 	to.MayBegin = true
 	where, err := o.chosenTarget(repo)
 	if err != nil {
 		return nil, err
 	}
 	where = cmp.Or(where, offeredAt(ctx, o.data, dir, places))
-	if where == "" {
+	if where.Name == "" {
 		if where, err = accepting(ctx, places, to); err != nil {
 			return nil, keeping(err, "nothing was handed over")
 		}
 	}
-	place, err := transport.OpenWith(where, to)
+	place, err := transport.OpenWith(where.String(), to)
 	if err != nil {
 		return nil, err
 	}
 	defer place.Close()
 	h := handover.Options{Data: o.data, Repository: backend.Dir(repo), Place: place, Blobs: blobs,
-		PlaceName: site.Parse(where).Name,
+		PlaceName: where.Name,
 		Alone: func(ctx context.Context) (func(), error) {
 			release, err := live.StepAside(ctx, dir)
 			return release, keeping(err, "nothing was handed over")
@@ -141,7 +141,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if !sameDir(repo, where) {
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
-				Targets: []string{where}, Connect: to, Blobs: blobs.Directory, Log: log})
+				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log})
 			return keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}
@@ -157,46 +157,46 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 }
 
 // chosenTarget returns --to with its key. The bare name of a target, which an offer has, stands for its whole URL.
-func (o *handoverOptions) chosenTarget(repo string) (string, error) {
-	if o.to == "" || sameDir(repo, o.to) {
-		return o.to, nil
-	}
+func (o *handoverOptions) chosenTarget(repo string) (site.Address, error) {
 	to := site.Parse(o.to)
+	if o.to == "" || sameDir(repo, to) {
+		return to, nil
+	}
 	if o.to == to.Name {
 		to = to.Among(o.db.Targets...)
 	}
 	chosen, err := o.db.AsTargets(to)
-	return cmp.Or(site.Texts(chosen)...), err
+	return cmp.Or(chosen...), err
 }
 
-// offeredAt returns the one of several places at which the last entry of this master offers its role; "" for none.
+// offeredAt returns the one of several places at which the last entry of this master offers its role, if any.
 // The handover reports what cannot be read.
-func offeredAt(ctx context.Context, data string, own backend.Dir, places []string) string {
+func offeredAt(ctx context.Context, data string, own backend.Dir, places []site.Address) (none site.Address) {
 	m, err := node.OfMaster(ctx, data, repository.ReadLog(own))
 	if err != nil || m.Last.Entry == nil || m.Last.Kind != history.Offered {
-		return ""
+		return none
 	}
 	if st, _, _ := node.ReadState(data); st.Role == node.Promoted && st.Epoch() > m.Epoch() {
-		return "" // it was promoted since
+		return none // it was promoted since
 	}
 	for _, where := range places {
-		if history.Printable(site.Parse(where).Name) == site.Parse(m.Last.Offer.Target).Name {
+		if history.Printable(where.Name) == site.Parse(m.Last.Offer.Target).Name {
 			return where
 		}
 	}
-	return ""
+	return none
 }
 
 // accepting returns the first of several places with a standby that accepts the role. If there is none, it returns
 // the first with any standby, whose reason the handover reports, or else the first.
-func accepting(ctx context.Context, places []string, to transport.Options) (string, error) {
+func accepting(ctx context.Context, places []site.Address, to transport.Options) (site.Address, error) {
 	if len(places) == 1 {
 		return places[0], nil
 	}
 	var unknown error
-	followed := ""
+	var followed site.Address
 	for _, where := range places {
-		place, err := transport.OpenWith(where, to)
+		place, err := transport.OpenWith(where.String(), to)
 		if err == nil {
 			var standbys []repository.StandbyStatus
 			standbys, _, err = repository.ReadStandbyStatuses(ctx, place)
@@ -205,7 +205,7 @@ func accepting(ctx context.Context, places []string, to transport.Options) (stri
 				slices.ContainsFunc(standbys, func(a repository.StandbyStatus) bool { return a.Acceptance != "" }) {
 				return where, nil
 			}
-			if followed == "" && !backend.AbilitiesOf(place).Has(backend.IsArchive) &&
+			if followed.Name == "" && !backend.AbilitiesOf(place).Has(backend.IsArchive) &&
 				slices.ContainsFunc(standbys, repository.StandbyStatus.IsStandby) {
 				followed = where
 			}
@@ -215,9 +215,9 @@ func accepting(ctx context.Context, places []string, to transport.Options) (stri
 	return cmp.Or(followed, places[0]), unknown
 }
 
-func sameDir(repo, where string) bool {
+func sameDir(repo string, where site.Address) bool {
 	a, err1 := os.Stat(repo)
-	b, err2 := os.Stat(site.Parse(where).Local())
+	b, err2 := os.Stat(where.Local())
 	return err1 == nil && err2 == nil && os.SameFile(a, b)
 }
 

@@ -84,6 +84,7 @@ type initDatabase struct {
 	Level      monitor.Level     `json:"level"`
 	Findings   []monitor.Finding `json:"findings"`
 
+	targets  []site.Address // Targets, parsed
 	owner    dataOwner
 	isMaster bool // there is a Data.fs, and it is no standby's
 	takeOver bool // its first backup needs --take-over

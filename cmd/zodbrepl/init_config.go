@@ -130,7 +130,7 @@ func (s *setup) policyText(has config.Storage) (text string) {
 		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
 			used, s.Config)
 	}
-	isRemote := slices.ContainsFunc(s.Databases[0].Targets, func(t string) bool { return site.Parse(t).Dir == "" })
+	isRemote := s.hasTarget(func(a site.Address) bool { return a.Dir == "" })
 	if isRemote && used == "" {
 		s.warn("a target on another host may have earlier backups, so prune-targets is off; review the retention in "+
 			"%s, then turn it on, or prune on that host", s.Config)
@@ -144,10 +144,10 @@ func (s *setup) usedPlace() string {
 	for _, db := range s.Databases {
 		places := []string{db.Repository}
 		if db.isMaster { // a standby expects the master's backups there
-			places = append(places, db.Targets...)
+			places = append(places, db.localTargets()...)
 		}
-		for _, place := range places {
-			if dir := site.Parse(place).Dir; dir != "" && !isUnused(dir) {
+		for _, dir := range places {
+			if !isUnused(dir) {
 				return dir
 			}
 		}

@@ -50,24 +50,40 @@ func (s *setup) choosePlaces(ctx context.Context) (err error) {
 		for _, target := range s.targets {
 			db.Targets = append(db.Targets, s.partOf(target, db))
 		}
-		db.From = sharedTarget(db.Targets)
+		db.targets = site.ParseAll(db.Targets)
+		db.From = sharedTarget(db.targets)
 	}
 	return cmp.Or(err, s.chooseKey())
 }
 
 // sharedTarget returns the target that a standby can follow under the same name: a directory, or else a bucket.
-func sharedTarget(targets []string) (bucket string) {
-	for _, target := range targets {
-		switch a := site.Parse(target); {
+func sharedTarget(targets []site.Address) (bucket string) {
+	for _, a := range targets {
+		switch {
 		case a.Dir != "" && a.DecidesKey():
-			return target
+			return a.String()
 		case a.Dir != "":
 			return a.Dir
 		case a.IsBucket:
-			bucket = cmp.Or(bucket, target)
+			bucket = cmp.Or(bucket, a.String())
 		}
 	}
 	return bucket
+}
+
+// hasTarget reports whether the databases have such a target. They all have the same kinds.
+func (s *setup) hasTarget(is func(site.Address) bool) bool {
+	return slices.ContainsFunc(s.Databases[0].targets, is)
+}
+
+// localTargets returns the directories of the targets on this host.
+func (db *initDatabase) localTargets() (dirs []string) {
+	for _, a := range db.targets {
+		if a.Dir != "" {
+			dirs = append(dirs, a.Dir)
+		}
+	}
+	return dirs
 }
 
 // chooseKey gives each database the key of --key.
@@ -231,8 +247,8 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 		if len(s.Databases) == 1 {
 			break
 		}
-		for _, target := range db.Targets {
-			if err := s.makeInTarget(ctx, site.Parse(target).Dir, db.owner); err != nil {
+		for _, target := range db.targets {
+			if err := s.makeInTarget(ctx, target.Dir, db.owner); err != nil {
 				s.warn("cannot create %s; create it as the user %s: %s", target, db.owner.name, err)
 			}
 		}

@@ -54,9 +54,9 @@ func (s *setup) unitObstacle() string {
 		if site.IsKey(db.Key) && (isInside(resolved(db.Key), "/tmp") || isInside(resolved(db.Key), "/var/tmp")) {
 			return "their sandbox hides " + db.Key + " (see PrivateTmp)"
 		}
-		for _, path := range append([]string{db.Data, db.Blobs, db.Repository}, db.Targets...) {
+		for _, path := range append([]string{db.Data, db.Blobs, db.Repository}, db.localTargets()...) {
 			for dir := range strings.FieldsSeq("/home /root /run/user /usr /etc /boot /tmp /var/tmp") {
-				if site.Parse(path).Dir != "" && isInside(resolved(path), dir) {
+				if path != "" && isInside(resolved(path), dir) {
 					return "their sandbox protects " + dir + " (see ProtectHome, ProtectSystem and PrivateTmp)"
 				}
 			}
@@ -71,7 +71,7 @@ func (s *setup) addSteps(units bool) {
 		s.warn("the systemd units need systemctl edit before you use them: %s", obstacle)
 		units = false
 	}
-	if units && slices.ContainsFunc(s.targets, func(t string) bool { return site.Parse(t).IsBucket }) {
+	if units && s.hasTarget(func(a site.Address) bool { return a.IsBucket }) {
 		s.warn("the systemd units do not get the AWS variables of this shell: put them into " +
 			"/etc/zodbrepl/environment, or use ~zope/.aws/credentials or a role")
 	}
@@ -90,14 +90,14 @@ func (s *setup) addSteps(units bool) {
 	}
 	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status)
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
-	if site.IsKey(s.key) || slices.ContainsFunc(s.targets, func(t string) bool { return site.Parse(t).Key != "" }) {
+	if site.IsKey(s.key) || s.hasTarget(func(a site.Address) bool { return a.Key != "" }) {
 		install.Instruction += " Copy recovery.key there, and give its path as the key."
 	}
 	switch {
 	case len(s.targets) == 0:
 		s.OnStandby = []initStep{{Instruction: "A standby needs a copy of the backups: add targets and from to " +
 			s.Config + "."}}
-	case site.Parse(main.From).IsBucket:
+	case main.From != "" && main.localTargets() == nil: // it is a bucket
 		s.OnStandby = []initStep{install,
 			{"Set up the credentials of the bucket, and write the configuration.", []string{s.initLine(s.targets...)}},
 			follow, status}

@@ -135,7 +135,7 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		if i == 0 && where.Name == "" {
 			continue
 		}
-		place, err := o.openBriefly(ctx, where.String(), o.probes, o.log)
+		place, err := o.openBriefly(ctx, where, o.probes, o.log)
 		if err != nil {
 			return s, err
 		}
@@ -150,7 +150,7 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		if st.Role != node.Standby {
 			from = from.Among(o.db.Targets...) // a master may no longer have the key with which it followed
 		}
-		place, err := o.openBriefly(ctx, from.String(), o.probes, o.log)
+		place, err := o.openBriefly(ctx, from, o.probes, o.log)
 		if err != nil {
 			return s, err
 		}

@@ -17,7 +17,7 @@ func unclearedFinding(o options, log func() *slog.Logger) func(context.Context) 
 	if !c.is.has(vouches) || o.mode().plan {
 		return nil
 	}
-	local, remote := monitor.StatusOptions{Blobs: c.blobs}, []string(nil)
+	local, remote := monitor.StatusOptions{Blobs: c.blobs}, []site.Address(nil)
 	if c.use.Has(site.Ships) || c.repository == "" { // the others vouch for their repository only
 		local.Data = c.data
 	}
@@ -27,10 +27,10 @@ func unclearedFinding(o options, log func() *slog.Logger) func(context.Context) 
 		case dir != "":
 			local.Places = append(local.Places, monitor.Place{Source: backend.Dir(dir), Local: dir})
 		case i == 0 || cmp.Or(c.ping, c.webhook, c.notify) != "": // else a second connection is not worth its time
-			remote = append(remote, where.String())
+			remote = append(remote, where)
 		}
 	}
-	readRemote := func(ctx context.Context, where string) error {
+	readRemote := func(ctx context.Context, where site.Address) error {
 		place, err := c.openBriefly(ctx, where, nil, log())
 		if err != nil {
 			return err

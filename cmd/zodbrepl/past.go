@@ -38,7 +38,7 @@ func searchedRepository(c *common, probes *timeout.Probes, log *slog.Logger) mon
 			return nil, nil, fault.New(fault.Usage, "no repository is known for this database").
 				Remedy("give the repository with --repository, or in the configuration")
 		}
-		place, err := c.openBriefly(ctx, where.String(), probes, log)
+		place, err := c.openBriefly(ctx, where, probes, log)
 		return place, c.shownOptions(where), err
 	}
 }
@@ -62,7 +62,7 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 	if where.Name == "" {
 		return monitor.SkimPast(ctx, c.data, nil, next, time.Now()), nil
 	}
-	place, err := c.openBriefly(ctx, where.String(), probes, log)
+	place, err := c.openBriefly(ctx, where, probes, log)
 	if err != nil {
 		return monitor.Past{}, err
 	}
@@ -76,7 +76,7 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 // nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says
 // what to keep.
 func nextPrune(c *common) (retention.Options, error) {
-	o, err := pruneOptionsFor(c, c.repository)
+	o, err := pruneOptionsFor(c, c.db.Repository)
 	if err != nil {
 		return retention.Options{}, err
 	}

@@ -79,15 +79,15 @@ func (c *common) openUnsealed(where string, log *slog.Logger) (backend.Place, er
 var shortPatience = 10 * time.Second
 
 // openBriefly is open for such a command. One that asks repeatedly has probes, and others nil.
-func (c *common) openBriefly(ctx context.Context, where string, probes *timeout.Probes,
+func (c *common) openBriefly(ctx context.Context, where site.Address, probes *timeout.Probes,
 	log *slog.Logger) (backend.Place, error) {
 	o, err := c.connect(log)
 	if err != nil {
 		return nil, err
 	}
 	o.Timeout = shortPatience
-	place, err := transport.OpenWith(where, o)
-	dir := site.Parse(where).Local()
+	place, err := transport.OpenWith(where.String(), o)
+	dir := where.Local()
 	if err == nil && probes != nil && dir != "" && !probes.Responds(ctx, dir, shortPatience) {
 		return unresponsive{place}, nil
 	}
@@ -112,8 +112,8 @@ func (u unresponsive) Open(context.Context, string) (io.ReadCloser, error) { ret
 
 // localRepository returns the repository of a command that reads or writes it on this host. A URL is no path: it would
 // name a directory on the same disk.
-func localRepository(where string) (backend.Dir, error) {
-	a := site.Parse(where)
+func localRepository(a site.Address) (backend.Dir, error) {
+	where := a.String()
 	if !a.IsURL {
 		return backend.Dir(where), nil
 	}

@@ -113,11 +113,11 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 		return nil, err
 	}
 	if o.repository != "" {
-		if p.Repository, err = localRepository(o.repository); err != nil {
+		if p.Repository, err = localRepository(o.db.Repository); err != nil {
 			return nil, err
 		}
 	}
-	if own := o.db.Configured.Repository.String(); own != "" {
+	if own := o.db.Configured.Repository; own.Name != "" {
 		place, err := o.openBriefly(ctx, own, nil, p.Log)
 		if err != nil {
 			return nil, err

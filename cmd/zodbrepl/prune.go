@@ -73,8 +73,8 @@ type pruneOptions struct {
 	keepWithin, quarantineAge          optional
 	cutChains, orphans, ignoreStandbys bool
 	ignoreDamage                       bool
-	origin                             backend.Dir // of the command that the prune follows; no flag sets it
-	targets                            []string    // of that command
+	origin                             backend.Dir    // of the command that the prune follows; no flag sets it
+	targets                            []site.Address // of that command
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
@@ -142,7 +142,7 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding) {
 	targets := o.targets
 	if shipped, err := o.db.Shipped(); err == nil && len(targets) == 0 {
-		targets = site.Texts(shipped)
+		targets = shipped
 	}
 	for _, where := range targets {
 		limited, cancel := clock.Within(ctx, shortPatience)
@@ -174,9 +174,9 @@ func (o *pruneOptions) policy() (p retention.Options, err error) {
 
 // pruneOptionsFor returns the options that zodbrepl prune would have now for a repository or a target of the database
 // of another command. What to keep is in the environment or in the configuration.
-func pruneOptionsFor(c *common, where string) (*pruneOptions, error) {
+func pruneOptionsFor(c *common, where site.Address) (*pruneOptions, error) {
 	o, err := resolve[*pruneOptions](pruneCommand(), c)
-	o.repository, o.db.Repository = where, site.Parse(where)
+	o.repository, o.db.Repository = where.String(), where
 	return o, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -33,9 +34,9 @@ type dailyPrune struct {
 }
 
 // ofRepository is the daily prune of the repository after a backup.
-func (d dailyPrune) ofRepository(ctx context.Context, targets []string) error {
-	log := d.out.logger()
-	err := d.onceADay(ctx, string(d.repo), func() error { return d.prune(ctx, string(d.repo), false, targets...) })
+func (d dailyPrune) ofRepository(ctx context.Context) error {
+	log, own := d.out.logger(), d.after.db.Repository.AsPath()
+	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
 		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
@@ -54,12 +55,13 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 	limited, cancel := clock.Within(ctx, targetsLimit)
 	defer cancel()
 	log := d.out.logger()
-	for _, r := range shipped {
-		if r.Error != "" || limited.Err() != nil {
+	for _, target := range d.after.db.Targets {
+		isDone := func(r transport.TargetResult) bool { return r.Target == target.String() && r.Error == "" }
+		if !slices.ContainsFunc(shipped, isDone) || limited.Err() != nil {
 			continue
 		}
-		err := d.onceADay(ctx, r.Target, func() error {
-			err := d.prune(limited, r.Target, true)
+		err := d.onceADay(ctx, target, func() error {
+			err := d.prune(limited, target, true)
 			if err != nil && limited.Err() != nil { // it counts as done, or no other target would get its turn
 				return context.Cause(limited)
 			}
@@ -67,26 +69,26 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 		})
 		switch {
 		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
-			log.Info("prune of a target skipped: the next run retries", "target", r.Target, "err", err)
+			log.Info("prune of a target skipped: the next run retries", "target", target, "err", err)
 		case err != nil:
-			log.Warn("a target was not pruned: zodbrepl prune -r on its own host shows why", "target", r.Target,
+			log.Warn("a target was not pruned: zodbrepl prune -r on its own host shows why", "target", target,
 				"err", err)
 		}
 	}
 }
 
-func (d dailyPrune) onceADay(ctx context.Context, where string, prune func() error) error {
-	return retention.OncePerDay(ctx, d.repo, site.Parse(where).Name, d.out.logger(), prune)
+func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func() error) error {
+	return retention.OncePerDay(ctx, d.repo, where.Name, d.out.logger(), prune)
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
-func (d dailyPrune) prune(ctx context.Context, where string, brief bool, targets ...string) error {
+func (d dailyPrune) prune(ctx context.Context, where site.Address, brief bool) error {
 	o, err := pruneOptionsFor(d.after, where)
 	if err != nil {
 		return err
 	}
 	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
-	o.targets = targets
+	o.targets = d.after.db.Targets
 	o.brief, o.origin, out.stdout, out.json = brief, d.repo, io.Discard, false
 	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
 }

@@ -56,13 +56,14 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		}
 		r := &repozo{repozoOptions: o, stdout: stdout, stderr: stderr,
 			log: slog.New(newHandler(stderr, "text", level))}
+		db := o.paths().db
 		if err = worksOn(runtime.GOOS, repozoCommand(), os.Geteuid()); err == nil {
-			r.dir, err = localRepository(o.repository)
+			r.dir, err = localRepository(db.Repository)
 		}
 		if err == nil {
 			defer warnOfForeignFiles(r.log)()
 			if err = r.run(ctx); o.recover && r.hasLog() {
-				recordDamage(ctx, &common{is: readsOne, repository: r.dir.String()}, r.log, err)
+				recordDamage(ctx, &common{is: readsOne, db: db}, r.log, err)
 			}
 		}
 	}

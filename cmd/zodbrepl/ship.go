@@ -97,10 +97,10 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if len(o.targets) == 0 {
 		return nil, fault.New(fault.Usage, "ship: --to is required")
 	}
-	if err := checkTargets(o.targets); err != nil {
+	if err := checkTargets(o.db.Targets); err != nil {
 		return nil, err
 	}
-	repo, err := localRepository(o.repository)
+	repo, err := localRepository(o.db.Repository)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return nil, err
 	}
 	if o.begin {
-		return beginTargets(ctx, o.targets, to, out)
+		return beginTargets(ctx, o.db.Targets, to, out)
 	}
 	results, err := ship(ctx, out, transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all,
 		Anew: o.anew, Findings: true})
@@ -125,17 +125,17 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 
 // beginTargets writes a probe to each target. The first write creates the marker by which a reader tells an empty
 // prefix from a mistyped one.
-func beginTargets(ctx context.Context, targets []string, to transport.Options, out *console) (any, error) {
+func beginTargets(ctx context.Context, targets []site.Address, to transport.Options, out *console) (any, error) {
 	var results []transport.TargetResult
 	to.MayBegin = true
 	for _, where := range targets {
-		place, err := transport.OpenWith(where, to)
+		place, err := transport.OpenWith(where.String(), to)
 		if err != nil {
 			return nil, err
 		}
 		defer place.Close()
-		if dir := site.Parse(where).Dir; dir != "" {
-			err = durable.MustBeMounted(dir)
+		if where.Dir != "" {
+			err = durable.MustBeMounted(where.Dir)
 		}
 		if err == nil {
 			_, _, err = backend.Probe(ctx, place)
@@ -143,7 +143,7 @@ func beginTargets(ctx context.Context, targets []string, to transport.Options, o
 		if err != nil {
 			return nil, keeping(err, "no backup was sent")
 		}
-		results = append(results, transport.TargetResult{Target: where})
+		results = append(results, transport.TargetResult{Target: where.String()})
 	}
 	return results, out.report(results, func(w io.Writer) {
 		for _, r := range results {
@@ -152,17 +152,14 @@ func beginTargets(ctx context.Context, targets []string, to transport.Options, o
 	})
 }
 
-func checkTargets(targets []string) error {
-	given := map[string]bool{}
-	for _, t := range targets {
-		if err := transport.CheckTarget(t); err != nil {
+func checkTargets(targets []site.Address) error {
+	for i, t := range targets {
+		if err := transport.CheckTarget(t.String()); err != nil {
 			return err
 		}
-		name := site.Parse(t).Name
-		if given[name] {
+		if slices.ContainsFunc(targets[:i], t.Is) {
 			return fault.New(fault.Usage, "target %s is given twice", t).Keeping("nothing was done")
 		}
-		given[name] = true
 	}
 	return nil
 }

@@ -114,3 +114,20 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 		}
 	})
 }
+
+// The text of a repository or a target is parsed where it enters the program. From there on it is a site.Address.
+func TestNoCommandParsesAnAddressAgain(t *testing.T) {
+	entries := map[string]int{
+		"database.go": 3, "diff.go": 1, "handover.go": 2, "repozo.go": 1, // options; the stored offer of a handover
+		"config_check.go": 2, "config_usable.go": 1, "init_places.go": 3, // values that are checked or composed
+		"advice.go": 1, "advice_draft.go": 1, "findings.go": 1, // in errors
+		"preflight.go": 1, "recover.go": 1, // names that a package returns
+	}
+	found := map[string]int{}
+	qualifiedNames(t, func(file, name string) {
+		if name == "site.Parse" || name == "site.ParseAll" {
+			found[filepath.Base(file)]++
+		}
+	})
+	require.Equal(t, entries, found, "pass the site.Address that the database has")
+}

@@ -65,6 +65,14 @@ func (a Address) Local() string {
 	return a.Dir
 }
 
+// AsPath returns a Local directory as a path, without the options that its URL may have.
+func (a Address) AsPath() Address {
+	if a.IsURL && a.Local() != "" {
+		return Parse(a.Dir)
+	}
+	return a
+}
+
 // DecidesKey reports whether the URL has the option key, be it a file or none.
 func (a Address) DecidesKey() bool { return a.text != a.bare }
 

@@ -143,11 +143,11 @@ func (k Known) For(use Use) Settings {
 // Copies returns all repositories of the database, the own one first.
 func (k Known) Copies() []Address { return append(k.Addresses(), k.Read, k.Shipper) }
 
-// Values returns the paths or URLs of a setting.
-func (s Settings) Values(setting string) []string {
-	all := map[string][]string{"data": {s.Data}, "blobs": {s.Blobs}, "repository": {s.Repository.text},
-		"from": {s.From.text}, "targets": Texts(s.Targets)}
-	return slices.DeleteFunc(all[setting], func(value string) bool { return value == "" })
+// Values returns the paths or URLs of a setting. Those of data and blobs have only their text.
+func (s Settings) Values(setting string) []Address {
+	all := map[string][]Address{"data": {{text: s.Data}}, "blobs": {{text: s.Blobs}}, "repository": {s.Repository},
+		"from": {s.From}, "targets": slices.Clone(s.Targets)}
+	return slices.DeleteFunc(all[setting], func(a Address) bool { return a.text == "" })
 }
 
 // IsSealed reports whether the key of an address is a writer.key, which cannot decrypt transactions or blobs.
