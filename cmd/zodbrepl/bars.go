@@ -22,7 +22,7 @@ func (c *console) newBars() *bars {
 	if !isTerminal(c.stderr) || c.json {
 		return nil
 	}
-	return &bars{mpb.New(mpb.WithOutput(c.stderr), mpb.WithRefreshRate(barTick))}
+	return &bars{mpb.New(mpb.WithOutput(fileOf(c.stderr)), mpb.WithRefreshRate(barTick))}
 }
 
 // logWriter writes log lines above the bars while bars are shown.

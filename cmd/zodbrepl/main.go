@@ -25,10 +25,11 @@ import (
 // returns, as one to a silent file system, nobody would see the signal.
 func init() { runtime.LockOSThread() }
 
-func main() { exitAfter(runUntil) }
+// program is the work of the process. Tests add a review of its output.
+var program = runUntil
 
-// exitAfter runs the program under supervision, and ends the process with its exit code.
-func exitAfter(program func(ctx context.Context, args []string, stdout, stderr io.Writer) int) {
+// main runs the program under supervision, and ends the process with its exit code.
+func main() {
 	if os.Getenv("GOGC") == "" {
 		collectLater()
 	}

@@ -44,8 +44,8 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	program := func() { exitAfter(reviewed) }
-	programs := map[string]func(){"zodbrepl": program, "repozo": program, "zeo": zeoMain, "fakessh": fakeSSH,
+	program = reviewed
+	programs := map[string]func(){"zodbrepl": main, "repozo": main, "zeo": zeoMain, "fakessh": fakeSSH,
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {
 		time.Local = time.UTC // as in the scripts

@@ -33,11 +33,17 @@ type console struct {
 
 // isTerminal reports whether w is a terminal, which a person reads.
 func isTerminal(w io.Writer) bool {
-	if h, ok := w.(*headed); ok {
-		w = h.Writer
+	f := fileOf(w)
+	return f != nil && term.IsTerminal(int(f.Fd()))
+}
+
+// fileOf returns the file that w is or wraps, or nil.
+func fileOf(w io.Writer) *os.File {
+	if wrapper, ok := w.(interface{ Unwrap() io.Writer }); ok {
+		return fileOf(wrapper.Unwrap())
 	}
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
+	f, _ := w.(*os.File)
+	return f
 }
 
 // report prints a result as JSON with --json, else through text.

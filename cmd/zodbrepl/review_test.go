@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,44 +13,41 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"testing"
-
-	"github.com/stretchr/testify/require"
+	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/journald"
 )
 
 // Every run of the program in these tests, in a process of its own or not, is reviewed: each command in a next step
 // that it prints must work as it is printed. A fault fails the package, so a next step needs no test of its own.
+//
+// scripts/interop/built compiles this file into the program that the tests in scripts/ run. So it uses nothing of the
+// other tests.
+
+// reviewLimit is a watchdog against a hang.
+const reviewLimit = 2 * time.Minute
 
 // reviewVariable names the file that collects the faults from all processes.
 const reviewVariable = "STEP_REVIEW"
 
 var reviewFile = os.Getenv(reviewVariable)
 
-// reviewing runs the tests, and fails if one of them has provoked a next step with a fault.
-type reviewing struct{ *testing.M }
-
-func (m reviewing) Run() int {
-	f, err := os.CreateTemp("", "review")
-	if err != nil {
-		panic(err)
+// The tests in scripts/ replace the environment, so their file is beside the program.
+func init() {
+	self, _ := os.Executable()
+	if _, err := os.Stat(self + ".review"); err == nil {
+		reviewFile, program = self+".review", reviewed
 	}
-	defer os.Remove(f.Name())
-	reviewFile = f.Name()
-	os.Setenv(reviewVariable, reviewFile)
-	code := m.M.Run()
-	if faults, err := io.ReadAll(f); err != nil || len(faults) > 0 {
-		fmt.Printf("--- FAIL: next steps that do not work as printed (%v)\n%s", err, faults)
-		return 1
-	}
-	return code
 }
 
 // reviewed is runUntil with the review.
 func reviewed(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	var printed excerpt
 	code := runUntil(ctx, args, printed.tee(stdout), printed.tee(stderr))
+	if printed.String() == "" || isTraced() {
+		return code
+	}
 	faults := review(args, printed.String())
 	if faults == nil {
 		return code
@@ -65,27 +63,52 @@ func reviewed(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	return code
 }
 
-// excerpt keeps what a run prints, except for a Data.fs.
-type excerpt struct{ output }
-
-// tee copies what is written to w. A terminal or the journal must stay one, and is not reviewed.
-func (e *excerpt) tee(w io.Writer) io.Writer {
-	if isTerminal(w) || os.Getenv("JOURNAL_STREAM") != "" {
-		return w
-	}
-	return io.MultiWriter(w, writerFunc(func(b []byte) (int, error) {
-		if slices.Contains(b, 0) {
-			return len(b), nil
-		}
-		return e.Write(b)
-	}))
+// isTraced reports whether a test counts the system calls of this process or lets them fail, also those of a review.
+func isTraced() bool {
+	status, err := os.ReadFile("/proc/self/status")
+	return err == nil && !bytes.Contains(status, []byte("TracerPid:\t0\n"))
 }
 
-type writerFunc func([]byte) (int, error)
+// excerpt keeps what a run prints from its first next step on, up to maxExcerpt bytes: tests measure memory.
+type excerpt struct {
+	mu   sync.Mutex
+	text []byte
+}
 
-func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+const maxExcerpt = 1 << 20
+
+// String returns the text without the journal's priorities and a terminal's colours.
+func (e *excerpt) String() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return markup.ReplaceAllString(string(e.text), "")
+}
+
+// tee copies what is written to w. A terminal or the journal stays one.
+func (e *excerpt) tee(w io.Writer) io.Writer {
+	return journald.Wrap(w, func(w io.Writer) io.Writer { return teed{w, e} })
+}
+
+type teed struct {
+	w  io.Writer
+	to *excerpt
+}
+
+func (t teed) Unwrap() io.Writer { return t.w }
+
+func (t teed) Write(b []byte) (int, error) {
+	// Neither a Data.fs nor the screen of status --watch, which cuts off what does not fit.
+	isText := bytes.IndexByte(b, 0) < 0 && !bytes.HasPrefix(b, []byte("\x1b[H"))
+	t.to.mu.Lock()
+	if isText && len(t.to.text) < maxExcerpt && (t.to.text != nil || bytes.Contains(b, []byte("next"))) {
+		t.to.text = append(t.to.text, b...)
+	}
+	t.to.mu.Unlock()
+	return t.w.Write(b)
+}
 
 var (
+	markup     = regexp.MustCompile(`(?m)^<\d>|\x1b\[[\d;]*m`)
 	quotedStep = regexp.MustCompile(`(?:\b(next)=|"(next\w*|msg)": ?)("(?:[^"\\]|\\.)*")`)
 	textStep   = regexp.MustCompile(`(?m)^ *next:? +(.*(?:\n(?:    +\S|  zodbrepl |  for ).*)*)`)
 	commandAt  = regexp.MustCompile(`\bzodbrepl ([a-z-]+)`)
@@ -175,7 +198,7 @@ func review(args []string, printed string) (faults []string) {
 
 // optionsOf resolves a command line as the program does, and returns the options for each database.
 func optionsOf(args []string) (all []*common, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), reviewLimit)
 	defer cancel()
 	if args = commandFirst(args); commandOf(args).ownShortHelp != "" {
 		o, err := parseRepozo(args[2:])
@@ -256,7 +279,7 @@ func (p printedCommand) checkDatabase(d *draft, c, run *common) error {
 		return errors.New("it has no target")
 	case p.use.Has(site.Ships) && c.db.Repository.Local() == "":
 		return errors.New("its repository is not a plain directory")
-	case p.use.Has(site.Repairs) && c.data == "" && c.db.OtherCopies(patience) == nil:
+	case p.use.Has(site.Repairs) && c.data == "" && c.db.OtherCopies(reviewLimit) == nil:
 		return errors.New("it knows no other copy")
 	case c.storage != "" && run.storage != "" && c.storage != run.storage,
 		c.data != "" && run.data != "" && !d.has("data") && !site.IsSamePath(c.data, run.data):
@@ -274,32 +297,4 @@ func (p printedCommand) checkDatabase(d *draft, c, run *common) error {
 		}
 	}
 	return nil
-}
-
-func TestTheReviewFindsEachKindOfFault(t *testing.T) {
-	t.Chdir(t.TempDir())
-	said(t, 0, "keygen -o keys")
-	run := strings.Fields("zodbrepl backup -f /Data.fs -r /own --ship s3://b/p?region=x --key keys/writer.key")
-	for step, want := range map[string]string{
-		"run zodbrepl backup --full -f /Data.fs -r /own, then wait": "",
-		"zodbrepl verify reads everything":                          "",
-		`one\x0aanother`:                                            "an escaped line break",
-		"zodbrepl list -r /own --unknown":                           "unknown option",
-		"zodbrepl repair -r /own":                                   "no other copy",
-		"zodbrepl rejoin":                                           "--data is required",
-		"zodbrepl ship --anew -r /own":                              "it has no target",
-		"zodbrepl ship -r sftp://h/x --to /own":                     "not a plain directory",
-		"zodbrepl recover -r /own -o FILE":                          "nothing says what to give",
-		"zodbrepl list -r REPOSITORY\n    for REPOSITORY, give one": "the run knows",
-		"zodbrepl list -r s3://b/p?region=x":                        "has lost its key",
-		"zodbrepl drill -r s3://b/p?region=x --key keys/writer.key": "cannot decrypt",
-		"on the standby: zodbrepl status --config /z":               "another host gets",
-	} {
-		for _, printed := range []string{"  next: " + step, fmt.Sprintf("level=WARN next=%q", step)} {
-			faults := strings.Join(review(run, printed), "\n")
-			require.Contains(t, faults, want, printed)
-			require.Equal(t, want == "", faults == "", faults)
-		}
-	}
-	require.NotEmpty(t, review(strings.Fields("zodbrepl recover --if-missing -r /own -o /x"), "next: give --at 03f6"))
 }

@@ -39,7 +39,7 @@ type screen struct {
 func screenOf(out io.Writer) screen {
 	t := screen{out: out}
 	if isTerminal(out) {
-		t.file = out.(*os.File)
+		t.file = fileOf(out)
 		t.places = os.Getenv("TERM") != "dumb" && os.Getenv("TERM") != ""
 		t.colours = t.places && os.Getenv("NO_COLOR") == ""
 	}

@@ -83,6 +83,9 @@ type headed struct {
 	later bytes.Buffer // until then
 }
 
+// Unwrap is for fileOf.
+func (h *headed) Unwrap() io.Writer { return h.Writer }
+
 func (h *headed) Write(b []byte) (int, error) {
 	if h.waits {
 		return h.later.Write(b)
