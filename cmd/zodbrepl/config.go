@@ -118,7 +118,11 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 		plain.Fprintf(w, "%s: %s, %s\n", cmp.Or(file.Path, "environment"),
 			fault.Count(len(file.Storages), "database"), found)
 		if len(file.Storages) > 0 {
-			fmt.Fprintln(w, "  next: before going live, run zodbrepl check --preflight on each host")
+			check := fault.Run("check", "--preflight")
+			if path := o.advisor().config; path != "" {
+				check = check.With("--config", path)
+			}
+			printNext(w, "  ", "before going live, run "+check.String()+" on each host")
 		}
 	}))
 }

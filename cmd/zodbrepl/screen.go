@@ -34,6 +34,7 @@ type screen struct {
 	out             io.Writer
 	file            *os.File // nil: it is none
 	colours, places bool     // what it can do
+	isOccupied      bool     // the terminal does not break lines
 }
 
 func screenOf(out io.Writer) screen {
@@ -62,7 +63,8 @@ func (t screen) text(rows []row) string {
 			label = fmt.Sprintf("\x1b[%sm%s\x1b[0m", r.colour, label)
 		}
 		text := plain.Line(r.text)
-		if width-labelWidth >= narrow {
+		// A command in a next step can be pasted only if the terminal has broken its line.
+		if width-labelWidth >= narrow && (r.label != "next" || t.isOccupied) {
 			text = strings.Join(wrap(text, width-labelWidth), "\n"+strings.Repeat(" ", labelWidth))
 		}
 		b.WriteString(strings.TrimRight(label+strings.Repeat(" ", pad+1)+text, " ") + "\n")
@@ -84,6 +86,7 @@ func (t screen) occupy() (leave func()) {
 
 // replace shows rows in place of those before. What does not fit is left out at the end.
 func (t screen) replace(rows []row) {
+	t.isOccupied = t.places
 	text := t.text(rows)
 	if !t.places {
 		fmt.Fprintln(t.out, text)

@@ -53,7 +53,9 @@ func TestStatusAtATerminalIsColouredAndAsWideAsThat(t *testing.T) {
 	t.Setenv("NO_COLOR", "1")
 	plain := shownAt(t, 60, 24)
 	require.NotContains(t, plain, "\x1b")
-	require.Contains(t, plain, "\nnext       check that zodbrepl backup runs, and read its log\n           messages\n")
+	require.Contains(t, plain, "two:\n           ")
+	require.Contains(t, plain, "\nnext       check that zodbrepl backup runs, and read its log messages\n",
+		"a command with a line break cannot be pasted")
 	t.Setenv("NO_COLOR", "")
 	t.Setenv("TERM", "dumb")
 	free := regexp.MustCompile(`[\d.]+ .iB\s+free`) // others write to that disk, too
