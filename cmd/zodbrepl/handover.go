@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -138,7 +137,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 			return release, keeping(err, "nothing was handed over")
 		},
 		Standby: o.standby, Wait: o.wait, DryRun: o.dryRun, Version: version, Log: log}
-	if !sameDir(repo, where) {
+	if !site.IsSamePath(repo, where.Local()) {
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
 				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log})
@@ -159,7 +158,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 // chosenTarget returns --to with its key. The bare name of a target, which an offer has, stands for its whole URL.
 func (o *handoverOptions) chosenTarget(repo string) (site.Address, error) {
 	to := site.Parse(o.to)
-	if o.to == "" || sameDir(repo, to) {
+	if o.to == "" || site.IsSamePath(repo, to.Local()) {
 		return to, nil
 	}
 	if o.to == to.Name {
@@ -213,12 +212,6 @@ func accepting(ctx context.Context, places []site.Address, to transport.Options)
 		unknown = errors.Join(unknown, err)
 	}
 	return cmp.Or(followed, places[0]), unknown
-}
-
-func sameDir(repo string, where site.Address) bool {
-	a, err1 := os.Stat(repo)
-	b, err2 := os.Stat(where.Local())
-	return err1 == nil && err2 == nil && os.SameFile(a, b)
 }
 
 func (o *handoverOptions) print(w io.Writer, r handover.Result) {

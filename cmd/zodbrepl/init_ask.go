@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
 )
 
 // dialog asks the person who runs init.
@@ -30,16 +29,14 @@ func newDialog(out *console) *dialog {
 // ask repeats a question until accept takes the answer. As in a shell, an answer may begin with ~.
 func (d *dialog) ask(ctx context.Context, question string, accept func(answer string) error) error {
 	for {
-		plain.Fprintf(d.out, "%s ", question)
-		answer, err := readLine(ctx, d.in)
+		answer, err := readLine(ctx, d.in, d.out, question, "")
 		if errors.Is(err, errNoAnswer) {
 			err = fault.New(fault.Usage, "init: the question was not answered")
 		}
 		if err != nil {
-			fmt.Fprintln(d.out)
 			return err
 		}
-		if answer, err = belowHome(unquoted(strings.TrimSpace(answer))); err == nil {
+		if answer, err = belowHome(unquoted(answer)); err == nil {
 			err = accept(answer)
 		}
 		if err == nil {

@@ -21,7 +21,6 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
 )
 
 // maxConfigBytes is at least the size of any file that package config reads.
@@ -209,10 +208,9 @@ func (s *setup) compareWith(file config.File) error {
 
 // retentionOf returns the policy by which the backups of a database prune, "" if they do not.
 func retentionOf(st config.Storage) string {
-	prunes, _ := units.ParseSwitch(first(st, "prune")) // not set is off
 	var rules []string
 	for _, name := range slices.Sorted(maps.Keys(st.Settings)) {
-		if strings.HasPrefix(name, "keep-") && prunes {
+		if strings.HasPrefix(name, "keep-") && isOn(st, "prune") {
 			rules = append(rules, name+" "+first(st, name))
 		}
 	}

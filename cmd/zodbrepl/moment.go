@@ -17,7 +17,6 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/clock"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore"
@@ -126,26 +125,17 @@ func askZone(ctx context.Context, text string, utc moment.Value, w io.Writer) (m
 		plain.Fprintf(w, "%4d  %s, the time of this host\n", i+2, v.Reading(time.UTC))
 	}
 	for in := bufio.NewReader(os.Stdin); ; {
-		fmt.Fprint(w, "Which time do you mean? Type its number: ")
-		answer, err := readLine(ctx, in)
+		answer, err := readLine(ctx, in, w, "Which time do you mean? Type its number:",
+			fmt.Sprintf("give the time with its zone: --at %s or --at %s", utc, utc.Local[0]))
 		if err != nil {
-			fmt.Fprintln(w)
-			return utc, withStep(ctx, err, "give the time with its zone: --at %s or --at %s", utc, utc.Local[0])
+			return utc, err
 		}
-		if i, err := strconv.Atoi(strings.TrimSpace(answer)); err == nil && i >= 1 && i <= len(readings) {
+		if i, err := strconv.Atoi(answer); err == nil && i >= 1 && i <= len(readings) {
 			v := readings[i-1]
 			v.Relative = true // the text alone does not have the answer
 			return v, nil
 		}
 	}
-}
-
-// withStep replaces the next step of an error, unless a signal has caused it.
-func withStep(ctx context.Context, err error, format string, args ...any) error {
-	if ctx.Err() != nil {
-		return err
-	}
-	return fault.New(nil, "").Because(err).Remedy(format, args...)
 }
 
 // parseBound parses the value of an option that takes a tid or a time, and has no repository. Unless from is 0, the

@@ -48,12 +48,10 @@ func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment
 	printMoments(w, m)
 	in := bufio.NewReader(os.Stdin)
 	for {
-		fmt.Fprint(w, "Recover up to and including which transaction? Type a number, a value as for --at, or Enter "+
-			"for the newest: ")
-		answer, err := readLine(ctx, in)
+		answer, err := readLine(ctx, in, w, "Recover up to and including which transaction? Type a number, a value "+
+			"as for --at, or Enter for the newest:", "--at latest recovers the newest transaction without asking")
 		if err != nil {
-			fmt.Fprintln(w)
-			return at, withStep(ctx, err, "--at latest recovers the newest transaction without asking")
+			return at, err
 		}
 		at, err = parseAt(ctx, chosen(m, answer), out)
 		if err == nil || errors.Is(err, errNoAnswer) || ctx.Err() != nil {
@@ -91,7 +89,6 @@ func shortened(s string) string {
 
 // chosen returns an answer as a value of --at.
 func chosen(m restore.Moments, answer string) string {
-	answer = strings.TrimSpace(answer)
 	number, before := strings.CutPrefix(answer, "before:")
 	if i, err := strconv.Atoi(number); err == nil && i >= 1 && i <= len(m.Newest) {
 		return moment.Value{TID: m.Newest[i-1].TID, Before: before}.String()
@@ -101,24 +98,15 @@ func chosen(m restore.Moments, answer string) string {
 
 var errNoAnswer = errors.New("no recovery point was chosen")
 
-// readLine returns the next line that is typed. A signal ends the wait.
-func readLine(ctx context.Context, in *bufio.Reader) (string, error) {
-	type answer struct {
-		line string
-		err  error
+// readLine asks a question, and returns the line that is typed. A signal ends the wait. otherwise is the next step if
+// the input ends.
+func readLine(ctx context.Context, in *bufio.Reader, w io.Writer, question, otherwise string) (string, error) {
+	plain.Fprintf(w, "%s ", question)
+	line, err := interruptible(ctx, func() (string, error) { return in.ReadString('\n') })
+	if err != nil {
+		fmt.Fprintln(w)
+		return "", cmp.Or[error](ctx.Err(),
+			fault.New(fault.Usage, "").Because(errNoAnswer).Keeping("nothing was written").Remedy("%s", otherwise))
 	}
-	typed := make(chan answer, 1)
-	go func() {
-		line, err := in.ReadString('\n')
-		typed <- answer{line, err}
-	}()
-	select {
-	case <-ctx.Done():
-		return "", ctx.Err()
-	case a := <-typed:
-		if a.err != nil {
-			return "", fault.New(fault.Usage, "").Because(errNoAnswer).Keeping("nothing was written")
-		}
-		return a.line, nil
-	}
+	return strings.TrimSpace(line), nil
 }

@@ -14,6 +14,6 @@ func TestASignalEndsTheWaitForAnAnswer(t *testing.T) {
 	defer typed.Close()
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	_, err := readLine(ctx, bufio.NewReader(in))
+	_, err := readLine(ctx, bufio.NewReader(in), io.Discard, "Which?", "")
 	require.ErrorIs(t, err, context.Canceled)
 }
