@@ -62,7 +62,7 @@ func (r *run) settleAstray(ctx context.Context) {
 		reason = fmt.Sprint(f.Found.Unix())
 	}
 	r.dir.Hint.Warn(r.Log, "astray", reason, "Data.fs was replaced or deleted under its server, and may be missing "+
-		"commits", "data", r.Data, "next", fault.Next(f.Err()))
+		"commits", "data", r.Data, "next", fault.NextStep(f.Err()))
 }
 
 // recordTail records whether bytes follow the last commit that no server leaves. It returns the error about a damaged

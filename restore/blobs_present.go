@@ -44,8 +44,7 @@ func (p *presentBlobs) stays(ctx context.Context, b blob.Blob) (bool, error) {
 	case p.warned.Add(1) > namedBlobs:
 	case b.Size == 0:
 		next := repository.LargerBlobStep(p.Source.String(), cmp.Or(p.Output, "DATA.FS"), p.Blobs.Directory)
-		p.Log.Warn("the backup of a blob is empty, and its file is not: the file stays", "file", path,
-			"next", next.String())
+		p.Log.Warn("the backup of a blob is empty, and its file is not: the file stays", "file", path, "next", next)
 	default:
 		p.Log.Warn("a blob differs from its backup: its file is renamed to *.quarantine when the backup is restored",
 			"file", path)

@@ -218,7 +218,7 @@ func explain(s string, err error, before bool) error {
 		next = "give one of them: " + strings.Join(texts, " or ")
 	}
 	return fault.New(fault.Usage, "recovery point %.200q", s).Because(err).Keeping("nothing was written").
-		Remedy("%s", next)
+		Remedy("%s", fault.Text(next))
 }
 
 func cutPrefixFold(s, prefix string) (rest string, ok bool) {

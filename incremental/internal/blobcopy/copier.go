@@ -150,7 +150,7 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 		if has && differs(from, bl) && different.Add(1) <= namedLacking {
 			c.Log.Warn("a blob and its backup differ in size, so one of them is damaged",
 				"file", from.Path(bl.ID), "repository", store.Path(bl.ID),
-				"next", repository.LargerBlobStep(c.Repository.String(), c.Live, c.Directory).String())
+				"next", repository.LargerBlobStep(c.Repository.String(), c.Live, c.Directory))
 		}
 		return has, err
 	}}

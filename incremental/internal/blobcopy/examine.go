@@ -121,7 +121,7 @@ func (c *Copier) lookAtBlobs(ctx context.Context, done Backup) {
 	c.Hint.Look = look
 	c.Hint.Warn(c.Log, aboutLook, why, "blobs that Data.fs refers to are missing from the blob directory or have a "+
 		"different size; the repository has them", "data", c.Data, "blobs", look.Lacking, "file", first,
-		"next", fault.Next(problem))
+		"next", fault.NextStep(problem))
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have
