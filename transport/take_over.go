@@ -25,7 +25,8 @@ const mostLed = 32
 //
 //	the copied log, perhaps closed   the next run with TakeOver makes another promotion: no target has this one
 //	the promoted entry               the next run continues the epoch, with or without TakeOver
-func (o ContinueOptions) takeOver(ctx context.Context, b incremental.BackupOptions) (incremental.BackupOptions, error) {
+func (o ContinueOptions) takeOver(ctx context.Context, b incremental.BackupOptions) (incremental.BackupOptions,
+	error) {
 	if _, err := Continue(ctx, o); err != nil {
 		return b, err
 	}

@@ -43,8 +43,8 @@ type Case struct {
 	Unread error // the first failure to read the repository, for which evidence is missing
 }
 
-// Descent returns the case of a Data.fs and a copy that its backups do not compare it with, such as a target. newest is
-// the last increment there. The chain is read only if a pack may have removed its last transaction.
+// Descent returns the case of a Data.fs and a copy that its backups do not compare it with, such as a target. newest
+// is the last increment there. The chain is read only if a pack may have removed its last transaction.
 func Descent(f *filestorage.File, src backend.Source, newest history.Record) Case {
 	c := Case{File: f, Repository: src, Evidence: Evidence{IsDescent: true, Tried: ProbeMark}}
 	if newest.Entry != nil {

@@ -58,22 +58,23 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	if src != nil {
 		from = src.String()
 	}
+	var next fault.Step
 	switch {
 	case c.Lacking > 0 || err != nil && c.Found == 0:
-		c.Next = repository.RestoreBlobsStep(from, dir).String()
+		next = repository.RestoreBlobsStep(from, dir)
 	case err != nil:
-		c.Next = fault.Run("verify", "--quick", "-r", from, "--blobs", dir).String()
+		next = fault.Stepf("%s", fault.Run("verify", "--quick", "-r", from, "--blobs", dir))
 	}
-	if err != nil {
+	if c.Next = next.String(); err != nil {
 		c.Problem = err.Error()
 	}
 	switch {
 	case c.Lacking > 0:
 		log.Warn("blobs that Data.fs refers to are missing",
-			"data", data, "directory", dir, "blobs", c.Lacking, "file", c.First, "next", c.Next)
+			"data", data, "directory", dir, "blobs", c.Lacking, "file", c.First, "next", next)
 	case err != nil:
 		log.Warn("cannot check whether all blobs that Data.fs refers to exist", "data", data, "directory", dir,
-			"err", err, "next", c.Next)
+			"err", err, "next", next)
 	}
 	return &c
 }

@@ -20,7 +20,7 @@ func (p *promotion) report(ctx context.Context, v history.Verdict) node.Promotio
 	if v.Rule == history.Blind {
 		why := p.whyBlind(v)
 		r.Undelivered = why.Error()
-		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.Next())
+		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.NextStep())
 	}
 	if p.seen.Known && p.s.state.Role == node.Standby {
 		if err := cmp.Or(p.s.lostInJournal(p.limited), p.s.undrained); err != nil {
