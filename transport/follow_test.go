@@ -336,8 +336,8 @@ func TestABackupIntoATargetIsRefused(t *testing.T) {
 			c.then(m, dir)
 			_, err := repository.ReadLog(backend.Dir(dir)).Read(t.Context(), history.Name{Epoch: 1, Number: 1})
 			require.NoError(t, err)
-			require.NoError(t, RefuseTarget(t.Context(), backend.Dir(dir), "Other.fs"))
-			err = RefuseTarget(t.Context(), backend.Dir(dir), m.g.Path())
+			require.NoError(t, RefuseTarget(t.Context(), backend.Dir(dir), "Other.fs", ""))
+			err = RefuseTarget(t.Context(), backend.Dir(dir), m.g.Path(), "")
 			require.Equal(t, c.isRefused, fault.ExitCode(err) == 3, "%v", err)
 		})
 	}

@@ -17,7 +17,6 @@ import (
 
 // Prepare readies a repository for a backup whose entry the targets can take, and returns the options for that backup:
 //
-//   - It refuses a directory that is itself a target: see RefuseTarget.
 //   - A repository without a log continues the history of the targets: see Continue.
 //   - The repository of a host that is the master again gets the newest chain from a target that is a plain directory.
 //   - With TakeOver, the backup begins an epoch of this host, unless it may write the newest one.
@@ -25,9 +24,6 @@ import (
 // It reads no target when the repository has a log that reaches the epoch of this node.
 func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
 	c = c.withDefaults()
-	if err := RefuseTarget(ctx, c.Repository, c.Data); err != nil {
-		return o, err
-	}
 	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
 	if len(c.Targets) > 0 {
 		o.RestoreLog = func(ctx context.Context) error {
@@ -113,29 +109,35 @@ func (s *shipment) noteSource(ctx context.Context) {
 // RefuseTarget refuses a backup of a Data.fs into a directory to which this host ships its backups. The directory and
 // the repository would give the next number to different entries, and no shipment could follow. It allows the backup
 // if the repository is empty, or ends in an earlier epoch: Prepare then continues what the directory has.
-func RefuseTarget(ctx context.Context, dir backend.Dir, data string) error {
+//
+// source is the repository whose target the directory is by the configuration; "": only the note of a shipment counts.
+func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source backend.Dir) error {
+	replace := fault.Text("change the configuration")
 	note := hints.Read(ctx, dir, sourceNote).Told
-	if note == nil || !isSameDir(ctx, dir, backend.Dir(note["target"])) { // a copy of a target is none
+	if note != nil && isSameDir(ctx, dir, backend.Dir(note["target"])) { // a copy of a target is none
+		if path, err := incremental.ResolveData(data); err == nil && note["data"] == history.Printable(path) {
+			source = backend.Dir(note["repository"])
+			replace = fault.Stepf("rm %s", fault.Quote(dir.Path("hints/"+sourceNote)))
+		}
+	}
+	if source == "" {
 		return nil
 	}
-	if path, err := incremental.ResolveData(data); err != nil || note["data"] != history.Printable(path) {
-		return nil
-	}
-	source := backend.Dir(note["repository"])
 	here := repository.ReadLog(dir).Sight(ctx, history.Line{}, history.Hint{})
 	own, err := timeout.Get(ctx, timeout.Limit{Where: source, After: defaultTimeout}, func() (history.Sight, error) {
 		s := repository.ReadLog(source).Sight(ctx, history.Line{}, history.Hint{})
 		return s, s.Err
 	}, nil)
-	if err == nil && (own.Lineage != here.Lineage || own.Hint().Head.Epoch < here.Hint().Head.Epoch) {
+	isOther := here.Lineage != "" && here.Lineage != own.Lineage // no shipment can follow in any case
+	if err == nil && (own.Lineage == "" || isOther || own.Hint().Head.Epoch < here.Hint().Head.Epoch) {
 		return nil
 	}
 	return fault.New(fault.Refused, "%s is a target of the repository %s, and would take no more shipments after a "+
 		"backup of its own", dir, source).Keeping("nothing was backed up").
 		Remedy("back up into the repository, and ship: %s\n"+
 			"for a separate backup, give an empty directory\n"+
-			"if the target is to replace the repository for good: rm %s",
-			fault.Run("backup", "-f", data, "-r", source, "--ship", dir), fault.Quote(dir.Path("hints/"+sourceNote)))
+			"if the target is to replace the repository for good: %s",
+			fault.Run("backup", "-f", data, "-r", source, "--ship", dir), replace)
 }
 
 // askForFull makes Bridge ask for a full backup, and returns the error of the verdict.

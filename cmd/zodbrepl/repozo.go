@@ -132,7 +132,7 @@ func (r *repozo) tell(format string, args ...any) {
 }
 
 func (r *repozo) makeBackup(ctx context.Context) error {
-	if err := transport.RefuseTarget(ctx, r.dir, r.file); err != nil {
+	if err := transport.RefuseTarget(ctx, r.dir, r.file, ""); err != nil {
 		return err
 	}
 	o := incremental.BackupOptions{

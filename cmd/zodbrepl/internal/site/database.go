@@ -198,6 +198,23 @@ func (d Database) OtherCopies(limit time.Duration) (copies []Address) {
 	return copies
 }
 
+// Shipper returns the configured repository of Data.fs if the repository of the command is among its targets, and ""
+// otherwise. A directory into which this host already backs up is no target, and costs no reading of the file.
+func (d Database) Shipper() backend.Dir {
+	dir := d.Repository.Local()
+	if _, backsUp := hints.Backups.LastSuccess(backend.Dir(dir)); backsUp {
+		return ""
+	}
+	isIt := func(a Address) bool { return isSameDirectory(a.Dir, dir) }
+	all, _ := d.all() // a command with paths needs no configuration
+	for _, s := range all {
+		if IsSamePath(s.Data, d.Data) && !isIt(s.Repository) && slices.ContainsFunc(s.Targets, isIt) {
+			return backend.Dir(s.Repository.Local())
+		}
+	}
+	return ""
+}
+
 // all returns the databases of the environment and of the file, also if the command line has turned that off.
 func (d Database) all() ([]Settings, error) {
 	if d.of.File == nil {
