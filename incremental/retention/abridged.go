@@ -95,7 +95,12 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 	}
 	p.repo, p.past, p.chains, p.orphans, p.res.Chains = repo, c.Past, c.Stored, nil, []PrunedChain{}
 	p.keep, p.abridged = make([]int, len(p.chains)), nil
-	return p.understand(c.Others)
+	if err := p.understand(c.Others); err != nil {
+		return err
+	}
+	err = c.Arrange(ctx, catalog.Options{Skim: p.skims, Jobs: p.Jobs})
+	p.history, p.decisive = partsOf(c.Chains, p.chains), c.Decisive
+	return err
 }
 
 func digestOf(ctx context.Context, alone *repository.Repository) (d digest, err error) {

@@ -9,14 +9,15 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
 
 // RemoveBefore removes every chain before the full backup keep, which has an entry, and every other file of zodbrepl
 // or repozo with an earlier stamp, as repozo --kill-old-on-full does. Unlike Prune it verifies nothing and does not
 // wait for standbys. A chain that is being read stays, with those after it, and so does the chain of a named
-// moment or of stale transactions. Nothing is removed while the database is known to be damaged. The caller holds the
-// lock of the repository.
+// moment or of stale transactions, and one on which the newest recovery point depends. Nothing is removed while the
+// database is known to be damaged. The caller holds the lock of the repository.
 func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
 	var before extent
 	var r removal
@@ -112,7 +113,11 @@ func (r *removal) findBefore(ctx context.Context, keep repository.Increment) err
 		}
 	}
 	kept := spared{repo: repo, before: stamp, log: log, stamps: map[repository.Stamp]bool{}}
-	if err := cmp.Or(kept.addNamed(ctx), kept.addForks(ctx, r.past)); err != nil {
+	c, err := catalog.Of(ctx, repo)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(kept.addDecisive(ctx, c), kept.addNamed(ctx), kept.addForks(ctx, r.past, c.Stored)); err != nil {
 		return err
 	}
 	r.keepBlobs = r.keepBlobs || kept.unlisted
@@ -141,6 +146,18 @@ type spared struct {
 	unlisted bool                      // one of the increments has no entry, and so no list of blobs
 }
 
+// addDecisive adds the chains on which the newest recovery point depends.
+func (s *spared) addDecisive(ctx context.Context, c *catalog.Catalog) error {
+	err := c.Arrange(ctx, catalog.Options{})
+	for _, chain := range c.Stored {
+		if c.Decisive[chain.Stamp] && chain.Stamp < s.before {
+			s.log.Info("the newest recovery point depends on a chain: it is kept", "chain", chain.Stamp)
+			s.add(ctx, chain)
+		}
+	}
+	return err
+}
+
 // addNamed adds the chains that have a named moment.
 func (s *spared) addNamed(ctx context.Context) error {
 	names, err := readNames(ctx, s.repo.Source(), nil)
@@ -162,11 +179,7 @@ func (s *spared) addNamed(ctx context.Context) error {
 }
 
 // addForks adds the chains after which a promotion has left transactions, with the stale increments.
-func (s *spared) addForks(ctx context.Context, past *repository.Past) error {
-	chains, _, err := s.repo.Chains(ctx)
-	if err != nil {
-		return err
-	}
+func (s *spared) addForks(ctx context.Context, past *repository.Past, chains []repository.Chain) error {
 	forks, err := findForks(ctx, s.repo, past, chains)
 	if err != nil || len(forks) == 0 {
 		return err

@@ -4,7 +4,8 @@
 //
 // Promises of [Prune]:
 //
-//   - The newest chain stays, and it is verified before anything is removed.
+//   - The newest chain stays, and it is verified before anything is removed. A recovery of the newest state gives the
+//     same afterwards.
 //   - No chain goes that may have the last good copy of data that is known to be damaged.
 //   - A read that fails removes nothing more, and two plans from separate reads must agree.
 //   - A delta that stays keeps its full backup and the deltas before it.

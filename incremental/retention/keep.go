@@ -218,9 +218,10 @@ func firstEntry(incs []repository.Increment) *history.Record {
 	return nil
 }
 
-// isNewest reports whether a chain is the newest one: of all, of the log, or of those that repozo sees now.
+// isNewest reports whether a chain is the newest one for some reader: for a recovery, for a standby, which follows the
+// log, or for the real repozo, which goes by the stamps up to its clock.
 func (p *prune) isNewest(i int) bool {
-	if i == len(p.chains)-1 || i == p.inLog {
+	if p.decisive[p.chains[i].Stamp] || i == p.inLog || i == len(p.chains)-1 {
 		return true
 	}
 	return !p.isUnplaced(momentOf(p.chains[i].Increments[0])) && p.isUnplaced(momentOf(p.chains[i+1].Increments[0]))
@@ -249,10 +250,9 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 			because("all", count)
 		}
 		for n := count; n > 0; n-- {
-			for _, word := range kept[0].names() {
+			for _, word := range kept[i][n-1].names() {
 				because(word, n)
 			}
-			kept = kept[1:]
 		}
 		for _, pin := range p.pins {
 			if pin.chain == c.Stamp {

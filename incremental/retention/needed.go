@@ -29,8 +29,8 @@ type Needs struct {
 }
 
 // Needed returns what a bucket must keep for the chain with the full backup from, for all later chains, and for the
-// named recovery points. It omits the files of those increments up to the entry known, which may be zero. It reads
-// no transaction and no blob.
+// newest and the named recovery points. It omits the files of those increments up to the entry known, which may be
+// zero. It reads no transaction and no blob.
 func Needed(ctx context.Context, src backend.Source, from, known history.Name) (n Needs, err error) {
 	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
 	if err != nil {
@@ -42,6 +42,10 @@ func Needed(ctx context.Context, src backend.Source, from, known history.Name) (
 	}
 	named, err := namedFulls(ctx, repo)
 	n.note(err)
+	if known == (history.Name{}) {
+		n.Files, err = newestOfRepozo(ctx, repo, past)
+		n.note(err)
+	}
 	for _, problem := range past.Problems {
 		n.note(problem)
 	}
@@ -108,6 +112,29 @@ func (n *Needs) withReadableLists(ctx context.Context, src backend.Source,
 		}
 	}
 	return good
+}
+
+// newestOfRepozo returns the files without an entry that the newest recovery point may consist of.
+func newestOfRepozo(ctx context.Context, repo *repository.Repository, past *repository.Past) (files []string, _ error) {
+	if !slices.ContainsFunc(repo.Files(), func(f repository.Increment) bool { return !past.Mentions(f.File) }) {
+		return nil, nil // and no .dat is requested
+	}
+	c, err := catalog.Of(ctx, repo)
+	if err == nil {
+		err = c.Arrange(ctx, catalog.Options{Skim: true})
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, chain := range c.Stored {
+		for _, inc := range chain.Increments {
+			if c.Decisive[chain.Stamp] && inc.Entry == nil {
+				files = append(files, inc.File, repository.DatName(chain.Stamp))
+			}
+		}
+	}
+	damaged, err := checkDats(ctx, repo)
+	return files, cmp.Or(err, damaged)
 }
 
 // namedFulls returns the chains that have a named recovery point. After an error it returns those that are known.

@@ -274,7 +274,8 @@ func (o Options) time() (time.Time, error) {
 }
 
 // Outlook returns what a Prune would do with the chains of r now, without orphans. It reads the statuses of the
-// standbys, and takes no lock. The chains and their problems are taken from r.
+// standbys, and takes no lock. The chains and their problems are taken from r. It reads no increment, so a chain of
+// repozo stays if only its content could show that it is not the newest.
 func Outlook(ctx context.Context, r *repository.Repository, _ []repository.Chain, _ []repository.Problem,
 	o Options) ([]PrunedChain, error) {
 	now, err := o.time()
@@ -282,7 +283,7 @@ func Outlook(ctx context.Context, r *repository.Repository, _ []repository.Chain
 		return nil, err
 	}
 	o.Orphans = false
-	p := &prune{Options: o, now: now, res: &Result{}, digests: map[ends]digest{}}
+	p := &prune{Options: o, now: now, res: &Result{}, digests: map[ends]digest{}, skims: true}
 	if err = p.load(ctx, r); err == nil {
 		err = p.judge(ctx)
 	}
@@ -396,6 +397,10 @@ type prune struct {
 	sizes   map[string]int64 // of the increments without an entry
 	res     *Result
 	now     time.Time
+
+	history  []part                    // of chains, as a recovery orders them
+	decisive map[repository.Stamp]bool // see catalog.Catalog
+	skims    bool                      // no increment is read
 
 	proven   []repository.Stamp // the newest chains, once they are verified
 	digests  map[ends]digest    // of abridged chains

@@ -38,39 +38,66 @@ func (m moment) written() time.Time {
 	return time.Unix(m.created, 0)
 }
 
-// kept returns for each moment, the newest first, the words that keep it.
-func (p *prune) kept() []words {
-	var chains [][]moment
-	for _, c := range p.chains {
-		chains = append(chains, p.digestOf(c).moments)
+// part is one of the stored chains, by its index, without so many increments at its end.
+type part struct{ chain, without int }
+
+// partsOf returns the parts of the stored chains that some chains consist of.
+func partsOf(chains, stored []repository.Chain) (parts []part) {
+	indexes := make(map[repository.Stamp]int, len(stored))
+	for i, c := range stored {
+		indexes[c.Stamp] = i
 	}
-	// from yields the moments without the n newest ones.
-	from := func(n int) iter.Seq[moment] {
-		return func(yield func(moment) bool) {
-			skip := n
-			for _, chain := range slices.Backward(chains) {
-				for _, m := range slices.Backward(chain) {
-					if skip--; skip < 0 && !yield(m) {
+	for _, c := range chains {
+		if i, ok := indexes[c.Stamp]; ok {
+			parts = append(parts, part{i, max(0, len(stored[i].Increments)-len(c.Increments))})
+		}
+	}
+	return parts
+}
+
+// kept returns for each moment of each chain the words that keep it. The policy applies to all that is stored, and
+// again without the moments that are stale or unplaced: those must not use up what the words keep.
+func (p *prune) kept() (kept [][]words) {
+	var moments [][]moment
+	var stored []part
+	for i, c := range p.chains {
+		moments, stored = append(moments, p.digestOf(c).moments), append(stored, part{chain: i})
+		kept = append(kept, make([]words, len(moments[i])))
+	}
+	apply := func(parts []part) {
+		found := p.keptByAnyClock(func(yield func(moment) bool) {
+			for _, part := range slices.Backward(parts) {
+				for n := len(moments[part.chain]) - part.without; n > 0; n-- {
+					if !yield(moments[part.chain][n-1]) {
 						return
 					}
 				}
 			}
+		})
+		for _, part := range slices.Backward(parts) {
+			for n := len(moments[part.chain]) - part.without; n > 0; n, found = n-1, found[1:] {
+				kept[part.chain][n-1] |= found[0]
+			}
 		}
 	}
-	kept, n := p.keptByAnyClock(from(0)), 0
-	for m := range from(0) {
-		if !p.isUnplaced(m) {
-			break
-		}
-		n++
-	}
-	// The place of these in the history is not known, so they must not use up what the words keep.
-	if n > 0 {
-		for i, words := range p.keptByAnyClock(from(n)) {
-			kept[n+i] |= words
-		}
+	orders := [][]part{stored, p.placed(stored, moments), p.history, p.placed(p.history, moments)}
+	for _, parts := range slices.CompactFunc(orders, slices.Equal) {
+		apply(parts)
 	}
 	return kept
+}
+
+// placed returns parts without the unplaced moments at their end.
+func (p *prune) placed(parts []part, moments [][]moment) []part {
+	parts = slices.Clone(parts)
+	for i := len(parts) - 1; i >= 0; i-- {
+		for all := moments[parts[i].chain]; parts[i].without < len(all); parts[i].without++ {
+			if !p.isUnplaced(all[len(all)-1-parts[i].without]) {
+				return parts
+			}
+		}
+	}
+	return parts
 }
 
 // isUnplaced reports whether repozo has made an increment with a clock that was ahead. Its stamp sorts last, but

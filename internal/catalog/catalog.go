@@ -38,7 +38,11 @@ type Catalog struct {
 	Chains  []repository.Chain
 	Others  []repository.Problem // the faults of files outside every chain
 	LeftOut []repository.Problem // the files that are no part of the history
+	// Decisive are the chains without which the newest recovery point is, or may be, another one. Whoever removes
+	// chains must keep them.
+	Decisive map[repository.Stamp]bool
 
+	unsure  map[repository.Stamp]bool // chains that another reader may find stale
 	options Options
 	now     time.Time
 	journal error                     // why it cannot be read
@@ -76,17 +80,27 @@ func Read(ctx context.Context, src backend.Source, o Options) (*Catalog, error) 
 	if err != nil {
 		return nil, err
 	}
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	c.options, c.Repo.Jobs, c.Chains = o, o.Jobs, slices.Clone(c.Stored)
-	if c.now, err = clock.Now(); err != nil {
+	if err := c.Arrange(ctx, o); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(context.Context) error{c.addUnlisted, c.dropStale, c.newestLast, c.addJournal} {
+	c.addJournal(ctx)
+	return c, ctx.Err()
+}
+
+// Arrange determines the history of a catalog of Open or Of, without the journal: it sets Chains, LeftOut and Decisive.
+func (c *Catalog) Arrange(ctx context.Context, o Options) (err error) {
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	c.options, c.Repo.Jobs, c.Chains = o, o.Jobs, slices.Clone(c.Stored)
+	c.Decisive, c.unsure = map[repository.Stamp]bool{}, map[repository.Stamp]bool{}
+	if c.now, err = clock.Now(); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{c.addUnlisted, c.dropStale, c.newestLast} {
 		if err := step(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return c, ctx.Err()
+	return ctx.Err()
 }
 
 func newest(chains []repository.Chain) repository.Chain { return chains[len(chains)-1] }
@@ -127,9 +141,9 @@ func (c *Catalog) twoDatabases() error {
 	return nil
 }
 
-func (c *Catalog) addJournal(ctx context.Context) error {
+func (c *Catalog) addJournal(ctx context.Context) {
 	if len(c.Chains) == 0 || c.Newest().Last().Entry == nil {
-		return nil
+		return
 	}
 	inc, err := c.Past.Journal(ctx, c.Source())
 	switch last := &c.Chains[len(c.Chains)-1]; {
@@ -141,7 +155,6 @@ func (c *Catalog) addJournal(ctx context.Context) error {
 	case !inc.Empty() && inc.Start == last.End():
 		last.Increments = append(slices.Clip(last.Increments), inc)
 	}
-	return nil
 }
 
 // IsJournal reports whether an increment is what a live backup has sent ahead of the next one.

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -60,24 +61,33 @@ func (c *Catalog) dropStale(ctx context.Context) error {
 	if err != nil || len(promotions) == 0 {
 		return err
 	}
-	fork, ofMaster := forkOf(promotions[len(promotions)-1]), map[filestorage.TID]bool{}
-	for _, inc := range c.Past.Increments {
-		if inc.Entry.Epoch == epoch {
-			ofMaster[inc.Entry.Data.FirstTID], ofMaster[inc.Entry.Data.LastTID] = true, true
+	fork, ofMaster := forkOf(promotions[len(promotions)-1]), map[filestorage.TID]repository.Stamp{}
+	var current repository.Stamp // the last chain of the log
+	for _, chain := range repository.ByChain(c.Past.Increments) {
+		current = chain[0].Stamp
+		for _, inc := range chain {
+			if inc.Entry.Epoch == epoch {
+				ofMaster[inc.Entry.Data.FirstTID], ofMaster[inc.Entry.Data.LastTID] = current, current
+			}
 		}
 	}
 	unlogged := slices.Clone(c.Chains[logged+1:])
 	c.Chains = c.Chains[:logged+1]
 	for _, chain := range unlogged {
-		var beyond, vouched bool
-		if beyond = c.options.Skim; !beyond {
-			beyond, vouched, err = c.afterFork(ctx, chain, fork, ofMaster)
+		beyond, vouchers := true, map[repository.Stamp]bool{}
+		if c.options.Skim {
+			c.Decisive[chain.Stamp] = true
+		} else {
+			beyond, vouchers, err = c.afterFork(ctx, chain, fork, ofMaster, current)
 		}
 		switch {
-		case fault.IsDamage(err), errors.Is(err, backend.ErrSealed), vouched: // a recovery of it reports the error
-			c.Chains = append(c.Chains, chain)
-		case err != nil:
+		case vouchers[current]:
+			c.Chains, c.Decisive[current] = append(c.Chains, chain), true
+		case err != nil && !fault.IsDamage(err) && !errors.Is(err, backend.ErrSealed):
 			return err
+		case err != nil, len(vouchers) > 0: // a recovery of it reports the error; older vouchers may be abridged
+			c.Chains, c.unsure[chain.Stamp] = append(c.Chains, chain), true
+			maps.Copy(c.Decisive, vouchers)
 		case beyond:
 			c.leaveOut(chain.Increments[0].File, afterPromotion+"; it counts only if it has a transaction of that "+
 				"host, or after the next backup there has added the entry")
@@ -90,19 +100,37 @@ func (c *Catalog) dropStale(ctx context.Context) error {
 	return nil
 }
 
-// afterFork reports whether a chain has transactions after the one of a promotion, and one of the new master's.
+// afterFork reports whether a chain has transactions after the one of a promotion. vouchers are the chains of the log
+// whose entries show one of those to be the new master's. The search ends when the current chain is among them.
 func (c *Catalog) afterFork(ctx context.Context, chain repository.Chain, fork filestorage.TID,
-	ofMaster map[filestorage.TID]bool) (beyond, vouched bool, _ error) {
+	ofMaster map[filestorage.TID]repository.Stamp, current repository.Stamp) (beyond bool,
+	vouchers map[repository.Stamp]bool, _ error) {
+	vouchers = map[repository.Stamp]bool{}
 	for _, inc := range chain.Increments {
-		found, err := Fold(ctx, c.Repo, inc, PastDamage(hasTID(func(tid filestorage.TID) bool {
-			beyond = beyond || tid > fork
-			return tid > fork && ofMaster[tid]
+		unverified := map[repository.Stamp]bool{}
+		isEnough, err := Fold(ctx, c.Repo, inc, PastDamage(hasTID(func(tid filestorage.TID) bool {
+			if beyond = beyond || tid > fork; tid > fork && ofMaster[tid] != "" {
+				unverified[ofMaster[tid]] = true
+			}
+			return unverified[current]
 		})))
-		if found || err != nil {
-			return beyond, found, err
+		if err != nil {
+			return beyond, vouchers, err
+		}
+		if maps.Copy(vouchers, unverified); isEnough {
+			break
 		}
 	}
-	return beyond, false, nil
+	return beyond, vouchers, nil
+}
+
+// contend marks the last of some chains as decisive, and those that take its place if it proves to be stale.
+func (c *Catalog) contend(chains []repository.Chain) {
+	for _, chain := range slices.Backward(chains) {
+		if c.Decisive[chain.Stamp] = true; !c.unsure[chain.Stamp] {
+			return
+		}
+	}
 }
 
 // newestLast puts the chain with the newest transaction last, if a clock that was ahead may have put another one
@@ -113,6 +141,8 @@ func (c *Catalog) newestLast(ctx context.Context) error {
 	for seen >= 0 && chains[seen].Last().Entry == nil && repository.IsAhead(chains[seen].Stamp.Time(), c.now) {
 		seen--
 	}
+	c.contend(chains)
+	c.contend(chains[:seen+1])
 	if seen < 0 || seen == last || c.options.ByStamp || c.options.Skim {
 		return nil
 	}
