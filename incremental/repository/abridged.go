@@ -28,7 +28,7 @@ type ends struct {
 }
 
 // OpenAbridged is Open, with the old chains abridged. The newest chain is never abridged, nor one that has any of the
-// last recent entries. It also returns the errors of Past.
+// last recent entries. It also returns the errors of Past; r is nil only after one of Open.
 func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repository, err error) {
 	r = newRepository(src)
 	listed := make(chan error)
@@ -38,13 +38,15 @@ func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repos
 		listed <- err
 	}()
 	err = r.begin(ctx)
-	if err = cmp.Or(<-listed, err); err != nil {
-		return nil, err
+	if unlisted := <-listed; unlisted != nil {
+		return nil, unlisted
+	} else if err != nil {
+		return r, err
 	}
 	for r = r.view(r.abridgeable(ctx, recent)); ; {
 		past, err := r.Past(ctx)
 		if err != nil {
-			return nil, err
+			return r, err
 		}
 		var shared []Stamp // a stale master, or a wrong clock, has used the stamps of these chains
 		for _, inc := range slices.Concat(past.Increments, past.Stale) {

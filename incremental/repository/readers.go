@@ -138,15 +138,16 @@ func mayBeOfPrune(err error) bool {
 // anyPruned reports whether it is known that retention has removed one of the increments: pruned/ names its entry, or,
 // without an entry, both its file and its line in the .dat are gone. A file that is only lost keeps its line.
 func anyPruned(ctx context.Context, src backend.Source, incs []Increment) bool {
-	now, err := Open(ctx, src)
+	now, err := listPacked(ctx, src)
 	if err != nil {
 		return false
 	}
-	listing, err := now.log.Listing(ctx)
+	listing, err := ReadLog(src).Listing(ctx)
 	if err != nil {
 		return false
 	}
-	full := Stamp("")
+	var full, read Stamp
+	var lines Dat // of read
 	for _, inc := range incs {
 		if inc.Kind == history.Full {
 			full = inc.Stamp
@@ -157,8 +158,11 @@ func anyPruned(ctx context.Context, src backend.Source, incs []Increment) bool {
 				return true
 			}
 		case inc.Stamp != "" && !now.Has(inc.File): // a journal has no stamp
-			if lines, _, err := now.Dat(ctx, full); !now.Has(string(full)+layout.DatExt) ||
-				err == nil && !lines.Lists(inc.File) {
+			if read != full {
+				lines, err = ReadDat(ctx, src, full)
+				read = full
+			}
+			if !now.Has(DatName(full)) || err == nil && !lines.Lists(inc.File) {
 				return true
 			}
 		}

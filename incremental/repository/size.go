@@ -56,19 +56,28 @@ func Sizes(ctx context.Context, src backend.Source) (map[string]int64, error) {
 
 // SizesWithoutEntry returns the stored sizes of the increments that have no entry, which would tell them.
 func (r *Repository) SizesWithoutEntry(ctx context.Context, chains []Chain) (sizes map[string]int64, err error) {
-	unnamed := make(map[string]int64)
+	sizes = make(map[string]int64)
 	for _, c := range chains {
 		for _, inc := range c.Increments {
-			if inc.Entry != nil {
-				continue
+			if inc.Entry == nil {
+				sizes[inc.File] = 0
 			}
-			if sizes == nil {
-				if sizes, err = Sizes(ctx, r.src); err != nil {
-					return nil, err
-				}
-			}
-			unnamed[inc.File] = sizes[inc.File]
 		}
 	}
-	return unnamed, nil
+	if len(sizes) == 0 {
+		return sizes, nil
+	}
+	entries, err := r.src.List(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if _, isWanted := sizes[e.Name()]; !isWanted {
+			continue
+		}
+		if fi, err := e.Info(); err == nil { // else it was removed since
+			sizes[e.Name()] = fi.Size()
+		}
+	}
+	return sizes, nil
 }

@@ -20,8 +20,9 @@ import (
 
 // digest is what a run has read of an abridged chain.
 type digest struct {
-	moments []moment // the oldest first; nil: the chain has a fault or a strange file, and is not to be abridged
-	stored  int64
+	moments  []moment // the oldest first; nil: the chain has a fault or a strange file, and is not to be abridged
+	stored   int64
+	hasBlobs bool
 }
 
 // increments reads those of the abridged chain c again. It fails unless it gets all of them: the blobs that only an
@@ -58,7 +59,7 @@ func (a abridged) loses() bool { return a.stay < len(a.moments) }
 // open reads the repository, with the chains of the batch whole.
 func (p *prune) open(ctx context.Context) (*repository.Repository, error) {
 	recent := catalog.Recent
-	if p.Orphans || p.damage.ofRepository { // these read every blob list, or every increment that stays
+	if p.damage.ofRepository { // see proveRetained
 		recent = math.MaxInt
 	}
 	repo, err := repository.OpenAbridged(ctx, p.removal.place, recent)
@@ -120,6 +121,7 @@ func digestOf(ctx context.Context, alone *repository.Repository) (d digest, err 
 			return digest{}, nil
 		}
 		d.moments, d.stored = append(d.moments, momentOf(inc)), d.stored+inc.Entry.Data.StoredSize
+		d.hasBlobs = d.hasBlobs || inc.Entry.Data.Blobs != nil
 	}
 	return d, nil
 }
@@ -159,21 +161,12 @@ func (r *removal) withoutAbridged(ctx context.Context, blobs, kept iter.Seq2[blo
 	}
 	for _, isGoing := range []bool{true, false} {
 		for _, c := range r.abridged {
-			if isGoing && !c.loses() || !isGoing && (len(rest) == 0 || c.stay == 0) {
-				continue
-			}
-			incs, err := c.increments(ctx, r.repo, c.Chain)
-			if err != nil {
-				return nil, err
-			}
-			if isGoing {
-				theirs := repository.AllBlobs(ctx, r.place, incs[c.stay:])
+			switch {
+			case isGoing && c.loses():
+				theirs := r.blobsOf(ctx, c, c.stay, len(c.moments))
 				rest, err = collect(blob.Merge(blob.Each(rest), blob.InStore(blob.Without(theirs, kept))))
-			} else {
-				rest, err = collect(blob.Without(blob.Each(rest), repository.AllBlobs(ctx, r.place, incs[:c.stay])))
-			}
-			if fault.IsDamage(err) {
-				err = errors.Join(errDamagedList, err)
+			case !isGoing && len(rest) > 0 && c.stay > 0:
+				rest, err = collect(blob.Without(blob.Each(rest), r.blobsOf(ctx, c, 0, c.stay)))
 			}
 			if err != nil {
 				return nil, err
@@ -181,6 +174,28 @@ func (r *removal) withoutAbridged(ctx context.Context, blobs, kept iter.Seq2[blo
 		}
 	}
 	return rest, nil
+}
+
+// blobsOf yields the blobs that the increments of an abridged chain list, from an index up to another.
+func (r *removal) blobsOf(ctx context.Context, c abridged, from, to int) iter.Seq2[blob.Blob, error] {
+	return func(yield func(blob.Blob, error) bool) {
+		if !c.hasBlobs {
+			return
+		}
+		incs, err := c.increments(ctx, r.repo, c.Chain)
+		if err != nil {
+			yield(blob.Blob{}, err)
+			return
+		}
+		for b, err := range repository.AllBlobs(ctx, r.place, incs[from:to]) {
+			if fault.IsDamage(err) {
+				err = errors.Join(errDamagedList, err)
+			}
+			if !yield(b, err) {
+				return
+			}
+		}
+	}
 }
 
 func collect(blobs iter.Seq2[blob.Blob, error]) (all []blob.Blob, _ error) {

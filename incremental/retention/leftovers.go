@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/layout"
@@ -152,6 +153,19 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 			return err
 		}
 		known = append(known, blobstore.Ignore(b.ID))
+	}
+	byID := func(k blobstore.Expected, id blob.ID) int { return k.Compare(id) }
+	for _, c := range r.abridged {
+		sorted := len(known)
+		for b, err := range r.blobsOf(ctx, c, 0, len(c.moments)) {
+			if err != nil {
+				return r.unlessDamagedList(err)
+			}
+			if _, isKnown := slices.BinarySearchFunc(known[:sorted], b.ID, byID); !isKnown {
+				known = append(known, blobstore.Ignore(b.ID))
+			}
+		}
+		slices.SortFunc(known, func(a, b blobstore.Expected) int { return a.Compare(b.ID) })
 	}
 	return blobstore.Compare(ctx, p.repo.Source(), known, nil, func(name string, e fs.DirEntry) {
 		tid, err := blobstore.TIDOf(e)

@@ -37,12 +37,8 @@ type blobCheck struct {
 
 // blobs checks that the repository has every blob that it lists as stored, with its size, and unless Quick also with
 // its hash. It adds a warning for what it lists without content, and for what it has and does not list.
-func (v *verifier) blobs(ctx context.Context, chains []repository.Chain) error {
-	c := blobCheck{verifier: v, bad: make(map[blob.ID]bool)}
-	for _, chain := range chains {
-		c.incs = append(c.incs, chain.Increments...)
-	}
-	c.incs = append(c.incs, v.past.Stale...)
+func (v *verifier) blobs(ctx context.Context) error {
+	c := blobCheck{verifier: v, incs: append(v.withBlobs, v.past.Stale...), bad: make(map[blob.ID]bool)}
 	if live, err := v.past.Journal(ctx, v.repo.Source()); err == nil {
 		c.incs = append(c.incs, live)
 	} else if !errors.Is(err, fault.Diverged) && !fault.IsDamage(err) && !errors.Is(err, backend.ErrSealed) {
@@ -68,7 +64,7 @@ func (v *verifier) blobs(ctx context.Context, chains []repository.Chain) error {
 			return err
 		}
 		defer c.directory.Close()
-		if err := c.compareDirectory(ctx, chains[len(chains)-1]); err != nil {
+		if err := c.compareDirectory(ctx); err != nil {
 			return err
 		}
 	}
@@ -234,7 +230,11 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 
 // compareDirectory checks that the blob directory has the blobs that the newest chain names, with their size: those of
 // the Data.fs that was backed up last.
-func (c *blobCheck) compareDirectory(ctx context.Context, newest repository.Chain) error {
+func (c *blobCheck) compareDirectory(ctx context.Context) error {
+	newest, err := c.newest(ctx)
+	if err != nil || len(newest.Increments) == 0 {
+		return err
+	}
 	count, onlyGone := 0, true
 	var first error
 	for b, err := range repository.AllBlobs(ctx, c.repo.Source(), newest.Increments) {

@@ -54,8 +54,11 @@ func (v *verifier) takeTurn(ctx context.Context, chains []repository.Chain) erro
 	if v.MaxTime == 0 {
 		return nil
 	}
-	v.turn.until = time.Now().Add(v.MaxTime)
+	defer func() { v.turn.until = time.Now().Add(v.MaxTime) }()
 	isThere := func(c repository.Chain) bool {
+		if next := repository.StampOf(old.Next); c.Stamp <= next && next <= c.Last().Stamp {
+			c, _, _ = v.repo.Whole(ctx, c) // the round reports the faults
+		}
 		return slices.ContainsFunc(c.Increments, func(inc repository.Increment) bool { return inc.File == old.Next })
 	}
 	if old.Began.IsZero() || old.Next != "" && !slices.ContainsFunc(chains, isThere) {
@@ -77,6 +80,13 @@ func (t *turn) left(incs []repository.Increment) []repository.Increment {
 	}
 	t.first = ""
 	return incs[i:]
+}
+
+// extend adds the time that reading the log has taken. Otherwise a long log could use up the time of every run.
+func (t *turn) extend(took time.Duration) {
+	if !t.until.IsZero() {
+		t.until = t.until.Add(took)
+	}
 }
 
 // isLate reports whether the time is over. Every run reads something.

@@ -3,26 +3,24 @@ package verify
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"io/fs"
+	"iter"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
-	"zodbrepl/internal/streams"
 )
 
 // maxJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
@@ -54,6 +52,9 @@ type Options struct {
 	// recorded.
 	Record bool
 	Log    *slog.Logger // for a finding that cannot be recorded; nil: discarded
+	// Each, unless it is nil, gets the results of the increments of each chain, with its index in Result.Chains. The
+	// Result then has none of them, and does not grow with the history. After a prune the indexes may begin at 0 again.
+	Each func(chain int, increments []IncrementResult)
 }
 
 // Result is the result of Repository, which checks every chain.
@@ -102,18 +103,17 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	res := Result{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
 		Unpublished: []string{}, Stale: []history.Name{}}
-	repo, err := repository.Open(ctx, src)
-	if err != nil {
+	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
+	if repo == nil {
 		return Result{}, err
+	} else if err != nil {
+		return res, err
 	}
-	chains, others, err := repo.Chains(ctx)
+	stored, err := catalog.Of(ctx, repo)
 	if err != nil {
 		return res, err
 	}
-	past, err := repo.Past(ctx)
-	if err != nil {
-		return res, err
-	}
+	chains, past := stored.Stored, stored.Past
 	v, completed := newVerifier(repo, past, chains, o, &res), false
 	record := v.openFindings(ctx)
 	defer func() { // damage stays known if the verification cannot be completed
@@ -124,7 +124,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err := v.takeTurn(ctx, chains); err != nil {
 		return res, err
 	}
-	v.problems(others)
+	v.outside(ctx, stored)
 	journals, err := repository.JournalProblems(ctx, src, past.Head)
 	if err != nil {
 		return res, err
@@ -135,19 +135,23 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 		return res, err
 	}
 	v.problems(names)
-	for _, c := range chains {
-		if err := v.chain(ctx, c); err != nil {
+	for c, err := range v.whole(ctx, chains) {
+		if err == nil {
+			err = v.chain(ctx, c)
+		}
+		if err != nil {
 			return res, err
 		}
 		v.problems(c.Problems)
 	}
-	if err := v.blobs(ctx, chains); err != nil {
+	v.turn.Fault = v.turn.Fault || v.turn.first != "" // it has vanished since, and all after it was passed over
+	if err := v.blobs(ctx); err != nil {
 		return res, err
 	}
 	if repo.PrunedUnder(ctx, v.first) { // no lease: a long verification each night would block every prune
 		return Repository(ctx, src, o)
 	}
-	if found := repo.Families(); len(found) > 1 {
+	if found := v.families; len(found) > 1 {
 		res.Warnings = append(res.Warnings,
 			fmt.Sprintf("the repository holds both zstd increments (%s) and increments with repozo's codecs (%s): "+
 				"repozo ignores the zstd increments, and backup refuses to add increments",
@@ -156,7 +160,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	completed = true
 	unremembered := v.endTurn(ctx, time.Since(started))
 	v.logged(past)
-	res.Unpublished = append(res.Unpublished, repo.Unpublished(ctx, chains)...)
+	slices.Sort(res.Unpublished)
+	res.Unpublished = slices.Compact(res.Unpublished)
 	if v.first != nil {
 		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first).
 			Remedy("%s", fault.InRepository(v.first, src.String()))
@@ -178,16 +183,85 @@ func Chains(ctx context.Context, repo *repository.Repository, chains []repositor
 		return nil, err
 	}
 	v := newVerifier(repo, past, chains, o, &Result{})
-	for _, c := range chains {
+	for c, err := range v.whole(ctx, chains) {
+		if err != nil {
+			return nil, err
+		}
 		v.problems(c.Problems)
 		if err := v.chain(ctx, c); err != nil {
 			return nil, err
 		}
 	}
-	if err := v.blobs(ctx, chains); err != nil {
+	if err := v.blobs(ctx); err != nil {
 		return nil, err
 	}
 	return v.first, nil
+}
+
+// whole yields some chains with all their increments. It reads the entries of an abridged one only then.
+func (v *verifier) whole(ctx context.Context, chains []repository.Chain) iter.Seq2[repository.Chain, error] {
+	return func(yield func(repository.Chain, error) bool) {
+		for _, c := range chains {
+			found := []repository.Chain{c}
+			if v.repo.IsAbridged(c.Stamp) {
+				began := time.Now()
+				alone, err := catalog.Of(ctx, v.repo.Alone(c.Stamp))
+				if err != nil {
+					yield(c, err)
+					return
+				}
+				v.outside(ctx, alone)
+				v.turn.extend(time.Since(began))
+				found = alone.Stored
+			}
+			for _, c := range found {
+				if !yield(c, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// outside notes what the repository, or the part of it with an abridged chain, has beside its chains.
+func (v *verifier) outside(ctx context.Context, part *catalog.Catalog) {
+	known := v.res.Problems
+	v.problems(slices.DeleteFunc(slices.Clone(part.Others), func(p repository.Problem) bool {
+		return slices.Contains(known, p.Error())
+	}))
+	v.res.Unpublished = append(v.res.Unpublished, part.Repo.Unpublished(ctx, part.Stored)...)
+	for family, file := range part.Repo.Families() {
+		v.families[family] = max(v.families[family], file)
+	}
+}
+
+// arranged returns the catalog, which knows the newest chain. It may read increments, so it is made on first use.
+func (v *verifier) arranged(ctx context.Context) (*catalog.Catalog, error) {
+	if v.history == nil {
+		c, err := catalog.Of(ctx, v.repo)
+		if err == nil {
+			err = c.Arrange(ctx, catalog.Options{Jobs: v.jobs})
+		}
+		if err != nil {
+			return nil, err
+		}
+		v.history = c
+	}
+	return v.history, nil
+}
+
+// newest returns the one of the verified chains that is the last in the history; none if all are stale.
+func (v *verifier) newest(ctx context.Context) (none repository.Chain, _ error) {
+	history, err := v.arranged(ctx)
+	if err != nil {
+		return none, err
+	}
+	for _, c := range slices.Backward(history.Chains) {
+		if slices.ContainsFunc(v.chains, func(o repository.Chain) bool { return o.Stamp == c.Stamp }) {
+			return history.Whole(ctx, c)
+		}
+	}
+	return none, nil
 }
 
 // logged adds what was not verified: sealed content, and entries and files that are no part of a chain.
@@ -198,7 +272,7 @@ func (v *verifier) logged(p *repository.Past) {
 	for _, inc := range p.Stale {
 		v.res.Stale = append(v.res.Stale, inc.Entry.Name)
 	}
-	for _, name := range v.repo.Names() {
+	for name := range v.repo.AllNames() {
 		if strings.HasSuffix(name, durable.QuarantineSuffix) {
 			v.res.Warnings = append(v.res.Warnings,
 				name+": in quarantine, because it is not part of the history; remove the file when it is no "+
@@ -219,7 +293,11 @@ type verifier struct {
 	jobs  int                 // number of jobs that the increments share
 	free  *semaphore.Weighted // the jobs that are not in use
 
-	sealedFiles []fs.DirEntry // see listSealed
+	chains      []repository.Chain      // to verify; some may be abridged
+	history     *catalog.Catalog        // see arranged
+	withBlobs   []repository.Increment  // of the chains so far
+	families    map[codec.Family]string // the last file of each
+	sealedFiles []fs.DirEntry           // see listSealed
 
 	mu    sync.Mutex // guards done
 	done  int64
@@ -230,7 +308,8 @@ func newVerifier(repo *repository.Repository, past *repository.Past, chains []re
 	res *Result) *verifier {
 	jobs := codec.Jobs(o.Jobs, maxJobs)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	v := &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs, free: semaphore.NewWeighted(int64(jobs))}
+	v := &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs, free: semaphore.NewWeighted(int64(jobs)),
+		chains: chains, families: map[codec.Family]string{}}
 	for _, c := range chains {
 		v.total += c.End()
 	}
@@ -262,186 +341,4 @@ func (v *verifier) problems(ps []repository.Problem) {
 		v.fail(p)
 		v.res.Problems = append(v.res.Problems, p.Error())
 	}
-}
-
-// visit is an increment that was read.
-type visit struct {
-	repository.Increment
-	check  *filestorage.Checker
-	tail   *repository.EndHasher
-	err    error
-	header error // the first damaged one, in bytes that have their hashes
-}
-
-// tails are those of visits.
-var tails = streams.Pool[*repository.EndHasher]{
-	Make: func() *repository.EndHasher { return new(repository.EndHasher) },
-}
-
-// jobsFor returns the number of jobs for an increment of raw bytes: one for each piece, at most jobs. A large one
-// takes all jobs; several small ones are read in parallel.
-func jobsFor(raw int64, jobs int) int { return int(min(int64(jobs), 1+raw/codec.MemberSize)) }
-
-// chain reads the increments of a chain in parallel and judges them in order.
-func (v *verifier) chain(ctx context.Context, c repository.Chain) error {
-	if err := v.listSealed(ctx); err != nil {
-		return err
-	}
-	read := func(ctx context.Context, inc repository.Increment) *visit {
-		r := &visit{Increment: inc}
-		n := jobsFor(r.End-r.Start, v.jobs)
-		if r.err = v.free.Acquire(ctx, int64(n)); r.err == nil {
-			defer v.free.Release(int64(n))
-			v.read(ctx, r, n)
-		}
-		return r
-	}
-	cr := ChainResult{Chain: c.Stamp, Increments: []IncrementResult{}}
-	incs := v.turn.left(c.Increments)
-	judge := judge{verifier: v, tail: &repository.EndHasher{}, behind: incs,
-		isReplaced: c.Stamp < v.repo.NewestFull()}
-	if len(incs) > 0 {
-		judge.from = incs[0].Start
-	}
-	for _, r := range streams.Ahead(ctx, v.turn.increments(incs), repository.FetchAhead, read) {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		cr.Increments = append(cr.Increments, judge.increment(r))
-	}
-	v.res.Chains = append(v.res.Chains, cr)
-	return nil
-}
-
-// read reads the whole increment with the given number of jobs, and makes the checks that do not need the increments
-// before it.
-func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
-	defer func() {
-		if r.err == nil {
-			r.err = repository.CheckBlobs(ctx, v.repo.Source(), r.Increment)
-		}
-	}()
-	if v.Quick && r.Entry != nil {
-		if r.err = v.verifyStored(ctx, r.Increment); v.Progress != nil {
-			v.advance(r.End - r.Start)
-		}
-		return
-	}
-	r.check, r.tail = filestorage.NewChecker(r.File, r.Start), tails.Get()
-	r.tail.Reset()
-	damage := salvage.Continue(r.check)
-	out := io.MultiWriter(r.check, r.tail)
-	if v.Progress != nil {
-		out = io.MultiWriter(out, v)
-	}
-	if r.err = r.Verify(ctx, v.repo.Source(), out, jobs); r.err == nil {
-		r.err = r.check.Close()
-	}
-	var corrupt *filestorage.CorruptError
-	switch {
-	case errors.As(r.err, &corrupt), errors.Is(r.err, filestorage.ErrNotFileStorage):
-		r.err = r.CorruptError(v.repo.Source().String(), r.err)
-	case r.err == nil && damage.Err != nil:
-		r.header = damage.Err
-	case r.err == nil:
-		if err := r.Describes(r.check); err != nil {
-			r.err = r.CorruptError(v.repo.Source().String(), err)
-		}
-	}
-}
-
-// Write adds len(b) to the progress of all increments. It never fails.
-func (v *verifier) Write(b []byte) (int, error) {
-	v.advance(int64(len(b)))
-	return len(b), nil
-}
-
-// advance adds n to the progress of all increments and reports it.
-func (v *verifier) advance(n int64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.done += n
-	v.Progress(v.done, v.total)
-}
-
-// judge checks each increment of a chain against those before it.
-type judge struct {
-	*verifier
-	last filestorage.TID       // last transaction before the increment
-	tail *repository.EndHasher // of the bytes before it, from the position from on: those before that are not known
-	from int64
-
-	isReplaced bool // a later chain exists
-
-	behind []repository.Increment // the increments after it
-	proven int64                  // position of the last end hash that was computed
-}
-
-func (j *judge) increment(r *visit) IncrementResult {
-	ir := IncrementResult{Stamp: r.Stamp, File: r.File, Start: r.Start, End: r.End}
-	j.behind = j.behind[1:]
-	err := r.err
-	if !j.Quick {
-		err = j.continues(r)
-	}
-	if err == nil && r.header != nil {
-		err = j.madeOfDamage(r)
-	}
-	if err != nil {
-		j.fail(err)
-		ir.Problem = err.Error()
-	}
-	return ir
-}
-
-// madeOfDamage returns the fault of an increment that is an exact copy of a damaged header. No repair changes that,
-// so it is only a warning once a later chain exists.
-func (j *judge) madeOfDamage(r *visit) error {
-	err := fault.New(fault.Corrupt, "%s was made of a damaged Data.fs", r.File).Because(r.header).
-		Keeping("the backup is recoverable, with that damage")
-	if j.isReplaced {
-		j.res.Warnings = append(j.res.Warnings, err.Error())
-		return nil
-	}
-	return err.Remedy("on the master, examine Data.fs: %s\nwhen Data.fs is sound, begin a new chain: %s",
-		fault.Run("check-fs"), fault.Run("backup", "--full"))
-}
-
-// continues returns nil when an increment that was read is whole and continues those before it. It adds a warning when
-// tids do not grow.
-func (j *judge) continues(r *visit) error {
-	ext := r.check.Extent()
-	before := j.last
-	j.last = max(ext.Last, before)
-	if r.err != nil {
-		// Without these bytes the tail is not known either.
-		j.tail, j.from, j.last = &repository.EndHasher{}, r.End, ext.Last
-		return r.err
-	}
-	if n := r.check.Reversed(); n > 0 || ext.First != 0 && ext.First <= before {
-		j.res.Warnings = append(j.res.Warnings,
-			fmt.Sprintf("%s: tids do not increase (%d); FileStorage cannot pack such a file", r.File, max(n, 1)))
-	}
-	j.tail.Write(r.tail.Tail())
-	tails.Put(r.tail)
-	if r.Entry == nil {
-		return nil
-	}
-	j.last = r.Entry.Data.LastTID
-	if r.End-j.from < min(r.End, repository.EndHashSpan) || !j.due() {
-		return nil
-	}
-	if j.proven = r.End; j.tail.EndHash() != r.Entry.Data.EndHash {
-		j.tail, j.from, j.last = &repository.EndHasher{}, r.End, ext.Last
-		return r.CorruptError(j.repo.Source().String(),
-			errors.New("the end hash in its entry does not match the bytes before its end position"))
-	}
-	return nil
-}
-
-// due reports whether the end hash of an increment is computed. Each covers 64 KiB, a dozen small increments: so as
-// many are computed as cover every byte, and the last of the chain. An entry between them is as it was written, since
-// the next one has its hash.
-func (j *judge) due() bool {
-	return len(j.behind) == 0 || j.behind[0].Entry == nil || j.behind[0].End-j.proven > repository.EndHashSpan
 }

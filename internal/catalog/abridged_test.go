@@ -27,6 +27,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/readtest"
@@ -88,8 +89,12 @@ func nameEnd(t *testing.T, repo backend.Dir, chain repository.Stamp, inc reposit
 	require.NoError(t, err)
 }
 
+// nextWeek is a time at which the files of a test are old enough to be orphans.
+func nextWeek() time.Time { return time.Now().AddDate(0, 0, 7) }
+
 // requireSameAnswers requires that abridging changes no answer about a repository.
-func requireSameAnswers(t *testing.T, repo backend.Dir, tids []filestorage.TID, keep retention.Options) {
+func requireSameAnswers(t *testing.T, repo backend.Dir, tids []filestorage.TID, keep retention.Options,
+	except ...string) {
 	answers := func() map[string]any {
 		all := map[string]any{}
 		for _, tid := range append(tids, 0) {
@@ -112,9 +117,15 @@ func requireSameAnswers(t *testing.T, repo backend.Dir, tids []filestorage.TID, 
 		if len(c.Others) == 0 { // a damaged entry may be of any chain
 			all["needed"] = []any{needs.Files, err}
 		}
+		verified, err := verify.Repository(t.Context(), repo, verify.Options{})
+		slices.Sort(verified.Problems)
+		all["verify"] = []any{verified, fault.ExitCode(err)}
 		for _, keep.DryRun = range []bool{true, false} {
 			dir := filepath.Join(t.TempDir(), "repo")
 			require.NoError(t, os.CopyFS(dir, os.DirFS(string(repo))))
+			if keep.Orphans {
+				keep.Local = backend.Dir(dir)
+			}
 			res, err := retention.Prune(t.Context(), backend.Dir(dir), keep)
 			files := slices.DeleteFunc(slices.Sorted(maps.Keys(restoretest.Tree(t, dir))), func(name string) bool {
 				return strings.Contains(name, "pruned") || strings.HasSuffix(name, ".hole") // one for each round
@@ -126,14 +137,16 @@ func requireSameAnswers(t *testing.T, repo backend.Dir, tids []filestorage.TID, 
 	}
 	whole, abridged := withRecent(math.MaxInt, answers), withRecent(0, answers)
 	for question, want := range whole {
-		require.Equal(t, want, abridged[question], question)
+		if !slices.Contains(except, question) {
+			require.Equal(t, want, abridged[question], question)
+		}
 	}
 }
 
 func TestAnAbridgedHistoryGivesTheAnswersOfTheWholeOne(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testkit.Seed(t), 1))
 	kinds := []string{"intact", "no file", "no entry", "damaged entry", "no list", "name", "name of a lost log",
-		"reader", "repozo"}
+		"reader", "repozo", "strange files"}
 	for round := range testkit.Size(len(kinds), 80) {
 		kind := kinds[round%len(kinds)]
 		t.Run(kind, func(t *testing.T) {
@@ -143,7 +156,17 @@ func TestAnAbridgedHistoryGivesTheAnswersOfTheWholeOne(t *testing.T) {
 			inc, full, inner := incs[rng.IntN(12)], incs[8], incs[10] // no first batch of a prune has that chain
 			keep := retention.Options{Keep: retention.Keep{Last: 1 + rng.IntN(8), Daily: rng.IntN(3)},
 				CutChains: rng.IntN(2) == 0, Now: v.Now}
+			if keep.Orphans = rng.IntN(2) == 0; keep.Orphans {
+				keep.Now = nextWeek
+			}
+			var except []string
 			switch kind {
+			case "strange files":
+				except = []string{"left out"} // verify reports those of old chains
+				stamp := string(inner.Stamp.Next(time.Time{}))
+				for _, name := range []string{stamp + ".deltafszst", stamp + ".deltafs", stamp + ".fs.quarantine"} {
+					require.NoError(t, os.WriteFile(v.Repo.Path(name), nil, 0o644))
+				}
 			case "no file":
 				v.Remove(inc.File)
 			case "no entry":
@@ -163,7 +186,7 @@ func TestAnAbridgedHistoryGivesTheAnswersOfTheWholeOne(t *testing.T) {
 				defer lease.Release()
 				lease.Renew(t.Context())
 			}
-			requireSameAnswers(t, v.Repo, tids, keep)
+			requireSameAnswers(t, v.Repo, tids, keep, except...)
 		})
 	}
 }
@@ -238,6 +261,8 @@ func TestAFailedReadMakesAPruneOfAbridgedChainsRemoveNoMore(t *testing.T) {
 	}
 	incs := v.Increments()
 	nameEnd(t, v.Repo, incs[3].Stamp, incs[4], incs[4].Entry.Lineage)
+	orphan := blob.Store.Path(0, incs[0].Entry.Data.LastTID+1)
+	require.NoError(t, os.WriteFile(v.Repo.Path(orphan), nil, 0o644))
 	var stay map[string]string
 	readtest.Each(testkit.Size(101, 11), func(f *readtest.Fault) {
 		dir := t.TempDir()
@@ -245,13 +270,15 @@ func TestAFailedReadMakesAPruneOfAbridgedChainsRemoveNoMore(t *testing.T) {
 		require.NoError(t, os.CopyFS(dir, os.DirFS(string(v.Repo))))
 		err := withRecent(0, func() error {
 			_, err := retention.Prune(t.Context(), f.In(backend.Dir(dir)),
-				retention.Options{Keep: retention.Keep{Last: 1}, Now: v.Now})
+				retention.Options{Keep: keepOne.Keep, Orphans: true, Local: backend.Dir(dir), Now: nextWeek})
 			return err
 		})
 		left := restoretest.Tree(t, dir)
 		if stay == nil {
 			require.NoError(t, err)
 			require.NoFileExists(t, filepath.Join(dir, incs[6].File))
+			require.NoFileExists(t, filepath.Join(dir, orphan))
+			require.FileExists(t, filepath.Join(dir, blob.Store.Path(0, incs[4].Entry.Data.LastTID)))
 			stay = left
 		}
 		for name := range stay {
@@ -331,5 +358,26 @@ func TestARecoveryReadsOnlyTheEndsOfTheChainsThatItDoesNotNeed(t *testing.T) {
 			return err
 		}))
 		require.LessOrEqual(t, src.entries.Load(), int64(needed*(1+deltas)+5*count))
+	}
+}
+
+func TestAVerificationReadsTheEntriesOfOneOldChainAtATime(t *testing.T) {
+	v := restoretest.NewVault(t)
+	chains(v, rand.New(rand.NewPCG(1, 2)), 3, 2, false)
+	src, read, files := counting{v.Repo, new(atomic.Int64)}, []int64{}, []string{}
+	o := verify.Options{Local: v.Repo, MaxTime: time.Nanosecond, Each: func(_ int, incs []verify.IncrementResult) {
+		read = append(read, src.entries.Swap(0))
+		for _, inc := range incs {
+			files = append(files, inc.File)
+		}
+	}}
+	for _, inc := range v.Increments() { // each run continues the last
+		files, read = nil, nil
+		require.NoError(t, withRecent(0, func() error {
+			_, err := verify.Repository(t.Context(), src, o)
+			return err
+		}))
+		require.Equal(t, []string{inc.File}, files)
+		require.Equal(t, []int64{3, 0}, read[1:])
 	}
 }

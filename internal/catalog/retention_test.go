@@ -20,7 +20,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/readtest"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
@@ -166,4 +168,11 @@ func TestAFailedReadMakesNoStaleChainTheNewestOfAPrune(t *testing.T) {
 		_ = f.prune(t, read.In(dir), keepOne)
 		require.FileExists(t, dir.Path(f.repozo[0]), read.String())
 	})
+}
+
+func TestAStaleChainHidesNoMissingBlobFromAVerification(t *testing.T) {
+	f, blobs := failOver(t, "stale"), t.TempDir()
+	restoretest.CommitBlobs(t, restoretest.NewVault(t).G, blobs, 1)
+	_, err := verify.Repository(t.Context(), f.repo, verify.Options{Blobs: blobs})
+	require.ErrorIs(t, err, fault.Gap)
 }
