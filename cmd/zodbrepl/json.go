@@ -1,9 +1,13 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
@@ -29,6 +33,53 @@ func printDocument(w io.Writer, result any) error {
 	}
 	_, err = indented.WriteTo(w)
 	return err
+}
+
+// inChain is the indentation of the keys of a chain, in the documents that have a list of chains.
+const inChain = "      "
+
+// spoolList puts the JSON of the increments of a chain into a spool. document returns a result with one chain, which
+// has the given increments under the key of the piece.
+func spoolList[T any](s *spool, p piece, increments []T, document func([]T) any) {
+	s.put(p, func(w io.Writer) error {
+		separator, end := "", ""
+		var text bytes.Buffer
+		for some := range slices.Chunk(increments, 256) {
+			text.Reset()
+			if err := printDocument(&text, document(some)); err != nil {
+				return err
+			}
+			end = "\n" + inChain // no string of JSON has a newline
+			_, list, _ := bytes.Cut(text.Bytes(), []byte(end+`"`+p.key+`": [`))
+			list, _, _ = bytes.Cut(list, []byte(end+"]"))
+			fmt.Fprintf(w, "%s%s", separator, list)
+			separator = ","
+		}
+		_, err := io.WriteString(w, end)
+		return err
+	})
+}
+
+// printSpooled is printDocument for a result whose chains have no increments, because spoolList has them.
+func printSpooled(w io.Writer, result any, s *spool) error {
+	var frame bytes.Buffer
+	if err := printDocument(&frame, result); err != nil {
+		return err
+	}
+	out, chains := bufio.NewWriter(w), map[string]int{} // how many had each key
+	for line := range strings.Lines(frame.String()) {
+		member, isOfChain := strings.CutPrefix(line, inChain+`"`)
+		if key, rest, isEmpty := strings.Cut(member, `": []`); isOfChain && isEmpty {
+			out.WriteString(strings.TrimSuffix(line, "]"+rest))
+			if err := s.writeTo(out, piece{chains[key], key}); err != nil {
+				return err
+			}
+			chains[key]++
+			line = "]" + rest
+		}
+		out.WriteString(line)
+	}
+	return out.Flush()
 }
 
 // printLine prints a JSON object on one line.

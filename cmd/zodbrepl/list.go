@@ -69,24 +69,27 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 				"repository", source, "target", newer, "next", fault.Run("list", "-r", newer.argument()).Step())
 		}
 	}
-	var text bytes.Buffer // of the chains, whose increments would take much more memory
+	var increments spool
+	defer increments.close()
+	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
-	all := o.increments || o.chain != ""
+	all, n := o.increments || o.chain != "", 0
 	if !all {
 		fmt.Fprintln(table, "CHAIN\tENTRIES\tINCREMENTS\tRAW\tSTORED\tBLOBS\tLAST TID\tLAST TIME")
 	}
 	listing, err := c.Repo.List(ctx, func(chain *repository.ListedChain) {
+		defer func() { chain.Increments = nil }()
 		switch {
 		case o.chain != "" && o.chain != string(chain.Chain):
-		case o.json:
 			return
+		case out.json:
+			spoolList(&increments, piece{n, "increments"}, chain.Increments, listingOf)
 		case all:
-			plain.Fprintf(&text, "chain %s\n", chain.Chain)
-			printIncrements(&text, chain.Increments)
+			increments.put(piece{chain: n}, func(w io.Writer) error { return printIncrements(w, *chain) })
 		default:
 			printChain(table, *chain)
 		}
-		chain.Increments = nil
+		n++
 	})
 	if err = cmp.Or(err, table.Flush()); err != nil {
 		return err
@@ -104,17 +107,29 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 			return string(n.Chain) != stamp
 		})
 	}
-	return cmp.Or(out.report(listing, func(w io.Writer) { printListing(w, listing, &text) }), listing.Later())
+	if out.json {
+		return cmp.Or(printSpooled(out.stdout, listing, &increments), listing.Later())
+	}
+	return cmp.Or(printListing(out.resultWriter(), listing, &text, &increments), listing.Later())
 }
 
-func printListing(w io.Writer, l repository.Listing, chains *bytes.Buffer) {
+func listingOf(increments []repository.ListedIncrement) any {
+	return repository.Listing{Chains: []repository.ListedChain{{Increments: increments}}}
+}
+
+func printListing(w io.Writer, l repository.Listing, table *bytes.Buffer, increments *spool) error {
 	if l.Lineage != "" {
 		plain.Fprintf(w, "lineage %s\n", l.Lineage)
 	}
 	if len(l.Chains) == 0 {
 		fmt.Fprintln(w, "no increment")
 	} else {
-		chains.WriteTo(w)
+		table.WriteTo(w)
+	}
+	for n := range l.Chains {
+		if err := increments.writeTo(w, piece{chain: n}); err != nil {
+			return err
+		}
 	}
 	if len(l.Names) > 0 {
 		printNames(w, l.Names)
@@ -122,6 +137,7 @@ func printListing(w io.Writer, l repository.Listing, chains *bytes.Buffer) {
 	for _, p := range l.Problems {
 		plain.Fprintf(w, "problem: %s\n", p)
 	}
+	return nil
 }
 
 var absenceTexts = map[repository.Absence]string{
@@ -156,10 +172,11 @@ func printChain(table io.Writer, c repository.ListedChain) {
 		units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at)
 }
 
-func printIncrements(w io.Writer, increments []repository.ListedIncrement) {
+func printIncrements(w io.Writer, c repository.ListedChain) error {
+	plain.Fprintf(w, "chain %s\n", c.Chain)
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "  FILE\tENTRY\tEND\tRAW\tSTORED\tTRANSACTIONS\tLAST TID\tLAST TIME")
-	for _, i := range increments {
+	for _, i := range c.Increments {
 		if i.Entry == (history.Ref{}) {
 			plain.Fprintf(t, "  %s\t-\t%d\t%s\t%s\t-\t-\tmade by repozo\n", i.File, i.End, units.Bytes(i.End-i.Start),
 				units.Bytes(i.StoredSize))
@@ -168,5 +185,5 @@ func printIncrements(w io.Writer, increments []repository.ListedIncrement) {
 		plain.Fprintf(t, "  %s\t%s\t%d\t%s\t%s\t%d\t%s\t%s\n", i.File, i.Entry.Name, i.End, units.Bytes(i.End-i.Start),
 			units.Bytes(i.StoredSize), i.Transactions, i.LastTID, timeText(i.LastTID.Time()))
 	}
-	t.Flush()
+	return t.Flush()
 }

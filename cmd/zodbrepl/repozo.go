@@ -241,9 +241,12 @@ func (r *repozo) makeData(ctx context.Context) error {
 }
 
 func (r *repozo) verifyAll(ctx context.Context) error {
-	res, err := verify.Repository(ctx, r.dir, verify.Options{Quick: r.quick, Record: r.hasLog(), Log: r.log})
+	checks := incrementChecks{verbose: r.verbose}
+	defer checks.close()
+	res, err := verify.Repository(ctx, r.dir,
+		verify.Options{Quick: r.quick, Record: r.hasLog(), Each: checks.take, Log: r.log})
 	if err != nil || r.verbose {
-		printVerification(r.stderr, res, r.verbose)
+		return cmp.Or(err, checks.print(r.stderr, res))
 	}
 	return err
 }

@@ -91,9 +91,12 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	began := time.Now()
 	data, damage := o.verifyData(ctx, source, onlyData, out)
 	doc := verifyDocument{Result: verify.Result{Repository: source.String(), OK: true}, Data: data.Report}
+	verbose := o.verbose || isTerminal(out.stdout)
+	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // what was not read is not called good
+	defer checks.close()
 	if !onlyData {
 		limit := min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
-		if doc.Result, err = o.verifyRepository(ctx, source, limit, out); doc.Repository == "" {
+		if doc.Result, err = o.verifyRepository(ctx, source, limit, &checks, out); doc.Repository == "" {
 			return cmp.Or(damage, err)
 		}
 	} else if data.Report == nil {
@@ -103,12 +106,13 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	if damage != nil && err != nil {
 		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
 	}
-	return cmp.Or(damage, err, out.report(doc, func(w io.Writer) {
-		verbose := o.verbose || isTerminal(out.stdout)
-		if printComparison(w, data.Report, verbose); !onlyData {
-			printVerification(w, doc.Result, verbose && sealed == nil) // what was not read is not called good
-		}
-	}))
+	if out.json {
+		return cmp.Or(damage, err, printSpooled(out.stdout, doc, &checks.spool))
+	}
+	if printComparison(out.resultWriter(), data.Report, verbose); onlyData {
+		return damage
+	}
+	return cmp.Or(damage, err, checks.print(out.resultWriter(), doc.Result))
 }
 
 // verifyDocument is the result of verify in JSON.
@@ -118,7 +122,7 @@ type verifyDocument struct {
 }
 
 func (o *verifyOptions) verifyRepository(ctx context.Context, source backend.Source, limit time.Duration,
-	out *console) (verify.Result, error) {
+	checks *incrementChecks, out *console) (verify.Result, error) {
 	o.blobs = site.Absolute(o.blobs) // the next step of a finding is typed in another directory
 	tell, done := out.progress("verify")
 	standby, applied := standbyOfBlobs(ctx, o.blobs, cmp.Or(o.data, o.db.Configured.Data), source)
@@ -126,19 +130,48 @@ func (o *verifyOptions) verifyRepository(ctx context.Context, source backend.Sou
 	return verify.Repository(ctx, source,
 		verify.Options{Quick: o.quick, Blobs: o.blobs, StandbyData: standby, StandbyEntry: applied, Jobs: o.jobs,
 			Local: backend.Dir(o.db.Repository.Local()), MaxTime: limit, Progress: tell, Record: true,
-			Log: out.logger()})
+			Each: checks.take, Log: out.logger()})
 }
 
-func printVerification(w io.Writer, r verify.Result, verbose bool) {
-	n := 0
-	for _, chain := range r.Chains {
-		for _, inc := range chain.Increments {
-			n++
+// incrementChecks has the output about the increments of a verification.
+type incrementChecks struct {
+	spool
+	json, verbose bool
+	count         int
+}
+
+// take is verify.Options.Each.
+func (c *incrementChecks) take(chain int, increments []verify.IncrementResult) {
+	if chain == 0 {
+		c.count = 0
+	}
+	if c.count += len(increments); c.json {
+		for _, key := range []string{"increment_checks", "increments"} { // the second is that of the first release
+			spoolList(&c.spool, piece{chain, key}, increments, verificationOf)
+		}
+		return
+	}
+	c.put(piece{chain: chain}, func(w io.Writer) error {
+		for _, inc := range increments {
 			if inc.Problem != "" {
 				plain.Fprintf(w, "BAD  %s\n     %s\n", inc.File, inc.Problem)
-			} else if verbose {
+			} else if c.verbose {
 				plain.Fprintf(w, "good %s\n", inc.File)
 			}
+		}
+		return nil
+	})
+}
+
+func verificationOf(increments []verify.IncrementResult) any {
+	return verifyDocument{Result: verify.Result{Chains: []verify.ChainResult{{Increments: increments}}}}
+}
+
+// print prints the result of the verification as text.
+func (c *incrementChecks) print(w io.Writer, r verify.Result) error {
+	for chain := range r.Chains {
+		if err := c.writeTo(w, piece{chain: chain}); err != nil {
+			return err
 		}
 	}
 	for _, p := range r.Problems {
@@ -150,11 +183,11 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 	for _, p := range r.Unpublished {
 		plain.Fprintf(w, "not published: %s (a run died or is still writing; it is ignored)\n", p)
 	}
-	if stale := len(r.Stale); verbose && stale > 0 {
+	if stale := len(r.Stale); c.verbose && stale > 0 {
 		plain.Fprintf(w, "stale: %s from %s on, not part of the history since a promotion: see "+
 			"zodbrepl log\n", fault.Count(stale, "increment"), r.Stale[0])
 	}
-	if verbose && r.OK {
+	if c.verbose && r.OK {
 		how := ""
 		if r.Quick {
 			how = ", stored sizes and hashes only"
@@ -166,7 +199,8 @@ func printVerification(w io.Writer, r verify.Result, verbose bool) {
 		if r.Partial {
 			how = ", the rest is left to the next run"
 		}
-		plain.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"), fault.Count(n, "increment"),
-			blobs, how)
+		plain.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"),
+			fault.Count(c.count, "increment"), blobs, how)
 	}
+	return nil
 }

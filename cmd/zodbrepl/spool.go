@@ -1,0 +1,66 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"compress/flate"
+	"io"
+	"os"
+
+	"zodbrepl/internal/durable"
+)
+
+// spoolMemory is the number of compressed bytes that a spool holds before it uses a file.
+const spoolMemory = 1 << 20
+
+// spool holds what a command prints about the increments of each chain, until its whole result is known. That is
+// hundreds of MB for a year of backups. So the text is compressed, and goes to a temporary file without a name. If that
+// cannot be written, it stays in memory. The zero value is empty.
+type spool struct {
+	pieces map[piece]*io.SectionReader
+	size   int64 // of all that were put
+	file   *os.File
+	zip    *flate.Writer
+	err    error // the first one; writeTo returns it
+}
+
+// piece is a text about a chain.
+type piece struct {
+	chain int    // its index in the result
+	key   string // of a list in JSON; "": text for people
+}
+
+// put sets the text of a piece.
+func (s *spool) put(p piece, print func(io.Writer) error) {
+	if s.pieces == nil {
+		s.pieces = map[piece]*io.SectionReader{}
+		s.zip, _ = flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+	}
+	var packed bytes.Buffer
+	s.zip.Reset(&packed)
+	s.err = cmp.Or(s.err, print(s.zip), s.zip.Close())
+	at, n := s.size, int64(packed.Len())
+	s.pieces[p] = io.NewSectionReader(bytes.NewReader(packed.Bytes()), 0, n)
+	if s.size += n; s.size > spoolMemory && s.file == nil {
+		s.file, _ = durable.CreateUnnamed(os.TempDir())
+	}
+	if s.file != nil {
+		if _, err := s.file.WriteAt(packed.Bytes(), at); err == nil {
+			s.pieces[p] = io.NewSectionReader(s.file, at, n)
+		}
+	}
+}
+
+// writeTo writes the text of a piece, once.
+func (s *spool) writeTo(w io.Writer, p piece) error {
+	if s.err == nil && s.pieces[p] != nil {
+		_, s.err = io.Copy(w, flate.NewReader(s.pieces[p]))
+	}
+	return s.err
+}
+
+func (s *spool) close() {
+	if s.file != nil {
+		s.file.Close()
+	}
+}
