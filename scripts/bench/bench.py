@@ -221,7 +221,7 @@ def measure(tools, options):
         shutil.rmtree(tools.work, ignore_errors=True)
         print()
         table.head()
-        year.table(tools, table, options.year, options.runs)
+        year.table(tools, table, options.year, options.runs, options.keep)
     if "blobs" in options.tables:  # before this process grows: its size counts into the peak of its children
         print()
         table.head()
@@ -293,7 +293,7 @@ def main():
         shutil.rmtree(tools.work, ignore_errors=True)
         for file in glob.glob(os.path.join(tools.data, "site-*")):
             if not options.keep or ".new" in file:
-                os.remove(file)
+                (shutil.rmtree if os.path.isdir(file) else os.remove)(file)
         if not os.listdir(tools.data):
             os.rmdir(tools.data)
 
