@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
@@ -70,7 +71,7 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 	if len(entries) <= recent {
 		return nil
 	}
-	for name := range r.AllNames() {
+	for _, name := range r.listing.WithSuffix(layout.DatExt) {
 		if isDatName(name) {
 			dats = append(dats, StampOf(name))
 		}

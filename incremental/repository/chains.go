@@ -122,16 +122,20 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 		}
 		return c, nil
 	}
-	lines := make(map[string]DatLine)
-	for _, inc := range incs {
+	byFile := make(map[string]*Increment, len(incs))
+	for i, inc := range incs {
 		if !inc.Empty() {
-			lines[inc.File] = inc.DatLine()
+			byFile[inc.File] = &incs[i]
 		}
 	}
-	for _, l := range listed {
-		if own, ok := lines[l.File]; ok && own != l {
+	for i, l := range listed {
+		switch own := byFile[l.File]; {
+		case own == nil:
+		case own.DatLine() == l:
+			listed[i] = own.DatLine() // the cached line then shares the texts of the entry
+		default:
 			c.Problems = append(c.Problems, Problem{l.File, fault.New(fault.Corrupt,
-				"its entry (%s) and the .dat (%s) contradict each other", own.extent(), l.extent())})
+				"its entry (%s) and the .dat (%s) contradict each other", own.DatLine().extent(), l.extent())})
 		}
 	}
 	first, last := incs[0].Entry.Name, incs[len(incs)-1].Entry.Name

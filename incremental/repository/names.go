@@ -19,10 +19,14 @@ func HistoryDirs() []string {
 
 // FileName returns the name of a stored increment.
 func FileName(s Stamp, k history.Kind, c codec.Codec) string {
+	return string(s) + extensionOf(k) + c.Suffix()
+}
+
+func extensionOf(k history.Kind) string {
 	if k == history.Full {
-		return string(s) + layout.FullExt + c.Suffix()
+		return layout.FullExt
 	}
-	return string(s) + layout.DeltaExt + c.Suffix()
+	return layout.DeltaExt
 }
 
 // ParseFileName returns what the name of a stored increment tells of it; ok is false when name is not one.
@@ -33,7 +37,7 @@ func ParseFileName(name string) (inc Increment, ok bool) {
 	}
 	for _, c := range codec.All {
 		for _, k := range []history.Kind{history.Full, history.Delta} {
-			if name == FileName(s, k, c) {
+			if name[len(s):] == extensionOf(k)+c.Suffix() {
 				return Increment{Stamp: s, Kind: k, File: name, codec: c}, true
 			}
 		}

@@ -321,6 +321,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 	}
 	p.Increments, p.named = make([]Increment, 0, len(entries)), make(map[string]bool)
 	var before history.Ref
+	var usual [5]string            // texts that the entries share, instead of each having a copy
 	ends := map[history.Ref]bool{} // the last entries of the timeline's epochs that were read
 	for read := range r.log.Entries(ctx, entries) {
 		// An entry that was passed over stays damaged: if this read succeeded, it would count as stale.
@@ -361,6 +362,12 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 			p.named[e.Data.Blobs.File] = true
 		}
 		e.Bytes = nil // a long history has thousands of them
+		for i, text := range [...]*string{&e.Lineage, &e.Host, &e.Entry.Path, &e.Node, &e.Version} {
+			if *text != usual[i] {
+				usual[i] = *text
+			}
+			*text = usual[i]
+		}
 		inc, err := IncrementOf(e)
 		switch {
 		case err != nil:

@@ -2,9 +2,9 @@ package retention
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"iter"
-	"math"
 	"slices"
 	"strings"
 
@@ -20,9 +20,33 @@ import (
 
 // digest is what a run has read of an abridged chain.
 type digest struct {
-	moments  []moment // the oldest first; nil: the chain has a fault or a strange file, and is not to be abridged
+	count    int    // of its increments; 0: the chain has a fault or a strange file, and is not to be abridged
+	steps    []byte // from each moment to the next, as varints: 2 to 4 bytes instead of 16
+	last     moment
 	stored   int64
 	hasBlobs bool
+}
+
+// add adds the next increment. Without an entry, its size is missing from stored.
+func (d *digest) add(inc repository.Increment) {
+	m := momentOf(inc)
+	d.steps = binary.AppendVarint(binary.AppendVarint(d.steps, m.stamp-d.last.stamp), m.created-d.last.created)
+	if d.count, d.last = d.count+1, m; inc.Entry != nil {
+		d.stored, d.hasBlobs = d.stored+inc.Entry.Data.StoredSize, d.hasBlobs || inc.Entry.Data.Blobs != nil
+	}
+}
+
+// moments returns those of the increments, the oldest first. A step that has overflowed in add does so again here.
+func (d digest) moments() []moment {
+	all, steps, m := make([]moment, d.count), d.steps, moment{}
+	for i := range all {
+		for _, seconds := range []*int64{&m.stamp, &m.created} {
+			step, n := binary.Varint(steps)
+			*seconds, steps = *seconds+step, steps[n:]
+		}
+		all[i] = m
+	}
+	return all
 }
 
 // increments reads those of the abridged chain c again. It fails unless it gets all of them: the blobs that only an
@@ -35,7 +59,7 @@ func (d digest) increments(ctx context.Context, repo *repository.Repository,
 		return nil, err
 	case len(problems) > 0:
 		return nil, problems[0]
-	case len(incs) != len(d.moments):
+	case len(incs) != d.count:
 		return nil, fault.New(fault.Busy, "%s: the chain %s changed while it was read", repo.Source(), c.Stamp).
 			Remedy("run the command again")
 	}
@@ -54,15 +78,26 @@ type abridged struct {
 	stay int // how many of its increments are to stay
 }
 
-func (a abridged) loses() bool { return a.stay < len(a.moments) }
+func (a abridged) loses() bool { return a.stay < a.count }
+
+// retained returns the ends of the part that stays after all rounds.
+func (a abridged) retained(ctx context.Context, repo *repository.Repository) (c repository.Chain, err error) {
+	switch {
+	case a.stay == 0:
+		return c, nil
+	case !a.loses():
+		return a.Chain, nil
+	}
+	incs, err := a.increments(ctx, repo, a.Chain)
+	if err != nil {
+		return c, err
+	}
+	return repository.Chain{Stamp: a.Stamp, Increments: incs[:a.stay]}.Abridged(), nil
+}
 
 // open reads the repository, with the chains of the batch whole.
 func (p *prune) open(ctx context.Context) (*repository.Repository, error) {
-	recent := catalog.Recent
-	if p.damage.ofRepository { // see proveRetained
-		recent = math.MaxInt
-	}
-	repo, err := repository.OpenAbridged(ctx, p.removal.place, recent)
+	repo, err := repository.OpenAbridged(ctx, p.removal.place, catalog.Recent)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +122,7 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 			}
 			p.digests[endsOf(chain)] = d
 		}
-		if d.moments == nil {
+		if d.count == 0 {
 			irregular = append(irregular, chain.Stamp)
 		}
 	}
@@ -115,13 +150,11 @@ func digestOf(ctx context.Context, alone *repository.Repository) (d digest, err 
 			return d, nil
 		}
 	}
-	d.moments = make([]moment, 0, len(c.Stored[0].Increments))
 	for _, inc := range c.Stored[0].Increments {
 		if inc.Entry == nil || inc.Entry.Data.Blobs != nil && !alone.Has(inc.Entry.Data.Blobs.File) {
 			return digest{}, nil
 		}
-		d.moments, d.stored = append(d.moments, momentOf(inc)), d.stored+inc.Entry.Data.StoredSize
-		d.hasBlobs = d.hasBlobs || inc.Entry.Data.Blobs != nil
+		d.add(inc)
 	}
 	return d, nil
 }
@@ -132,10 +165,8 @@ func (p *prune) digestOf(c repository.Chain) (d digest) {
 		return p.digests[endsOf(c)]
 	}
 	for _, inc := range c.Increments {
-		d.moments, d.stored = append(d.moments, momentOf(inc)), d.stored+p.sizes[inc.File]
-		if inc.Entry != nil {
-			d.stored += inc.Entry.Data.StoredSize
-		}
+		d.add(inc)
+		d.stored += p.sizes[inc.File]
 	}
 	return d
 }
@@ -146,7 +177,7 @@ func (p *prune) nextBatch() (batch []repository.Stamp) {
 	n := 0
 	for _, c := range p.abridged {
 		if c.loses() && n <= catalog.Recent && !slices.Contains(p.batched, c.Stamp) {
-			batch, n = append(batch, c.Stamp), n+len(c.moments)
+			batch, n = append(batch, c.Stamp), n+c.count
 		}
 	}
 	return batch
@@ -163,7 +194,7 @@ func (r *removal) withoutAbridged(ctx context.Context, blobs, kept iter.Seq2[blo
 		for _, c := range r.abridged {
 			switch {
 			case isGoing && c.loses():
-				theirs := r.blobsOf(ctx, c, c.stay, len(c.moments))
+				theirs := r.blobsOf(ctx, c, c.stay, c.count)
 				rest, err = collect(blob.Merge(blob.Each(rest), blob.InStore(blob.Without(theirs, kept))))
 			case !isGoing && len(rest) > 0 && c.stay > 0:
 				rest, err = collect(blob.Without(blob.Each(rest), r.blobsOf(ctx, c, 0, c.stay)))

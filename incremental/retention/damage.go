@@ -115,7 +115,14 @@ func (p *prune) proveRetained(ctx context.Context) error {
 		if p.cuts(i) || p.Orphans { // the part after a gap is given up
 			c.Problems = nil
 		}
-		if c.Increments = c.Increments[:p.keep[i]]; p.keep[i] > 0 {
+		c.Increments = c.Increments[:p.keep[i]]
+		if at := slices.IndexFunc(p.abridged, func(a abridged) bool { return a.Stamp == c.Stamp }); at >= 0 {
+			var err error
+			if c, err = p.abridged[at].retained(ctx, p.repo); err != nil {
+				return err
+			}
+		}
+		if len(c.Increments) > 0 {
 			retained = append(retained, c)
 		}
 	}

@@ -233,7 +233,7 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 	var good history.Name // the oldest chain with good records of a damaged one that stays; zero: there is none
 	for i, c := range slices.Backward(p.chains) {
 		digest := p.digestOf(c)
-		count := len(digest.moments)
+		count := digest.count
 		d := PrunedChain{Chain: c.Stamp, First: c.Increments[0].Made(p.now), Last: c.Last().Made(p.now),
 			Increments: count, Stored: digest.stored, Reasons: []string{}}
 		because := func(reason string, increments int) {

@@ -157,7 +157,7 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 	byID := func(k blobstore.Expected, id blob.ID) int { return k.Compare(id) }
 	for _, c := range r.abridged {
 		sorted := len(known)
-		for b, err := range r.blobsOf(ctx, c, 0, len(c.moments)) {
+		for b, err := range r.blobsOf(ctx, c, 0, c.count) {
 			if err != nil {
 				return r.unlessDamagedList(err)
 			}

@@ -169,13 +169,12 @@ func (p *prune) round(ctx context.Context, place backend.Place) (isNews bool, er
 // plan also has the leases, names and findings that were added during the verification.
 func (p *prune) confirmedPlan(ctx context.Context) error {
 	var before extent
-	var provenRetained bool
 	for range maxPlans {
 		if err := p.plan(ctx); err != nil || p.DryRun || p.removal.empty() {
 			return err
 		}
 		planned := p.removal.extent()
-		isProven := slices.Equal(p.proven, p.newest()) && (provenRetained || !p.doubtsRetained())
+		isProven := slices.Equal(p.proven, p.newest()) && (p.provenRetained || !p.doubtsRetained())
 		if isProven && before.confirms(planned) {
 			return nil
 		}
@@ -184,7 +183,7 @@ func (p *prune) confirmedPlan(ctx context.Context) error {
 		}
 		p.unlock() // it takes long, and backups may continue the chain meanwhile
 		err := p.proveNewest(ctx)
-		if p.proven, provenRetained = p.newest(), p.doubtsRetained(); err == nil && provenRetained {
+		if p.proven, p.provenRetained = p.newest(), p.doubtsRetained(); err == nil && p.provenRetained {
 			err = p.proveRetained(ctx)
 		}
 		if err != nil {
@@ -236,8 +235,6 @@ func (p *prune) plan(ctx context.Context) error {
 		}
 		switch {
 		case err != nil:
-		case p.damage.ofRepository && len(p.abridged) > 0:
-			repo, err = p.open(ctx)
 		case p.batch == nil && p.nextBatch() != nil:
 			p.batch = p.nextBatch()
 			repo = p.repo.Unabridged(p.batch...)
@@ -326,7 +323,7 @@ func (p *prune) choose(ctx context.Context, r *removal) error {
 	r.repo, r.past, r.keepBlobs = p.repo, p.past, p.keepsUnlisted()
 	for _, c := range p.abridged {
 		if !p.DryRun { // only a later round removes anything from it
-			c.stay = len(c.moments)
+			c.stay = c.count
 		}
 		r.abridged = append(r.abridged, c)
 	}
@@ -408,6 +405,7 @@ type prune struct {
 	batch    []repository.Stamp // the old chains that this round holds whole
 	batched  []repository.Stamp // those of the rounds before
 
+	provenRetained  bool                  // see proveRetained
 	quarantined     map[history.Name]bool // see findStale
 	damage          damage
 	unlisted        map[repository.Stamp]string // by chain, a retained delta that neither an entry nor the .dat lists

@@ -58,29 +58,30 @@ func partsOf(chains, stored []repository.Chain) (parts []part) {
 // kept returns for each moment of each chain the words that keep it. The policy applies to all that is stored, and
 // again without the moments that are stale or unplaced: those must not use up what the words keep.
 func (p *prune) kept() (kept [][]words) {
-	var moments [][]moment
+	var digests []digest
 	var stored []part
 	for i, c := range p.chains {
-		moments, stored = append(moments, p.digestOf(c).moments), append(stored, part{chain: i})
-		kept = append(kept, make([]words, len(moments[i])))
+		digests, stored = append(digests, p.digestOf(c)), append(stored, part{chain: i})
+		kept = append(kept, make([]words, digests[i].count))
 	}
 	apply := func(parts []part) {
 		found := p.keptByAnyClock(func(yield func(moment) bool) {
 			for _, part := range slices.Backward(parts) {
-				for n := len(moments[part.chain]) - part.without; n > 0; n-- {
-					if !yield(moments[part.chain][n-1]) {
+				d := digests[part.chain]
+				for _, m := range slices.Backward(d.moments()[:d.count-part.without]) {
+					if !yield(m) {
 						return
 					}
 				}
 			}
 		})
 		for _, part := range slices.Backward(parts) {
-			for n := len(moments[part.chain]) - part.without; n > 0; n, found = n-1, found[1:] {
+			for n := digests[part.chain].count - part.without; n > 0; n, found = n-1, found[1:] {
 				kept[part.chain][n-1] |= found[0]
 			}
 		}
 	}
-	orders := [][]part{stored, p.placed(stored, moments), p.history, p.placed(p.history, moments)}
+	orders := [][]part{stored, p.placed(stored, digests), p.history, p.placed(p.history, digests)}
 	for _, parts := range slices.CompactFunc(orders, slices.Equal) {
 		apply(parts)
 	}
@@ -88,10 +89,10 @@ func (p *prune) kept() (kept [][]words) {
 }
 
 // placed returns parts without the unplaced moments at their end.
-func (p *prune) placed(parts []part, moments [][]moment) []part {
+func (p *prune) placed(parts []part, digests []digest) []part {
 	parts = slices.Clone(parts)
 	for i := len(parts) - 1; i >= 0; i-- {
-		for all := moments[parts[i].chain]; parts[i].without < len(all); parts[i].without++ {
+		for all := digests[parts[i].chain].moments(); parts[i].without < len(all); parts[i].without++ {
 			if !p.isUnplaced(all[len(all)-1-parts[i].without]) {
 				return parts
 			}

@@ -212,7 +212,11 @@ func (v *verifier) whole(ctx context.Context, chains []repository.Chain) iter.Se
 				}
 				v.outside(ctx, alone)
 				v.turn.extend(time.Since(began))
-				found = alone.Stored
+				if found = alone.Stored; len(found) == 1 { // a caller of Chains may have cut it
+					found[0].Increments = slices.DeleteFunc(found[0].Increments, func(inc repository.Increment) bool {
+						return inc.End > c.End()
+					})
+				}
 			}
 			for _, c := range found {
 				if !yield(c, nil) {

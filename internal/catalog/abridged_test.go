@@ -381,3 +381,25 @@ func TestAVerificationReadsTheEntriesOfOneOldChainAtATime(t *testing.T) {
 		require.Equal(t, []int64{3, 0}, read[1:])
 	}
 }
+
+func TestKnownDamageInAnAbridgedChainHoldsBackAPruneOnlyIfItStays(t *testing.T) {
+	v := restoretest.NewVault(t)
+	chains(v, rand.New(rand.NewPCG(1, 2)), 5, 3, false)
+	incs := v.Increments()
+	nameEnd(t, v.Repo, incs[8].Stamp, incs[10], incs[10].Entry.Lineage)
+	for damaged, stays := range map[int]bool{5: false, 9: true, 11: false, 13: true} {
+		dir := backend.Dir(t.TempDir())
+		require.NoError(t, os.CopyFS(string(dir), os.DirFS(string(v.Repo))))
+		restoretest.Overwrite(t, dir.Path(incs[damaged].File), 20, []byte("damage"))
+		_, err := verify.Repository(t.Context(), dir, verify.Options{Record: true})
+		require.ErrorIs(t, err, fault.Corrupt)
+		err = withRecent(0, func() error {
+			_, err := retention.Prune(t.Context(), dir,
+				retention.Options{Keep: retention.Keep{Last: 5}, CutChains: true, Now: v.Now})
+			return err
+		})
+		require.Equal(t, stays, err != nil, "%d: %v", damaged, err)
+		_, err = os.Stat(dir.Path(incs[0].File))
+		require.Equal(t, stays, err == nil, damaged)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sort"
+	"strings"
 )
 
 // Listing holds the entries of a directory. A regular file of the history takes 8 bytes, and 32 as an fs.DirEntry: a
@@ -129,6 +130,26 @@ func (l *Listing) Names(from, to int) iter.Seq[string] {
 		for i := from; i < to && yield(l.Name(i)); i++ {
 		}
 	}
+}
+
+// WithSuffix returns the sorted names that end with an extension, such as ".dat". It spells out no others.
+func (l *Listing) WithSuffix(ext string) (names []string) {
+	var has [1 << suffixBits]bool
+	for i, s := range l.shapes {
+		has[i] = strings.HasSuffix(s.pattern+s.suffix, ext)
+	}
+	for i, key := range l.keys {
+		if has[key&suffixMask] {
+			names = append(names, new(l.file(i)).Name())
+		}
+	}
+	for _, e := range l.others {
+		if strings.HasSuffix(e.Name(), ext) {
+			names = append(names, e.Name())
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // Entries returns those from an index up to another.

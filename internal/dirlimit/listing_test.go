@@ -36,6 +36,7 @@ func TestAListingHasTheEntriesOfTheDirectory(t *testing.T) {
 		got, again := l.Sort().Entries(0, l.Len()), dirlimit.Listing{Dir: dir}
 		again.Add(got)
 		again.Sort()
+		require.Equal(t, []string{"2024-03-01-10-30-00.dat"}, l.WithSuffix(".dat"))
 		require.Len(t, got, len(want))
 		for i, e := range got {
 			require.Equal(t, want[i].Name(), e.Name())
