@@ -19,9 +19,6 @@ import (
 // its full backup and its last increment: the entries and files between them are left out of Past, Chains, Names and
 // Files. Only a chain that names alone show to be regular is abridged; see abridgeable.
 
-// RecentEntries is the usual number of entries whose chains are not abridged: more than a day of backups each minute.
-const RecentEntries = 2000
-
 // ends are those of an abridged chain.
 type ends struct {
 	full, last history.Name
@@ -165,24 +162,6 @@ func (r *Repository) endsAround(s Stamp) *ends {
 func (r *Repository) IsAbridged(chain Stamp) bool {
 	e := r.endsAround(chain)
 	return e != nil && e.from == chain
-}
-
-// Counted returns the number of increments of an abridged chain, if the listing has as many data files between its
-// ends. Otherwise it returns 0, and only Whole shows whether a file is missing.
-func (r *Repository) Counted(chain Stamp) int {
-	if !r.IsAbridged(chain) {
-		return 0
-	}
-	e, files := r.endsAround(chain), int64(0)
-	for name := range r.listing.Names(r.listing.Search(string(e.from)), r.after(e.to)) {
-		if _, ok := ParseFileName(name); ok {
-			files++
-		}
-	}
-	if files != e.last.Number-e.full.Number+1 {
-		return 0
-	}
-	return int(files)
 }
 
 // Unabridged returns the repository, as it was listed, with these chains whole too.

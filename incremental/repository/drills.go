@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
 
@@ -95,7 +96,7 @@ func (s Stamp) drill() string { return layout.DrillsDir + "/" + string(s) + dril
 
 // listDrills returns the stamps of the drills of a repository, the newest last.
 func listDrills(ctx context.Context, src backend.Source) (stamps []Stamp, err error) {
-	entries, err := ListIfAny(ctx, src, layout.DrillsDir)
+	entries, err := dirlimit.ListIfAny(ctx, src, layout.DrillsDir)
 	for _, e := range entries {
 		name, isDrill := strings.CutSuffix(e.Name(), drillExt)
 		if stamp, err := ParseStamp(name); err == nil && isDrill {

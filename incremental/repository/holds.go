@@ -7,6 +7,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/streams"
 )
 
@@ -20,7 +21,7 @@ type Held struct {
 // it: it is stale, was packed or pruned away, or did not arrive yet. The newest increments are read first, and only
 // those whose entry does not exclude the tid.
 func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TID) (held Held, ok bool, err error) {
-	repo, err := OpenAbridged(ctx, src, RecentEntries)
+	repo, err := OpenAbridged(ctx, src, dirlimit.Recent)
 	if err != nil {
 		return held, false, err
 	}

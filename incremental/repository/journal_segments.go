@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
 
@@ -20,7 +21,7 @@ func hasSegments(src backend.Source) bool {
 }
 
 func segmentsOf(ctx context.Context, src backend.Source, of history.Name) ([]int64, error) {
-	files, err := ListIfAny(ctx, src, journal.Name(of))
+	files, err := dirlimit.ListIfAny(ctx, src, journal.Name(of))
 	return journal.Offsets(files), err
 }
 

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/continuity/revisions"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
 
@@ -239,7 +240,7 @@ func putAside(ctx context.Context, p backend.Place, name string) (string, error)
 
 // Journals returns the entries behind which a place has a journal.
 func Journals(ctx context.Context, p backend.Source) (behind []history.Name, err error) {
-	files, err := ListIfAny(ctx, p, journal.Dir)
+	files, err := dirlimit.ListIfAny(ctx, p, journal.Dir)
 	for _, f := range files {
 		if of, err := history.ParseName(f.Name()); err == nil {
 			behind = append(behind, of)

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/legacy"
 )
 
@@ -115,16 +116,7 @@ func (p logPlace) pruned(ctx context.Context) (marks []history.Range, err error)
 }
 
 func (p logPlace) files(ctx context.Context, dir string) ([]fs.DirEntry, error) {
-	return ListIfAny(ctx, refusingEncrypted{p.Source}, dir)
-}
-
-// ListIfAny lists a directory that a repository may not have yet.
-func ListIfAny(ctx context.Context, src backend.Source, dir string) ([]fs.DirEntry, error) {
-	entries, err := src.List(ctx, dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return entries, err
+	return dirlimit.ListIfAny(ctx, refusingEncrypted{p.Source}, dir)
 }
 
 // PrunedSince reports whether retention may have removed something from a repository since a time.

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/strictjson"
 )
@@ -103,7 +104,7 @@ type NameIDs struct{ InForce, Dropped []string }
 
 // ListNames lists the names of a repository without reading one.
 func ListNames(ctx context.Context, src backend.Source) (ids NameIDs, err error) {
-	entries, err := ListIfAny(ctx, src, layout.NamesDir)
+	entries, err := dirlimit.ListIfAny(ctx, src, layout.NamesDir)
 	for _, e := range entries {
 		switch id, dropped := strings.CutSuffix(e.Name(), droppedExt); {
 		case !isNameID(id):

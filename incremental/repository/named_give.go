@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
 
@@ -65,7 +66,7 @@ func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMomen
 
 // newestChain returns the stamp of the last full backup of the log, or "".
 func newestChain(ctx context.Context, src backend.Source) (Stamp, error) {
-	repo, err := OpenAbridged(ctx, src, RecentEntries)
+	repo, err := OpenAbridged(ctx, src, dirlimit.Recent)
 	if err != nil {
 		return "", err
 	}

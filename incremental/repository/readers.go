@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 )
@@ -186,7 +187,7 @@ func (r Reader) Expired() bool { return time.Since(r.Renewed).Abs() > leaseLasts
 // be read, as that of another account, has no Host, and the time of its file.
 func ReadReaders(ctx context.Context, src backend.Source, dir string) (readers []Reader, err error) {
 	dir = path.Join(dir, layout.ReadersDir)
-	entries, err := ListIfAny(ctx, src, dir)
+	entries, err := dirlimit.ListIfAny(ctx, src, dir)
 	if err != nil {
 		return nil, err
 	}

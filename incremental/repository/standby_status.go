@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/strictjson"
@@ -87,7 +88,8 @@ func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) e
 // read is among problems; err is non-nil only when the listing fails or ctx is done.
 func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []StandbyStatus, problems []Problem,
 	err error) {
-	entries, err := ListIfAny(ctx, src, layout.StandbyDir) // standbys of the first release have no such directory
+	// Standbys of the first release have no such directory.
+	entries, err := dirlimit.ListIfAny(ctx, src, layout.StandbyDir)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
@@ -262,7 +263,7 @@ func (p *prune) expired(ctx context.Context, r *removal) error {
 		return err
 	}
 	look := func(dir string) error {
-		entries, err := repository.ListIfAny(ctx, p.repo.Source(), dir)
+		entries, err := dirlimit.ListIfAny(ctx, p.repo.Source(), dir)
 		for _, e := range entries {
 			name := strings.TrimPrefix(dir+"/"+e.Name(), "/")
 			changed, size := lastChange(e)

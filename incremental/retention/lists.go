@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -29,7 +30,7 @@ func (r *removal) allLists(ctx context.Context, incs []repository.Increment) (it
 	}
 	add := func(name string) { r.unnamed[name] = max(r.unnamed[name], 0) }
 	for _, dir := range append([]string{layout.HintsDir}, r.repo.QuarantineDirs()...) {
-		entries, err := repository.ListIfAny(ctx, r.repo.Source(), dir)
+		entries, err := dirlimit.ListIfAny(ctx, r.repo.Source(), dir)
 		if err != nil {
 			return nil, err
 		}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -181,7 +182,7 @@ func framework(ctx context.Context, repo *repository.Repository, past *repositor
 		dirs = append(dirs, journal.Name(of))
 	}
 	for _, dir := range dirs {
-		entries, err := repository.ListIfAny(ctx, src, dir)
+		entries, err := dirlimit.ListIfAny(ctx, src, dir)
 		if err != nil {
 			return nil, err
 		}

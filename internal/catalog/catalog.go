@@ -12,11 +12,12 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
 )
 
 // Recent is the number of entries whose chains are never abridged. Tests change it.
-var Recent = repository.RecentEntries
+var Recent = dirlimit.Recent
 
 // Options are those of Read.
 type Options struct {
@@ -199,6 +200,19 @@ func (c *Catalog) Whole(ctx context.Context, chain repository.Chain) (repository
 	}
 	c.whole = whole
 	return whole, nil
+}
+
+// Counted returns the number of increments of an abridged chain, if the listing has as many data files between its
+// ends. Otherwise it returns 0, and only Whole shows whether a file is missing.
+func (c *Catalog) Counted(chain repository.Chain) int {
+	first, last := chain.Increments[0].Entry, chain.Last().Entry
+	if !c.Repo.IsAbridged(chain.Stamp) || first == nil || last == nil {
+		return 0
+	}
+	if files := len(c.Repo.Alone(chain.Stamp).Files()); int64(files) == last.Number-first.Number+1 {
+		return files
+	}
+	return 0
 }
 
 // Each yields the whole of each of some chains, up to the first error. It keeps only one in memory.

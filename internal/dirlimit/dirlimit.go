@@ -4,6 +4,9 @@ package dirlimit
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"io/fs"
 
 	"zodbrepl/internal/fault"
 )
@@ -13,6 +16,8 @@ const (
 	MaxRemote = 8_000_000
 	// Many is the number of names from which on check warns.
 	Many = MaxRemote / 4
+	// Recent is the usual number of entries whose chains are not abridged: more than a day of backups each minute.
+	Recent = 2000
 )
 
 // IsOfHistory reports whether a name begins with a stamp, or with the name of an entry.
@@ -55,4 +60,18 @@ func TooLong(dir string) error {
 	return fault.New(nil, "%s: the directory has more than about %d names", dir, MaxRemote).
 		Keeping("nothing was changed").
 		Remedy("a local directory has no such limit: recover or prune on the host of the repository, or in a copy")
+}
+
+// Lister is the part of a backend.Source that lists.
+type Lister interface {
+	List(ctx context.Context, dir string) ([]fs.DirEntry, error)
+}
+
+// ListIfAny lists a directory that a repository may not have yet.
+func ListIfAny(ctx context.Context, src Lister, dir string) ([]fs.DirEntry, error) {
+	entries, err := src.List(ctx, dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return entries, err
 }

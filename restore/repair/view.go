@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/dirlimit"
 )
 
 // view is a repository as it would be with some files of another copy.
@@ -36,7 +36,7 @@ func (v *view) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	if err != nil || dir != history.Dir || len(v.replaced) == 0 {
 		return own, err
 	}
-	others, err := repository.ListIfAny(ctx, v.other, dir)
+	others, err := dirlimit.ListIfAny(ctx, v.other, dir)
 	if err != nil {
 		return nil, err
 	}

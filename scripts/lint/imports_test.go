@@ -44,7 +44,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
 	{"internal/salvage", "internal/fault filestorage"},
-	{"internal/catalog", "internal/clock internal/durable internal/fault internal/intact internal/salvage " +
+	{"internal/catalog", "internal/clock internal/dirlimit " +
+		"internal/durable internal/fault internal/intact internal/salvage " +
 		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
 		"incremental/backend incremental/history incremental/repository internal/continuity/revisions"},

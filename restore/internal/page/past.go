@@ -122,7 +122,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 	var before *history.Record
 	for _, c := range stored.Stored {
 		isOld := p.counts != nil && stored.Repo.IsAbridged(c.Stamp) && now.Sub(c.Last().Made(now)) > day
-		count := stored.Repo.Counted(c.Stamp)
+		count := stored.Counted(c)
 		if !isOld || count == 0 {
 			if c, err = stored.Whole(ctx, c); err != nil {
 				return err
