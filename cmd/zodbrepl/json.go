@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -52,7 +51,9 @@ func spoolList[T any](s *spool, p piece, increments []T, document func([]T) any)
 			end = "\n" + inChain // no string of JSON has a newline
 			_, list, _ := bytes.Cut(text.Bytes(), []byte(end+`"`+p.key+`": [`))
 			list, _, _ = bytes.Cut(list, []byte(end+"]"))
-			fmt.Fprintf(w, "%s%s", separator, list)
+			if _, err := w.Write(append([]byte(separator), list...)); err != nil {
+				return err
+			}
 			separator = ","
 		}
 		_, err := io.WriteString(w, end)

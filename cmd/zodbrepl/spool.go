@@ -14,7 +14,7 @@ import (
 const spoolMemory = 1 << 20
 
 // spool holds what a command prints about the increments of each chain, until its whole result is known. That is
-// hundreds of MB for a year of backups. So the text is compressed, and goes to a temporary file without a name. If that
+// hundreds of MB for a year of backups. So the text is compressed, and goes to an unnamed temporary file. If that
 // cannot be written, it stays in memory. The zero value is empty.
 type spool struct {
 	pieces map[piece]*io.SectionReader

@@ -92,7 +92,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	data, damage := o.verifyData(ctx, source, onlyData, out)
 	doc := verifyDocument{Result: verify.Result{Repository: source.String(), OK: true}, Data: data.Report}
 	verbose := o.verbose || isTerminal(out.stdout)
-	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // what was not read is not called good
+	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.close()
 	if !onlyData {
 		limit := min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something

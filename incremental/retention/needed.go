@@ -116,7 +116,8 @@ func (n *Needs) withReadableLists(ctx context.Context, src backend.Source,
 }
 
 // newestOfRepozo returns the files without an entry that the newest recovery point may consist of.
-func newestOfRepozo(ctx context.Context, repo *repository.Repository, past *repository.Past) (files []string, _ error) {
+func newestOfRepozo(ctx context.Context, repo *repository.Repository,
+	past *repository.Past) (files []string, _ error) {
 	if !slices.ContainsFunc(repo.Files(), func(f repository.Increment) bool { return !past.Mentions(f.File) }) {
 		return nil, nil // and no .dat is requested
 	}

@@ -53,7 +53,7 @@ type Options struct {
 	Record bool
 	Log    *slog.Logger // for a finding that cannot be recorded; nil: discarded
 	// Each, unless it is nil, gets the results of the increments of each chain, with its index in Result.Chains. The
-	// Result then has none of them, and does not grow with the history. After a prune the indexes may begin at 0 again.
+	// Result then has none of them, and does not grow with the history. After a prune the indexes may restart at 0.
 	Each func(chain int, increments []IncrementResult)
 }
 

@@ -88,7 +88,7 @@ func Read(ctx context.Context, src backend.Source, o Options) (*Catalog, error) 
 	return c, ctx.Err()
 }
 
-// Arrange determines the history of a catalog of Open or Of, without the journal: it sets Chains, LeftOut and Decisive.
+// Arrange determines the history after Open or Of, without the journal: it sets Chains, LeftOut and Decisive.
 func (c *Catalog) Arrange(ctx context.Context, o Options) (err error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	c.options, c.Repo.Jobs, c.Chains = o, o.Jobs, slices.Clone(c.Stored)
