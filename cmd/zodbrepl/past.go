@@ -16,9 +16,12 @@ import (
 )
 
 // pastReader reads what only the page shows of a database. It has a connection of its own.
-func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) *monitor.PastReader {
+// It takes turns with the readings of the status, and lets them pass between the chains of a long history.
+func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger, t turn) *monitor.PastReader {
 	return &monitor.PastReader{Read: func() monitor.Past {
-		p, err := readPast(ctx, c, probes, log)
+		release := t.take()
+		defer func() { release() }()
+		p, err := readPast(ctx, c, probes, log, func(int64, int64) { release(); release = t.take() })
 		if err != nil {
 			p.Problem = err.Error()
 		}
@@ -53,7 +56,8 @@ func (c *common) shownOptions(where site.Address) []string {
 	return options
 }
 
-func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger) (monitor.Past, error) {
+func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger,
+	pause backend.Progress) (monitor.Past, error) {
 	where, err := c.db.Current()
 	if err != nil {
 		return monitor.Past{}, err
@@ -69,6 +73,7 @@ func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.
 	defer place.Close()
 	if where == c.db.Repository {
 		next, err = nextPrune(c)
+		next.Progress = pause
 	}
 	return monitor.SkimPast(ctx, c.data, place, next, time.Now()), err
 }

@@ -35,11 +35,8 @@ func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) boar
 	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*monitor.PastReader{},
 		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh, map[string]turn{}}
 	for _, n := range nodes {
-		t, read := make(turn, 1), pastReader(ctx, &n.common, n.probes, n.log).Read
-		b.turns[n.label()], b.Pasts[n.label()] = t, &monitor.PastReader{Read: func() monitor.Past {
-			defer t.take()()
-			return read()
-		}}
+		t := make(turn, 1)
+		b.turns[n.label()], b.Pasts[n.label()] = t, pastReader(ctx, &n.common, n.probes, n.log, t)
 		b.Searches[n.label()] = searchedRepository(&n.common, n.probes, n.log)
 		b.Set(strictjson.WithLists(monitor.Site{Storage: n.label()}).(monitor.Site))
 	}

@@ -15,7 +15,7 @@ import (
 // health checks the options of the health endpoint before anything is done.
 func (o *watchOptions) health(ctx context.Context, log *slog.Logger) (*monitor.Health, error) {
 	h := &monitor.Health{MaxLag: o.maxLag, MaxAge: o.maxQuiet, Storage: o.label(),
-		Past: pastReader(ctx, &o.common, nil, log), Search: searchedRepository(&o.common, nil, log)}
+		Past: pastReader(ctx, &o.common, nil, log, make(turn, 1)), Search: searchedRepository(&o.common, nil, log)}
 	switch {
 	case h.MaxLag <= 0, h.MaxAge < 0:
 		return nil, fault.New(fault.Usage,

@@ -111,12 +111,15 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 		return err
 	}
 	var irregular []repository.Stamp
-	for _, chain := range c.Stored {
+	for i, chain := range c.Stored {
 		if !repo.IsAbridged(chain.Stamp) {
 			continue
 		}
 		d, isKnown := p.digests[endsOf(chain)]
 		if !isKnown {
+			if p.skims && p.Progress != nil { // no old chain is in memory now
+				p.Progress(int64(i), int64(len(c.Stored)))
+			}
 			if d, err = digestOf(ctx, repo.Alone(chain.Stamp)); err != nil {
 				return err
 			}

@@ -48,7 +48,7 @@ type Options struct {
 	Local    backend.Dir
 	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
 	Jobs     int              // see verify.Options
-	Progress backend.Progress // of the check of the newest chain; nil: none
+	Progress backend.Progress // of the check of the newest chain; in Outlook, counts old chains; nil: none
 	Log      *slog.Logger     // nil: discarded
 }
 
