@@ -91,6 +91,20 @@ func (r *Repository) findTimeline(ctx context.Context, p *Past) error {
 	}
 }
 
+// addOverlooked completes a listing during which entries were created: a directory may show a later one without those
+// before it. They are the newest, so the search ends at the first one that cannot be read.
+func (r *Repository) addOverlooked(ctx context.Context, l *history.Listing) {
+	for _, hole := range slices.Backward(l.Holes()) {
+		at, _ := slices.BinarySearchFunc(l.Entries, hole.First, history.Name.Compare)
+		for name := hole.First; hole.Has(name); name, at = name.Next(), at+1 {
+			if _, err := r.log.Read(ctx, name); err != nil {
+				return // the hole is reported
+			}
+			l.Entries = slices.Insert(l.Entries, at, name)
+		}
+	}
+}
+
 // begin lists the log and finds its timeline, once.
 func (r *Repository) begin(ctx context.Context) (err error) {
 	if r.begun != nil {
@@ -100,6 +114,7 @@ func (r *Repository) begin(ctx context.Context) (err error) {
 	if p.Listing, err = r.log.Listing(ctx); err != nil {
 		return err
 	}
+	r.addOverlooked(ctx, &p.Listing)
 	if err := r.findTimeline(ctx, p); err != nil {
 		return err
 	}
