@@ -119,7 +119,7 @@ func (s *State) Check(ctx context.Context, o Options) (Report, error) {
 			return c.Report, err
 		}
 	}
-	err := cmp.Or(ctx.Err(), c.findReferrers(ctx))
+	err := cmp.Or(ctx.Err(), c.findReferrers(ctx), c.root())
 	return c.Report, err
 }
 
@@ -232,6 +232,20 @@ func (c *checker) follow(from filestorage.Record, class string, data []byte) {
 				Referrer: new(from.OID), ReferrerClass: class})
 		}
 	})
+}
+
+// root reports a missing root, to which nothing need refer. Only a packed file can lose it without other damage: any
+// other has it in its first transaction, or is not used by a ZODB.DB.
+func (c *checker) root() error {
+	if _, isKnown := c.MissingOIDs.Get(0); isKnown || c.state.Has(0) || c.state.index.Len() == 0 {
+		return nil
+	}
+	first, err := c.state.file.TransactionAt(filestorage.MagicSize)
+	if err == nil && first.Status == filestorage.StatusPacked {
+		c.MissingOIDs.Set(0, 0)
+		c.add(&c.Missing, Problem{Kind: Missing, Problem: "is missing, and is the root of the database"})
+	}
+	return err
 }
 
 func (c *checker) blob(r filestorage.Record, class Class) error {

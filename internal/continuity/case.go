@@ -192,11 +192,8 @@ func (c *Case) seekAny(ctx context.Context) Presence {
 // isMarkedAnew reports whether the file has a later mark than the backup, or a pack has left the backed-up file as
 // Data.fs.old. It reads the headers after the last mark.
 func (c *Case) isMarkedAnew(ctx context.Context) (bool, error) {
-	ext, err := c.File.LastCommit(ctx)
-	if err != nil || ext.End == filestorage.MagicSize {
-		return false, err
-	}
-	if first, err := c.File.TransactionAt(filestorage.MagicSize); first.Status != filestorage.StatusPacked {
+	last, err := lastMarked(ctx, c.File)
+	if err != nil || last.TID == 0 {
 		return false, err
 	}
 	if _, closer := c.openOld(); closer != nil {
@@ -211,10 +208,5 @@ func (c *Case) isMarkedAnew(ctx context.Context) (bool, error) {
 	if err != nil || !ok {
 		return true, nil // the chain is broken, so a full backup follows anyway
 	}
-	for t, err := range c.File.Backwards(ext.End) {
-		if err != nil || t.Status == filestorage.StatusPacked {
-			return t.TID > full.Data.PackedTo, err
-		}
-	}
-	return false, nil
+	return last.TID > full.Data.PackedTo, nil
 }

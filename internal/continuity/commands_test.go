@@ -39,6 +39,16 @@ func (s site) write(oids ...filestorage.OID) {
 	s.commit(func(txn *fixtures.Txn, oid filestorage.OID) { txn.Store(oid, []byte("revision")) }, oids...)
 }
 
+// writeUnder commits a root that refers to an object, then an object, and replicates both.
+func (s site) writeUnder(referred byte, written filestorage.OID) {
+	root := "\x80\x03cm\nC\n.\x80\x03C\x08\x00\x00\x00\x00\x00\x00\x00" + string(rune(referred)) + "Q."
+	s.commit(func(txn *fixtures.Txn, oid filestorage.OID) { txn.Store(oid, []byte(root)) }, 0)
+	s.write(written)
+	s.Step(0)
+	_, err := s.Watch()
+	require.NoError(s.T, err)
+}
+
 func (s site) pack(upTo filestorage.TID, keepOld bool) {
 	require.NoError(s.T, s.G.Pack(upTo))
 	if !keepOld {
@@ -136,6 +146,23 @@ func TestAllCommandsGiveTheSameAnswer(t *testing.T) {
 			hidden(s, earlier)
 			require.NoError(s.T, os.WriteFile(s.G.Path()+".old", backedUp, 0o644))
 		}, continuity.RolledBack, 0},
+		{"a pack that has lost its end, with the root", func(s site, _ []byte) {
+			s.pack(s.G.LastTID(), true)
+			s.put(s.withoutLast(1))
+			s.write(0)
+		}, continuity.RolledBack, 0},
+		{"the same with an object that the root refers to", func(s site, _ []byte) {
+			s.writeUnder(1, 1)
+			s.pack(s.G.LastTID(), false)
+			s.put(s.withoutLast(1))
+			s.write(2)
+		}, continuity.RolledBack, 0},
+		{"a pack that removes the last transaction as garbage", func(s site, _ []byte) {
+			s.writeUnder(2, 1)
+			s.commit((*fixtures.Txn).Delete, 1)
+			s.pack(s.G.LastTID(), false)
+			s.write(2)
+		}, continuity.Packed, 0},
 		{"another database that was packed", func(s site, _ []byte) {
 			s.put([]byte("FS30"))
 			s.write(0, 1)

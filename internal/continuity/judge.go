@@ -7,10 +7,11 @@
 //	c.Newest.TID = c.End.LastTID
 //	verdict, err := c.Decide(ctx)
 //
-// It relies on three properties of a pack:
+// It relies on four properties of a pack:
 //
 //   - It marks the transactions that it keeps up to its time, and keeps every later one whole.
 //   - It removes a revision only if a newer one remains, or none at all: it never brings back an older revision.
+//   - It keeps the root, and each object to which a kept one refers.
 //   - It keeps the file that it has read as Data.fs.old, unless pack-keep-old is off.
 //
 // Without Data.fs.old, a rollback passes for a pack if each object of the lost transactions was written again or is
@@ -83,7 +84,8 @@ type Survey struct {
 	IsDone   bool            // it has reached their end, or Lost
 	IsShared bool            // the file has one of them
 	Removed  filestorage.TID // the first that is missing where a pack may have removed it
-	// Lost is missing where a pack keeps everything, or one of its objects has an older revision as its current one.
+	// Lost is missing where a pack keeps everything, or one of its objects has an older revision as its current one,
+	// or has none and is no garbage.
 	Lost       filestorage.TID
 	IsRepacked bool // a transaction that had no mark has one now, or is among the removed ones
 }

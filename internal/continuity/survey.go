@@ -26,12 +26,15 @@ type surveyor struct {
 	merge    *repository.Survey
 	mark     filestorage.TID // the last transaction that was marked when it was backed up
 	suspects revisions.Set   // of removed transactions
+
+	last    filestorage.Transaction // see lastMarked; it is looked for when a transaction is missing
+	garbage filestorage.Index       // see noteGarbage; tids in place of positions
 }
 
 func (c *Case) newSurveyor() *surveyor { return &surveyor{c: c, merge: repository.NewSurvey(c.File)} }
 
 // transaction reports whether a pack may have removed the next backed-up transaction.
-func (s *surveyor) transaction(t filestorage.TxnHeader) (bool, error) {
+func (s *surveyor) transaction(ctx context.Context, t filestorage.TxnHeader) (bool, error) {
 	s.c.Moved()
 	isMarked := t.Status == filestorage.StatusPacked
 	if isMarked {
@@ -45,6 +48,9 @@ func (s *surveyor) transaction(t filestorage.TxnHeader) (bool, error) {
 	case fate == repository.Lost:
 		s.Lost = t.TID
 	default:
+		if s.Removed == 0 {
+			s.last, err = lastMarked(ctx, s.c.File)
+		}
 		s.Removed, s.IsRepacked = cmp.Or(s.Removed, t.TID), s.IsRepacked || !isMarked
 	}
 	return fate == repository.Packable, err
@@ -52,6 +58,9 @@ func (s *surveyor) transaction(t filestorage.TxnHeader) (bool, error) {
 
 // removed notes a record of the transaction that was last found removed.
 func (s *surveyor) removed(ctx context.Context, r filestorage.Record) error {
+	if r.TID > s.last.TID {
+		s.noteGarbage(r)
+	}
 	if s.c.Index == nil {
 		s.suspects.Add(r)
 	} else if s.merge.IsOutdated(r.OID, s.c.Index) {
@@ -75,7 +84,7 @@ func (s *surveyor) findOutdated(ctx context.Context) (err error) {
 // end returns the result, and the last mark of the file.
 func (s *surveyor) end(ctx context.Context) (Survey, filestorage.TID, error) {
 	mark, err := s.merge.Mark()
-	if err = cmp.Or(err, s.findOutdated(ctx)); err != nil {
+	if err = cmp.Or(err, s.findOutdated(ctx), s.findReachable(ctx)); err != nil {
 		return Survey{}, 0, err
 	}
 	// A file whose marks end earlier than they did was cut off among them.
@@ -93,18 +102,18 @@ func (s *surveyor) endEarly(ctx context.Context, verified filestorage.TID) (Surv
 }
 
 // walk surveys the transactions of an earlier file up to a position, 0 for all, and returns where the last one ends.
-// It reads headers only, and those of records only with objects.
+// It reads headers only, and those of records only with objects, or after the last mark.
 func (s *surveyor) walk(ctx context.Context, earlier *filestorage.File, to int64, objects bool) (int64, error) {
 	end := int64(filestorage.MagicSize)
 	for t, err := range earlier.Transactions(end) {
 		if err = cmp.Or(err, ctx.Err()); err != nil || s.Lost != 0 || to > 0 && t.Pos >= to {
 			return end, err
 		}
-		isRemoved, err := s.transaction(t.TxnHeader)
+		isRemoved, err := s.transaction(ctx, t.TxnHeader)
 		if end = t.End(); err != nil {
 			return end, err
 		}
-		if !isRemoved || !objects {
+		if !isRemoved || !objects && t.TID < s.last.TID {
 			continue
 		}
 		for r, err := range t.Records() {
@@ -231,7 +240,7 @@ func (c *Case) surveyChain(ctx context.Context) (Survey, error) {
 	}
 	visit := func(scan *filestorage.Checker) func() filestorage.TID {
 		scan.OnTransaction = func(_ int64, t filestorage.TxnHeader) error {
-			isRemoved, failed = s.transaction(t)
+			isRemoved, failed = s.transaction(ctx, t)
 			return next()
 		}
 		scan.OnRecord = func(r filestorage.Record, _ []byte) error {

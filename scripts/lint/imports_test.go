@@ -48,7 +48,8 @@ var allowed = []struct{ from, to string }{
 		"internal/durable internal/fault internal/intact internal/salvage " +
 		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
-		"incremental/backend incremental/history incremental/repository internal/continuity/revisions"},
+		"incremental/backend incremental/history incremental/repository internal/continuity/revisions " +
+		"filestorage/objects"},
 	{"internal/continuity/revisions", "filestorage"},
 	{"internal/steady", "internal/fault"},
 	{"internal/moment", "internal/fault filestorage"},
