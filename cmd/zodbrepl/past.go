@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"runtime/debug"
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
@@ -21,7 +22,11 @@ func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slo
 	return &monitor.PastReader{Read: func() monitor.Past {
 		release := t.take()
 		defer func() { release() }()
-		p, err := readPast(ctx, c, probes, log, func(int64, int64) { release(); release = t.take() })
+		p, err := readPast(ctx, c, probes, log, func(int64, int64) {
+			debug.FreeOSMemory() // a listing needs large blocks, for which the freed entries of a chain do not serve
+			release()
+			release = t.take()
+		})
 		if err != nil {
 			p.Problem = err.Error()
 		}
