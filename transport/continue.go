@@ -3,7 +3,6 @@ package transport
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 
@@ -241,9 +240,14 @@ func (p *past) compare(ctx context.Context, o ContinueOptions, target backend.So
 	case v.Descends():
 	case err != nil || c.IsBroken || c.Outage() != nil:
 		return false, cmp.Or(err, c.Damage, c.Outage())
-	case v.Relation == continuity.Unknown:
+	case v.Relation != continuity.RolledBack && c.Newest.Is == continuity.Packable:
 		p.lacks = fault.New(fault.Diverged, "cannot determine whether a pack has removed the last transaction of %s "+
-			"from %s: %v", p.where, o.Data, cmp.Or(c.Unread, errors.New("there is no new mark of a pack")))
+			"from %s", p.where, o.Data)
+		if c.Unread != nil {
+			p.lacks.What += ": " + c.Unread.Error()
+		}
+		// A new history would end the backups of this node to its own target.
+		return c.IsShared() || p.node.ID != "" && p.where != o.Repository.String(), nil
 	default:
 		p.lacks = fault.New(fault.Diverged, "%s has transactions of this database that are missing from %s", p.where,
 			o.Data)

@@ -419,3 +419,25 @@ func TestATargetIsComparedWithAPackedFile(t *testing.T) {
 		})
 	}
 }
+
+func TestALostRepositoryBeginsNoHistoryBecauseOfAPack(t *testing.T) {
+	eachKind(t, "that has left no backed-up transaction", func(m *master, target, readable string) {
+		var all []filestorage.OID
+		for oid := range filestorage.OID(100) {
+			all = append(all, oid)
+		}
+		m.write(all...)
+		m.pack()
+		require.NoError(m.t, os.Remove(m.g.Path()+".old"))
+		m.lose()
+		o := m.continuing(target)
+		_, err := Continue(m.t.Context(), o)
+		require.Contains(m.t, fault.Next(err), "--replaced")
+		o.Replaced = true
+		_, err = Continue(m.t.Context(), o)
+		require.NoError(m.t, err)
+		_, err = m.run(target)
+		require.NoError(m.t, err)
+		m.requireRecovered(readable)
+	})
+}
