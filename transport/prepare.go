@@ -117,7 +117,8 @@ func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source back
 	if note != nil && isSameDir(ctx, dir, backend.Dir(note["target"])) { // a copy of a target is none
 		if path, err := incremental.ResolveData(data); err == nil && note["data"] == history.Printable(path) {
 			source = backend.Dir(note["repository"])
-			replace = fault.Stepf("rm %s", fault.Quote(dir.Path("hints/"+sourceNote)))
+			replace = fault.Stepf("take it out of any configured targets, then: rm %s",
+				fault.Quote(dir.Path("hints/"+sourceNote)))
 		}
 	}
 	if source == "" {

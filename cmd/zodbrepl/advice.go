@@ -127,7 +127,7 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 		d.add("config", a.config)
 		d.add("storage", a.storage)
 	}
-	d.add("node-name", a.nodeName)
+	d.add("node-name", cmp.Or(a.nodeName, k.NodeName))
 	if c.is.has(recovers) {
 		if site.IsSamePath(d.path("output"), k.Data) && a.recovery == nil {
 			d.add("blobs", k.Blobs) // what went back with Data.fs comes back with it

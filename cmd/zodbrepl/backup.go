@@ -221,7 +221,7 @@ func asPromoted(st node.State, c transport.ContinueOptions) transport.ContinueOp
 func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (incremental.BackupResult, error) {
 	site := b.site
 	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
-	if err := transport.RefuseTarget(ctx, o.Repository, o.Data, b.db.Shipper()); err != nil {
+	if err := b.db.RefuseTarget(ctx); err != nil {
 		return incremental.BackupResult{}, err
 	}
 	o, err := transport.Prepare(ctx, site, o)

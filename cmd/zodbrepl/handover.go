@@ -104,7 +104,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	if err := transport.RefuseTarget(ctx, dir, o.data, o.db.Shipper()); err != nil {
+	if err := o.db.RefuseTarget(ctx); err != nil {
 		return nil, err
 	}
 	repo := dir.String()

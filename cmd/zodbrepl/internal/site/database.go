@@ -21,8 +21,10 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/config"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
+	"zodbrepl/transport"
 )
 
 // Use is what a command does with its database. Without any, it works on the one repository that it is given.
@@ -46,6 +48,7 @@ func (u Use) Has(uses Use) bool { return u&uses != 0 }
 // Settings say where a database is. They are those of the file, of the environment or of a command's options.
 type Settings struct {
 	Name, Data, Blobs, Key string
+	NodeName               string
 	Repository, From       Address
 	Targets                []Address // nil: not set
 }
@@ -53,7 +56,7 @@ type Settings struct {
 // Of returns the settings of a database in the configuration.
 func Of(s config.Storage) Settings {
 	one := func(name string) string { return cmp.Or(s.Settings[name].Values...) }
-	return Settings{Name: s.Name, Data: one("data"), Blobs: one("blobs"), Key: one("key"),
+	return Settings{Name: s.Name, Data: one("data"), Blobs: one("blobs"), Key: one("key"), NodeName: one("node-name"),
 		Repository: Parse(one("repository")), From: Parse(one("from")),
 		Targets: ParseAll(s.Settings["targets"].Values)}
 }
@@ -198,21 +201,31 @@ func (d Database) OtherCopies(limit time.Duration) (copies []Address) {
 	return copies
 }
 
-// Shipper returns the configured repository of Data.fs if the repository of the command is among its targets, and ""
-// otherwise. A directory into which this host already backs up is no target, and costs no reading of the file.
-func (d Database) Shipper() backend.Dir {
-	dir := d.Repository.Local()
-	if _, backsUp := hints.Backups.LastSuccess(backend.Dir(dir)); backsUp {
-		return ""
+// RefuseTarget returns an error if the repository into which the command backs up is a target of its Data.fs. Where
+// this host has backed up before, only the note of a shipment counts, so the usual run reads no configuration for it.
+func (d Database) RefuseTarget(ctx context.Context) error {
+	dir := backend.Dir(d.Repository.Local())
+	var all []Settings
+	if _, backsUp := hints.Backups.LastSuccess(dir); !backsUp {
+		all, _ = d.all() // a command with paths needs no configuration
+		all = append(all, Settings{Data: d.Data, Targets: d.Targets})
 	}
-	isIt := func(a Address) bool { return isSameDirectory(a.Dir, dir) }
-	all, _ := d.all() // a command with paths needs no configuration
+	var source backend.Dir
+	isIt := func(a Address) bool { return isSameDirectory(a.Dir, string(dir)) }
 	for _, s := range all {
-		if IsSamePath(s.Data, d.Data) && !isIt(s.Repository) && slices.ContainsFunc(s.Targets, isIt) {
-			return backend.Dir(s.Repository.Local())
+		if !IsSamePath(s.Data, d.Data) || isIt(s.Repository) {
+			continue
+		}
+		switch i := slices.IndexFunc(s.Targets, isIt); {
+		case i < 0:
+		case s.Targets[i].WithKey(s.Key).Key != "":
+			return fault.New(fault.Usage, "%s is an encrypted target, and a repository holds plain text", dir).
+				Keeping("nothing was backed up").Remedy("give the master's own repository with -r")
+		default:
+			source = cmp.Or(source, backend.Dir(s.Repository.Local()))
 		}
 	}
-	return ""
+	return transport.RefuseTarget(ctx, dir, d.Data, source)
 }
 
 // all returns the databases of the environment and of the file, also if the command line has turned that off.

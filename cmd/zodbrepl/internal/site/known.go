@@ -62,6 +62,9 @@ func (d Database) search(k Known) Known {
 		if i := slices.IndexFunc(all, func(s Settings) bool {
 			return IsSamePath(s.Data, k.Data) || k.Data == "" && s.Has(k.Read)
 		}); i >= 0 {
+			if k.Data == "" && d.of.Environment.NodeName == "" { // the name goes with the path
+				k.NodeName = all[i].NodeName
+			}
 			// Its targets are left out: a run with paths is meant not to ship to them.
 			k.add(Settings{Data: all[i].Data, Blobs: all[i].Blobs, Repository: all[i].Repository,
 				From: d.AsSource(all[i].From)})
