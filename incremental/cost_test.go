@@ -2,12 +2,14 @@ package incremental
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"os"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -172,19 +174,38 @@ func TestADirectoryThatSeemsUnchangedIsListedOnceADay(t *testing.T) {
 	require.False(t, lists())
 }
 
+// listingsOf counts the listings of a directory. inotify cannot, if two run side by side.
+type listingsOf struct {
+	backend.Dir
+	mu    sync.Mutex
+	times map[string]int
+}
+
+func (l *listingsOf) List(ctx context.Context, dir string) ([]os.DirEntry, error) {
+	entries, err := l.Dir.List(ctx, dir)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil {
+		l.times[dir+"/"]++
+	}
+	return entries, err
+}
+
 func TestAChainIsReadOnce(t *testing.T) {
 	w := newWorld(t)
 	for range 20 {
 		w.grow(1)
 		w.backup()
 	}
+	times := make(map[string]int)
 	files := opened(t, w.repo, func() {
-		_, err := verify.Repository(t.Context(), w.repo, verify.Options{})
+		_, err := verify.Repository(t.Context(), &listingsOf{Dir: w.repo, times: times}, verify.Options{})
 		require.NoError(t, err)
 	})
-	times := make(map[string]int)
 	for _, f := range files {
-		times[f]++
+		if !strings.HasSuffix(f, "/") {
+			times[f]++
+		}
 	}
 	// The ends of the log are read again: they tell the lineage and the timeline.
 	ends := []string{history.Name{Epoch: 1}.Path(), headOf(t, w.repo).Head.Path()}

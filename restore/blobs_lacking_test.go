@@ -95,7 +95,7 @@ func TestAMomentWhoseBlobsWerePackedAwayNamesThoseBesideIt(t *testing.T) {
 
 func TestABlobThatWasPackedAwayIsNoFaultOfADrill(t *testing.T) {
 	s, tids := packedSite(t)
-	s.commit(5002)
+	s.commit(0, 5002) // a drill needs a root
 	s.backup()
 	for earlier := filestorage.TID(0); earlier != tids[3]; { // one of two moments
 		last, err := drill(t, s.Repo, t.TempDir())
