@@ -7,6 +7,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport/encrypted"
 	"zodbrepl/transport/internal/segments"
@@ -21,24 +22,18 @@ import (
 // An operation ends when the place is unresponsive: on a directory after Options.Timeout, one that changes it after
 // Options.WriteTimeout.
 func OpenWith(where string, o Options) (backend.Place, error) {
-	place, _, err := openLayers(where, o)
-	return place, err
-}
-
-// openLayers is OpenWith, and also returns the lowest layer of the place.
-func openLayers(where string, o Options) (place, storage backend.Place, err error) {
 	at, q, err := parse(where)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	var key *encrypted.Key
 	if file := q.keyFile(); file != "" {
 		if key, err = encrypted.ReadKey(file); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	storage = at.open(q.apply(o).withDefaults())
-	place = storage
+	storage := at.open(q.apply(o).withDefaults())
+	place := storage
 	isBucket := backend.AbilitiesOf(place).Has(backend.StoresObjects)
 	if key != nil {
 		place = segments.New(encrypted.New(place, key, addKey(place.String(), q.key)), key)
@@ -48,7 +43,10 @@ func openLayers(where string, o Options) (place, storage backend.Place, err erro
 	if isBucket {
 		place = repository.Announcing(place)
 	}
-	return place, storage, nil
+	if isBucket || key != nil {
+		place = layers.Over(place, storage)
+	}
+	return place, nil
 }
 
 // mustBeMounted refuses a target on this host whose file system is not mounted: see [durable.MustBeMounted].

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/origin"
 	"zodbrepl/internal/problem"
@@ -72,13 +73,13 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	defer lock.Close()
-	target, storage, err := openLayers(s.where, s.Connect)
+	target, err := OpenWith(s.where, s.Connect)
 	if err != nil {
 		return err
 	}
 	s.target = crashpoint.Wrap(ctx, target)
 	defer s.target.Close()
-	if err := s.openLocks(ctx, storage, id); err != nil {
+	if err := s.openLocks(ctx, layers.Storage(target), id); err != nil {
 		return err
 	}
 	if err := backend.Require(s.target, backend.CanCreateExclusively, "the log"); err != nil {

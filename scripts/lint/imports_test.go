@@ -52,6 +52,8 @@ var allowed = []struct{ from, to string }{
 		"filestorage/objects"},
 	{"internal/continuity/revisions", "filestorage"},
 	{"internal/steady", "internal/fault"},
+	{"internal/layers", "incremental/backend"},
+	{"internal/evidence", "incremental/backend incremental/repository internal/clock internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
 	{"internal/...", ""},

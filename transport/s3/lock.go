@@ -56,6 +56,22 @@ func parseLock(text string) (Lock, error) {
 // Lock returns the option of the URL.
 func (b *Bucket) Lock() Lock { return b.at.lock }
 
+// LockLength is Lock as a duration.
+func (b *Bucket) LockLength() time.Duration { return time.Duration(b.at.lock) }
+
+// LockLeft returns how long a file stays locked in compliance mode, by the clock of the store; 0: it is not locked.
+// The error is fs.ErrNotExist for a missing file.
+func (b *Bucket) LockLeft(ctx context.Context, name string) (time.Duration, error) {
+	until, err := b.lockedUntil(ctx, name)
+	if failureIn(err).is(noSuchKey, "MethodNotAllowed") { // the latter for a delete marker
+		return 0, b.notExist("read the lock of", name)
+	} else if err != nil {
+		return 0, err
+	}
+	now, err := b.now()
+	return max(until.Sub(now), 0), err
+}
+
 // needsLock reports whether a recovery may need a file. An unknown name does.
 func needsLock(name string) bool {
 	switch top, _, _ := strings.Cut(name, "/"); top {

@@ -1,0 +1,153 @@
+// Package evidence is this host's record of what was found good in each copy of a site. A finding says that something
+// is bad, and its absence proves nothing.
+//
+// The records are in hints/audit of the master's repository. One that is lost or damaged means "never examined".
+package evidence
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"path"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/nodename"
+)
+
+// Depth is what an examination compares with the log.
+type Depth string
+
+// The depths.
+const (
+	Present Depth = "present" // names, sizes, storage classes, and a sample of locks
+	Intact  Depth = "intact"  // the hashes of the stored bytes
+)
+
+// Dir is the directory of the records in the Store.
+const Dir = "audit"
+
+// RepeatWindow is the time within which a second healing of a copy counts as repeated damage.
+const RepeatWindow = 30 * 24 * time.Hour
+
+// Record is about one copy and one depth.
+type Record struct {
+	Copy string `json:"copy"`
+	// Since is when the last round began that has left no fault; zero: there was none.
+	Since time.Time `json:"good_since,omitzero"`
+	// IsPartial: that round had writer.key, which cannot read the bytes of deltas and blobs.
+	IsPartial bool `json:"is_partial,omitempty"`
+	// Failure is why the last turn, at Tried, could not be completed or could not record a finding.
+	Failure string    `json:"failure,omitempty"`
+	Tried   time.Time `json:"tried_at,omitzero"`
+	// Due is when the current or the next round is due.
+	Due   time.Time `json:"due_at,omitzero"`
+	Round Round     `json:"round,omitzero"`
+	// Reported is the problem of the last finding that a round has recorded.
+	Reported string `json:"reported,omitempty"`
+}
+
+// Round is an unfinished examination of a whole copy.
+type Round struct {
+	Began     time.Time `json:"began_at"`
+	Cursor    string    `json:"cursor,omitempty"` // the last position that was examined
+	HasFault  bool      `json:"found_fault,omitempty"`
+	IsPartial bool      `json:"is_partial,omitempty"`
+}
+
+// Healing is a day on which files of a copy were put back.
+type Healing struct {
+	At    time.Time `json:"healed_at"`
+	Files int       `json:"file_count"`
+	First string    `json:"first_file"`
+}
+
+// Of names the records of one copy.
+type Of struct {
+	Repository backend.Dir // the master's own
+	Copy       string      // as its place names itself, with any key and options
+}
+
+// Store returns the place that has Dir.
+func (o Of) Store() backend.Dir { return backend.Dir(o.Repository.Path("hints")) }
+
+// File returns the name in the Store of a file about the copy. Hosts that share a repository have different ones.
+func (o Of) File(ext string) string {
+	host, _ := nodename.Get() // without a name no backup runs
+	id := sha256.Sum256([]byte(host + "\n" + identity(o.Copy)))
+	return fmt.Sprintf("%s/%x.%s", Dir, id[:8], ext)
+}
+
+// identity is the same for a copy with whichever key, account and lock.
+func identity(where string) string {
+	u, err := url.Parse(where)
+	switch {
+	case path.IsAbs(where) || err != nil:
+		return where
+	case u.Scheme == "file":
+		return u.Path
+	}
+	return u.Scheme + "://" + u.Host + u.Path + "?" + u.Query().Get("endpoint")
+}
+
+// Read returns a record, the zero value if there is none. One that was written while the clock was ahead proves
+// nothing: nobody knows when that was.
+func (o Of) Read(ctx context.Context, d Depth) Record {
+	r := read[Record](ctx, o, string(d))
+	if now, _ := clock.Now(); repository.IsAhead(r.Tried, now) {
+		return Record{Failure: r.Failure, Reported: r.Reported}
+	}
+	return r
+}
+
+// Write replaces a record, atomically.
+func (o Of) Write(ctx context.Context, d Depth, r Record) error {
+	r.Copy = o.Copy
+	return o.write(ctx, string(d), r)
+}
+
+const healedExt = "healed"
+
+// HealingsPath returns the file that a person removes to acknowledge repeated damage.
+func (o Of) HealingsPath() string { return o.Store().Path(o.File(healedExt)) }
+
+// Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage.
+func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
+	for _, h := range read[[]Healing](ctx, o, healedExt) {
+		if now.Sub(h.At).Abs() < RepeatWindow {
+			recent = append(recent, h)
+		}
+	}
+	return recent
+}
+
+// AddHealing records one. It is part of the last one if that was in the same round, which began at since.
+func (o Of) AddHealing(ctx context.Context, h Healing, since time.Time) (isNew bool, _ error) {
+	all := o.Healings(ctx, h.At)
+	if isNew = len(all) == 0 || all[len(all)-1].At.Before(since); isNew {
+		all = append(all, h)
+	} else {
+		all[len(all)-1].Files += h.Files
+	}
+	return isNew, o.write(ctx, healedExt, all)
+}
+
+func read[T any](ctx context.Context, o Of, ext string) (none T) {
+	var v T
+	if b, err := backend.ReadSmall(ctx, o.Store(), o.File(ext), 1<<20); err != nil || json.Unmarshal(b, &v) != nil {
+		return none
+	}
+	return v
+}
+
+func (o Of) write(ctx context.Context, ext string, v any) error {
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	return backend.WriteFile(ctx, o.Store(), o.File(ext), append(b, '\n'))
+}

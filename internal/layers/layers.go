@@ -1,0 +1,48 @@
+// Package layers reaches the storage below the encryption and the segments of an open place.
+package layers
+
+import (
+	"context"
+	"time"
+
+	"zodbrepl/incremental/backend"
+)
+
+// Over returns a place that knows its lowest layer. A further wrapper hides that again.
+func Over(place, storage backend.Place) backend.Place { return layered{place, storage} }
+
+type layered struct {
+	backend.Place
+	storage backend.Place
+}
+
+// Abilities returns those of the place: see backend.AbilitiesOf.
+func (l layered) Abilities() backend.Abilities { return backend.AbilitiesOf(l.Place) }
+
+// Storage returns the layer that has the files as they are stored.
+func Storage(place backend.Place) backend.Place {
+	if l, ok := place.(layered); ok {
+		return l.storage
+	}
+	return place
+}
+
+// Locks are the object locks of a bucket.
+type Locks interface {
+	// LockLength returns lock= of the URL.
+	LockLength() time.Duration
+	// LockLeft returns how long a file stays locked, by the clock of the store; 0: it is not locked.
+	LockLeft(ctx context.Context, name string) (time.Duration, error)
+	// ProveLock must precede ExtendLock.
+	ProveLock(ctx context.Context) error
+	ExtendLock(ctx context.Context, name string) error
+}
+
+// LocksOf returns the locks of a place whose URL has lock=, and nil for any other.
+func LocksOf(src backend.Source) Locks {
+	place, _ := src.(backend.Place)
+	if locks, ok := Storage(place).(Locks); ok && locks.LockLength() != 0 {
+		return locks
+	}
+	return nil
+}
