@@ -189,8 +189,7 @@ func (l *locks) pass(ctx context.Context, known history.Name, record func(lockab
 	}
 	for f, err := range streams.Ahead(ctx, lockables(needs, after), locksAtOnce, l.lock) {
 		if f.err == nil && errors.Is(err, fs.ErrNotExist) {
-			doubt, err = fault.New(fault.Gap, "%s is missing", backend.PathOf(l.target, f.name)).
-				Remedy("see %s", fault.Run("verify", "-r", l.target, "--quick")), nil
+			err = nil // the audit puts it back, with a new lock
 		}
 		if err == nil && record != nil {
 			err = record(f)

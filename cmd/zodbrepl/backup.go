@@ -63,6 +63,9 @@ while a live backup runs. recover --at name:NAME finds that recovery point,
 in the repository and on the targets, and prune keeps it until you run
 prune --drop-name NAME. If another run holds a lock, this one waits for it.
 
+Once a day, in turns, it also audits the repository and the targets, and
+puts back the files that one of them has lost.
+
 Run by cron, it prints nothing on success. If it writes a full backup that no
 option asked for, it prints a warning on standard error.`,
 		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
@@ -152,7 +155,9 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 	case o.live:
 		return nil, asService(ctx, b.runLive(ctx))
 	}
+	defer b.audit.turn(ctx) // last, and without the locks of the backup
 	doc, err := b.runOnce(ctx, turn)
+	b.audit.shipped(doc.Ship, err)
 	if doc.Action == "" {
 		return nil, err
 	}
@@ -169,6 +174,8 @@ type backup struct {
 	base incremental.BackupOptions // of each increment
 	to   transport.Options
 	site transport.ContinueOptions // of each increment
+
+	audit *auditor
 }
 
 func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, error) {
@@ -203,6 +210,8 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	if b.to, err = o.connect(log); err != nil {
 		return nil, err
 	}
+	b.audit = &auditor{repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
+		retries: len(o.targets) == 0 && !o.live}
 	b.to.MayBegin = true
 	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
 		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState})
@@ -218,17 +227,19 @@ func asPromoted(st node.State, c transport.ContinueOptions) transport.ContinueOp
 }
 
 // increment makes one increment, which the targets can take.
-func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (incremental.BackupResult, error) {
+func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (res incremental.BackupResult,
+	err error) {
+	defer func() { b.audit.backedUp(res, err) }()
 	site := b.site
 	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
 	if err := b.db.RefuseTarget(ctx); err != nil {
 		return incremental.BackupResult{}, err
 	}
-	o, err := transport.Prepare(ctx, site, o)
+	o, err = transport.Prepare(ctx, site, o)
 	if err != nil {
 		return incremental.BackupResult{}, keeping(err, "nothing was backed up")
 	}
-	res, err := node.Backup(ctx, o)
+	res, err = node.Backup(ctx, o)
 	if err == nil {
 		b.site.TakeOver = false
 	}

@@ -89,6 +89,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer b.audit.beside(ctx)()
 	end := lookOutLive(ctx, b.out.notifier, observer, log)
 	if err = b.awaitNewSite(ctx, observer.Moved); err == nil {
 		err = live.Run(ctx, o)
@@ -107,10 +108,10 @@ func (b *backup) runLive(ctx context.Context) error {
 func (b *backup) liveShipments(where string) func(context.Context, bool) error {
 	var reported problem.Tracker
 	return func(ctx context.Context, known bool) error {
-		_, err := transport.Ship(ctx, transport.ShipOptions{Repository: b.base.Repository, Targets: []string{where},
+		res, err := transport.Ship(ctx, transport.ShipOptions{Repository: b.base.Repository, Targets: []string{where},
 			Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known,
 			AfterBackup: true})
-		if err != nil && !errors.Is(err, transport.ErrNames) {
+		if b.audit.shipped(res, err); err != nil && !errors.Is(err, transport.ErrNames) {
 			return err
 		}
 		if reported.IsNew("names", problem.Of(err)) && err != nil {

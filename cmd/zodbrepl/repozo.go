@@ -162,6 +162,9 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a := &auditor{repo: r.dir, blobs: r.blobs, to: transport.Options{Log: r.log}, retries: true}
+	a.backedUp(res, nil)
+	defer a.turn(ctx)
 	switch {
 	case damaged != nil:
 		r.log.Warn("a new full backup was made, because the newest chain cannot be used", "increment", res.File, "err",
@@ -246,7 +249,7 @@ func (r *repozo) verifyAll(ctx context.Context) error {
 	res, err := verify.Repository(ctx, r.dir,
 		verify.Options{Quick: r.quick, Record: r.hasLog(), Each: checks.take, Log: r.log})
 	if err != nil || r.verbose {
-		return cmp.Or(err, checks.print(r.stderr, res))
+		return cmp.Or(err, checks.print(r.stderr, verifyDocument{Result: res}))
 	}
 	return err
 }

@@ -92,6 +92,7 @@ var plainSettings = []setting{
 	{"quarantine-age", isAge},
 	{"scratch", nil},
 	{"python", nil},
+	{"max-download", isSize},
 	{"key", checkKeyPath},
 	{"limit-rate", isSize},
 	{"ssh-command", nil},

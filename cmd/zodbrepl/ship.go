@@ -14,6 +14,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
@@ -116,6 +117,11 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if results == nil {
 		return nil, err
 	}
+	a := &auditor{repo: repo, targets: o.db.Targets, blobs: hints.LastBlobLook(ctx, repo).Directory, to: to,
+		retries: true}
+	a.backedUp(incremental.BackupResult{}, nil)
+	a.shipped(results, err)
+	defer a.turn(ctx)
 	err = cmp.Or(err, out.quietly(results, func(w io.Writer) { printShip(w, results) }))
 	if o.pruneTargets {
 		dailyPrune{&o.common, out, repo}.ofTargets(ctx, results)

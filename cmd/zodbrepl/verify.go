@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -21,17 +22,23 @@ import (
 func verifyCommand() *command {
 	return &command{
 		name:  "verify",
-		usage: "verify a repository, or a Data.fs against it",
-		text: `Decompresses every increment of every chain and checks hashes, positions,
+		usage: "verify a site, a repository, or a Data.fs against it",
+		text: `With a configuration, verify covers the whole site: Data.fs, the blob
+directory, the repository and every target. It puts back the files that the
+repository or a target has lost, from any other copy. From a bucket or over
+SFTP it reads --max-download in one run, and the next run continues. On a
+standby it covers its own files, and the repository that it follows.
+
+In a repository it decompresses every increment and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
-every blob that the repository lists. It changes no backup, and works on any
-copy of a repository. It records damage as a finding in the repository: check
-is CRITICAL until a later verify that reads as much finds none.
+every blob that the repository lists. With -r it verifies only that copy, and
+changes no backup. It records damage as a finding there: check is CRITICAL
+until a later verify that reads as much finds none.
 
 With -f, verify instead compares a live Data.fs, of a master or a standby,
 with the hashes in the log, and lists the damaged ranges, transactions and
 objects. It reads stored data only where a hash differs. It does both if -f
-comes with --quick or --blobs, and if the paths are from the configuration.
+comes with --quick or --blobs.
 
 With --max-time 30m, nightly runs verify part by part, each continuing the
 last one. The progress is recorded beside Data.fs, and in hints/ of the
@@ -45,7 +52,7 @@ files, and clears no finding.`,
 		usual:    "repository data quick max-time verbose storage",
 		use:      site.Examines | site.Decrypts,
 		is:       portable | forEach | notifies | pings | vouches | verifies,
-		settings: "repository jobs" + placeSettings,
+		settings: "repository max-download jobs" + placeSettings,
 		options:  func() options { return &verifyOptions{} },
 		run:      each(runVerify),
 	}
@@ -53,8 +60,9 @@ files, and clears no finding.`,
 
 type verifyOptions struct {
 	common
-	quick   bool
-	maxTime time.Duration
+	quick       bool
+	maxTime     time.Duration
+	maxDownload string
 }
 
 func (o *verifyOptions) flags() []cli.Flag {
@@ -67,6 +75,8 @@ func (o *verifyOptions) flags() []cli.Flag {
 			"and read them; with --quick, compare their sizes"),
 		timeFlag(&o.maxTime, "max-time", 0,
 			"start no new work after `TIME`; the next run with this option continues from there"),
+		textFlag(&o.maxDownload, "max-download", "10GiB",
+			"read `SIZE` from each bucket or SFTP target of the configuration; the next run continues"),
 		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
 	)
 }
@@ -88,49 +98,76 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	if o.maxTime < 0 || o.maxTime > 0 && local == "" && !onlyData {
 		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
 	}
-	began := time.Now()
-	data, damage := o.verifyData(ctx, source, onlyData, out)
-	doc := verifyDocument{Result: verify.Result{Repository: source.String(), OK: true}, Data: data.Report}
+	whole, err := o.wholeSite(out)
+	if err != nil {
+		return err
+	}
+	defer whole.Close()
 	verbose := o.verbose || isTerminal(out.stdout)
 	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.close()
-	if !onlyData {
-		limit := min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
-		if doc.Result, err = o.verifyRepository(ctx, source, limit, &checks, out); doc.Repository == "" {
-			return cmp.Or(damage, err)
-		}
-	} else if data.Report == nil {
-		return damage
+	own := o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
+	if whole.heals(ctx, own) {
+		o.data, o.maxTime = "", 0 // only a whole round clears the finding
+		own = o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
 	}
-	doc.OK, doc.Partial = doc.OK && damage == nil, doc.Partial || data.Partial
-	if damage != nil && err != nil {
+	doc, damage, err := own.verifyDocument, own.data, own.repository
+	if doc.Partial = doc.Partial || own.isDataPartial; damage != nil && err != nil && doc.Repository != "" {
 		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
 	}
-	if out.json {
-		return cmp.Or(damage, err, printSpooled(out.stdout, doc, &checks.spool))
+	err = cmp.Or(damage, err, whole.complete(ctx, own, &doc))
+	switch isPrinted := doc.Repository != "" && (!onlyData || doc.Data != nil); {
+	case out.json && isPrinted:
+		return cmp.Or(err, printSpooled(out.stdout, doc, &checks.spool))
+	case out.json:
+		return err
+	case !isPrinted:
+		printCopyChecks(out.resultWriter(), doc.Copies, verbose)
+		return err
 	}
-	if printComparison(out.resultWriter(), data.Report, verbose); onlyData {
-		return damage
+	printComparison(out.resultWriter(), doc.Data, verbose)
+	if onlyData {
+		return err
 	}
-	return cmp.Or(damage, err, checks.print(out.resultWriter(), doc.Result))
+	return cmp.Or(err, checks.print(out.resultWriter(), doc))
 }
 
 // verifyDocument is the result of verify in JSON.
 type verifyDocument struct {
 	verify.Result
-	Data *scrub.Report `json:"data_check,omitempty"`
+	Data   *scrub.Report `json:"data_check,omitempty"`
+	Copies []copyCheck   `json:"copy_checks,omitempty"`
 }
 
-func (o *verifyOptions) verifyRepository(ctx context.Context, source backend.Source, limit time.Duration,
-	checks *incrementChecks, out *console) (verify.Result, error) {
-	o.blobs = site.Absolute(o.blobs) // the next step of a finding is typed in another directory
-	tell, done := out.progress("verify")
-	standby, applied := standbyOfBlobs(ctx, o.blobs, cmp.Or(o.data, o.db.Configured.Data), source)
-	defer done()
-	return verify.Repository(ctx, source,
-		verify.Options{Quick: o.quick, Blobs: o.blobs, StandbyData: standby, StandbyEntry: applied, Jobs: o.jobs,
-			Local: backend.Dir(o.db.Repository.Local()), MaxTime: limit, Progress: tell, Record: true,
-			Each: checks.take, Log: out.logger()})
+// ownCheck is the verification of Data.fs, the blob directory and one repository.
+type ownCheck struct {
+	verifyDocument
+	data, repository error
+	isDataPartial    bool
+	blobs            verify.LiveBlobs
+}
+
+// verifyOwn verifies all but the targets. blobs is the configured directory, or "".
+func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, onlyData bool, blobs string,
+	checks *incrementChecks, out *console) (c ownCheck) {
+	began := time.Now()
+	data, damage := o.verifyData(ctx, source, onlyData, out)
+	c.Result, c.Data, c.data = verify.Result{Repository: source.String(), OK: true}, data.Report, damage
+	if !onlyData {
+		tell, done := out.progress("verify")
+		defer done()
+		v := verify.Options{Quick: o.quick, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local()), Progress: tell,
+			Record: true, Each: checks.take, Log: out.logger()}
+		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
+		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // the next step of a finding is typed in another directory
+		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.data, o.db.Configured.Data), source)
+		if o.blobs == "" {
+			v.Live = &c.blobs
+		}
+		c.Result, c.repository = verify.Repository(ctx, source, v)
+	}
+	c.OK, c.isDataPartial = c.OK && damage == nil, data.Partial
+	return c
 }
 
 // incrementChecks has the output about the increments of a verification.
@@ -168,7 +205,7 @@ func verificationOf(increments []verify.IncrementResult) any {
 }
 
 // print prints the result of the verification as text.
-func (c *incrementChecks) print(w io.Writer, r verify.Result) error {
+func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 	for chain := range r.Chains {
 		if err := c.writeTo(w, piece{chain: chain}); err != nil {
 			return err
@@ -187,7 +224,8 @@ func (c *incrementChecks) print(w io.Writer, r verify.Result) error {
 		plain.Fprintf(w, "stale: %s from %s on, not part of the history since a promotion: see "+
 			"zodbrepl log\n", fault.Count(stale, "increment"), r.Stale[0])
 	}
-	if c.verbose && r.OK {
+	printCopyChecks(w, r.Copies, c.verbose)
+	if c.verbose && r.OK && !slices.ContainsFunc(r.Copies, copyCheck.isAmiss) {
 		how := ""
 		if r.Quick {
 			how = ", stored sizes and hashes only"

@@ -76,6 +76,8 @@ keep:
 # scratch: /var/tmp
 # The Python of the site, with which drill also opens the databases.
 # python: /srv/zeo/bin/python
+# How much one run of verify reads from each bucket or SFTP target.
+# max-download: 10GiB
 
 # The log format (text or json) and the lowest level to log (debug, info, warn or error).
 # log-format: json

@@ -1,17 +1,20 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -60,12 +63,14 @@ func (v *verifier) blobs(ctx context.Context) error {
 	}
 	if v.Blobs != "" {
 		var err error
-		if c.directory, err = blob.OpenDirectory(v.Blobs); err != nil {
-			return err
+		if c.directory, err = blob.OpenDirectory(v.Blobs); err == nil {
+			defer c.directory.Close()
+			err = c.compareDirectory(ctx)
 		}
-		defer c.directory.Close()
-		if err := c.compareDirectory(ctx); err != nil {
+		if err != nil && (v.Live == nil || ctx.Err() != nil) {
 			return err
+		} else if err != nil { // the repository is verified all the same
+			v.Live.Unread, c.directory = err, nil
 		}
 	}
 	c.known = nil
@@ -223,7 +228,9 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.damaged++; c.firstErr == nil {
+	if c.Live != nil && errors.Is(err, fs.ErrPermission) {
+		c.Live.Unread, c.found.compared = err, c.found.blobSizes != nil
+	} else if c.damaged++; c.firstErr == nil {
 		c.firstErr = fmt.Errorf("the first is %s: %w", c.directory.Path(b.ID), err)
 	}
 }
@@ -232,6 +239,11 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 // the Data.fs that was backed up last.
 func (c *blobCheck) compareDirectory(ctx context.Context) error {
 	newest, err := c.newest(ctx)
+	if c.Live != nil && c.StandbyEntry != (history.Name{}) {
+		newest.Increments = slices.DeleteFunc(slices.Clone(newest.Increments), func(inc repository.Increment) bool {
+			return inc.Entry == nil || inc.Entry.Compare(c.StandbyEntry) > 0
+		})
+	}
 	if err != nil || len(newest.Increments) == 0 {
 		return err
 	}
@@ -261,8 +273,11 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 			"different size or are unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
 			Remedy("if Data.fs was packed since the last backup, make a backup first\n%s",
 				repository.RestoreBlobsStep(c.repo.Source().String(), c.Blobs))
-		c.failBlobs(err)
-		if onlyGone && !blob.IsBare(c.Blobs) && wasPackedSince(newest.Last()) {
+		isPacked := onlyGone && !blob.IsBare(c.Blobs) && wasPackedSince(newest.Last(), c.liveStandby())
+		if !isPacked || c.Live == nil {
+			c.failBlobs(err)
+		}
+		if isPacked {
 			return nil // this shows neither damage nor that there is none
 		}
 		c.found.blobSizes = err
@@ -271,13 +286,21 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 	return nil
 }
 
+// liveStandby returns the Data.fs of a standby whose blobs are compared up to its own position, or "".
+func (v *verifier) liveStandby() string {
+	if v.Live == nil {
+		return ""
+	}
+	return v.StandbyData
+}
+
 // wasPackedSince reports whether the Data.fs of an increment can be read, and no longer ends that increment with the
-// same bytes. A pack replaces Data.fs first, and then removes blobs.
-func wasPackedSince(inc repository.Increment) bool {
+// same bytes. A pack replaces Data.fs first, and then removes blobs. path is "" for that of the master.
+func wasPackedSince(inc repository.Increment, path string) bool {
 	if inc.Entry == nil {
 		return false
 	}
-	data, closer, err := filestorage.Open(inc.Entry.Entry.Path)
+	data, closer, err := filestorage.Open(cmp.Or(path, inc.Entry.Entry.Path))
 	if err != nil {
 		return false
 	}

@@ -63,7 +63,8 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	if !v.found.compared {
 		return
 	}
-	isMasters, isCurrent := v.isBackedUp(ctx, record), v.StandbyEntry.Compare(newest) >= 0
+	isMasters, isCurrent := v.isBackedUp(ctx, record), v.StandbyEntry.Compare(newest) >= 0 ||
+		v.Live != nil && v.StandbyEntry != history.Name{}
 	if isMasters {
 		v.recordBlobs(ctx, record, true)
 	}

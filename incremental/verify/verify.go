@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"iter"
@@ -21,6 +22,7 @@ import (
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 )
 
 // maxJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
@@ -39,6 +41,9 @@ type Options struct {
 	// stored beside it. Blobs are missing there only if StandbyEntry, which it has applied, is the newest increment.
 	StandbyData  string
 	StandbyEntry history.Name
+	// Live, unless it is nil, gets the result for Blobs, which is that of a running site. Then it is no fault that a
+	// pack has removed blobs since the last backup, that a standby lags, or that this account may not read it.
+	Live *LiveBlobs
 	// MaxTime is the time after which no further increment or blob is read. The next run with a limit continues there.
 	// 0: all are read.
 	MaxTime time.Duration
@@ -77,6 +82,14 @@ type Result struct {
 	OK      bool      `json:"ok"`
 }
 
+// LiveBlobs is the result for the blob directory of a running site.
+type LiveBlobs struct {
+	IsCompared  bool  // with a chain, also if that has no blobs
+	Damage      error // the first
+	Unread      error // why the directory could not be examined
+	IsOnlyFault bool  // the repository itself has none
+}
+
 // ChainResult is the part of Result about a chain.
 type ChainResult struct {
 	Chain      repository.Stamp  `json:"chain"`
@@ -98,6 +111,9 @@ type IncrementResult struct {
 func Repository(ctx context.Context, src backend.Source, o Options) (Result, error) {
 	if err := refuseSealed(src, o); err != nil {
 		return Result{}, err
+	}
+	if o.Live != nil {
+		*o.Live = LiveBlobs{}
 	}
 	started := time.Now()
 	res := Result{Repository: src.String(), Quick: o.Quick,
@@ -157,7 +173,10 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 				"repozo ignores the zstd increments, and backup refuses to add increments",
 				found[codec.ZstdFamily], found[codec.RepozoFamily]))
 	}
-	completed = true
+	if completed = true; o.Live != nil {
+		o.Live.IsCompared, o.Live.IsOnlyFault = v.found.compared || res.Blobs == 0 && !v.found.incomplete,
+			!v.found.incomplete
+	}
 	unremembered := v.endTurn(ctx, time.Since(started))
 	v.logged(past)
 	slices.Sort(res.Unpublished)
@@ -322,7 +341,8 @@ func newVerifier(repo *repository.Repository, past *repository.Past, chains []re
 
 // fail counts a fault of the repository.
 func (v *verifier) fail(err error) {
-	if v.found.incomplete = true; v.found.repository == nil && fault.IsDamage(err) {
+	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
+	if v.found.incomplete = true; v.found.repository == nil && isLost {
 		v.found.repository = err
 	}
 	v.note(err)
@@ -331,7 +351,9 @@ func (v *verifier) fail(err error) {
 // failBlobs counts a fault of the blob directory.
 func (v *verifier) failBlobs(err error) {
 	p := repository.Problem{File: v.Blobs, Err: err}
-	v.note(p)
+	if v.note(p); v.Live != nil {
+		v.Live.Damage = cmp.Or(v.Live.Damage, err)
+	}
 	v.res.Problems = append(v.res.Problems, p.Error())
 }
 

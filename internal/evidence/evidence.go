@@ -47,6 +47,8 @@ type Record struct {
 	// Due is when the current or the next round is due.
 	Due   time.Time `json:"due_at,omitzero"`
 	Round Round     `json:"round,omitzero"`
+	// Suspicion is the failure of a backup or shipment for which the last round was begun early.
+	Suspicion string `json:"suspicion,omitempty"`
 	// Reported is the problem of the last finding that a round has recorded.
 	Reported string `json:"reported,omitempty"`
 }

@@ -3,6 +3,8 @@ package layers
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -46,3 +48,13 @@ func LocksOf(src backend.Source) Locks {
 	}
 	return nil
 }
+
+// ErrFrozen is a kind of the error for a file in a storage class that needs a restore. It is also the Sys of such a
+// file in a listing.
+var ErrFrozen = errors.New("the file is in a storage class that needs a restore")
+
+// IsFrozen reports whether a listing shows such a class. The file can be read all the same while it is restored.
+func IsFrozen(fi fs.FileInfo) bool { return fi.Sys() == any(ErrFrozen) }
+
+// ErrNoChecksum is a kind of the error for an encrypted full backup that writer.key cannot verify.
+var ErrNoChecksum = errors.New("the checksum of the file is lost")

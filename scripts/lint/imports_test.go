@@ -52,6 +52,10 @@ var allowed = []struct{ from, to string }{
 		"filestorage/objects"},
 	{"internal/continuity/revisions", "filestorage"},
 	{"internal/steady", "internal/fault"},
+	{"internal/heal", "internal/... incremental/backend incremental/blob incremental/codec incremental/history " +
+		"incremental/repository"},
+	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
+		"incremental/hints incremental/history incremental/repository"},
 	{"internal/layers", "incremental/backend"},
 	{"internal/evidence", "incremental/backend incremental/repository internal/clock internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},

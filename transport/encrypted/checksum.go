@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -85,7 +86,8 @@ func (p *place) verifyFull(ctx context.Context, name string, examined binding) e
 	want, err := backend.ReadSmall(ctx, p, file, backend.MaxCreate)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fault.Corrupt): // the backup itself may be good
-		return fault.New(nil, "writer.key cannot verify %s: its header is damaged, or its checksum %s is lost",
+		return fault.New(layers.ErrNoChecksum,
+			"writer.key cannot verify %s: its header is damaged, or its checksum %s is lost",
 			backend.PathOf(p, name), file).
 			Remedy("run this command with recovery.key\notherwise make and ship a full backup")
 	case err == nil && (!hmac.Equal(got, want) || f.binding != examined):

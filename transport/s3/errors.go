@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/plain"
 )
 
@@ -151,7 +152,7 @@ func (r *request) explain(f *failure) error {
 		e = fault.New(nil, "%s does not accept the credentials", b).
 			Remedy("check the access key, the secret key and the endpoint")
 	case f.is("InvalidObjectState"):
-		e = fault.New(nil, "%s is in a storage class that needs a restore", path).
+		e = fault.New(layers.ErrFrozen, "%s is in a storage class that needs a restore", path).
 			Remedy("restore the objects with the tools of the store, and remove the lifecycle rule that moved them")
 	case f.status == http.StatusInsufficientStorage || strings.Contains(f.code, "QuotaExceeded"):
 		e = fault.New(nil, "target %s is full", b).Remedy("free some space in the store, or raise the quota")

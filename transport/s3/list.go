@@ -13,6 +13,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/layers"
 )
 
 const logDir = "log"
@@ -95,7 +96,8 @@ func (b *Bucket) list(ctx context.Context, dir string, yield func(*entry) bool) 
 			return err
 		}
 		for _, o := range page.Contents {
-			if !add(aws.ToString(o.Key), entry{size: aws.ToInt64(o.Size), written: aws.ToTime(o.LastModified)}) {
+			if !add(aws.ToString(o.Key), entry{size: aws.ToInt64(o.Size), written: aws.ToTime(o.LastModified),
+				frozen: o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE"}) {
 				return nil
 			}
 		}
@@ -117,13 +119,13 @@ type entry struct {
 	size    int64
 	written time.Time
 	dir     bool
+	frozen  bool
 }
 
 func (e *entry) Name() string               { return e.name }
 func (e *entry) Size() int64                { return e.size }
 func (e *entry) ModTime() time.Time         { return e.written }
 func (e *entry) IsDir() bool                { return e.dir }
-func (e *entry) Sys() any                   { return nil }
 func (e *entry) Type() fs.FileMode          { return e.Mode().Type() }
 func (e *entry) Info() (fs.FileInfo, error) { return e, nil }
 
@@ -132,4 +134,11 @@ func (e *entry) Mode() fs.FileMode {
 		return fs.ModeDir | 0o750
 	}
 	return backend.FileMode
+}
+
+func (e *entry) Sys() any {
+	if e.frozen {
+		return layers.ErrFrozen
+	}
+	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -117,7 +118,7 @@ func Compare(ctx context.Context, src backend.Source, known []Expected, bad func
 			})
 			switch {
 			case listed && part.known[i].size != settled:
-				if err := part.known[i].compare(src, e); err != nil {
+				if err := part.known[i].compare(ctx, src, e); err != nil {
 					bad(part.known[i], err)
 				}
 				part.known[i].size = settled
@@ -166,7 +167,7 @@ func (k Expected) lost(src backend.Source, err error) error {
 }
 
 // compare returns the error of a file that cannot be the blob.
-func (k Expected) compare(src backend.Source, e fs.DirEntry) error {
+func (k Expected) compare(ctx context.Context, src backend.Source, e fs.DirEntry) error {
 	fi, err := e.Info()
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // removed meanwhile
@@ -178,6 +179,13 @@ func (k Expected) compare(src backend.Source, e fs.DirEntry) error {
 		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s has %d bytes, but its blob list records %d",
 			fault.Path(src, blob.Store.Path(k.OID, k.TID)), fi.Size(), k.size).
 			Remedy("%s", k.restore(src)))
+	case err == nil && layers.IsFrozen(fi):
+		f, err := src.Open(ctx, blob.Store.Path(k.OID, k.TID))
+		if err == nil {
+			f.Close()
+		} else if errors.Is(err, layers.ErrFrozen) {
+			return err
+		}
 	}
 	return err
 }

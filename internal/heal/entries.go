@@ -1,6 +1,7 @@
-package repair
+package heal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -8,20 +9,54 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
 
-// entries repairs the log from its end to its beginning: each entry has the hash of the one before it. It adds no
-// entry after the last one, since only history.Judge decides whose history continues there.
-func (r *repositoryRepair) entries(ctx context.Context) error {
+// Entries repairs the log from its end to its beginning: each entry has the hash of the one before it.
+func (r *Run) Entries(ctx context.Context) error {
 	listing, err := repository.ReadLog(r.Place).Listing(ctx)
-	if err != nil {
-		return err
+	if err == nil {
+		err = r.listedEntries(ctx, listing)
 	}
+	if n := len(listing.Entries); err == nil && n > 0 && r.Local != "" {
+		err = r.lostEnd(ctx, listing.Entries[n-1])
+	}
+	return cmp.Or(err, r.unread)
+}
+
+// lostEnd restores the entries after the last one, if this host has recorded that it published them. It adds no others,
+// since only history.Judge decides whose history continues there.
+func (r *Run) lostEnd(ctx context.Context, last history.Name) error {
+	var lost []history.Record
+	at := r.Recorded
+	for at.Epoch == last.Epoch && at.Number > last.Number {
+		e, err := readEntry(ctx, r.From, at.Name)
+		if err != nil && !IsLost(err) {
+			return err
+		} else if err != nil || e.Ref() != at || !e.Kind.Increment() || !e.Data.Empty() && !r.hasData(ctx, e) {
+			return nil
+		}
+		lost, at = append(lost, e), *e.Previous
+	}
+	if lost == nil {
+		return nil
+	}
+	if e, err := readEntry(ctx, r.view, last); err != nil || e.Ref() != at {
+		return ctx.Err() // listedEntries has reported an error
+	}
+	for _, e := range slices.Backward(lost) {
+		name := e.Name.Path()
+		if err := r.change(ctx, name, func() error { return r.Place.Create(ctx, name, e.Bytes) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Run) listedEntries(ctx context.Context, listing history.Listing) (err error) {
 	var next history.Record // the entry after the one that is examined, if it could be read
 	for names := listing.Entries; len(names) > 0; {
 		name := names[len(names)-1]
@@ -34,7 +69,7 @@ func (r *repositoryRepair) entries(ctx context.Context) error {
 		}
 		names = names[:len(names)-1]
 		switch {
-		case listing.Removed(name):
+		case listing.Removed(name), r.Examines != nil && !r.Examines(name):
 			next = history.Record{}
 		case isVouched:
 			next, err = r.vouchedEntry(ctx, *next.Previous)
@@ -56,13 +91,13 @@ func readEntry(ctx context.Context, src backend.Source, name history.Name) (hist
 }
 
 // vouchedEntry repairs the entry with a known hash. It returns that entry, or the zero Record.
-func (r *repositoryRepair) vouchedEntry(ctx context.Context, ref history.Ref) (entry history.Record, err error) {
+func (r *Run) vouchedEntry(ctx context.Context, ref history.Ref) (entry history.Record, err error) {
 	if legacy.IsContinued(r.Place) { // a manifest may stand for it
 		if entry, err = readEntry(ctx, r.Place, ref.Name); err == nil && entry.Ref() == ref {
 			return entry, nil
 		}
 	}
-	ok, err := r.file(ctx, ref.Path(), func(src backend.Source) error {
+	ok, err := r.File(ctx, ref.Path(), func(src backend.Source) error {
 		b, err := backend.ReadSmall(ctx, src, ref.Path(), history.MaxEntry)
 		if err == nil && history.HashOf(b) != ref.SHA256 {
 			err = fault.New(fault.Corrupt, "%s does not have the hash that the next entry records",
@@ -78,7 +113,7 @@ func (r *repositoryRepair) vouchedEntry(ctx context.Context, ref history.Ref) (e
 
 // missingEntry restores the entry before next, unless the repository never had it: a target may begin at any full
 // backup. It returns that entry, or the zero Record.
-func (r *repositoryRepair) missingEntry(ctx context.Context, listing history.Listing,
+func (r *Run) missingEntry(ctx context.Context, listing history.Listing,
 	next history.Record) (history.Record, error) {
 	ref := *next.Previous
 	if listing.Removed(ref.Name) {
@@ -86,7 +121,7 @@ func (r *repositoryRepair) missingEntry(ctx context.Context, listing history.Lis
 	}
 	if next.Kind != history.Delta {
 		other, err := readEntry(ctx, r.From, ref.Name)
-		if err != nil && !isLost(err) {
+		if err != nil && !IsLost(err) {
 			return history.Record{}, err
 		}
 		isInChain := slices.ContainsFunc(listing.Entries, func(n history.Name) bool { return n.Next() == ref.Name })
@@ -98,18 +133,26 @@ func (r *repositoryRepair) missingEntry(ctx context.Context, listing history.Lis
 }
 
 // hasData reports whether the repository has the increment that an entry names, with its hashes.
-func (r *repositoryRepair) hasData(ctx context.Context, entry history.Record) bool {
+func (r *Run) hasData(ctx context.Context, entry history.Record) bool {
 	inc, err := repository.IncrementOf(entry)
-	if err != nil || inc.Empty() {
+	if err != nil || inc.Empty() && entry.Data.Blobs == nil {
 		return false
 	}
-	return r.confirmed(func() error { return inc.Verify(ctx, r.Place, io.Discard, r.Jobs) }) == nil
+	return r.confirmed(func() error {
+		switch {
+		case inc.Empty():
+			return repository.CheckBlobs(ctx, r.Place, inc)
+		case backend.AbilitiesOf(r.Place).Has(backend.IsSealed):
+			return DataOf(inc).Check(ctx, r.Place)
+		}
+		return inc.Verify(ctx, r.Place, io.Discard, r.Jobs)
+	}) == nil
 }
 
 // lastEntry repairs an entry of which no later one has the hash. The other copy may have another history there, and
 // the damaged entry may be a promotion. So its entry counts only if this host has recorded that hash, or if the data
 // that it names is here. It returns the entry, or the zero Record.
-func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (history.Record, error) {
+func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record, error) {
 	var own history.Record
 	damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.Place, name); return err })
 	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
@@ -117,19 +160,18 @@ func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (hi
 	}
 	other, err := readEntry(ctx, r.From, name)
 	for _, err := range []error{damage, err} {
-		if err != nil && !isLost(err) {
+		if err != nil && !IsLost(err) {
 			return history.Record{}, err
 		}
 	}
-	recorded := hints.Own(ctx, r.Place).Log.Head
 	switch {
-	case damage == nil && (err != nil || own.Ref() == other.Ref() || own.Ref() == recorded):
+	case damage == nil && (err != nil || own.Ref() == other.Ref() || own.Ref() == r.Recorded || r.Unattended):
 		return own, nil
-	case err == nil && other.Ref() == recorded:
+	case err == nil && other.Ref() == r.Recorded:
 		return other, r.write(ctx, name.Path(), other.Bytes)
 	case damage == nil && r.isSound(ctx, own):
 		if r.isSound(ctx, other) && r.hasData(ctx, other) { // not another history: both name this data
-			r.res.leave(fault.New(fault.Corrupt, "%s differs in the two copies, and nothing shows which is damaged",
+			r.Left(fault.New(fault.Corrupt, "%s differs in the two copies, and nothing shows which is damaged",
 				name.Path()).Remedy("repair on the master, which has recorded the hash of this entry"))
 		}
 		return own, nil
@@ -137,14 +179,14 @@ func (r *repositoryRepair) lastEntry(ctx context.Context, name history.Name) (hi
 		return other, r.write(ctx, name.Path(), other.Bytes)
 	}
 	if damage != nil {
-		r.res.leave(fault.New(nil, "").Because(damage).Remedy("nothing shows that %s has this entry, and not one of "+
+		r.Left(fault.New(nil, "").Because(damage).Remedy("nothing shows that %s has this entry, and not one of "+
 			"another history: see \"The newest entry is damaged\" in the manual", r.From))
 	}
 	return own, nil
 }
 
 // isSound reports whether an entry fits the one before it, and the data that it names.
-func (r *repositoryRepair) isSound(ctx context.Context, entry history.Record) bool {
+func (r *Run) isSound(ctx context.Context, entry history.Record) bool {
 	if entry.Number > 0 {
 		if before, err := readEntry(ctx, r.Place, entry.Previous.Name); err == nil && before.Ref() != *entry.Previous {
 			return false

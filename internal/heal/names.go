@@ -1,4 +1,4 @@
-package repair
+package heal
 
 import (
 	"context"
@@ -11,9 +11,9 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// names replaces the damaged names of moments, and adds those of this history that only From has. No entry lists them,
+// Names replaces the damaged names of moments, and adds those of this history that only From has. No entry lists them,
 // so only the other copy shows that one is missing. A drop there never ends a name that is in force here.
-func (r *repositoryRepair) names(ctx context.Context) error {
+func (r *Run) Names(ctx context.Context) error {
 	_, damaged, err := repository.CheckNames(ctx, r.Place)
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (r *repositoryRepair) names(ctx context.Context) error {
 				return err
 			}
 		} else if !errors.Is(p, fault.LaterFormat) {
-			r.res.leave(p)
+			r.Left(p)
 		}
 	}
 	others = slices.DeleteFunc(others, func(m repository.NamedMoment) bool { return own.Has(m.ID) })
@@ -49,7 +49,7 @@ func (r *repositoryRepair) names(ctx context.Context) error {
 	return err
 }
 
-func (r *repositoryRepair) copyName(ctx context.Context, m repository.NamedMoment) error {
+func (r *Run) copyName(ctx context.Context, m repository.NamedMoment) error {
 	content, err := backend.ReadSmall(ctx, r.From, m.File(), backend.MaxCreate)
 	if err != nil {
 		return err

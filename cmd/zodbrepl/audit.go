@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/audit"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
+	"zodbrepl/internal/problem"
+	"zodbrepl/transport"
+)
+
+// auditEvery is how often a live backup asks whether a turn is due. Tests change it.
+var auditEvery = time.Minute
+
+// auditor takes the turns of the audit that follow backups and shipments. They never change the result of those.
+type auditor struct {
+	repo    backend.Dir
+	targets []site.Address
+	blobs   string
+	to      transport.Options // with the logger
+	retries bool              // see audit.Occasion
+
+	// outcomes has the last outcome of the work on each copy: "" is the repository.
+	outcomes sync.Map
+}
+
+// outcome is how a backup or a shipment has ended.
+type outcome struct {
+	isOpen    bool // the copy answers, and this host may write there
+	suspicion string
+}
+
+func outcomeOf(err error) outcome {
+	if err == nil {
+		return outcome{isOpen: true}
+	}
+	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
+	return outcome{isLost, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, problem.Of(err))))}
+}
+
+// backedUp notes the outcome of a backup. A lost file makes it begin a new chain.
+func (a *auditor) backedUp(res incremental.BackupResult, err error) {
+	o := outcomeOf(err)
+	if res.Unasked {
+		o.suspicion = res.File
+	}
+	a.outcomes.Store("", o)
+}
+
+// shipped notes the outcome of a shipment. It also fails for a file that the repository has lost.
+func (a *auditor) shipped(results []transport.TargetResult, err error) {
+	for _, r := range results {
+		o := outcomeOf(nil)
+		if r.Error != "" {
+			o = outcomeOf(err)
+		}
+		if a.outcomes.Store(r.Target, o); o.isOpen {
+			a.outcomes.CompareAndSwap("", outcomeOf(nil), o)
+		}
+	}
+}
+
+// turn audits the repository first, since the others are healed from it.
+func (a *auditor) turn(ctx context.Context) {
+	s := openSite(a.repo, a.targets, a.to)
+	defer s.Close()
+	s.Blobs, s.MayWrite = a.blobs, true
+	for i, where := range append([]site.Address{{}}, a.targets...) {
+		known, _ := a.outcomes.Load(where.String())
+		if o, _ := known.(outcome); o.isOpen && ctx.Err() == nil && (i > 0 || backsUpInto(a.repo)) {
+			s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
+		}
+	}
+}
+
+// beside takes the turns of a service, with connections of their own, until stop is called.
+func (a *auditor) beside(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	wait := clock.Every(auditEvery, func() { a.turn(ctx) })
+	return func() { cancel(); wait() }
+}
+
+func backsUpInto(repo backend.Dir) bool {
+	_, ok := hints.Backups.LastSuccess(repo)
+	return ok
+}
+
+// openSite returns a repository and its targets, in this order. None is connected to before it is needed.
+func openSite(repo backend.Dir, targets []site.Address, to transport.Options) audit.Site {
+	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{{Place: repo, Dir: string(repo), IsOwn: true}}}
+	to.MayBegin = false
+	for _, where := range targets {
+		c := audit.Copy{Dir: where.Dir}
+		if c.Place, c.Err = transport.OpenWith(where.String(), to); c.Err != nil { // its key cannot be read
+			c.Place, _ = transport.OpenWith(where.WithoutKey().String(), to) // the commands have checked its name
+		}
+		s.Copies = append(s.Copies, c)
+	}
+	return s
+}

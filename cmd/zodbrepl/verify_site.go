@@ -1,0 +1,215 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/audit"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
+	"zodbrepl/restore/node"
+)
+
+// The results of a copyCheck.
+const (
+	checkGood       = "good"
+	checkPartial    = "partial" // without a fault, as far as it was read
+	checkHealed     = "healed"
+	checkDamaged    = "damaged"
+	checkSkipped    = "skipped" // there is nothing to compare now
+	checkUnexamined = "unexamined"
+)
+
+// copyCheck is the line about one copy in the verification of a site.
+type copyCheck struct {
+	Copy   string `json:"copy"`
+	Kind   string `json:"copy_kind"` // data, blobs, repository or target
+	Result string `json:"check_result"`
+	Note   string `json:"message,omitempty"`
+}
+
+func (c copyCheck) isAmiss() bool { return c.Result == checkDamaged || c.Result == checkUnexamined }
+
+// orFault returns the line for an error, if there is one.
+func (c copyCheck) orFault(err error) copyCheck {
+	if err == nil {
+		return c
+	}
+	if c.Result, c.Note = checkUnexamined, fault.Line(err); fault.IsDamage(err) || errors.Is(err, fault.Diverged) {
+		c.Result = checkDamaged
+	}
+	return c
+}
+
+// printCopyChecks prints all lines or none: cron mails them.
+func printCopyChecks(w io.Writer, checks []copyCheck, verbose bool) {
+	if !verbose && !slices.ContainsFunc(checks, copyCheck.isAmiss) {
+		return
+	}
+	for _, c := range checks {
+		plain.Fprintf(w, "%-10s  %-10s  %s\n", c.Kind, c.Result, strings.TrimSuffix(c.Copy+": "+c.Note, ": "))
+	}
+}
+
+// siteCheck is what verify adds for a configured database. The zero value, for typed paths, adds nothing.
+type siteCheck struct {
+	audit.Site // without copies on a standby
+	o          *verifyOptions
+	out        *console
+	budget     audit.Budget
+	unfilled   string // the blob directory of a standby that does not have all blobs yet
+	healed     int    // files of the repository
+}
+
+func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
+	s = &siteCheck{out: out}
+	if s.budget.Bytes, err = units.ParseBytes(o.maxDownload); err != nil {
+		return nil, fault.New(fault.Usage, "verify: --max-download %q", o.maxDownload).Because(err).
+			Remedy("give a size, such as 10GiB")
+	}
+	if o.isRepositoryTyped || o.isDataTyped {
+		return s, nil
+	}
+	if s.o = o; o.maxTime > 0 {
+		s.budget.Until = time.Now().Add(o.maxTime)
+	}
+	var st node.State
+	if data := o.db.Configured.Data; data != "" {
+		st, _, _ = node.ReadState(data) // the comparison of Data.fs reports the error
+	}
+	if repo := backend.Dir(o.db.Repository.Local()); repo != "" && st.Role != node.Standby {
+		targets, unknown := o.db.Shipped()
+		to, err := o.connect(out.logger())
+		if err = cmp.Or(unknown, err, checkTargets(targets)); err != nil {
+			return nil, err
+		}
+		s.Site = openSite(repo, targets, to)
+		s.MayWrite = backsUpInto(repo)
+	}
+	if s.Blobs = o.db.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
+		s.Blobs = st.Blobs.Directory
+	}
+	if st.Role == node.Standby && (st.Blobs == nil || !st.Blobs.Whole) {
+		s.Blobs, s.unfilled = "", s.Blobs
+	}
+	return s, nil
+}
+
+// heals puts back what the repository has lost, and reports whether it has changed.
+func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
+	if s.MayWrite && fault.IsDamage(own.repository) && !own.blobs.IsOnlyFault {
+		s.healed = s.Heal(ctx, s.Copies[0]).Healed
+	}
+	return s.healed > 0
+}
+
+// complete verifies the targets, and adds the lines of all copies. It returns the first damage in a target. One that
+// cannot be examined is for check to report: it does not change the exit code.
+func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocument) (damage error) {
+	if s.o == nil || ctx.Err() != nil {
+		return nil
+	}
+	doc.Copies = s.ownLines(own)
+	for _, c := range s.Copies[min(1, len(s.Copies)):] {
+		res := s.readTarget(ctx, c)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		line := s.targetLine(c, res)
+		doc.Copies, doc.Partial = append(doc.Copies, line), doc.Partial || line.Result == checkUnexamined
+		if res.Damage != nil && damage == nil {
+			doc.OK, damage = false, fault.New(nil, "the target %s is damaged", c.Place).Because(res.Damage)
+		}
+	}
+	return damage
+}
+
+func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
+	if s.o.quick {
+		return s.Turn(ctx, c, audit.Occasion{IsAsked: true})
+	}
+	b := s.budget
+	if c.Dir != "" {
+		b.Bytes = 0
+	}
+	var done func()
+	b.Progress, done = s.out.progress("verify " + c.Place.String())
+	defer done()
+	res := s.Read(ctx, c, b)
+	if res.Failure != nil || res.Damage != nil {
+		return res
+	}
+	// Another command may have found what no hash shows. A verification settles that, if it is affordable.
+	if known, ok := finding.Open(ctx, "", c.Place).Get(finding.DamagedRepository); ok {
+		res.Damage = fault.New(fault.Corrupt, "").Because(known.Err())
+		if res.IsWhole && backend.RequireUnsealed(c.Place) == nil {
+			_, res.Damage = verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.jobs, Record: true, Log: s.Log})
+		}
+	}
+	return res
+}
+
+const nextRun = "the next run continues"
+
+func (s *siteCheck) targetLine(c audit.Copy, res audit.Result) copyCheck {
+	line := copyCheck{c.Place.String(), "target", checkGood,
+		fmt.Sprintf("%s, %s read", fault.Count(res.Files, "file"), units.Bytes(res.Bytes))}
+	switch {
+	case s.o.quick:
+		line.Result, line.Note = checkPartial, "names and sizes only"
+	case !res.IsComplete:
+		line.Result, line.Note = checkPartial, line.Note+"; "+nextRun
+	case backend.RequireUnsealed(c.Place) != nil:
+		line.Result, line.Note = checkPartial, line.Note+"; the bytes of deltas and blobs need recovery.key"
+	}
+	if line = line.withHealed(res.Healed); res.Failure != nil {
+		line.Result, line.Note = checkUnexamined, fault.Line(res.Failure)
+	}
+	return line.orFault(res.Damage)
+}
+
+func (c copyCheck) withHealed(files int) copyCheck {
+	if files > 0 {
+		c.Result, c.Note = checkHealed, strings.TrimSuffix(fault.Count(files, "file")+" restored; "+c.Note, "; ")
+	}
+	return c
+}
+
+// ownLines returns the lines of Data.fs, the blob directory and the repository.
+func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
+	line := func(where, kind string, isCompared, isPartial bool) copyCheck {
+		switch {
+		case !isCompared:
+			return copyCheck{where, kind, checkSkipped, "it cannot be compared with the newest backup now"}
+		case s.o.quick:
+			return copyCheck{where, kind, checkPartial, "--quick reads no blobs"}
+		case isPartial:
+			return copyCheck{where, kind, checkPartial, nextRun}
+		}
+		return copyCheck{where, kind, checkGood, ""}
+	}
+	if data := s.o.db.Configured.Data; data != "" && s.o.quick {
+		lines = append(lines, copyCheck{data, "data", checkSkipped, "--quick does not read it"})
+	} else if data != "" {
+		lines = append(lines, line(data, "data", own.Data != nil, own.isDataPartial).orFault(own.data))
+	}
+	if dir, b := cmp.Or(s.Blobs, s.unfilled), own.blobs; dir != "" && s.o.blobs == "" {
+		lines = append(lines, line(dir, "blobs", b.IsCompared && s.unfilled == "", own.Partial).
+			orFault(cmp.Or(b.Damage, b.Unread)))
+	}
+	if own.blobs.Damage != nil && own.blobs.IsOnlyFault {
+		own.repository = nil
+	}
+	return append(lines, line(s.o.db.Repository.Name, "repository", true, own.Partial).withHealed(s.healed).
+		orFault(own.repository))
+}

@@ -1,0 +1,138 @@
+// Package audit finds out whether a copy has the files that its recovery points need, and puts back those that it has
+// lost. It is the same for the master's repository and for every kind of target.
+//
+// Site.Turn compares names, sizes, storage classes and a sample of locks. Site.Read compares hashes. Both work in
+// rounds that several runs share, and keep their progress in package evidence.
+//
+// Promises:
+//
+//   - A file counts as lost only if it was read, and a catalog that is newer than the first doubt still needs it. So
+//     what the retention of a copy has removed is never sent again.
+//   - What cannot be put back is a finding in that copy. What cannot be examined is a failure in its record.
+//   - A crash costs the work of one turn. See package heal for the files.
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
+)
+
+// Site is what the audit of one copy may use.
+type Site struct {
+	Repository backend.Dir // the master's own, which has the records
+	Copies     []Copy      // that may have a lost file, in the order in which they are asked
+	Blobs      string      // the live blob directory, which is asked too; "": none
+	MayWrite   bool        // this host backs up or ships into the copy
+	Log        *slog.Logger
+}
+
+// Copy is the repository or a target.
+type Copy struct {
+	Place backend.Place
+	Dir   string // its directory on this host, encrypted or not; "": it is on another one
+	IsOwn bool   // it is Site.Repository
+	Err   error  // why it cannot be opened: Place then only gives its name
+}
+
+// Close closes all copies.
+func (s Site) Close() {
+	for _, c := range s.Copies {
+		c.Place.Close()
+	}
+}
+
+// Result is what a run has found in a copy.
+type Result struct {
+	Files, Bytes int64 // that were read
+	Healed       int
+	IsComplete   bool  // the round has ended
+	IsWhole      bool  // this run has read all of it
+	Damage       error // that is left
+	Failure      error // why the copy could not be examined
+}
+
+// run is one turn on one copy.
+type run struct {
+	Site
+	Copy
+	Result
+	of     evidence.Of
+	depth  evidence.Depth
+	record evidence.Record
+	now    time.Time
+
+	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were read.
+	doubts     map[string]bool
+	verdicts   map[string]error
+	problem    error // of the log or a chain, as the last survey has it
+	obstacle   error // the first one to healing
+	firstFile  string
+	unreadable sync.Map // the copies that are not asked again
+}
+
+func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {
+	r := &run{Site: s, Copy: c, depth: d, of: evidence.Of{Repository: s.Repository, Copy: c.Place.String()},
+		doubts: map[string]bool{}, verdicts: map[string]error{}}
+	r.now, _ = clock.Now() // the command has failed without it
+	r.now, r.record = r.now.UTC().Truncate(time.Second), r.of.Read(ctx, d)
+	return r
+}
+
+// lock keeps other runs of this host from the same work on the copy.
+func (r *run) lock(ctx context.Context, work string) (*backend.Lock, error) {
+	if err := r.Repository.MakeDir(ctx, "hints/"+evidence.Dir); err != nil {
+		return nil, err
+	}
+	return backend.LockFile(r.of.Store().Path(r.of.File(work+".lock")), "the audit of "+r.Place.String())
+}
+
+// do runs a turn, and records its result. The findings come before the record, which ends the round.
+func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
+	lock, err := r.lock(ctx, string(r.depth))
+	if err != nil {
+		return Result{Failure: err}
+	}
+	defer lock.Close()
+	r.record = r.of.Read(ctx, r.depth)
+	if err = r.Err; err == nil && r.Dir != "" {
+		err = timeout.Do(ctx, timeout.Limit{Where: r.Place, After: time.Minute}, func() error {
+			return durable.MustBeMounted(filepath.Join(r.Dir, "blobs"))
+		})
+	}
+	if err == nil {
+		err = turn(ctx)
+	}
+	r.reportHealing(ctx)
+	if r.Failure = cmp.Or(ctx.Err(), err); ctx.Err() != nil || errors.Is(err, fault.Busy) {
+		return r.Result
+	}
+	r.Failure = cmp.Or(err, r.recordFindings(ctx))
+	crashpoint.At(ctx, "turn taken")
+	rec := &r.record
+	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {
+		rec.Failure = fault.Line(r.Failure)
+	}
+	if r.IsComplete {
+		if !rec.Round.HasFault {
+			rec.Since, rec.IsPartial = rec.Round.Began, rec.Round.IsPartial
+		}
+		rec.Round = evidence.Round{}
+	}
+	r.Failure = cmp.Or(r.Failure, r.of.Write(ctx, r.depth, *rec))
+	return r.Result
+}
+
+func (r *run) isSealed() bool { return backend.AbilitiesOf(r.Place).Has(backend.IsSealed) }

@@ -1,0 +1,103 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
+	"zodbrepl/internal/layers"
+)
+
+// oneIncident is the time within which healings are taken to have one cause.
+const oneIncident = 12 * time.Hour
+
+// reportHealing logs and records the files that this run has put back.
+func (r *run) reportHealing(ctx context.Context) {
+	if r.Healed == 0 {
+		return
+	}
+	r.Log.Warn("lost or damaged files were restored", "repository", r.Place, "files", r.Healed, "file", r.firstFile,
+		"next", "find the cause: the disk, a clean-up job, or a lifecycle rule of the bucket")
+	h := evidence.Healing{At: r.now, Files: r.Healed, First: r.firstFile}
+	if _, err := r.of.AddHealing(context.WithoutCancel(ctx), h, r.now.Add(-oneIncident)); err != nil {
+		r.Log.Warn("cannot record that, so check does not notice repeated damage", "err", err)
+	}
+}
+
+// damage returns what is left, with the step that helps most.
+func (r *run) damage() error {
+	first, count := "", 0
+	for name, err := range r.verdicts {
+		if err != nil {
+			first, count = min(cmp.Or(first, name), name), count+1
+		}
+	}
+	cause, where := cmp.Or(r.verdicts[first], r.problem), r.Place.String()
+	if cause == nil {
+		return nil
+	}
+	text, next := fault.Line(cause), cmp.Or(fault.InRepository(cause, where), fault.FromCopy(where))
+	if count > 1 {
+		text += fmt.Sprintf(" (and %s)", fault.Count(count-1, "more file"))
+	}
+	switch {
+	case r.obstacle != nil:
+		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
+	case count > 0 && !errors.Is(cause, layers.ErrFrozen):
+		text, next = text+"; no other copy has it", heal.WithoutCopy(first)
+	}
+	kind := fault.Corrupt
+	if errors.Is(cause, fault.Gap) {
+		kind = fault.Gap
+	}
+	return backend.Damaged(where, fault.New(kind, "%s", text).Remedy("%s", next))
+}
+
+// recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves. A
+// deeper finding of another command may be about something that no hash shows, or that this key cannot read.
+func (r *run) recordFindings(ctx context.Context) error {
+	r.Damage = r.damage()
+	round := &r.record.Round
+	if round.HasFault = round.HasFault || r.Damage != nil; r.Damage == nil && (round.HasFault || !r.IsComplete) {
+		return nil
+	}
+	findings, depth, isNewer := finding.Open(ctx, "", r.Place), finding.Recent, false
+	if r.depth == evidence.Intact {
+		depth = finding.Thorough
+	}
+	for _, f := range findings.All() {
+		if f.Kind != finding.DamagedRepository {
+			continue
+		}
+		if f.Depth > finding.Recent && f.Problem != r.record.Reported {
+			depth = min(depth, f.Depth-1)
+		}
+		isNewer = isNewer || f.Found.After(round.Began)
+	}
+	if r.Damage == nil {
+		if isNewer || findings.Err() != nil {
+			return nil
+		}
+		err := findings.Clear(ctx, finding.DamagedRepository, depth)
+		if err == nil {
+			r.record.Reported = ""
+		}
+		return err
+	}
+	if _, isKnown := findings.Get(finding.DamagedRepository); !isKnown && r.depth == evidence.Present &&
+		r.record.Reported != fault.Line(r.Damage) {
+		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.Damage, "next", fault.NextStep(r.Damage))
+	}
+	r.record.Reported = fault.Line(r.Damage)
+	if err := findings.Add(ctx, finding.New(finding.DamagedRepository, depth, r.Place.String(), r.Damage)); err != nil {
+		return fault.New(nil, "%s; and that cannot be recorded", r.record.Reported).Because(err)
+	}
+	return nil
+}

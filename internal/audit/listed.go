@@ -1,0 +1,106 @@
+package audit
+
+import (
+	"context"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/layers"
+)
+
+// listed is a copy whose log and directory are listed once. Entries and blob lists are most of the requests, so it
+// takes them from the master's repository if both have the same history, and a file of that name and size. The hashes
+// in the log show whether that was right.
+type listed struct {
+	backend.Source
+	dirs   map[string][]fs.DirEntry
+	own    backend.Dir // "": every file is read from the copy
+	doubts map[string]bool
+	// hasOtherEnd: the last entry is valid, and not one of the master's repository.
+	hasOtherEnd bool
+}
+
+func (r *run) list(ctx context.Context) (l *listed, err error) {
+	l = &listed{Source: r.Place, dirs: map[string][]fs.DirEntry{}, doubts: maps.Clone(r.doubts)}
+	for _, dir := range []string{history.Dir, ""} { // an entry is created after its files
+		if l.dirs[dir], err = dirlimit.ListIfAny(ctx, r.Place, dir); err != nil {
+			return nil, err
+		}
+	}
+	for _, e := range slices.Backward(l.dirs[history.Dir]) {
+		name, err := history.ParseName(e.Name())
+		if err != nil {
+			continue
+		}
+		there, err := repository.ReadLog(r.Place).Read(ctx, name)
+		if err == nil && !r.IsOwn {
+			here, err := repository.ReadLog(r.Repository).Read(ctx, name)
+			if l.hasOtherEnd = err != nil || here.Ref() != there.Ref(); !l.hasOtherEnd {
+				l.own = r.Repository
+			}
+		}
+		break
+	}
+	return l, nil
+}
+
+// Abilities returns those of the copy: see backend.AbilitiesOf.
+func (l *listed) Abilities() backend.Abilities { return backend.AbilitiesOf(l.Source) }
+
+// List implements backend.Source.
+func (l *listed) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	if entries := l.dirs[dir]; len(entries) > 0 {
+		return entries, nil
+	}
+	return l.Source.List(ctx, dir)
+}
+
+// Open implements backend.Source.
+func (l *listed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if l.own != "" && !l.doubts[name] && (isEntry(name) || path.Ext(name) == ".blobs") {
+		if here, err := os.Lstat(l.own.Path(name)); err == nil && here.Size() == l.size(name) {
+			if f, err := l.own.Open(ctx, name); err == nil {
+				return f, nil
+			}
+		}
+	}
+	return l.Source.Open(ctx, name)
+}
+
+func isEntry(name string) bool { return strings.HasPrefix(name, history.Dir+"/") }
+
+// size returns that of an entry or of a file in the directory itself: see sizeIn.
+func (l *listed) size(name string) int64 {
+	dir, base := path.Split(name)
+	return sizeIn(l.dirs[strings.TrimSuffix(dir, "/")], base)
+}
+
+// The results of sizeIn for a file that cannot be read at once.
+const (
+	absent   = -2
+	unusable = -3
+)
+
+// sizeIn returns the size of a file in a sorted listing.
+func sizeIn(entries []fs.DirEntry, name string) int64 {
+	i, ok := slices.BinarySearchFunc(entries, name, func(e fs.DirEntry, name string) int {
+		return strings.Compare(e.Name(), name)
+	})
+	if !ok {
+		return absent
+	}
+	fi, err := entries[i].Info()
+	if err != nil || !fi.Mode().IsRegular() || layers.IsFrozen(fi) {
+		return unusable
+	}
+	return fi.Size()
+}

@@ -1,0 +1,190 @@
+package audit
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+const (
+	// A round is due after Period, and its turns are spread over Spread. Both together are less than a day, so a daily
+	// job does all of it.
+	Period = 20 * time.Hour
+	Spread = 3 * time.Hour
+	// Retry is the pause after a failure, and after damage whose copy was out of reach.
+	Retry = time.Hour
+
+	blobDirs    = 256
+	dirsPerTurn = 16
+	dirsAtOnce  = 4
+)
+
+// fewBlobs are compared in the first turn. Tests change it.
+var fewBlobs = 4096
+
+// Occasion is why a turn may be taken early.
+type Occasion struct {
+	Suspicion string // identifies a failure that damage in the copy may have caused; each begins one round
+	Retries   bool   // a failed turn is repeated at once
+	IsAsked   bool   // a whole round is wanted now
+}
+
+// Turn takes the share of the daily round that is due by the clock. If none is, it reads only the record. The first
+// turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
+func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
+	r := s.newRun(ctx, c, evidence.Present)
+	isEarly := o.IsAsked || o.Suspicion != "" && o.Suspicion != r.record.Suspicion
+	if !isEarly && !r.isDue(o) {
+		return Result{}
+	}
+	known := r.record.Failure
+	res := r.do(ctx, func(ctx context.Context) error {
+		switch rec := &r.record; {
+		case isEarly:
+			rec.Due, rec.Round = r.now.Add(-Spread), evidence.Round{}
+		case rec.Due.IsZero() || rec.Due.After(r.now):
+			rec.Due = r.now
+		}
+		r.record.Suspicion = o.Suspicion
+		return r.turn(ctx)
+	})
+	if res.Failure != nil && ctx.Err() == nil && !o.IsAsked {
+		level := slog.LevelInfo
+		if known == "" && r.record.Failure != "" {
+			level = slog.LevelWarn
+		}
+		r.Log.Log(ctx, level, "a copy could not be audited", "repository", r.Place, "err", res.Failure)
+	}
+	return res
+}
+
+func (r *run) isDue(o Occasion) bool {
+	switch rec := r.record; {
+	case rec.Tried.After(r.now.Add(Retry)): // the clock was set back
+		return true
+	case rec.Failure != "":
+		return o.Retries || !r.now.Before(rec.Tried.Add(Retry))
+	case rec.Round.Began.IsZero():
+		return !r.now.Before(rec.Due)
+	}
+	return r.dirsDue() > r.dirsDone()
+}
+
+func (r *run) dirsDue() int {
+	turns := min(max(r.now.Sub(r.record.Due), 0), Spread) * (blobDirs / dirsPerTurn) / Spread
+	return int(turns) * dirsPerTurn
+}
+
+func (r *run) dirsDone() int {
+	n, _ := strconv.Atoi(r.record.Round.Cursor)
+	return min(max(n, 0), blobDirs)
+}
+
+// inventory has the blobs that a round looks for, by their directory.
+type inventory struct {
+	Began time.Time
+	Count int
+	Dirs  [blobDirs][]sizedBlob
+}
+
+type sizedBlob struct{ OID, TID, Size uint64 }
+
+func (b sizedBlob) name() string {
+	return blob.Store.Path(filestorage.OID(b.OID), filestorage.TID(b.TID))
+}
+
+func (r *run) turn(ctx context.Context) (err error) {
+	rec, file, inv := &r.record, r.of.File("blobs"), new(inventory)
+	isNew := r.now.Sub(rec.Round.Began) >= Period || load(ctx, r.of.Store(), file, inv) != nil ||
+		!inv.Began.Equal(rec.Round.Began)
+	if isNew {
+		rec.Round = evidence.Round{}
+		if inv, err = r.begin(ctx); err != nil {
+			return err
+		}
+	}
+	from, to := r.dirsDone(), max(r.dirsDone(), r.dirsDue())
+	if inv.Count <= fewBlobs {
+		to = blobDirs
+	}
+	if err := r.findBlobs(ctx, inv.Dirs[from:to]); err != nil {
+		return err
+	}
+	rec.Round.Began, rec.Round.Cursor = inv.Began, strconv.Itoa(to)
+	if r.IsComplete = to == blobDirs; !r.IsComplete && isNew {
+		return save(ctx, r.of.Store(), file, inv)
+	} else if !r.IsComplete {
+		return nil
+	}
+	if rec.Due = inv.Began.Add(Period); errors.Is(r.obstacle, fault.Unreachable) && r.damage() != nil {
+		rec.Due = r.now.Add(Retry)
+	}
+	if isNew {
+		return nil
+	}
+	return r.of.Store().Remove(ctx, file)
+}
+
+// begin examines all but the blobs.
+func (r *run) begin(ctx context.Context) (*inventory, error) {
+	s, err := r.settle(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inv := &inventory{Began: r.now}
+	for b, err := range s.blobs() {
+		if err != nil {
+			return nil, err
+		}
+		dir := &inv.Dirs[b.OID%blobDirs]
+		*dir, inv.Count = append(*dir, sizedBlob{uint64(b.OID), uint64(b.TID), uint64(b.Size)}), inv.Count+1
+	}
+	return inv, r.sampleLocks(ctx, s)
+}
+
+// findBlobs lists the directories of some blobs.
+func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
+	type listing struct {
+		doubts []string
+		err    error
+	}
+	list := func(ctx context.Context, needed []sizedBlob) (l listing) {
+		if len(needed) == 0 {
+			return l
+		}
+		var entries []fs.DirEntry
+		entries, l.err = dirlimit.ListIfAny(ctx, r.Place, path.Dir(needed[0].name()))
+		for _, b := range needed {
+			if name := b.name(); sizeIn(entries, path.Base(name)) != int64(b.Size) {
+				l.doubts = append(l.doubts, name)
+			}
+		}
+		return l
+	}
+	known := len(r.doubts)
+	for _, l := range streams.Ahead(ctx, slices.Values(dirs), dirsAtOnce, list) {
+		if l.err != nil {
+			return l.err
+		}
+		for _, name := range l.doubts {
+			r.doubts[name] = true
+		}
+	}
+	if len(r.doubts) == known {
+		return nil
+	}
+	_, err := r.settle(ctx)
+	return err
+}

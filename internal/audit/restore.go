@@ -1,0 +1,176 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
+)
+
+var errNoCopy = errors.New("no other copy has the file")
+
+// sources yields the other copies that have not failed.
+func (r *run) sources(yield func(backend.Source) bool) {
+	for _, c := range r.Copies {
+		where := c.Place.String()
+		_, hasFailed := r.unreadable.Load(where)
+		if c.Err == nil && where != r.Place.String() && !hasFailed && !yield(c.Place) {
+			return
+		}
+	}
+}
+
+// failed notes the error of a copy, so that one which is down costs only one timeout.
+func (r *run) failed(src backend.Source, err error) {
+	if errors.Is(err, fault.Unreachable) {
+		r.unreadable.Store(src.String(), true)
+	}
+}
+
+func (r *run) healer(from backend.Source) *heal.Run {
+	o := heal.Options{Place: r.Place, From: from, Spool: string(r.Repository), Unattended: true,
+		Restored: func(string) {}, Left: func(error) {}} // the next survey finds what is left
+	if r.IsOwn {
+		o.Local = r.Repository
+	}
+	return heal.New(r.Place, o)
+}
+
+// restore puts a lost file back, and reads it again. Several goroutines may call it at once.
+func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
+	sources := slices.Collect(r.sources)
+	if isBlob(f) && r.Blobs != "" {
+		sources = append([]backend.Source{liveBlobs(r.Blobs)}, sources...)
+	}
+	check := func(src backend.Source) error { return f.Check(ctx, src) }
+	for _, src := range sources {
+		err := check(src)
+		if err == nil {
+			err = r.healer(src).Replace(ctx, f.Name, check)
+		} else {
+			r.failed(src, err)
+		}
+		if err == nil {
+			return check(r.Place)
+		} else if !heal.IsLost(err) {
+			obstacle = cmp.Or(obstacle, err)
+		}
+	}
+	return cmp.Or(obstacle, errNoCopy)
+}
+
+// mendLog puts back entries, names and .dat files.
+func (r *run) mendLog(ctx context.Context, s *survey) {
+	recorded := hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head
+	if r.IsOwn {
+		recorded = hints.Own(ctx, r.Repository).Log.Head
+	}
+	entries := s.entriesInDoubt(recorded)
+	_, noNames := r.Repository.List(ctx, "names")
+	for src := range r.sources {
+		h := r.healer(src)
+		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
+		var err error
+		if len(entries) > 0 {
+			err = h.Entries(ctx)
+		}
+		h.Restored = func(name string) {
+			if s.doubts[name] { // one that is only missing may be on its way
+				r.restored(name)
+			}
+		}
+		if err == nil && noNames == nil && s.Catalog != nil {
+			err = h.Names(ctx)
+		}
+		r.failed(src, err)
+		if r.hinder(err); len(s.problems) == 0 && !r.IsOwn { // the repository has all that was shipped
+			break
+		}
+	}
+	if len(s.troubled) == 0 || len(s.Others) > 0 { // a .dat is written only from a sound log
+		return
+	}
+	h := r.healer(r.Place)
+	h.Restored = r.restored
+	for _, chain := range repository.ByChain(s.Past.Increments) {
+		if slices.Contains(s.troubled, chain[0].Stamp) {
+			whole, problems, err := s.Repo.Logged(ctx, chain)
+			if err == nil && len(problems) == 0 && isContiguous(whole) {
+				err = h.Dats(ctx, s.Repo, whole)
+			}
+			r.hinder(err)
+		}
+	}
+}
+
+func isContiguous(chain []repository.Increment) bool {
+	for i, inc := range chain[1:] {
+		if inc.Start != chain[i].End {
+			return false
+		}
+	}
+	return true
+}
+
+// entriesInDoubt returns the entries around those that may be damaged or missing; none if nothing shows any. A lost
+// entry at either end of a chain leaves no problem in the catalog, but files that no entry names.
+func (s *survey) entriesInDoubt(recorded history.Ref) map[history.Name]bool {
+	isInDoubt := len(s.problems) > 0 || s.Past.Head.Compare(recorded.Name) < 0 ||
+		slices.ContainsFunc(s.Repo.Names(), func(name string) bool {
+			_, isData := repository.ParseFileName(name)
+			return (isData || path.Ext(name) == ".blobs") && !s.Past.Mentions(name)
+		})
+	entries, before := map[history.Name]bool{}, history.Name{}
+	for _, e := range s.dirs[history.Dir] {
+		name, err := history.ParseName(e.Name())
+		if err != nil {
+			continue
+		}
+		isDoubted := len(s.doubts) > 0 && s.doubts[name.Path()]
+		if isDoubted || name != before.Next() {
+			entries[before], entries[name], entries[name.Next()], entries[name.Next().Next()] = true, true, true, true
+		}
+		isInDoubt, before = isInDoubt || isDoubted || name.Epoch != before.Epoch && name.Number > 0, name
+	}
+	if entries[before] = true; !isInDoubt {
+		return nil
+	}
+	return entries
+}
+
+// liveBlobs is a blob directory of ZODB, with the names that its blobs have in a repository.
+type liveBlobs string
+
+func (l liveBlobs) String() string { return "the blob directory " + string(l) }
+
+// List implements backend.Source.
+func (liveBlobs) List(context.Context, string) ([]fs.DirEntry, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// Open implements backend.Source.
+func (l liveBlobs) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	var oid, tid uint64
+	if _, err := fmt.Sscanf(path.Base(name), "%x.%x", &oid, &tid); err != nil {
+		return nil, err
+	}
+	tree, err := blob.OpenDirectory(string(l))
+	if err != nil {
+		return nil, err
+	}
+	defer tree.Close()
+	return tree.OpenBlob(ctx, blob.ID{OID: filestorage.OID(oid), TID: filestorage.TID(tid)})
+}

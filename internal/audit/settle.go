@@ -1,0 +1,165 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
+	"zodbrepl/internal/layers"
+	"zodbrepl/internal/streams"
+)
+
+const (
+	filesAtOnce = 16
+	// maxSurveys is enough for a damaged entry that hides a list, which hides blobs. Each needs two.
+	maxSurveys = 10
+)
+
+// settle surveys the copy until each doubt is resolved, and returns the last survey. A file is in doubt after one
+// survey, and is judged if the next one still needs it.
+func (r *run) settle(ctx context.Context) (*survey, error) {
+	for round := range maxSurveys {
+		var needed []heal.File
+		doubts, healed := len(r.doubts), r.Healed
+		take := func(s *survey, f heal.File) {
+			if _, isJudged := r.verdicts[f.Name]; s.doubts[f.Name] && !isJudged && !isEntry(f.Name) {
+				needed = append(needed, f)
+			}
+		}
+		s, err := r.survey(ctx, func(s *survey, f heal.File) {
+			if size := s.size(f.Name); size < 0 || f.Size >= 0 && size != f.Size {
+				r.doubts[f.Name] = true
+			}
+			take(s, f)
+		})
+		if err != nil {
+			return nil, err
+		}
+		r.doubtProblems(s)
+		if doubts > 0 {
+			for b, err := range s.blobs() {
+				if err != nil {
+					return nil, err
+				}
+				take(s, heal.BlobOf(b))
+			}
+		}
+		if doubts > 0 || round == 0 && len(r.doubts) == 0 {
+			if err := r.mend(ctx, s, needed); err != nil {
+				return nil, err
+			}
+		}
+		if len(r.doubts) == doubts && r.Healed == healed {
+			if r.problem = nil; len(s.problems) > 0 {
+				r.problem = s.problems[0]
+			}
+			return s, nil
+		}
+	}
+	return nil, fault.New(nil, "%s keeps changing while it is examined", r.Place).
+		Remedy("find out which other program writes there")
+}
+
+// doubtProblems doubts the files that the catalog complains of. An entry that does not fit may be the one before it.
+func (r *run) doubtProblems(s *survey) {
+	for _, p := range s.problems {
+		r.doubts[p.File] = true
+		if name, err := history.ParseName(path.Base(p.File)); err == nil && name.Number > 0 {
+			name.Number--
+			r.doubts[name.Path()] = true
+		}
+	}
+}
+
+// mend judges the needed files, and puts back what is lost. The log comes first, since it describes the others.
+func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
+	lock, err := r.lock(ctx, "heal")
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	mayWrite := r.MayWrite && !s.hasOtherEnd
+	if before := r.Healed; !mayWrite {
+		r.hinder(fault.New(nil, "this host has not written its newest entry"))
+	} else if r.mendLog(ctx, s); r.Healed > before {
+		clear(r.verdicts)
+		return ctx.Err()
+	}
+	type outcome struct{ damage, obstacle error }
+	isBare := r.hasBareStore(ctx, needed)
+	judge := func(ctx context.Context, f heal.File) (o outcome) {
+		switch o.damage = f.Check(ctx, r.Place); {
+		case !heal.IsLost(o.damage):
+		case !mayWrite:
+			o.obstacle = errNoCopy
+		case isBare && isBlob(f):
+			o.obstacle = fault.New(nil, "blobs/ is empty, and may be a mount point").
+				Remedy("if a file system belongs there, mount it")
+		default:
+			o.obstacle = r.restore(ctx, f)
+		}
+		return o
+	}
+	atOnce := filesAtOnce
+	if r.IsOwn { // each takes the lock of the repository
+		atOnce = 1
+	}
+	for f, o := range streams.Ahead(ctx, slices.Values(needed), atOnce, judge) {
+		switch {
+		case ctx.Err() != nil, o.damage != nil && !heal.IsLost(o.damage):
+			return cmp.Or(ctx.Err(), o.damage)
+		case errors.Is(o.obstacle, fault.Busy):
+			return o.obstacle
+		case o.damage != nil && o.obstacle == nil:
+			o.damage = nil
+			r.restored(f.Name)
+		case o.obstacle != errNoCopy:
+			r.hinder(o.obstacle)
+		}
+		r.verdicts[f.Name] = o.damage
+	}
+	return nil
+}
+
+func isBlob(f heal.File) bool { return strings.HasPrefix(f.Name, "blobs/") }
+
+// hasBareStore reports whether blobs are needed in a directory blobs/ that has nothing, not even empty directories.
+func (r *run) hasBareStore(ctx context.Context, needed []heal.File) bool {
+	if !slices.ContainsFunc(needed, isBlob) {
+		return false
+	}
+	entries, err := layers.Storage(r.Place).List(ctx, "blobs")
+	return err == nil && len(entries) == 0
+}
+
+func (r *run) restored(name string) {
+	r.Healed, r.firstFile = r.Healed+1, cmp.Or(r.firstFile, name)
+}
+
+// hinder notes why something may not have been put back.
+func (r *run) hinder(err error) {
+	if err == nil || r.obstacle != nil {
+		return
+	}
+	repair := fault.Run("repair", "-r", r.Place)
+	if r.isSealed() || errors.Is(err, backend.ErrSealed) {
+		repair = repair.With("--key", "RECOVERY.KEY")
+	}
+	next := fault.Stepf("restore it from another copy: %s", repair)
+	switch advice := fault.Advice(err); {
+	case errors.Is(err, backend.ErrSealed):
+	case errors.Is(err, fs.ErrPermission):
+		next = fault.Stepf("with an account that may read the other copies and overwrite files in this one: %s", repair)
+	case advice != fault.Step{}:
+		next = fault.Stepf("%s\nthen %s", advice, next)
+	}
+	r.obstacle = fault.New(nil, "").Because(err).Remedy("%s", next)
+}

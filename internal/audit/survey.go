@@ -1,0 +1,210 @@
+package audit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
+	"zodbrepl/internal/streams"
+)
+
+type blobs = iter.Seq2[blob.Blob, error]
+
+// survey is what the catalog of a copy needs at one time.
+type survey struct {
+	*listed
+	*catalog.Catalog // nil: the log cannot be read
+	memos            memos
+	problems         []repository.Problem
+	troubled         []repository.Stamp // the chains that have some of them
+	lists            []blobs            // of all chains
+	newest           part
+}
+
+// part is what one chain needs.
+type part struct {
+	Files []heal.File // sorted by name
+	Blobs []blob.Blob // of its deltas; sorted
+
+	position string // ascends from the newest chain to the oldest
+	full     blobs  // there may be millions
+}
+
+func (p part) blobs() blobs { return blob.Merge(p.full, blob.Each(p.Blobs)) }
+
+// survey reads the catalog of the copy, and calls each for every file that it needs, except the blobs.
+func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *survey, err error) {
+	s = &survey{memos: memos{Of: r.of, isOff: r.depth == evidence.Intact && r.Dir != "", used: map[string]bool{}},
+		newest: part{full: blob.Each(nil)}}
+	if s.listed, err = r.list(ctx); err != nil {
+		return nil, err
+	}
+	switch c, err := catalog.Open(ctx, s.listed); {
+	case heal.IsLost(err):
+		s.problems = []repository.Problem{{File: history.Dir, Err: err}}
+		return s, nil
+	case err != nil:
+		return nil, err
+	case len(c.Past.Listing.Entries) == 0: // it may be an empty mount point
+		return nil, fault.New(nil, "%s has no log", r.Place).Remedy("check its path and its mount")
+	default:
+		s.Catalog = c
+	}
+	s.note(s.Catalog)
+	for p, err := range s.parts(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range p.Files {
+			each(s, f)
+		}
+		if s.lists = append(s.lists, p.full, blob.Each(p.Blobs)); s.newest.Files == nil {
+			s.newest = p
+		}
+	}
+	s.memos.sweep(ctx)
+	_, names, err := repository.CheckNames(ctx, r.Place)
+	if heal.IsLost(err) {
+		names, err = []repository.Problem{{File: "names", Err: err}}, nil
+	}
+	s.problems = append(s.problems, names...)
+	for _, p := range s.problems {
+		if !heal.IsLost(p) && !errors.Is(p, fault.Diverged) {
+			return nil, p
+		}
+	}
+	return s, err
+}
+
+// note adds the problems of a catalog.
+func (s *survey) note(c *catalog.Catalog) {
+	s.problems = append(s.problems, c.Others...)
+	for _, chain := range c.Stored {
+		if s.problems = append(s.problems, chain.Problems...); len(chain.Problems) > 0 {
+			s.troubled = append(s.troubled, chain.Stamp)
+		}
+	}
+}
+
+// parts yields the logged chains, the newest first, and then the other entries and the files of repozo.
+func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
+	return func(yield func(part, error) bool) {
+		if s.Catalog == nil {
+			return
+		}
+		for _, chain := range slices.Backward(repository.ByChain(s.Past.Increments)) {
+			if !yield(s.chain(ctx, chain)) {
+				return
+			}
+		}
+		rest := s.zeros(ctx)
+		for _, inc := range s.Repo.ListedOnly(ctx) {
+			rest.Files = append(rest.Files, heal.DataOf(inc))
+		}
+		yield(rest.sorted(), nil)
+	}
+}
+
+// zeros returns the entries that begin the epochs.
+func (s *survey) zeros(ctx context.Context) part {
+	p := part{position: "1", full: blob.Each(nil)}
+	zeros, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
+	for _, e := range zeros {
+		p.add(s.listed, e.Name.Path(), e.Ref().SHA256)
+	}
+	return p
+}
+
+// chain returns the needs of a chain, which may be abridged.
+func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part, err error) {
+	first, last, known := incs[0], incs[len(incs)-1].Entry.Ref(), len(s.problems)
+	isOld, isRecalled := s.Repo.IsAbridged(first.Stamp), false
+	if isOld {
+		p, isRecalled = s.memos.read(ctx, last)
+		isRecalled = isRecalled && !slices.ContainsFunc(p.Files, func(f heal.File) bool { return s.doubts[f.Name] })
+	}
+	if isOld && !isRecalled {
+		whole, err := catalog.Of(ctx, s.Repo.Alone(first.Stamp))
+		if err != nil {
+			return p, err
+		}
+		s.note(whole)
+		incs = whole.Past.Increments
+	}
+	if !isRecalled {
+		if p = s.increments(ctx, incs, first.Entry.Name); isOld && len(s.problems) == known && ctx.Err() == nil {
+			s.memos.write(ctx, last, p)
+		}
+	}
+	p.full = blob.Each(nil)
+	if s.addList(&p, first, repository.CheckBlobs(ctx, s.listed, first)) {
+		p.full = blob.InStore(repository.Blobs(ctx, s.listed, first))
+	}
+	p.position = fmt.Sprintf("0%08x%016x", ^uint32(first.Entry.Epoch), ^uint64(first.Entry.Number))
+	return p.sorted(), ctx.Err()
+}
+
+// increments returns their needs, without the blob list of the first one.
+func (s *survey) increments(ctx context.Context, incs []repository.Increment, first history.Name) (p part) {
+	type list struct {
+		blobs []blob.Blob
+		err   error
+	}
+	read := func(ctx context.Context, inc repository.Increment) (l list) {
+		if inc.Entry.Name != first {
+			for b, err := range blob.InStore(repository.Blobs(ctx, s.listed, inc)) {
+				l = list{append(l.blobs, b), err}
+			}
+		}
+		return l
+	}
+	for inc, l := range streams.Ahead(ctx, slices.Values(incs), filesAtOnce, read) {
+		if p.add(s.listed, inc.Entry.Name.Path(), inc.Entry.SHA256); !inc.Empty() {
+			p.Files = append(p.Files, heal.DataOf(inc))
+		}
+		if inc.Entry.Name != first && s.addList(&p, inc, l.err) {
+			p.Blobs = append(p.Blobs, l.blobs...)
+		}
+	}
+	slices.SortFunc(p.Blobs, func(a, b blob.Blob) int { return a.Compare(b.ID) })
+	return p
+}
+
+// addList adds the blob list of an increment, which was read with that result, and reports whether it can be used.
+func (s *survey) addList(p *part, inc repository.Increment, err error) bool {
+	switch list := inc.Entry.Data.Blobs; {
+	case list == nil:
+	case err == nil:
+		p.add(s.listed, list.File, list.SHA256)
+	default:
+		p.Files = append(p.Files, heal.File{Name: list.File, Size: -1, SHA256: list.SHA256})
+		s.problems = append(s.problems, repository.Problem{File: list.File, Err: err})
+	}
+	return err == nil
+}
+
+// add adds a file that was read, and so has the right size. If it is not listed, it is newer than the listing, or a
+// manifest of the first release stands for it.
+func (p *part) add(l *listed, name string, sum history.Hash) {
+	if size := l.size(name); size != absent {
+		p.Files = append(p.Files, heal.File{Name: name, Size: max(size, -1), SHA256: sum})
+	}
+}
+
+func (p part) sorted() part {
+	slices.SortFunc(p.Files, func(a, b heal.File) int { return strings.Compare(a.Name, b.Name) })
+	return p
+}
+
+// blobs yields all stored blobs that the copy needs, by oid and tid.
+func (s *survey) blobs() blobs { return blob.Merge(s.lists...) }

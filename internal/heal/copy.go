@@ -1,0 +1,126 @@
+package heal
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
+	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
+)
+
+// copy puts the file of From under a temporary name, checks it there, and renames it into place. Where the
+// temporary file cannot be read, it checks the bytes that were sent; the caller reads what is stored.
+func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(backend.Source) error) error {
+	content, err := steady.New(f)
+	if err == nil {
+		_, err = r.Place.Put(ctx, name, content, content.Size(), r.Progress)
+	}
+	if err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "file copied")
+	var sent backend.Source = unfinished{r.Place}
+	if !r.isPlainDirectory() {
+		sent = fetched{r.From, content}
+	}
+	if err := check(sent); err != nil {
+		return fault.New(nil, "the copy of %s is damaged on arrival: %s", name, err).
+			Remedy("check the disk and the memory of both hosts, then repair again")
+	}
+	if err := r.keep(ctx, name); err != nil {
+		return err
+	}
+	return r.Place.Replace(ctx, name)
+}
+
+// KeptDir has the files of a repository that were replaced, as they were stored. Only a person removes them.
+const KeptDir = "damaged"
+
+// keep saves a file that is about to be replaced, unless it is missing or cannot be read.
+func (r *Run) keep(ctx context.Context, name string) error {
+	if layers.LocksOf(r.Place) != nil { // it has versions, and a copy would be locked
+		return nil
+	}
+	storage := layers.Storage(r.Place)
+	if _, err := storage.Facts(ctx, name); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	defer crashpoint.At(ctx, "file kept")
+	kept := KeptDir + "/" + strings.ReplaceAll(name, "/", "_") + "." + strings.ToLower(rand.Text()[:8])
+	// Any other name must never be free: another host would take it for the end of the log, or for a dropped name.
+	_, isLarge := repository.ParseFileName(name)
+	if isLarge = isLarge || strings.HasPrefix(name, "blobs/"); isLarge && storage.Rename(ctx, name, kept) == nil {
+		return nil
+	}
+	f, err := r.spool(ctx, storage, name)
+	if IsLost(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	fi, err := f.Stat()
+	if err == nil {
+		_, err = storage.Put(ctx, kept, f, fi.Size(), nil)
+	}
+	if err != nil {
+		return err
+	}
+	return storage.Replace(ctx, kept)
+}
+
+// open returns a file for random access.
+func (r *Run) open(ctx context.Context, src backend.Source, name string) (*os.File, error) {
+	if where := src.String(); filepath.IsAbs(where) {
+		return backend.Dir(where).OpenAt(ctx, name)
+	}
+	return r.spool(ctx, src, name)
+}
+
+// spool copies a file to one without a name.
+func (r *Run) spool(ctx context.Context, src backend.Source, name string) (*os.File, error) {
+	in, err := src.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	f, err := durable.CreateUnnamed(cmp.Or(r.Spool, os.TempDir()))
+	if err != nil {
+		return nil, err
+	}
+	if _, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: in}); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// unfinished gives the temporary file of a name in place of the file.
+type unfinished struct{ backend.Source }
+
+func (u unfinished) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return u.Source.Open(ctx, name+durable.TempSuffix)
+}
+
+// fetched gives an open file, whatever the name.
+type fetched struct {
+	backend.Source
+	content *steady.File
+}
+
+func (f fetched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return f.content.Open(ctx, name)
+}

@@ -1,0 +1,96 @@
+package heal
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
+)
+
+// File is a stored file as the log describes it.
+type File struct {
+	Name   string
+	Size   int64 // -1: not known
+	SHA256 history.Hash
+
+	unlogged *repository.Increment // only a .dat describes it, by its raw bytes
+}
+
+// DataOf returns the data file of an increment.
+func DataOf(inc repository.Increment) File {
+	if inc.Entry == nil {
+		return File{Name: inc.File, Size: -1, unlogged: &inc}
+	}
+	return File{Name: inc.File, Size: inc.Entry.Data.StoredSize, SHA256: inc.Entry.Data.StoredSHA256}
+}
+
+// BlobOf returns the file of a stored blob.
+func BlobOf(b blob.Blob) File {
+	return File{Name: blob.Store.Path(b.OID, b.TID), Size: b.Size, SHA256: b.SHA256}
+}
+
+// Check reads the file in a copy, and returns nil if it is the one that the log describes. If the key does not decrypt
+// it, that shows only that it has the size and was stored for that hash, and of a full backup that no byte has changed.
+func (f File) Check(ctx context.Context, src backend.Source) error {
+	err := f.read(ctx, src)
+	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
+		err = f.checkSealed(ctx, src, sealed)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return fault.New(fault.Gap, "%s is missing", fault.Path(src, f.Name))
+	}
+	return err
+}
+
+func (f File) read(ctx context.Context, src backend.Source) error {
+	if f.unlogged != nil {
+		return f.unlogged.Copy(ctx, src, io.Discard, 0)
+	}
+	stored, err := src.Open(ctx, f.Name)
+	if err != nil {
+		return err
+	}
+	defer stored.Close()
+	in := &streams.Meter{Ctx: ctx, R: stored, Sum: sha256.New()}
+	if f.Size >= 0 {
+		in.R = io.LimitReader(stored, f.Size+1)
+	}
+	if _, err := io.Copy(io.Discard, in); err != nil {
+		return err
+	}
+	return f.compare(src, in.N, history.Hash(in.Sum.Sum(nil)) == f.SHA256)
+}
+
+func (f File) checkSealed(ctx context.Context, src backend.Source, sealed *backend.SealedError) error {
+	place, ok := src.(backend.Place)
+	if !ok {
+		return sealed.Of(src.String())
+	}
+	facts, err := place.Facts(ctx, f.Name)
+	if err == nil {
+		err = f.compare(src, facts.Size, f.unlogged != nil || sealed.Is(f.SHA256))
+	}
+	if err != nil || sealed.Verify == nil {
+		return err
+	}
+	return sealed.Verify(ctx)
+}
+
+func (f File) compare(src backend.Source, size int64, hasHash bool) error {
+	switch {
+	case f.Size >= 0 && size != f.Size:
+		return fault.New(fault.Corrupt, "%s does not have the %d bytes that the log records", fault.Path(src, f.Name),
+			f.Size)
+	case !hasHash:
+		return fault.New(fault.Corrupt, "%s does not have the hash that the log records", fault.Path(src, f.Name))
+	}
+	return nil
+}
