@@ -31,42 +31,42 @@ type auditor struct {
 	to      transport.Options // with the logger
 	retries bool              // see audit.Occasion
 
-	// outcomes has the last outcome of the work on each copy: "" is the repository.
-	outcomes sync.Map
+	// endings has the last outcome of the work on each copy: "" is the repository.
+	endings sync.Map
 }
 
-// outcome is how a backup or a shipment has ended.
-type outcome struct {
+// ending is how a backup or a shipment has ended.
+type ending struct {
 	isOpen    bool // the copy answers, and this host may write there
 	suspicion string
 }
 
-func outcomeOf(err error) outcome {
+func endingOf(err error) ending {
 	if err == nil {
-		return outcome{isOpen: true}
+		return ending{isOpen: true}
 	}
 	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
-	return outcome{isLost, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, problem.Of(err))))}
+	return ending{isLost, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, problem.Of(err))))}
 }
 
 // backedUp notes the outcome of a backup. A lost file makes it begin a new chain.
 func (a *auditor) backedUp(res incremental.BackupResult, err error) {
-	o := outcomeOf(err)
+	o := endingOf(err)
 	if res.Unasked {
 		o.suspicion = res.File
 	}
-	a.outcomes.Store("", o)
+	a.endings.Store("", o)
 }
 
 // shipped notes the outcome of a shipment. It also fails for a file that the repository has lost.
 func (a *auditor) shipped(results []transport.TargetResult, err error) {
 	for _, r := range results {
-		o := outcomeOf(nil)
+		o := endingOf(nil)
 		if r.Error != "" {
-			o = outcomeOf(err)
+			o = endingOf(err)
 		}
-		if a.outcomes.Store(r.Target, o); o.isOpen {
-			a.outcomes.CompareAndSwap("", outcomeOf(nil), o)
+		if a.endings.Store(r.Target, o); o.isOpen {
+			a.endings.CompareAndSwap("", endingOf(nil), o)
 		}
 	}
 }
@@ -77,8 +77,8 @@ func (a *auditor) turn(ctx context.Context) {
 	defer s.Close()
 	s.Blobs, s.MayWrite = a.blobs, true
 	for i, where := range append([]site.Address{{}}, a.targets...) {
-		known, _ := a.outcomes.Load(where.String())
-		if o, _ := known.(outcome); o.isOpen && ctx.Err() == nil && (i > 0 || backsUpInto(a.repo)) {
+		known, _ := a.endings.Load(where.String())
+		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || backsUpInto(a.repo)) {
 			s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
 		}
 	}

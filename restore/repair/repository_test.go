@@ -32,7 +32,8 @@ func twoChains(t *testing.T) site {
 func stored(t *testing.T, repo backend.Dir) map[string]string {
 	files := restoretest.Tree(t, string(repo))
 	maps.DeleteFunc(files, func(name, _ string) bool {
-		return strings.HasPrefix(name, "hints/") || strings.HasPrefix(name, "findings/")
+		return strings.HasPrefix(name, "hints/") || strings.HasPrefix(name, "findings/") ||
+			strings.HasPrefix(name, "damaged/")
 	})
 	for name, content := range files {
 		_, files[name], _ = strings.Cut(content, " ")
@@ -54,9 +55,6 @@ func TestEveryFileOfARepositoryIsRestored(t *testing.T) {
 			"zeroed":  func(path string) { os.Remove(path); os.WriteFile(path, make([]byte, 100), 0o640) },
 			"removed": func(path string) { os.Remove(path) },
 		} {
-			if how == "removed" && name == "log/00001-0000000005" { // only a shipment may extend a log
-				continue
-			}
 			damage(s.Repo.Path(name))
 			damaged := stored(t, s.Repo)
 			res, err := s.repairRepository(true)
@@ -124,7 +122,7 @@ func TestADamagedLastEntryIsNotTakenFromAnotherHistory(t *testing.T) {
 }
 
 func TestTheRepairOfARepositoryIsKilledAndFinished(t *testing.T) {
-	for _, point := range []string{"file copied", "file replaced"} {
+	for _, point := range []string{"file copied", "file kept", "file replaced"} {
 		for nth := 1; nth <= 3; nth++ {
 			s := twoChains(t)
 			good := stored(t, s.Repo)

@@ -1,6 +1,7 @@
 """Shipping to a bucket against rclone, encrypted against plain, and recovery from a bucket against a directory."""
 
 import glob
+import json
 import os
 import shutil
 import statistics
@@ -18,7 +19,7 @@ from measure import Contender, Failed, Goal, Table, in_turns, timed
 from store import BUCKET, FAR, NEAR, PREFIX, Store, running
 
 BEFORE_S3 = "780f9a3d"
-SIZE, INCREMENTS = 1024, 1000  # with fewer MiB, there are fewer blobs and increments in proportion
+SIZE, INCREMENTS, AUDITED = 1024, 1000, 200_000  # with fewer MiB, there are fewer blobs and increments in proportion
 # As many requests at once as zodbrepl sends. With the default of 4, the delayed blobs would take five minutes.
 RCLONE = ("copy", "--transfers", "64", "--checkers", "64", "--s3-upload-concurrency", "8", "--s3-no-check-bucket")
 WAYS = {NEAR: "loopback", FAR: f"{FAR} ms"}
@@ -36,7 +37,7 @@ class Tools(start.Tools, Protocol):
 
 
 def estimate(size: int, runs: int) -> float:
-    return 60 + (80 + 520 * runs) * size / SIZE
+    return 60 + (320 + 540 * runs) * size / SIZE
 
 
 def empty(directory: str) -> None:
@@ -162,6 +163,33 @@ class Rows:
         self.run(self.tools.python, blobs.__file__, "add", self.data, self.blobs, str(count))
         self.first_copy(f"{count} blobs", "--blobs", self.blobs)
 
+    def audit(self, count: int) -> None:
+        """A whole round over the repository and a bucket, which gets the empty blobs as hard links."""
+        self.begin()
+        self.run(self.tools.python, "-c", f"import sys; sys.path.insert(0, {os.path.dirname(blobs.__file__)!r}); "
+                 f"import blobs; blobs.BYTES = 1; blobs.add({self.data!r}, {self.blobs!r}, {count})")
+        self.run(self.tools.zodbrepl, "backup", "-f", self.data, "-r", self.repository, "--blobs", self.blobs,
+                 "--blob-link")
+        ship = self.ship(self.store.url(NEAR))
+        self.run(*ship, "--begin")
+        self.run("cp", "-al", f"{self.repository}/blobs", self.store.objects)
+        self.run(*ship)
+        records = glob.glob(f"{self.repository}/hints/audit/*.present")
+
+        def make_due() -> None:
+            for record in records:
+                with open(record, "w") as f:
+                    json.dump({"due_at": "2001-01-01T00:00:00Z"}, f)
+
+        def check() -> None:
+            self.run("sh", "-c", 'grep -q good_since "$1" && grep -q good_since "$2"', "sh", *records)
+
+        ours = Client(self.store, ship, make_due, check)
+        rclone = Contender(self.store.rclone(NEAR, "check", "--size-only", "--one-way", f"{self.repository}/blobs",
+                                             f":s3:{BUCKET}/{PREFIX}/blobs"))
+        in_turns(self.runs, [ours, rclone], self.tools.scratch())
+        self.table.row(f"audit of {count} blobs; rclone check", ours, rclone, None, ours.limit())
+
     def increments(self, count: int) -> None:
         self.begin()
         self.run(self.tools.increments, self.data, self.repository, str(count))
@@ -224,6 +252,7 @@ def table(tools: Tools, size: int, runs: int, baseline: str | None) -> list[str]
         rows = Rows(tools, store, out, runs)
         rows.full(size)
         rows.many_blobs(round(share * blobs.COUNT))
+        rows.audit(round(share * AUDITED))
         rows.increments(round(share * INCREMENTS))
         for delay in WAYS:
             rows.commits(delay, max(3, share * live.SECONDS))

@@ -465,6 +465,17 @@ var trials = map[string]func(s *site) trial{
 		return trial{line: "repair -f a/Data.fs --blobs a/blobs -r repo",
 			loss: func(int) error { return s.isAt("a", last) }}
 	},
+	"verify heals the repository and a target from each other": func(s *site) trial {
+		first, last := s.begin(backup), s.commit("a")
+		s.run(backup, ship)
+		s.damage("repo/*.deltafs")
+		s.damage("share/*.fs")
+		return trial{line: strings.Replace(ifMissing, "recover --if-missing", "verify", 1), loss: func(int) error {
+			kept := s.recovers("repo", first)
+			s.run("repair -r repo --from share")
+			return errors.Join(kept, s.recovers("repo", last))
+		}}
+	},
 	"repair replaces a file of the repository": func(s *site) trial {
 		first, last := s.begin(backup), s.commit("a")
 		s.run(backup, ship)

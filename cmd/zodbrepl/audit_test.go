@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testkit"
+)
+
+func (s *offsite) later(d time.Duration) {
+	s.t.Setenv("ZODBREPL_NOW", time.Now().Add(d).UTC().Format(time.RFC3339))
+}
+
+func half(b []byte) []byte { return b[:len(b)/2] }
+
+func TestAnIdleBackupAndVerifyHealEachKindOfTarget(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		s.configure("targets: ['WRITE']")
+		require.Empty(t, s.run(0, "backup"))
+		s.upload(2, "second")
+		require.Empty(t, s.run(0, "backup")+s.run(0, "verify"))
+		for _, pattern := range []string{"/blobs/../", `\.deltafsz$`, `\.blobs$`, "/log/00001-0+1$"} {
+			s.damage(pattern, half)
+		}
+		s.later(24 * time.Hour)
+		require.Contains(t, s.run(0, "backup"), "files=4")
+		s.requireRecovered("-r READ")
+		s.damage(`\.fsz$`, flipLast)
+		require.Regexp(t, `data +good .*\nblobs +good .*\nrepository +good .*\ntarget +healed `, s.run(0, "verify -v"))
+		s.requireRecovered("-r READ")
+		require.Len(t, s.stored("/damaged/"), 5)
+		require.Empty(t, s.run(0, "backup")+s.run(0, "verify"))
+		require.Contains(t, s.run(0, "verify -v --max-download 1"), "the next run continues")
+	}, []string{"bucket", "encrypted bucket", "encrypted sftp", "sftp"}[:testkit.Size(3, 4)]...)
+}
+
+func TestVerifyHealsTheRepositoryOnlyWithAConfiguration(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	s.dir = "repo"
+	s.damage(`\.fsz$`, flipLast)
+	s.run(4, "verify -r repo")
+	s.run(2, "check")
+	require.Contains(t, s.run(0, "verify"), "files were restored")
+	s.run(0, "check")
+	s.requireRecovered("-r repo")
+}
+
+func TestVerifyNamesWhatItCannotExamine(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	require.NoError(t, os.Rename(s.dir, s.dir+".away"))
+	require.Regexp(t, `repository +good .*\ntarget +unexamined `, s.run(0, "verify"))
+	require.NoError(t, os.Rename(s.dir+".away", s.dir))
+	s.run(0, "backup")
+	s.run(1, "check")
+	require.Empty(t, s.run(0, "verify"))
+	s.run(0, "check")
+}
+
+func TestVerifyOfAStandbyThatLagsFindsOnlyWhatItHasLost(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	s.run(0, "watch --once B --from READ --node-name b")
+	s.upload(2, "second")
+	s.backup()
+	s.data, s.blobs = "b/Data.fs", "b/blobs"
+	s.configure("from: READ\nnode-name: b")
+	require.Empty(t, s.run(0, "verify"))
+	s.dir = s.blobs
+	require.NoError(t, os.Remove(s.stored(`\.blob$`)[0]))
+	require.Regexp(t, `blobs +damaged .*\nrepository +good `, s.run(6, "verify"))
+	require.Contains(t, s.run(2, "check"), "is missing 1 blob")
+}
+
+func TestAnIdleLiveBackupAuditsItsTargets(t *testing.T) {
+	defer func(usual time.Duration) { auditEvery = usual }(auditEvery)
+	auditEvery = 10 * time.Millisecond
+	s := newOffsite(t, "bucket")
+	s.backup()
+	lost := s.stored("/blobs/../")[0]
+	s.bucket.Delete(lost)
+	s.later(24 * time.Hour)
+	held, release := make(chan bool, 1), make(chan bool)
+	s.bucket.Intercept(func(r *s3test.Request) s3test.Fault {
+		if r.Key == lost && r.Method == "PUT" {
+			held <- true
+			<-release
+		}
+		return s3test.Fault{}
+	})
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ended, line := make(chan int, 1), strings.Fields(s.expand("zodbrepl backup --live A -r repo --ship WRITE"))
+	go func() { ended <- runUntil(ctx, line, io.Discard, io.Discard) }()
+	until(t, "the turn", func() bool { return len(held) > 0 })
+	s.upload(2, "second")
+	until(t, "a commit that passes the turn", func() bool { return len(s.stored("/journal/|deltafsz$")) > 0 })
+	close(release)
+	until(t, "the lost blob", func() bool { return len(s.stored("/blobs/../")) == 2 })
+	stop()
+	require.Zero(t, <-ended)
+	s.requireRecovered("-r READ")
+}
+
+func TestTheAuditLocksAFileThatWasStoredWithoutALock(t *testing.T) {
+	s := newImmutable(t, "encrypted bucket")
+	s.words["WRITE"] += "&lock=35d"
+	s.backup()
+	s.damage("/blobs/../", slices.Clone)
+	s.later(24 * time.Hour)
+	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1")
+	s.requireLocked()
+}

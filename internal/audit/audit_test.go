@@ -1,0 +1,241 @@
+package audit_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/audit"
+	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/readtest"
+	"zodbrepl/internal/testkit"
+	"zodbrepl/restore/restoretest"
+)
+
+func abridge(t *testing.T) {
+	usual := catalog.Recent
+	catalog.Recent = 1
+	t.Cleanup(func() { catalog.Recent = usual })
+}
+
+func TestEachLostFileIsPutBackKeptAndReportedOnce(t *testing.T) {
+	abridge(t)
+	s := newSite(t)
+	for _, c := range s.Copies {
+		good := s.files(c, needed)
+		require.True(t, s.nextDay(c).IsComplete)
+		for _, name := range slices.Sorted(maps.Keys(good)) {
+			for _, how := range []string{"removed", "cut", "changed"} {
+				if name == "log/00001-0000000006" && how == "removed" && !c.IsOwn {
+					continue // the target only lags
+				}
+				what := fmt.Sprint(c.Place, " ", name, " ", how)
+				s.harm(filepath.Join(c.Place.String(), name), how)
+				harmed := slices.Collect(maps.Values(s.files(c, "^"+name+"$")))
+				res := s.nextDay(c)
+				if how == "changed" && res.Healed == 0 {
+					res = s.Read(t.Context(), c, audit.Budget{})
+				}
+				require.NoError(t, errors.Join(res.Damage, res.Failure), what)
+				require.Equal(t, 1, res.Healed, what)
+				require.Equal(t, good, s.files(c, needed), what)
+				require.Equal(t, harmed, slices.Collect(maps.Values(s.files(c, "^damaged/"))), what)
+				require.Equal(t, 1, strings.Count(s.warnings.String(), "\n"), what)
+				require.NoError(t, os.RemoveAll(c.Place.String()+"/damaged"))
+				s.warnings.Reset()
+			}
+		}
+	}
+}
+
+func TestALossThatHidesOthersIsHealedInOneTurn(t *testing.T) {
+	s := newSite(t)
+	good := s.files(s.target, needed)
+	for name := range s.files(s.target, `^blobs/../|\.blobs$|log/.*[0245]$|deltafsz$`) {
+		s.harm(s.Shipped.Path(name), "removed")
+	}
+	require.NoError(t, s.nextDay(s.target).Damage)
+	require.Equal(t, good, s.files(s.target, needed))
+}
+
+func TestDamageInTheRepositoryIsNotTakenForThatOfATarget(t *testing.T) {
+	for _, pattern := range []string{`log/.*2$`, `\.blobs$`} {
+		s := newSite(t)
+		good := s.files(s.target, ".")
+		s.harm(s.first(s.own, pattern), "changed")
+		require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(s.target))
+		require.Equal(t, good, s.files(s.target, "."))
+	}
+}
+
+func TestWhatIsNotPutBackIsAFindingUntilItIs(t *testing.T) {
+	for step, hinder := range map[string]func(*site) (undo func()){
+		"backup --deep": func(s *site) func() {
+			s.harm(s.first(s.own, "^blobs/../"), "changed")
+			return func() { s.Site.Blobs = s.MasterBlobs() }
+		},
+		"an account that may": func(s *site) func() {
+			s.counted.refusal = fs.ErrPermission
+			return func() { s.counted.refusal = nil }
+		},
+		"repair -r": func(s *site) func() {
+			s.MayWrite = false
+			return func() { s.MayWrite = true }
+		},
+		"mount it": func(s *site) func() {
+			dir := s.Shipped.Path("blobs")
+			require.NoError(t, errors.Join(os.Rename(dir, s.Dir+"/disk"), os.Mkdir(dir, 0o750)))
+			return func() { require.NoError(t, errors.Join(os.Remove(dir), os.Rename(s.Dir+"/disk", dir))) }
+		},
+	} {
+		s := newSite(t)
+		s.harm(s.first(s.target, "^blobs/../"), "removed")
+		undo := hinder(s)
+		for range 2 {
+			require.Error(t, s.nextDay(s.target).Damage, step)
+			require.Contains(t, fault.Next(s.findings(s.target)[0].Err()), step)
+			require.Zero(t, s.record(s.target, evidence.Present).Since)
+			require.Equal(t, 1, strings.Count(s.warnings.String(), "\n"), step)
+		}
+		undo()
+		require.Equal(t, 1, s.nextDay(s.target).Healed, step)
+		require.Empty(t, s.findings(s.target))
+		require.NotZero(t, s.record(s.target, evidence.Present).Since)
+	}
+}
+
+func TestARoundClearsNoFindingThatItCannotDisprove(t *testing.T) {
+	s := newSite(t)
+	s.Copies = nil
+	s.harm(s.first(s.target, "^blobs/../"), "changed")
+	require.Error(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage)
+	require.NoError(t, s.nextDay(s.target).Damage)
+	require.Len(t, s.findings(s.target), 1)
+	s.Copies = []audit.Copy{s.own}
+	require.Equal(t, 1, s.Read(t.Context(), s.target, audit.Budget{}).Healed)
+	require.Empty(t, s.findings(s.target))
+
+	require.NoError(t, finding.Open(t.Context(), "", s.Shipped).Add(t.Context(),
+		finding.New(finding.DamagedRepository, finding.Thorough, "", errors.New("a wrong end hash"))))
+	require.True(t, s.Read(t.Context(), s.target, audit.Budget{}).IsComplete)
+	require.Len(t, s.findings(s.target), 1)
+}
+
+func TestAnEmptyDirectoryAndAnotherHistoryGetNothing(t *testing.T) {
+	s := newSite(t)
+	empty := audit.Copy{Place: backend.Dir(t.TempDir())}
+	require.ErrorContains(t, s.Turn(t.Context(), empty, audit.Occasion{}).Failure, "has no log")
+	require.NotEmpty(t, s.record(empty, evidence.Present).Failure)
+	require.Empty(t, s.files(empty, "."))
+
+	_, err := s.Watch(s.WithBlobs)
+	require.NoError(t, err)
+	_, err = s.Promote()
+	require.NoError(t, err)
+	s.harm(s.first(s.target, "deltafsz$"), "removed")
+	before := s.files(s.target, needed)
+	require.Error(t, s.nextDay(s.target).Damage)
+	require.Equal(t, before, s.files(s.target, needed))
+}
+
+func TestWhatIsPrunedDuringARoundIsNotSentAgain(t *testing.T) {
+	audit.InTurns(t)
+	s := newSite(t)
+	require.False(t, s.turn(s.target).IsComplete)
+	last := history.Name{Epoch: 1, Number: 6}
+	require.NoError(t, s.Shipped.Create(t.Context(), "pruned/"+history.Range{First: last, Last: last}.String(), nil))
+	s.harm(s.first(s.target, "^blobs/fc/"), "removed")
+	s.wait(audit.Spread)
+	require.Equal(t, audit.Result{IsComplete: true}, s.turn(s.target))
+	require.Empty(t, s.files(s.target, "^blobs/fc/"))
+}
+
+func TestALossIsNoticedWithinADayOnAnySchedule(t *testing.T) {
+	audit.InTurns(t)
+	for _, minutes := range []time.Duration{5, 60, 2 * 60, 4 * 60, 6 * 60, 8 * 60, 12 * 60, 24*60 - 1} {
+		s, every := newSite(t), minutes*time.Minute
+		s.turn(s.target)
+		for oid := range filestorage.OID(3) { // new blobs in the last directory, lost just after a turn
+			s.StepBlobs(0x10ff + oid<<8)
+			s.harm(s.first(s.target, fmt.Sprintf("^blobs/ff/0*1%dff", oid)), "removed")
+			for waited, healed := every, 0; healed == 0; waited += every {
+				require.LessOrEqual(t, waited, 24*time.Hour, every)
+				s.wait(every)
+				healed = s.turn(s.target).Healed
+			}
+		}
+	}
+}
+
+func TestARoundOfReadsContinuesWithinItsBudget(t *testing.T) {
+	s := newSite(t)
+	all, began := len(s.files(s.target, needed)), s.Clock
+	s.harm(s.first(s.target, "^blobs/fc/"), "changed")
+	var sum audit.Result
+	for !sum.IsComplete {
+		require.Zero(t, s.record(s.target, evidence.Intact).Since)
+		res := s.Read(t.Context(), s.target, audit.Budget{Bytes: 64 << 10})
+		require.NoError(t, res.Failure)
+		require.LessOrEqual(t, res.Files, int64(4))
+		sum = audit.Result{Files: sum.Files + res.Files, Healed: sum.Healed + res.Healed, IsComplete: res.IsComplete}
+		require.LessOrEqual(t, sum.Files, int64(all))
+		s.Step(1, restoretest.AsFull, s.BackingUpBlobs) // new chains do not keep a round from its end
+		s.wait(time.Hour)
+	}
+	require.Equal(t, audit.Result{Files: int64(all), Healed: 1, IsComplete: true}, sum)
+	require.Equal(t, began, s.record(s.target, evidence.Intact).Since)
+}
+
+func TestNoFailingReadPassesForACompleteCopy(t *testing.T) {
+	s := newSite(t)
+	good, lost := s.files(s.target, needed), s.first(s.target, "^blobs/fc/")
+	readtest.Each(testkit.Size(3, 1), func(f *readtest.Fault) {
+		if strings.HasPrefix(f.Read, "list") && !slices.Contains([]string{"error", "permission", "timeout"}, f.Way) {
+			return // a listing that lies shows another copy
+		}
+		s.harm(lost, "removed")
+		s.wait(24 * time.Hour)
+		res := s.Turn(t.Context(), audit.Copy{Place: f.In(s.Shipped)}, audit.Occasion{})
+		if res.Failure == nil && res.Damage == nil {
+			require.FileExists(t, lost, f)
+		}
+		require.NoError(t, s.nextDay(s.target).Damage, f)
+		require.Equal(t, good, s.files(s.target, needed), f)
+		require.Empty(t, s.findings(s.target), f)
+	})
+}
+
+func TestATurnThatDiesIsRepeated(t *testing.T) {
+	s := newSite(t)
+	good := s.files(s.own, needed)
+	for _, point := range []string{"file copied", "file kept", "file replaced", "turn taken"} {
+		s.harm(s.first(s.own, `\.fsz$`), "cut")
+		s.wait(24 * time.Hour)
+		ctx, die := context.WithCancel(t.Context())
+		s.Turn(crashpoint.With(ctx, func(at string) {
+			if at == point {
+				die()
+			}
+		}), s.own, audit.Occasion{})
+		require.Error(t, ctx.Err(), point)
+		require.True(t, s.turn(s.own).IsComplete, point)
+		require.Equal(t, good, s.files(s.own, needed), point)
+	}
+}
