@@ -121,6 +121,7 @@ func (a *assessment) assessMaster() {
 		a.assessLag(c)
 		a.assessSpace(c)
 		a.assessLocks(c)
+		a.assessEvidence(c)
 		if c.names >= dirlimit.Many { // long before the history is too long to be listed over a connection
 			a.Add(triage.LongHistory, c.Where, "%s has %d files: a recovery needs much memory, and over SFTP or from "+
 				"a bucket it fails at %d", c.Where, c.names, dirlimit.MaxRemote)

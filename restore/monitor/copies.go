@@ -76,7 +76,8 @@ type Copy struct {
 	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for
 	// others. Only such a drill shows that somebody still has recovery.key.
 	keyDrilled *time.Time
-	unlogged   unlogged // the Problem, if it is that the repository has no logged increment
+	examined   *examinations // nil: this host has no records of it
+	unlogged   unlogged      // the Problem, if it is that the repository has no logged increment
 }
 
 // unlogged is the content of a repository without a logged increment. The zero value: it has one, or another problem.
@@ -194,6 +195,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		}
 		s.addCopy(ctx, c, p, i == 0, host)
 	}
+	s.readEvidence(ctx, places)
 	return nil
 }
 

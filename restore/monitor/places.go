@@ -33,6 +33,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		}
 		s.addCopy(ctx, c, p, i == 0, "")
 	}
+	s.readEvidence(ctx, places)
 	if len(places) == 0 || s.Newest.LastTID == 0 {
 		return nil
 	}

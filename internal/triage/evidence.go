@@ -1,0 +1,14 @@
+package triage
+
+import "zodbrepl/internal/fault"
+
+// Unexamined is the kind of an examination of a copy that has failed or is overdue. The command repeats it.
+func Unexamined(again fault.Command) Kind {
+	return kind(Warning, fault.Stepf("run %s, and correct any error that it reports", again))
+}
+
+// RepeatedDamage is the kind of a copy that was healed several times. record is the file that lists the healings.
+func RepeatedDamage(record string) Kind {
+	return kind(Warning, fault.Stepf("find the cause, such as a failing disk, a cleanup job or a lifecycle rule; "+
+		"then clear this warning: rm %s", fault.Quote(record)))
+}
