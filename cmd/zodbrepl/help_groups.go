@@ -25,7 +25,8 @@ var optionGroups = []group{
 	{"Blobs", "blobs no-blobs skip-missing-blobs blob-link blob-grace"},
 	{"Full backups", "full full-every full-above full-at"},
 	{"Live backup", "live increment-every increment-size durable-every"},
-	{"Monitoring limits", "max-age max-lag max-quiet max-drill-age max-verify-age min-free min-free-for"},
+	{"Monitoring limits", "max-age max-lag max-quiet max-drill-age max-verify-age " +
+		"max-audit-age max-copy-verify-age min-free min-free-for"},
 	{"HTTP", "http refresh " + forHTTP},
 	{"ZEO clients", "zeo zeo-blobs " + forZEO},
 	{"Resources", "jobs nice limit-rate"},

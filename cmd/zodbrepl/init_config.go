@@ -112,8 +112,14 @@ func (s *setup) addition(old []byte) (added []byte, file config.File, err error)
 	return added, file, err
 }
 
-// policyText returns the settings for full backups and retention that a database does not inherit from the file.
+// policyText returns the settings for monitoring, full backups and retention that a database does not inherit.
 func (s *setup) policyText(has config.Storage) (text string) {
+	if first(has, "max-audit-age") == "" {
+		text += "# check warns if the backups have not audited a copy for so long.\nmax-audit-age: 3d\n"
+	}
+	if first(has, "max-copy-verify-age") == "" {
+		text += "# check warns if verify has not read from a copy for so long.\nmax-copy-verify-age: 30d\n"
+	}
 	if first(has, "full-every") == "" {
 		text += "# A full backup begins a new chain, so that old chains can be removed.\nfull-every: 30d\n"
 	}

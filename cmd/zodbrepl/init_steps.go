@@ -77,9 +77,11 @@ func (s *setup) addSteps(units bool) {
 	}
 	main := s.Databases[0]
 	follow := s.serviceStep(units, "Follow the master", "watch", "watch")
+	verify := s.weeklyStep(units, "Verify the copies each week", "verify")
+	drill := s.weeklyStep(units, "If /var/tmp has space for the database, test a recovery each week", "drill")
 	status := initStep{"See the result.", []string{s.commandOf(main, "status")}}
 	if main.From != "" && !slices.ContainsFunc(s.Databases, func(db *initDatabase) bool { return db.isMaster }) {
-		s.Here = []initStep{follow, status}
+		s.Here = []initStep{follow, status, verify, drill}
 		return
 	}
 	for _, db := range s.Databases {
@@ -88,7 +90,8 @@ func (s *setup) addSteps(units bool) {
 				[]string{s.commandOf(db, "backup", "--take-over", "--storage", db.Name)}})
 		}
 	}
-	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"), status)
+	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"),
+		status, verify, drill)
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
 	if site.IsKey(s.key) || s.hasTarget(func(a site.Address) bool { return a.Key != "" }) {
 		install.Instruction += " Copy recovery.key there, and give its path as the key."
@@ -100,15 +103,15 @@ func (s *setup) addSteps(units bool) {
 	case main.From != "" && main.localTargets() == nil: // it is a bucket
 		s.OnStandby = []initStep{install,
 			{"Set up the credentials of the bucket, and write the configuration.", []string{s.initLine(s.targets...)}},
-			follow, status}
+			follow, status, verify, drill}
 	case main.From != "":
 		s.OnStandby = []initStep{install,
 			{"Mount the target, and write the same configuration.", []string{s.initLine(s.targets...)}},
-			follow, status}
+			follow, status, verify, drill}
 	default:
 		s.OnStandby = []initStep{install, {"Replace DIR by the local directory of " + s.targets[0] +
 			", including any ChrootDirectory. It becomes the setting from.", []string{s.initLine("DIR")}},
-			follow, status}
+			follow, status, verify, drill}
 	}
 }
 
@@ -125,6 +128,16 @@ func (s *setup) serviceStep(units bool, purpose, unit string, words ...string) i
 	for _, db := range s.Databases {
 		step.Commands = append(step.Commands, s.commandOf(db, append(words, "--storage", db.Name)...))
 	}
+	return step
+}
+
+// weeklyStep returns the step that starts the timer of a command, or else has that command for each database.
+func (s *setup) weeklyStep(units bool, purpose, command string) initStep {
+	if units {
+		return initStep{purpose + ". As root:", []string{"systemctl enable --now zodbrepl-" + command + ".timer"}}
+	}
+	step := s.serviceStep(false, purpose, "", command)
+	step.Instruction = purpose + ". Add to cron:"
 	return step
 }
 

@@ -83,7 +83,10 @@ func TestTheCommandsThatInitPrintsMakeAPair(t *testing.T) {
 			commands := printedCommands(string(out))
 			here, standby := commands[0], commands[1]
 			typeService(t, here[0], p.server.Dir+"/log/00001-*1")
-			require.Regexp(t, `role +master`, typeCommand(t, here[1]))
+			require.Regexp(t, `(?s)role +master.*verification: never`, typeCommand(t, here[1]))
+			require.NotRegexp(t, "has not been", typeCommand(t, here[1]))
+			require.Regexp(t, "(?s)has not been found complete.*has not been verified",
+				typeCommand(t, "ZODBREPL_NOW=2100-01-01T00:00:00Z "+here[1]))
 
 			require.NoError(t, os.Rename(host, host+".master"))
 			install()
@@ -91,6 +94,7 @@ func TestTheCommandsThatInitPrintsMakeAPair(t *testing.T) {
 			require.Equal(t, [2][]string{standby[1:]}, printedCommands(again))
 			typeService(t, standby[1], host+"/Data.fs")
 			require.Regexp(t, `role +standby`, typeCommand(t, standby[2]))
+			typeCommand(t, standby[3])
 			isSame := func(f string) bool { return exec.Command("cmp", host+f, host+".master"+f).Run() == nil }
 			require.True(t, isSame("/Data.fs"))
 			require.Equal(t, kind != "sftp", isSame("/z.yaml"))
@@ -212,6 +216,11 @@ func TestInitSuggestsTheUnitsOnlyWhereTheyWork(t *testing.T) {
 		s.Databases = []*initDatabase{{Name: "main", Data: c.data, owner: dataOwner{file: fi, name: c.owner}}}
 		s.addSteps(true)
 		require.Equal(t, c.obstacle == "", s.Here[0].Commands[0] == "systemctl enable --now zodbrepl-live@main")
+		for i, job := range []string{"verify", "drill"} {
+			line := s.Here[2+i].Commands[0]
+			require.Contains(t, line, job)
+			require.Equal(t, c.obstacle == "", line == "systemctl enable --now zodbrepl-"+job+".timer")
+		}
 		require.Contains(t, strings.Join(s.Warnings, ""), c.obstacle)
 	}
 }

@@ -24,6 +24,7 @@ type nodeOptions struct {
 	targets                                        []string
 	maxAge, maxLag                                 time.Duration
 	maxDrillAge, maxVerifyAge, minFree, minFreeFor string
+	maxAuditAge, maxCopyVerifyAge                  string
 	offline                                        bool // only status has its flag
 }
 
@@ -42,6 +43,10 @@ func (o *nodeOptions) nodeFlags() []cli.Flag {
 				". By default there is no limit"),
 		textFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read the "+
 			"whole repository within `AGE`"+inMonths+". By default there is no limit"),
+		textFlag(&o.maxAuditAge, "max-audit-age", "", "WARNING when no backup or shipment has audited the repository "+
+			"or a target within `AGE`"+inMonths+". By default there is no limit"),
+		textFlag(&o.maxCopyVerifyAge, "max-copy-verify-age", "", "WARNING when zodbrepl verify has made no progress "+
+			"in the repository or a target within `AGE`"+inMonths+". By default there is no limit"),
 		textFlag(&o.minFree, "min-free", "1G",
 			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
 		textFlag(&o.minFreeFor, "min-free-for", "7d",
@@ -68,7 +73,7 @@ func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {
 		return limits, fault.New(fault.Usage, "%s: --min-free %q", o.command, o.minFree).Because(err)
 	}
 	for limit, age := range map[*time.Duration]string{&limits.Drill: o.maxDrillAge, &limits.Verified: o.maxVerifyAge,
-		&limits.Full: o.minFreeFor} {
+		&limits.Audited: o.maxAuditAge, &limits.CopyVerified: o.maxCopyVerifyAge, &limits.Full: o.minFreeFor} {
 		if age != "" {
 			oldest, err := retention.ParseAge(age)
 			if err != nil {

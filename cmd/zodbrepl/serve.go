@@ -44,7 +44,8 @@ the end.`,
 			placeSettings + httpSettings + limitSettings + zeoSettings,
 		unused: []unused{
 			{forZEO + " at scratch blobs", "requires --zeo", without("zeo")},
-			{forHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age min-free min-free-for",
+			{forHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age " +
+				"max-audit-age max-copy-verify-age min-free min-free-for",
 				"cannot be used with --zeo, which serves only ZEO clients", with("zeo")},
 			{"data blobs", "cannot be used with --at, which recovers the Data.fs and its blobs", with("at")},
 			{"repository scratch",

@@ -26,8 +26,9 @@ type setting struct {
 const (
 	placeSettings = " key limit-rate ssh-command accept-new-host-key log-format log-level"
 	httpSettings  = " http-names:http-name http-users tls-cert tls-key"
-	limitSettings = " max-lag max-age max-drill-age max-verify-age min-free min-free-for"
-	zeoSettings   = " zeo-storage zeo-cert zeo-key zeo-clients"
+	limitSettings = " max-lag max-age max-drill-age max-verify-age " +
+		"max-audit-age max-copy-verify-age min-free min-free-for"
+	zeoSettings = " zeo-storage zeo-cert zeo-key zeo-clients"
 )
 
 // settings are all that a file may have. Options that are meant for one run, or that give something up, are no
@@ -73,6 +74,8 @@ var plainSettings = []setting{
 	{"max-age", nil},
 	{"max-drill-age", isAge},
 	{"max-verify-age", isAge},
+	{"max-audit-age", isAge},
+	{"max-copy-verify-age", isAge},
 	{"min-free", isSize},
 	{"min-free-for", isAge},
 	{"drain-limit", nil},
@@ -103,7 +106,8 @@ var plainSettings = []setting{
 
 // The settings in which the unit m is months, and minutes.
 const (
-	ageSettings      = "full-every max-drill-age max-verify-age min-free-for keep-within quarantine-age"
+	ageSettings = "full-every max-drill-age max-verify-age max-audit-age max-copy-verify-age " +
+		"min-free-for keep-within quarantine-age"
 	durationSettings = "blob-grace interval refresh max-lag max-age drain-limit increment-every durable-every " +
 		"hook-timeout"
 )

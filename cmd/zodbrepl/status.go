@@ -23,7 +23,7 @@ func statusCommand() *command {
 		text: `Shows the problems that zodbrepl check finds, each with its next step. Then
 it shows the role, the last transaction, the condition, and the entries of
 the repository that are not applied yet. For several databases it shows one
-line each, and one for each copy; --storage shows the details of one. It
+line each, and two for each copy; --storage shows the details of one. It
 takes no lock, and writes nothing but a finding.
 
 On a master it shows how much of Data.fs is in the repository, in each

@@ -48,7 +48,7 @@ func nextRows(next string) (rows []row) {
 	return rows
 }
 
-// lineRows are a line for a database, and one for each copy.
+// lineRows are a line for a database, and for each copy one with its state and one with its evidence.
 func lineRows(name string, s monitor.Status, now time.Time) []row {
 	text := roleText(s)
 	if s.Epoch > 0 {
@@ -69,10 +69,14 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 		if room := c.Space(now); room != "" {
 			text += "; " + room
 		}
-		if !c.Verified.IsZero() {
+		isLocal := c.Free != nil // scripts expect that the line of any other copy ends here
+		if isLocal && !c.Verified.IsZero() {
 			text += "; verified " + units.Duration(now.Sub(c.Verified)) + " ago"
 		}
 		rows = append(rows, row{label: "  " + copyLabel(s, c), text: c.Where + ": " + text})
+		if found := c.Evidence(now, !isLocal); found != "" {
+			rows = append(rows, row{text: found})
+		}
 	}
 	return rows
 }
@@ -199,6 +203,9 @@ func nodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []row) {
 		}
 		if !c.Verified.IsZero() {
 			add("", "verified since %s", timeWithAge(c.Verified, now))
+		}
+		if found := c.Evidence(now, false); found != "" {
+			add("", "%s", found)
 		}
 	}
 	s.LastTime, s.Drilled = time.Time{}, time.Time{} // there is more of them

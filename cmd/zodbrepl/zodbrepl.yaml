@@ -71,6 +71,9 @@ keep:
 # CRITICAL, too, when no drill has succeeded within this time, or the repository was not verified within it.
 # max-drill-age: 30d
 # max-verify-age: 30d
+# WARNING when the repository or a target was not audited within this time, or verify has made no progress there.
+# max-audit-age: 3d
+# max-copy-verify-age: 30d
 
 # The directory for the trial recoveries of drill.
 # scratch: /var/tmp

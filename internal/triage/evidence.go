@@ -12,3 +12,7 @@ func RepeatedDamage(record string) Kind {
 	return kind(Warning, fault.Stepf("find the cause, such as a failing disk, a cleanup job or a lifecycle rule; "+
 		"then clear this warning: rm %s", fault.Quote(record)))
 }
+
+// Unlocked is the kind of a file whose object lock, as read from the bucket, is missing or about to end.
+var Unlocked = kind(Warning, fault.Text("give the master's shipments the same lock=, and check that they run\n"+
+	"if they have it, remove hints/locks-* from the master's repository: the next shipment then locks all files"))

@@ -102,6 +102,7 @@ func (a *assessment) assessStandby() {
 			a.assessProblem(c)
 		}
 		a.assessSpace(c)
+		a.assessLocks(c)
 	}
 	if a.LockedBy == 0 {
 		a.Add(triage.WatchStopped, "", "this standby is not updated: watch is not running")
@@ -130,11 +131,8 @@ func (a *assessment) assessMaster() {
 	a.assessProof(triage.DrillDue, "", drillLabel, a.Drilled, a.limits.Drill, "no drill has succeeded")
 	for _, c := range a.Copies {
 		if proven := c.keyDrilled; proven != nil && a.limits.Drill != 0 && a.now.Sub(*proven) > a.limits.Drill {
-			when := "since " + fault.Time(*proven)
-			if proven.IsZero() {
-				when = "yet"
-			}
-			a.Add(triage.KeyDrillDue, c.Where, "%s: no drill with recovery.key has succeeded %s", c.Where, when)
+			a.Add(triage.KeyDrillDue, c.Where, "%s: no drill with recovery.key has succeeded %s", c.Where,
+				sinceOrYet(*proven))
 		}
 	}
 	if len(a.Copies) > 0 && a.Copies[0].Free != nil { // it is on this host, which remembers that
@@ -224,18 +222,29 @@ func (a *assessment) assessSpace(c Copy) {
 
 const noInodes = "%s: its disk has fewer than %d free inodes"
 
-// assessLocks warns unless the shipments of this host have kept the object locks of a target extended. A lock is
-// longer than lock= says, so there is time left to act.
+// assessLocks warns unless the shipments of this host have kept the object locks of a target extended, and the bucket
+// confirms it. A lock is longer than lock= says, so there is time left to act.
 func (a *assessment) assessLocks(c Copy) {
-	switch l := c.locks; {
-	case l.Days == 0:
-	case l.Failure != "":
+	if err := c.lock.err; err != nil {
+		a.Add(triage.Unreadable.With(fault.Advice(err)), c.Where, "%s: cannot read the object locks: %s", c.Where, err)
+	}
+	unlocked := triage.Unlocked
+	if c.examined != nil { // this host ships there
+		unlocked.Next = fault.Stepf("%s\n%s", triage.LocksDue.Next, unlocked.Next)
+	}
+	switch l, sets := c.locks, c.locks.Days != 0; {
+	case sets && l.Failure != "":
 		a.Add(triage.LocksDue, c.Where, "%s: not all object locks were extended: %s", c.Where, l.Failure)
-	case l.Done.Since.IsZero():
+	case sets && l.Done.Since.IsZero():
 		a.Add(triage.LocksDue, c.Where, "%s: not all object locks are set yet", c.Where)
-	case a.now.After(l.Done.Since.AddDate(0, 0, l.Days)):
+	case sets && a.now.After(l.Done.Since.AddDate(0, 0, l.Days)):
 		a.Add(triage.LocksDue, c.Where, "%s: the object locks were last extended at %s, more than %s ago", c.Where,
 			fault.Time(l.Done.Since.Truncate(time.Second)), fault.Count(l.Days, "day"))
+	case c.lock.isDue && c.lock.Until.IsZero():
+		a.Add(unlocked, c.Where, "%s: %s has no object lock", c.Where, c.lock.File)
+	case c.lock.isDue:
+		a.Add(unlocked, c.Where, "%s: the object lock of %s ends at %s", c.Where, c.lock.File,
+			fault.Time(c.lock.Until))
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/triage"
 )
@@ -26,10 +28,43 @@ func (a *assessment) assessEvidence(c Copy) {
 	audit, verify := triage.Unexamined(a.auditCommand()), triage.Unexamined(fault.Run("verify"))
 	if failure := e.present.Failure; failure != "" {
 		a.Add(audit, c.Where, "%s: the last audit has failed: %s", c.Where, failure)
+	} else if a.isOverdue(a.limits.Audited, c.Complete, e.auditedAt()) {
+		a.Add(audit, c.Where, "%s has not been found complete %s", c.Where, sinceOrYet(c.Complete))
 	}
 	if failure := e.intact.Failure; failure != "" {
 		a.Add(verify, c.Where, "%s: the last verification has failed: %s", c.Where, failure)
+	} else if a.isOverdue(a.limits.CopyVerified, c.Verified, c.PartlyVerified, a.lastVerifyTurn(c)) {
+		a.Add(verify, c.Where, "%s has not been verified %s", c.Where, sinceOrYet(c.Verified))
 	}
+}
+
+// isOverdue reports whether this host has been the master for longer than a limit, and none of the times is within it.
+func (a *assessment) isOverdue(limit time.Duration, times ...time.Time) bool {
+	isRecent := func(t time.Time) bool { return a.now.Sub(t) <= limit && !repository.IsAhead(t, a.now) }
+	return limit != 0 && a.Data != "" && !isRecent(a.masterSince) && !slices.ContainsFunc(times, isRecent)
+}
+
+// auditedAt returns the time of an audit that is running, or whose fault is a finding. No further one would help.
+func (e *examinations) auditedAt() time.Time {
+	if e.present.Reported != "" {
+		return e.present.Tried
+	}
+	return e.present.Round.Began
+}
+
+// lastVerifyTurn returns when verify last made progress. The round of a large copy takes longer than any useful limit.
+func (s Status) lastVerifyTurn(c Copy) time.Time {
+	if c.Where == s.Copies[0].Where {
+		return s.Run(hints.Verifications).Began
+	}
+	return c.examined.intact.Tried
+}
+
+func sinceOrYet(t time.Time) string {
+	if t.IsZero() {
+		return "yet"
+	}
+	return "since " + fault.Time(t.Truncate(time.Second))
 }
 
 // auditCommand returns the command that audits all copies.

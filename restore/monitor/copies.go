@@ -52,8 +52,18 @@ type Copy struct {
 	Unknown bool      `json:"is_unknown"` // it could not be read
 	// BlobsOut: the last backup has left out the blobs that Data.fs names.
 	BlobsOut bool `json:"lacks_new_blobs"`
-	// Verified is the time since which this host has read all that a local repository had then, without a fault.
+	// Verified is the time since which this host has read all that a repository had then, without a fault.
 	Verified time.Time `json:"verified_since,omitzero"`
+	// PartlyVerified is the same for a verification with writer.key, which cannot read deltas and blobs.
+	PartlyVerified time.Time `json:"partly_verified_since,omitzero"`
+	// Complete is when the last audit began that has found every file which a recovery needs.
+	Complete time.Time `json:"complete_since,omitzero"`
+	// Healed is when files were last put back from another copy, within the last 30 days.
+	Healed time.Time `json:"healed_at,omitzero"`
+	// IsEncrypted and IsLocked are nil if they are not known. LockedUntil is when the first of a sample of locks ends.
+	IsEncrypted *bool     `json:"is_encrypted,omitempty"`
+	IsLocked    *bool     `json:"is_locked,omitempty"`
+	LockedUntil time.Time `json:"locked_until,omitzero"`
 
 	place    backend.Source // nil: it is a standby
 	followed bool           // by this node, whose condition shows whether a file is missing that it needs
@@ -71,6 +81,7 @@ type Copy struct {
 	reports   string              // the fault of a standby that is current
 	newest    repository.Boundary // that it has
 	locks     hints.Locks         // that this host sets there
+	lock      lockSample          // as read from the bucket
 	step      fault.Step          // Next with its commands
 	cause     string              // of the Problem, if a record or the recorded condition has it in other words
 	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for
@@ -196,6 +207,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		s.addCopy(ctx, c, p, i == 0, host)
 	}
 	s.readEvidence(ctx, places)
+	s.readMasterSince(ctx)
 	return nil
 }
 
@@ -377,6 +389,7 @@ func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 			return err
 		}
 		_, c.hasDamage = full.Data.GoodChain()
+		c.readProtection(ctx, p.Source, full, newest)
 	}
 	if p.Local != "" {
 		if err := hints.CheckSample(ctx, backend.Dir(p.Local), newest); err != nil {

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"zodbrepl/internal/fault"
@@ -75,4 +76,44 @@ func (s Status) Unapplied() string {
 		return "1 entry is not applied"
 	}
 	return fmt.Sprintf("%d entries are not applied", s.Pending)
+}
+
+// Evidence says how far a copy reaches unless it has everything, when this host has found it good, and how it is
+// protected. Without withVerified it leaves the time in Verified to the caller.
+func (c Copy) Evidence(now time.Time, withVerified bool) string {
+	var texts []string
+	add := func(applies bool, text string) {
+		if applies {
+			texts = append(texts, text)
+		}
+	}
+	ago := func(t time.Time) string { return units.Duration(max(now.Sub(t), 0)) + " ago" }
+	add(c.LastTID != 0 && (c.Problem != "" || !c.Since.IsZero()),
+		"reaches "+fault.Time(c.LastTID.Time().Truncate(time.Second)))
+	add(!c.Complete.IsZero(), "found complete "+ago(c.Complete))
+	add(c.Complete.IsZero() && c.examined != nil, "never found complete")
+	add(!c.Verified.IsZero() && withVerified, "verified "+ago(c.Verified))
+	add(c.isNeverVerified(), "last verification: never") // a script may search for "verified"
+	add(!c.PartlyVerified.IsZero(), "read "+ago(c.PartlyVerified)+" except deltas and blobs, which need recovery.key")
+	if e := c.examined; e != nil {
+		add(!e.intact.Round.Began.IsZero(), "verify continues a round that began "+ago(e.intact.Round.Began))
+	}
+	add(!c.Healed.IsZero(), "healed "+ago(c.Healed))
+	if c.IsEncrypted != nil {
+		add(*c.IsEncrypted, "encrypted, "+c.describeLock())
+		add(!*c.IsEncrypted, "not encrypted, "+c.describeLock())
+	}
+	return strings.Join(texts, "; ")
+}
+
+func (c Copy) describeLock() string {
+	switch {
+	case c.lock.IsDenied:
+		return "locks not known: this account may not read them"
+	case c.IsLocked == nil:
+		return "locks not known"
+	case *c.IsLocked:
+		return "locked until " + fault.Time(c.LockedUntil)
+	}
+	return "not locked"
 }

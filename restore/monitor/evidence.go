@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/evidence"
 )
@@ -30,5 +32,32 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		e := &examinations{present: of.Read(ctx, evidence.Present), intact: of.Read(ctx, evidence.Intact),
 			healings: of.Healings(ctx, now), healingsPath: of.HealingsPath()}
 		c.examined = e
+		c.Complete = e.present.Since.UTC()
+		switch since := e.intact.Since.UTC(); {
+		case i == 0, !since.After(c.Verified): // measure has read the hints of a local repository
+		case e.intact.IsPartial:
+			c.PartlyVerified = since
+		default:
+			c.Verified = since
+		}
+		if n := len(e.healings); n > 0 {
+			c.Healed = e.healings[n-1].At.UTC()
+		}
 	}
+}
+
+// readMasterSince finds when the epoch of a master began. No examination was its duty before.
+func (s *Status) readMasterSince(ctx context.Context) {
+	if s.Promotion != nil {
+		s.masterSince = s.Promotion.Time
+	} else if len(s.Copies) > 0 && s.Copies[0].examined != nil {
+		if first, err := repository.ReadLog(s.Copies[0].place).Read(ctx, history.Name{Epoch: s.Epoch}); err == nil {
+			s.masterSince = first.Created
+		}
+	}
+}
+
+// isNeverVerified reports whether this host would have the record of a verification, and has none.
+func (c Copy) isNeverVerified() bool {
+	return c.examined != nil && c.Verified.IsZero() && c.PartlyVerified.IsZero()
 }

@@ -2,11 +2,15 @@ package monitor_test
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
@@ -43,4 +47,78 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 	s, err := readStatus(t, monitor.StatusOptions{Places: []monitor.Place{{Source: p.Repo, Local: string(p.Repo)}}})
 	require.NoError(t, err)
 	requireWarning(t, s.Check(monitor.Limits{}, time.Now()), "run zodbrepl backup,")
+}
+
+func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
+	p, ctx := restoretest.Following(t), t.Context()
+	const day = 24 * time.Hour
+	limits := monitor.Limits{Audited: 3 * day, CopyVerified: 30 * day}
+	first, err := repository.ReadLog(p.Repo).Read(ctx, history.Name{Epoch: 1})
+	require.NoError(t, err)
+	s, _ := checkMaster(t, p, 0)
+	require.Empty(t, s.Check(limits, first.Created.Add(2*day)).Findings, "a new site")
+	require.Len(t, s.Check(limits, first.Created.Add(4*day)).Findings, 2)
+	require.Len(t, s.Check(limits, first.Created.Add(31*day)).Findings, 4)
+
+	now := time.Now().Add(100 * day).UTC().Truncate(time.Second)
+	t.Setenv("ZODBREPL_NOW", now.Format(time.RFC3339))
+	type record = evidence.Record
+	recent, old := now.Add(-2*day), now.Add(-60*day)
+	good, target := record{Since: recent}, evidence.Of{Repository: p.Repo, Copy: p.Shipped.String()}
+	require.NoError(t, evidence.Of{Repository: p.Repo, Copy: p.Repo.String()}.Write(ctx, evidence.Present, good))
+	_, err = verify.Repository(ctx, p.Repo, verify.Options{Local: p.Repo, MaxTime: time.Hour})
+	require.NoError(t, err)
+	for name, c := range map[string]struct {
+		present, intact record
+		shown, warning  string
+		isWell          bool
+	}{
+		"recent": {good, good,
+			"found complete 2 days ago; verified 2 days ago; not encrypted, not locked", "", true},
+		"never audited":     {record{}, good, "never found complete", "complete yet run zodbrepl ship", false},
+		"never verified":    {good, record{}, "verification: never", "verified yet run zodbrepl verify", false},
+		"verified long ago": {good, record{Since: old, Tried: old}, "; verified", "verified since", false},
+		"writer.key": {good, record{Since: recent, IsPartial: true},
+			"ago; read 2 days ago except deltas", "", true},
+		"an audit is running": {record{Round: evidence.Round{Began: now}}, good, "never found complete", "", true},
+		"an audit never ends": {record{Since: old, Tried: now, Round: evidence.Round{Began: old}}, good,
+			"found complete", "complete since", false},
+		"a finding was accepted": {record{Since: old, Tried: now, Reported: "x"}, good, "found complete", "", true},
+		"a long round advances": {good, record{Tried: recent, Round: evidence.Round{Began: old}},
+			"verification: never; verify continues", "", false},
+		"a long round has ended": {good, record{Since: old, Tried: recent}, "; verified", "", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.NoError(t, target.Write(ctx, evidence.Present, c.present))
+			require.NoError(t, target.Write(ctx, evidence.Intact, c.intact))
+			s, _ := checkMaster(t, p, 0)
+			require.Empty(t, s.Check(monitor.Limits{Verified: day}, now).Findings, "that limit judges no target")
+			v := s.Check(limits, now)
+			if c.warning == "" {
+				require.Empty(t, v.Findings)
+			} else {
+				requireWarning(t, v, c.warning)
+			}
+			page, err := monitor.Page("", monitor.Sites{Databases: []monitor.Site{{Status: &s, Verdict: v}}}, now)
+			require.NoError(t, err)
+			require.Contains(t, string(page), c.shown)
+			require.Equal(t, c.isWell, strings.Contains(string(page), "All is well"))
+			verified := checkedMetrics("", s, v)["zodbrepl_copy_verified_timestamp_seconds"]
+			require.Equal(t, !c.intact.IsPartial && !c.intact.Since.IsZero(), len(verified) == 2)
+		})
+	}
+}
+
+func TestEvidenceIsNotOverdueOnANewlyPromotedMaster(t *testing.T) {
+	p := restoretest.Following(t)
+	p.Forward(1000 * time.Hour)
+	_, err := p.Promote()
+	require.NoError(t, err)
+	p.MustBackupInto(p.Shipped)
+	s, err := readStatus(t, monitor.StatusOptions{Data: p.Data,
+		Places: []monitor.Place{{Source: p.Shipped, Local: string(p.Shipped)}}})
+	require.NoError(t, err)
+	limits := monitor.Limits{CopyVerified: time.Hour}
+	require.Empty(t, s.Check(limits, s.Promotion.Time.Add(time.Hour)).Findings)
+	requireWarning(t, s.Check(limits, s.Promotion.Time.Add(2*time.Hour)), "has not been verified yet")
 }

@@ -47,6 +47,11 @@ var metrics = []struct{ name, help string }{
 	{"zodbrepl_copy_live", "1 if the live backup sends commits to a copy immediately, 0 if only in increments."},
 	{"zodbrepl_copy_delivery_seconds", "Time that the live backup took to deliver commits to a copy."},
 	{"zodbrepl_copy_verified_timestamp_seconds", "Start time of the last complete verification without errors."},
+	{"zodbrepl_copy_partly_verified_timestamp_seconds", "Start time of the last verification with only writer.key."},
+	{"zodbrepl_copy_complete_timestamp_seconds", "Start time of the last audit that found all files of a copy."},
+	{"zodbrepl_copy_healed_timestamp_seconds", "Time at which files of a copy were last put back, within 30 days."},
+	{"zodbrepl_copy_encrypted", "1 if a repository is encrypted, else 0."},
+	{"zodbrepl_copy_locked", "1 if a sample of the files of a repository has object locks, else 0."},
 	{"zodbrepl_healthy", "1 if GET /healthz of the watch returns 200, else 0."},
 	{"zodbrepl_applied_age_seconds", "Time since the standby applied an increment."},
 	{"zodbrepl_applied_increments_total", "Increments that this watch has applied."},
@@ -204,11 +209,24 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 		if c.Daily != nil {
 			set("zodbrepl_copy_daily_bytes", *c.Daily)
 		}
-		if !c.FullAt.IsZero() {
-			set("zodbrepl_copy_disk_full_timestamp_seconds", c.FullAt.Unix())
+		for name, t := range map[string]time.Time{
+			"zodbrepl_copy_disk_full_timestamp_seconds":       c.FullAt,
+			"zodbrepl_copy_verified_timestamp_seconds":        c.Verified,
+			"zodbrepl_copy_partly_verified_timestamp_seconds": c.PartlyVerified,
+			"zodbrepl_copy_complete_timestamp_seconds":        c.Complete,
+			"zodbrepl_copy_healed_timestamp_seconds":          c.Healed,
+		} {
+			if !t.IsZero() {
+				set(name, t.Unix())
+			}
 		}
-		if !c.Verified.IsZero() {
-			set("zodbrepl_copy_verified_timestamp_seconds", c.Verified.Unix())
+		for name, is := range map[string]*bool{
+			"zodbrepl_copy_encrypted": c.IsEncrypted,
+			"zodbrepl_copy_locked":    c.IsLocked,
+		} {
+			if is != nil {
+				set(name, map[bool]int64{true: 1}[*is])
+			}
 		}
 		if c.Full > 0 {
 			set("zodbrepl_copy_full_bytes", c.Full)

@@ -145,6 +145,7 @@ func TestEveryMetricIsKnownEverywhere(t *testing.T) {
 	s, v := checkMaster(t, p, 0)
 	daily := int64(1)
 	s.Copies[0].Daily, s.Copies[0].FullAt = &daily, time.Now()
+	s.Copies[1].Complete, s.Copies[1].PartlyVerified, s.Copies[1].Healed = time.Now(), time.Now(), time.Now()
 	s.Findings = make([]monitor.RecordedFinding, 1)
 	h := &monitor.Health{Clients: func() node.Clients { return node.Clients{} }}
 	st := p.State()

@@ -62,7 +62,8 @@ func (s Site) forPage(now time.Time) page.Database {
 	for _, c := range st.Copies {
 		shown := page.Copy{Kind: "repository", Where: c.Where, Has: st.Describe(c, "since "+at(c.Since).String(), now),
 			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero(),
-			IsStuck: c.Problem != "" || d.IsStandby && !st.Follows()}
+			IsStuck: c.Problem != "" || d.IsStandby && !st.Follows(), Evidence: c.Evidence(now, true)}
+		d.IsUnverified = d.IsUnverified || c.isNeverVerified()
 		if c.Standby {
 			shown.Kind = "standby"
 		}
@@ -160,7 +161,7 @@ func masterFacts(s Status, at func(time.Time) page.Moment) []page.Fact {
 		room.Detail = "the next full backup needs " + units.Bytes(own.Full)
 	}
 	if !own.Verified.IsZero() {
-		verified.Value, verified.Detail = at(own.Verified).Ago(), "all backups up to that time"
+		verified.Value, verified.Detail = at(own.Verified).Ago(), "the repository, without its targets"
 	}
 	return []page.Fact{safe, room, verified}
 }

@@ -15,13 +15,15 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/layers"
 )
 
 // recalled is a bucket during one reading of the status. Requests cost money there, and check runs every minute. So it
 // reads each small file once, and in a brief reading it answers from the memo of the last thorough one.
 type recalled struct {
 	backend.Source
-	file string // of the memo
+	file  string       // of the memo
+	locks layers.Locks // nil: the URL has no lock=
 
 	mu      sync.Mutex
 	memo    memo

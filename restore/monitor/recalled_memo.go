@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/strictjson"
 	"zodbrepl/restore/node"
 )
@@ -32,6 +33,7 @@ type memo struct {
 	Files   map[string][]byte   `json:"files"` // that never change
 	Blobs   []blob.ID           `json:"blob_sample,omitempty"`
 	BlobsOf history.Name        `json:"blob_sample_full,omitzero"`
+	Lock    lockSample          `json:"lock_sample,omitzero"`
 }
 
 const (
@@ -63,7 +65,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 		if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
 			return listOnce(src)
 		}
-		r := &recalled{Source: listOnce(src), failed: map[string]error{},
+		r := &recalled{Source: listOnce(src), locks: layers.LocksOf(src), failed: map[string]error{},
 			memo: memo{Where: src.String(), Lists: map[string][]string{}, Files: map[string][]byte{}}}
 		head, own := known(r)
 		if now, err := clock.Now(); err == nil && r.file != "" {
@@ -123,7 +125,7 @@ func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
 		return c, false
 	}
 	c = s.Copies[i]
-	return c, c.Problem == "" && c.isCounted() && (!c.followed || s.Follows())
+	return c, c.Problem == "" && c.isCounted() && !c.lock.hasFault() && (!c.followed || s.Follows())
 }
 
 // remember stores the memo of a thorough reading, or removes the last one. An account that may not write there lists

@@ -87,6 +87,8 @@ type Status struct {
 	blobs   string    // StatusOptions.Blobs
 	found   condition // Condition, unless that is the recorded one
 	rival   condition // reports the first of the Others
+
+	masterSince time.Time // zero: it is not known
 }
 
 // The roles of a Status without a state file. The log of its repository shows a master.

@@ -33,6 +33,9 @@ type Limits struct {
 	Drill time.Duration
 	// Verified is that of the verification of all that the master's own repository has; 0: none is needed.
 	Verified time.Duration
+	// Audited and CopyVerified are those of the audit and the verification of each repository and target of a master.
+	// Beyond them it is WARNING, and never more; 0: there is no limit.
+	Audited, CopyVerified time.Duration
 }
 
 // Finding is one thing that is wrong, and what to do about it.

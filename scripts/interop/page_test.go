@@ -32,7 +32,8 @@ func TestThePageInABrowser(t *testing.T) {
 		b.look(srv.URL, now.name, 1280, "dark")
 		site, text := now.sites.Databases[0], b.eval("document.body.textContent")
 		require.Equal(t, now.role, b.eval("document.querySelector('.role').firstChild.data.trim()"))
-		require.Equal(t, site.Level == monitor.OK, b.eval("document.querySelector('h1').textContent") == "All is well")
+		require.Equal(t, site.Level == monitor.OK && now.name != "normal", // its copies were never verified
+			b.eval("document.querySelector('h1').textContent") == "All is well")
 		require.Equal(t, site.Level == monitor.OK, b.eval("document.querySelectorAll('.who.OK, .copies:not(:has("+
 			":is(.WARNING, .CRITICAL, .UNKNOWN))) .OK').length > 0"), "green marks in the state %q", now.name)
 		require.Contains(t, text, site.Summary)
@@ -47,7 +48,7 @@ func TestThePageInABrowser(t *testing.T) {
 	headline := "document.querySelector('h1').textContent"
 	now = all[0]
 	b.open(srv.URL)
-	require.Equal(t, "All is well", b.eval(headline))
+	require.Equal(t, "No known problem, but a copy is unverified", b.eval(headline))
 	now = all[2]
 	require.Equal(t, "One thing to do now", b.eval("renew().then(() => "+headline+")"), "it is live")
 	require.Equal(t, true, b.eval("document.getElementById('lost').hidden"))
@@ -64,7 +65,7 @@ func TestThePageInABrowser(t *testing.T) {
 	icon := b.eval("document.querySelector('link').href")
 	srv.Close()
 	require.Equal(t, false, b.eval("renew().then(() => document.getElementById('lost').hidden)"), "it is old")
-	require.NotContains(t, b.eval("document.title + '\\n' + document.body.innerText"), "All is well")
+	require.NotContains(t, b.eval("document.title + '\\n' + document.body.innerText"), "No known problem")
 	require.NotEqual(t, icon, b.eval("document.querySelector('link').href"))
 	require.Equal(t, false, b.eval("[...document.querySelectorAll('.mark')].some("+
 		"m => m.checkVisibility({visibilityProperty: true}))"), "no mark is green")

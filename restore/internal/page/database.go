@@ -22,6 +22,8 @@ type Database struct {
 	Notes       []string
 	Read        time.Time // when the status was read
 	IsOld       bool      // it could not be refreshed
+	// IsUnverified: the bytes of a copy were never verified.
+	IsUnverified bool
 
 	Past         *Past   // nil: it is not read yet
 	Late         []Delay // times in which a standby lacked something
@@ -44,6 +46,7 @@ type Fact struct {
 // Copy is a repository or a standby.
 type Copy struct {
 	Kind, Where, Has, Detail string
+	Evidence                 string
 	IsBehind                 bool
 	IsStuck                  bool // nothing arrives there, or from there
 }

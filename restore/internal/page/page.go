@@ -140,6 +140,8 @@ func (all page) headline() string {
 	switch {
 	case len(all.Sites) == 0:
 		return "There is no database"
+	case all.Level == triage.OK && slices.ContainsFunc(all.Sites, func(s siteView) bool { return s.IsUnverified }):
+		return "No known problem, but a copy is unverified"
 	case all.Level == triage.OK:
 		return "All is well"
 	case all.Level == triage.Unknown:
