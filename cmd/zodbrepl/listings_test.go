@@ -80,7 +80,9 @@ func countListings(events *os.File, last int, counts map[int]*int) error {
 // what the commands need today. status reads the first names, to find out whether the file system answers.
 func TestHowOftenACommandListsARepositoryDoesNotDependOnItsIncrements(t *testing.T) {
 	bounds := map[string]listed{
-		"ship": {3, 3}, "ship, in its repository": {0, 0}, "ship, nothing new": {0, 0},
+		"ship": {4, 4}, // with the first audit
+
+		"ship, in its repository": {0, 0}, "ship, nothing new": {0, 0},
 		"list": {1, 1}, "log": {0, 1}, "verify": {1, 1}, "recover": {1, 1}, "status": {1, 2}, "rejoin": {0, 1},
 		"watch": {0, 1}, "watch, nothing new": {0, 1},
 		"promote": {0, 6}, "promote, all applied": {0, 3}, "promote again": {0, 2},

@@ -43,6 +43,7 @@ func TestATargetOnAnotherHostIsPrunedOnceADay(t *testing.T) {
 	day := func(days int) {
 		p.clock = p.clock.AddDate(0, 0, days)
 		t.Setenv("ZODBREPL_NOW", p.clock.Format(time.RFC3339))
+		ship() // the audit of that day
 	}
 	chains := func() int {
 		fulls, err := filepath.Glob(filepath.Join(p.server.Dir, "*.fsz"))

@@ -154,7 +154,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 // Call Past first. It leaves out a .dat that cannot be read.
 func (r *Repository) ListedOnly(ctx context.Context) (incs []Increment) {
 	for _, name := range r.names {
-		if isDatName(name) {
+		if isDatName(name) && !r.IsAbridged(StampOf(name)) { // such a chain has all its entries
 			lines, _, _ := r.Dat(ctx, StampOf(name))
 			if slices.ContainsFunc(lines, func(l DatLine) bool { return r.Has(l.File) }) { // else a run died
 				incs = append(incs, r.listed(lines)...)

@@ -93,10 +93,10 @@ func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {
 
 // lock keeps other runs of this host from the same work on the copy.
 func (r *run) lock(ctx context.Context, work string) (*backend.Lock, error) {
-	if err := r.Repository.MakeDir(ctx, "hints/"+evidence.Dir); err != nil {
+	if err := r.Repository.MakeDir(ctx, evidence.Dir); err != nil {
 		return nil, err
 	}
-	return backend.LockFile(r.of.Store().Path(r.of.File(work+".lock")), "the audit of "+r.Place.String())
+	return backend.LockFile(r.Repository.Path(r.of.File(work+".lock")), "the audit of "+r.Place.String())
 }
 
 // do runs a turn, and records its result. The findings come before the record, which ends the round.

@@ -57,7 +57,7 @@ func TestEachLostFileIsPutBackKeptAndReportedOnce(t *testing.T) {
 				require.Equal(t, 1, res.Healed, what)
 				require.Equal(t, good, s.files(c, needed), what)
 				require.Equal(t, harmed, slices.Collect(maps.Values(s.files(c, "^damaged/"))), what)
-				require.Equal(t, 1, strings.Count(s.warnings.String(), "\n"), what)
+				require.Equal(t, 1, strings.Count(s.warnings.String(), "\n"), what+"\n"+s.warnings.String())
 				require.NoError(t, os.RemoveAll(c.Place.String()+"/damaged"))
 				s.warnings.Reset()
 			}

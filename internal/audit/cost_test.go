@@ -62,6 +62,7 @@ func (s *site) listBlobs(count int) {
 func TestTheAuditOfManyBlobsTakesFewRequests(t *testing.T) {
 	s := newSite(t)
 	s.listBlobs(200_000)
+	s.wait(0)
 	turns, round := 0, int64(0)
 	for range audit.Period / time.Minute {
 		require.NoError(t, s.turn(s.target).Damage)

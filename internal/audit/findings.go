@@ -50,7 +50,7 @@ func (r *run) damage() error {
 	switch {
 	case r.obstacle != nil:
 		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
-	case count > 0 && !errors.Is(cause, layers.ErrFrozen):
+	case (count > 0 || len(r.Copies) < 2) && !errors.Is(cause, layers.ErrFrozen):
 		text, next = text+"; no other copy has it", heal.WithoutCopy(first)
 	}
 	kind := fault.Corrupt

@@ -32,23 +32,23 @@ func (m memos) name(last history.Ref) string {
 
 func (m memos) read(ctx context.Context, last history.Ref) (p part, ok bool) {
 	name := m.name(last)
-	ok = !m.isOff && load(ctx, m.Store(), name, &p) == nil
+	ok = !m.isOff && load(ctx, m.Repository, name, &p) == nil
 	return p, ok
 }
 
 func (m memos) write(ctx context.Context, last history.Ref, p part) {
 	if !m.isOff {
-		_ = save(ctx, m.Store(), m.name(last), p)
+		_ = save(ctx, m.Repository, m.name(last), p)
 	}
 }
 
 // sweep removes those of the chains that are gone.
 func (m memos) sweep(ctx context.Context) {
-	entries, _ := m.Store().List(ctx, evidence.Dir)
+	entries, _ := m.Repository.List(ctx, evidence.Dir)
 	prefix := m.File(memoExt)
 	for _, e := range entries {
 		if name := evidence.Dir + "/" + e.Name(); strings.HasPrefix(name, prefix) && !m.used[name] {
-			_ = m.Store().Remove(ctx, name)
+			_ = m.Repository.Remove(ctx, name)
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (b sizedBlob) name() string {
 
 func (r *run) turn(ctx context.Context) (err error) {
 	rec, file, inv := &r.record, r.of.File("blobs"), new(inventory)
-	isNew := r.now.Sub(rec.Round.Began) >= Period || load(ctx, r.of.Store(), file, inv) != nil ||
+	isNew := r.now.Sub(rec.Round.Began) >= Period || load(ctx, r.Repository, file, inv) != nil ||
 		!inv.Began.Equal(rec.Round.Began)
 	if isNew {
 		rec.Round = evidence.Round{}
@@ -124,7 +124,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	}
 	rec.Round.Began, rec.Round.Cursor = inv.Began, strconv.Itoa(to)
 	if r.IsComplete = to == blobDirs; !r.IsComplete && isNew {
-		return save(ctx, r.of.Store(), file, inv)
+		return save(ctx, r.Repository, file, inv)
 	} else if !r.IsComplete {
 		return nil
 	}
@@ -134,7 +134,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	if isNew {
 		return nil
 	}
-	return r.of.Store().Remove(ctx, file)
+	return r.Repository.Remove(ctx, file)
 }
 
 // begin examines all but the blobs.

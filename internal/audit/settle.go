@@ -26,6 +26,16 @@ const (
 // settle surveys the copy until each doubt is resolved, and returns the last survey. A file is in doubt after one
 // survey, and is judged if the next one still needs it.
 func (r *run) settle(ctx context.Context) (*survey, error) {
+	type marked interface {
+		MendMarker(context.Context) (string, error)
+	}
+	if bucket, ok := layers.Storage(r.Place).(marked); ok && r.MayWrite {
+		if name, err := bucket.MendMarker(ctx); err != nil {
+			return nil, err
+		} else if name != "" {
+			r.restored(name)
+		}
+	}
 	for round := range maxSurveys {
 		var needed []heal.File
 		doubts, healed := len(r.doubts), r.Healed
@@ -155,6 +165,8 @@ func (r *run) hinder(err error) {
 	}
 	next := fault.Stepf("restore it from another copy: %s", repair)
 	switch advice := fault.Advice(err); {
+	case len(r.Copies) < 2:
+		next = advice
 	case errors.Is(err, backend.ErrSealed):
 	case errors.Is(err, fs.ErrPermission):
 		next = fault.Stepf("with an account that may read the other copies and overwrite files in this one: %s", repair)

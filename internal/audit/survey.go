@@ -50,7 +50,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		return nil, err
 	}
 	switch c, err := catalog.Open(ctx, s.listed); {
-	case heal.IsLost(err):
+	case heal.IsLost(err), errors.Is(err, fault.Diverged):
 		s.problems = []repository.Problem{{File: history.Dir, Err: err}}
 		return s, nil
 	case err != nil:

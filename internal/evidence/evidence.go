@@ -1,7 +1,7 @@
 // Package evidence is this host's record of what was found good in each copy of a site. A finding says that something
 // is bad, and its absence proves nothing.
 //
-// The records are in hints/audit of the master's repository. One that is lost or damaged means "never examined".
+// The records are in hints/ of the master's repository. One that is lost or damaged means "never examined".
 package evidence
 
 import (
@@ -28,8 +28,8 @@ const (
 	Intact  Depth = "intact"  // the hashes of the stored bytes
 )
 
-// Dir is the directory of the records in the Store.
-const Dir = "audit"
+// Dir is the directory of the records in the repository.
+const Dir = "hints"
 
 // RepeatWindow is the time within which a second healing of a copy counts as repeated damage.
 const RepeatWindow = 30 * 24 * time.Hour
@@ -74,14 +74,11 @@ type Of struct {
 	Copy       string      // as its place names itself, with any key and options
 }
 
-// Store returns the place that has Dir.
-func (o Of) Store() backend.Dir { return backend.Dir(o.Repository.Path("hints")) }
-
-// File returns the name in the Store of a file about the copy. Hosts that share a repository have different ones.
+// File returns the name in the repository of a file about the copy. Hosts that share it have different ones.
 func (o Of) File(ext string) string {
 	host, _ := nodename.Get() // without a name no backup runs
 	id := sha256.Sum256([]byte(host + "\n" + identity(o.Copy)))
-	return fmt.Sprintf("%s/%x.%s", Dir, id[:8], ext)
+	return fmt.Sprintf("%s/audit-%x.%s", Dir, id[:8], ext)
 }
 
 // identity is the same for a copy with whichever key, account and lock.
@@ -115,7 +112,7 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 const healedExt = "healed"
 
 // HealingsPath returns the file that a person removes to acknowledge repeated damage.
-func (o Of) HealingsPath() string { return o.Store().Path(o.File(healedExt)) }
+func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
 
 // Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage.
 func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
@@ -140,7 +137,7 @@ func (o Of) AddHealing(ctx context.Context, h Healing, since time.Time) (isNew b
 
 func read[T any](ctx context.Context, o Of, ext string) (none T) {
 	var v T
-	if b, err := backend.ReadSmall(ctx, o.Store(), o.File(ext), 1<<20); err != nil || json.Unmarshal(b, &v) != nil {
+	if b, err := backend.ReadSmall(ctx, o.Repository, o.File(ext), 1<<20); err != nil || json.Unmarshal(b, &v) != nil {
 		return none
 	}
 	return v
@@ -151,5 +148,5 @@ func (o Of) write(ctx context.Context, ext string, v any) error {
 	if err != nil {
 		return err
 	}
-	return backend.WriteFile(ctx, o.Store(), o.File(ext), append(b, '\n'))
+	return backend.WriteFile(ctx, o.Repository, o.File(ext), append(b, '\n'))
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -18,6 +19,9 @@ import (
 // Entries repairs the log from its end to its beginning: each entry has the hash of the one before it.
 func (r *Run) Entries(ctx context.Context) error {
 	listing, err := repository.ReadLog(r.Place).Listing(ctx)
+	if err == nil && len(listing.Entries) > 0 {
+		err = r.zeros(ctx, listing.Entries)
+	}
 	if err == nil {
 		err = r.listedEntries(ctx, listing)
 	}
@@ -26,6 +30,47 @@ func (r *Run) Entries(ctx context.Context) error {
 	}
 	return cmp.Or(err, r.unread)
 }
+
+// zeros repairs the entries that begin the epochs. They stay when the entries with their hashes are pruned. So those of
+// From count if both logs have one later entry in common, and a valid one gives way only to the hash in a hint.
+func (r *Run) zeros(ctx context.Context, names []history.Name) error {
+	var zeros history.Zeros
+	isKnown := func(ref history.Ref) bool {
+		return slices.ContainsFunc([]backend.Source{r.Place, r.From}, func(src backend.Source) bool {
+			return slices.ContainsFunc(history.Sight{Epochs: hints.Own(ctx, src).Log.Epochs}.Line().Turns,
+				func(t history.Turn) bool { return t.Zero == ref })
+		})
+	}
+	for _, name := range slices.Backward(names[max(0, len(names)-lagging):]) {
+		other, err := readEntry(ctx, r.From, name)
+		if err != nil && !IsLost(err) {
+			return err
+		}
+		if own, damage := readEntry(ctx, r.Place, name); err == nil && damage == nil && own.Ref() == other.Ref() {
+			log := repository.ReadLog(r.From)
+			_, _ = log.Read(ctx, name)             // from now on it refuses another lineage
+			zeros, _ = log.Zeros(ctx, other.Ref()) // the damage of From is not this run's
+			break
+		}
+	}
+	for _, zero := range zeros {
+		if !slices.ContainsFunc(names, func(n history.Name) bool { return n.Epoch == zero.Epoch }) {
+			continue
+		}
+		var own history.Record
+		damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.view, zero.Name); return err })
+		_, isVouched := slices.BinarySearchFunc(names, zero.Next(), history.Name.Compare)
+		if !isVouched && (IsLost(damage) || damage == nil && own.Ref() != zero.Ref() && isKnown(zero.Ref())) {
+			if _, err := r.vouchedEntry(ctx, zero.Ref()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// lagging is by how many entries From may lag for zeros.
+const lagging = 100
 
 // lostEnd restores the entries after the last one, if this host has recorded that it published them. It adds no others,
 // since only history.Judge decides whose history continues there.
@@ -154,7 +199,7 @@ func (r *Run) hasData(ctx context.Context, entry history.Record) bool {
 // that it names is here. It returns the entry, or the zero Record.
 func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record, error) {
 	var own history.Record
-	damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.Place, name); return err })
+	damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.view, name); return err })
 	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
 		return own, nil
 	}

@@ -111,11 +111,11 @@ func (s Status) isCondition(c Copy) bool {
 }
 
 // fail makes an error the problem of a copy.
-func (c *Copy) fail(err error) { c.setProblem(fault.Line(err), fault.NextStep(err)) }
+func (c *Copy) fail(err error) { c.setProblem(fault.Line(err), fault.InRepository(err, c.Where)) }
 
 // setUnreadable makes an error the reason why a copy is not known. next is for an error without a next step.
 func (c *Copy) setUnreadable(err error, next fault.Step) {
-	c.setProblem(fault.Line(err), cmp.Or(fault.NextStep(err), next))
+	c.setProblem(fault.Line(err), cmp.Or(fault.InRepository(err, c.Where), next))
 	c.Unknown = true
 }
 

@@ -89,6 +89,9 @@ func (s *Status) explain(ctx context.Context, src backend.Source, log *history.L
 		}
 		c := conditionOf(err)
 		if v.Rule == history.Unreadable {
+			if fault.IsDamage(v.Err) {
+				c.step = cmp.Or(fault.InRepository(v.Err, src.String()), fault.FromCopy(src.String()))
+			}
 			next = fault.Stepf("%s\nif that repository is lost, give the repository that this host backs up to "+
 				"with --from", c.step)
 		} else if next == v.NextStep() {

@@ -121,6 +121,21 @@ func ifDamaged(err error) fault.Step {
 		fault.Run("verify", "--data", "DATA.FS", "-r", "REPOSITORY"))
 }
 
+// ifLost returns a line of the next step for a missing Data.fs that this host has backed up.
+func ifLost(o StatusOptions, err error) (none fault.Step) {
+	if len(o.Places) == 0 || o.Places[0].Local == "" || !errors.Is(err, fs.ErrNotExist) {
+		return none
+	}
+	if _, ok := hints.Backups.LastSuccess(backend.Dir(o.Places[0].Local)); !ok {
+		return none
+	}
+	again := fault.Run("recover", "-r", o.Places[0].Source, "-o", o.Data)
+	if o.Blobs != "" {
+		again = again.With("--blobs", o.Blobs)
+	}
+	return fault.Stepf("if the file is lost, recover it: %s\n", again)
+}
+
 func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 	s = Status{Data: o.Data, Role: roleNone, blobs: o.Blobs}
 	if o.Data == "" {
@@ -152,7 +167,7 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		return s, cmp.Or(unmounted, error(fault.New(nil, "neither a Data.fs nor a state file").
 			Because(err).
 			Remedy("check the path of Data.fs (--data, or data in the configuration), and that its disk is mounted\n"+
-				"%sonly on a new standby, start %s", ifDamaged(err), fault.Run("watch"))))
+				"%s%sonly on a new standby, start %s", ifDamaged(err), ifLost(o, err), fault.Run("watch"))))
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
 		return s, err
 	}

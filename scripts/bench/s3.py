@@ -174,7 +174,7 @@ class Rows:
         self.run(*ship, "--begin")
         self.run("cp", "-al", f"{self.repository}/blobs", self.store.objects)
         self.run(*ship)
-        records = glob.glob(f"{self.repository}/hints/audit/*.present")
+        records = glob.glob(f"{self.repository}/hints/audit-*.present")
 
         def make_due() -> None:
             for record in records:

@@ -53,7 +53,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/continuity/revisions", "filestorage"},
 	{"internal/steady", "internal/fault"},
 	{"internal/heal", "internal/... incremental/backend incremental/blob incremental/codec incremental/history " +
-		"incremental/repository"},
+		"incremental/hints incremental/repository"},
 	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/repository"},
 	{"internal/layers", "incremental/backend"},

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -157,6 +159,24 @@ func (b *Bucket) readMarker(ctx context.Context) (m marker, err error) {
 	return m, nil
 }
 
+// MendMarker writes the marker of a repository anew if it is damaged or cannot be read in its storage class, and then
+// returns its name.
+func (b *Bucket) MendMarker(ctx context.Context) (name string, _ error) {
+	_, damage := b.check(ctx)
+	if !errors.Is(damage, fault.Corrupt) && !errors.Is(damage, layers.ErrFrozen) || b.isPast() {
+		return "", damage
+	}
+	if has, err := b.hasLog(ctx); !has || errors.Is(damage, fault.LaterFormat) {
+		return "", cmp.Or(err, damage)
+	}
+	return markerName, b.overwrite(ctx, markerName, marker{Format, b.at.archive}.content())
+}
+
+func (m marker) content() *payload {
+	text, _ := json.Marshal(m) // it cannot fail
+	return inMemory(append(text, '\n'))
+}
+
 // beginWrite must precede each write. It gives an unused prefix its marker. An exclusive write also needs the marker
 // and the URL to agree on whether this is an archive.
 func (b *Bucket) beginWrite(ctx context.Context, exclusive bool) error {
@@ -186,8 +206,7 @@ func (b *Bucket) beginWrite(ctx context.Context, exclusive bool) error {
 // person chooses archive=yes after a failed probe, which has left a marker.
 func (b *Bucket) writeMarker(ctx context.Context) (marker, error) {
 	m := marker{Format: Format, Archive: b.at.archive}
-	text, _ := json.Marshal(m) // it cannot fail
-	content := inMemory(append(text, '\n'))
+	content := m.content()
 	if !m.Archive {
 		err := b.create(ctx, markerName, content)
 		if errors.Is(err, backend.ErrExists) {
