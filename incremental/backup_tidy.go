@@ -250,7 +250,7 @@ func (t *tidying) lostFile(reason string) string {
 // protects Data.fs again, but the recovery points of that chain stay lost.
 func (t *tidying) recordLostFile(ctx context.Context) {
 	if t.broken != "" && t.broken == t.missing && !t.isChainElsewhere(ctx) {
-		t.dir.Found(ctx, finding.DamagedRepository, finding.Broad, t.Repository.String(),
+		t.dir.Found(ctx, finding.DamagedRepository, finding.Recent, t.Repository.String(),
 			fault.New(fault.Gap, "%s", t.broken).Remedy("for the damaged files and their repair: %s",
 				fault.Run("verify", "-r", t.Repository, "--quick")))
 	}

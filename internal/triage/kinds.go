@@ -88,7 +88,7 @@ var recorded = map[string]Kind{
 	"lost-transactions":      {Level: Critical},
 	"replaced-under-server":  {Level: Critical},
 	"abandoned-transactions": {Level: Critical},
-	"damaged-repository":     cleared(Critical, fault.Command{}, verify, verify),
+	"damaged-repository":     cleared(Critical, verify.With("--quick"), verify, verify),
 	"damaged-blobs":          cleared(Critical, verifyBlobs.With("--quick"), verifyBlobs.With("--quick"), verifyBlobs),
 	"misnamed-blob":          {Level: Critical},
 	"damaged-chain":          {Level: Critical},

@@ -52,9 +52,14 @@ func (c *Copier) Examine(ctx context.Context, done Backup) {
 func (c *Copier) lookAtStore(ctx context.Context, last history.Record) {
 	c.Found(ctx, finding.UnsavedBlobs, finding.Recent, c.Directory, nil)
 	var err error
-	if c.Hint.Sample.Covers(last) {
+	if store := absolute(c.Repository.Path("blobs")); c.Hint.Sample.Covers(last) {
 		err = c.Hint.Sample.Check(c.Repository, last)
-		c.Found(ctx, finding.DamagedRepository, finding.Recent, c.Repository.String(), err)
+		// A sample shows nothing about other files, so it neither replaces nor clears a finding about those.
+		if !slices.ContainsFunc(c.Findings.All(), func(f finding.Finding) bool {
+			return f.Kind == finding.DamagedRepository && f.Depth == finding.Recent && f.Subject != store
+		}) {
+			c.Found(ctx, finding.DamagedRepository, finding.Recent, store, err)
+		}
 	}
 	why := ""
 	if err != nil {
