@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/continuity"
 )
 
 // Backup writes what was committed to Data.fs since the last increment into the repository. Without a change it
@@ -161,5 +162,6 @@ func (o *outcome) describe(inc repository.Increment) {
 	d := inc.Entry.Data
 	o.Action, o.Reason, o.File, o.OldFile, o.Unasked = string(inc.Kind), d.Reason, d.File, o.oldFile, o.unasked
 	o.Start, o.Transactions, o.StoredSize = d.Start, d.Transactions, d.StoredSize
+	o.AfterPack = o.unasked && o.isPacked && o.likeness == continuity.Intact
 	o.Blobs, o.BlobBytes = inc.BlobCount()
 }

@@ -38,6 +38,7 @@ type comparison struct {
 	magic        string
 	noDelta      string // why no delta can continue the chain; "": one can
 	wasAltered   bool   // a finding of an earlier run says that the file is damaged
+	isPacked     bool   // a pack explains how the file differs from a chain that is not broken
 	mayRepeat    bool   // the file is only presumed intact: another attempt can compare it
 	keepsEarlier bool   // a full backup would store damage, of which the chain earlier has the good records
 	// guard is the chain with which a full backup is compared while it is stored; nil: that is not needed.

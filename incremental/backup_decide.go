@@ -108,6 +108,7 @@ func (r *run) mustContinue(ctx context.Context, seen observation, p plan, newest
 		Moved: r.Moved}
 	k.Newest.TID, k.Refused.TID, k.Bytes, k.Tried = newest, refused.TID, c.likeness, continuity.ProbeMark
 	v, err := k.Decide(ctx)
+	c.isPacked = v.Relation == continuity.Packed && seen.broken == ""
 	switch {
 	case err != nil:
 	case v.Relation == continuity.RolledBack || v.Relation == continuity.Foreign:

@@ -78,6 +78,8 @@ type BackupResult struct {
 	BlobBytes    int64 `json:"blob_bytes"`      // of those that the repository has
 	// ServerUnexamined: Data.fs is another file than at the last backup, and it is not known which one the server has.
 	ServerUnexamined bool `json:"server_unexamined,omitempty"`
+	// AfterPack: a pack of an intact Data.fs is the only reason for the full backup. Unasked is set too.
+	AfterPack bool `json:"-"`
 	// Damage is the error of a backup that has saved what it could: Data.fs is damaged, or the
 	// server commits into another file.
 	Damage error `json:"-"`

@@ -67,7 +67,7 @@ Once a day, in turns, it also audits the repository and the targets, and
 puts back the files that one of them has lost.
 
 Run by cron, it prints nothing on success. If it writes a full backup that no
-option asked for, it prints a warning on standard error.`,
+option asked for and no pack explains, it prints a warning on standard error.`,
 		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
 		codes:      []int{3, 4, 5, 6, 75},
 		usual:      "data repository blobs ship full name live storage",

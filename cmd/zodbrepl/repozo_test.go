@@ -160,8 +160,7 @@ func TestRepozoBackup(t *testing.T) {
 
 	require.NoError(t, g.Pack(g.LastTID()))
 	grow()
-	require.Contains(t, backup("2024-03-01T05:00:00Z", "-BzQ"), "packed or replaced",
-		"a full that was not asked for is told")
+	require.Empty(t, backup("2024-03-01T05:00:00Z", "-BzQ"), "a pack is routine")
 	require.Equal(t, []string{"2024-03-01-01-00-00.fs", "2024-03-01-05-00-00.fsz", "2024-03-01-02-00-00.deltafsz",
 		"2024-03-01-04-00-00.deltafs"}, dataFiles())
 	recovered()

@@ -220,9 +220,9 @@ func lagText(lags []transport.Lag, a repository.StandbyStatus) string {
 	return ""
 }
 
-// tellFull warns of a full that nobody asked for, so that cron's mail reports it.
+// tellFull warns of a full that nobody asked for and no pack explains, so that cron's mail reports it.
 func tellFull(log *slog.Logger, r incremental.BackupResult) {
-	if r.Action == string(history.Full) && r.Unasked {
+	if r.Action == string(history.Full) && r.Unasked && !r.AfterPack {
 		log.Warn("a new full backup was made", "increment", r.File, "reason", r.Reason)
 	}
 }

@@ -41,7 +41,8 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	}
 	// A pack has not been backed up yet, or this host only keeps the repository: that is no fault of the backups.
 	level := slog.LevelWarn
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fault.Gap) { // a gap is reported with the repository
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, continuity.ErrPacked) ||
+		errors.Is(err, fault.Gap) { // a gap is reported with the repository
 		level = slog.LevelInfo
 	}
 	out.logger().Log(ctx, level, "Data.fs was not verified", "data", o.data, "err", err, "next", fault.Next(err))

@@ -129,6 +129,7 @@ func (o FileOptions) explain(ctx context.Context, newest []repository.Increment,
 	case v.Relation == continuity.Foreign, v.Relation == continuity.RolledBack && !c.IsStranger:
 		return v.Refusal(o.Path, repo.String(), "").Because(reason)
 	case v.Relation == continuity.Packed && !c.IsStranger:
+		e.Kind = continuity.ErrPacked
 		e.What += ", since it was packed or rewritten after the last backup"
 		return e.Remedy("back it up; that compares it as well: %s", fault.Run("backup"))
 	}

@@ -203,6 +203,9 @@ func (v Verdict) Descends() bool {
 // ErrSharesNothing is the kind of the Refusal of a Foreign file that may be this database. It is a fault.Diverged.
 var ErrSharesNothing = fmt.Errorf("no transaction is shared: %w", fault.Diverged)
 
+// ErrPacked is the kind of the error about a master's file whose pack is not backed up yet. It is a fault.Diverged.
+var ErrPacked = fmt.Errorf("a Data.fs was packed: %w", fault.Diverged)
+
 // ErrTruncated is the kind of the error about a file that has lost its end, and is not known to be the master's.
 var ErrTruncated = fmt.Errorf("a Data.fs is truncated: %w", fault.Diverged)
 

@@ -88,7 +88,7 @@ func (h *handover) backUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if res.Unasked {
+	if res.Unasked && !res.AfterPack {
 		h.Log.Warn("a new full backup was made", "increment", res.File, "reason", res.Reason)
 	}
 	m, err := node.OfMaster(ctx, h.Data, repository.ReadLog(h.Repository))

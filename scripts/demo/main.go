@@ -192,15 +192,15 @@ func (d *demo) sameHashes(n int64) {
 func (d *demo) pack() {
 	d.title("A pack on the master")
 	d.tell("A pack rewrites Data.fs: the new file is shorter, and nearly every byte is elsewhere. No delta fits any " +
-		"more. The next backup detects this, reports it and makes a full backup. The standby builds a new " +
+		"more. The next backup detects this and makes a full backup. The standby builds a new " +
 		"Data.fs beside its own file and then replaces that file, so that readers never see half of it.")
 	before, size := d.inode("bms2/Data.fs"), len(d.read("bms1/Data.fs"))
 	d.server.end(syscall.SIGTERM)
 	d.run(0, "grow -f bms1/Data.fs -count 1 -abort 0 -pack 1 -seed 2 -v")
 	d.check(len(d.read("bms1/Data.fs")) < size, "the pack made the master's Data.fs shorter, from %d bytes to %d",
 		size, len(d.read("bms1/Data.fs")))
-	d.check(strings.Contains(d.run(0, backup+" --ship shared"), "packed"),
-		"the backup reports, unasked, that it made a full backup, and why")
+	d.check(strings.Contains(d.run(0, backup+" --ship shared -v"), "packed"),
+		"the backup reports that it made a full backup, and why")
 	d.followed()
 	d.sameHashes(d.status("bms2").Position)
 	d.check(d.inode("bms2/Data.fs") != before, "the standby's Data.fs is another file now (inode %d, it was %d)",

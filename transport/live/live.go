@@ -86,7 +86,7 @@ const (
 // Lock refuses, as busy, while a live backup of the repository runs, and keeps another one from beginning until it is
 // closed.
 func Lock(repository backend.Dir) (*backend.Lock, error) {
-	return backend.LockFile(repository.Path(lockName), "repository "+repository.String()+" for live backups")
+	return backend.LockFile(repository.Path(lockName), "repository "+repository.String())
 }
 
 // Run backs up until ctx is done, which is no error: then it makes and ships a last increment. It does the same when a
