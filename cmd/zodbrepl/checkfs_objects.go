@@ -56,6 +56,10 @@ func (o *checkFSOptions) settleObjects(ctx context.Context, out *console, record
 		if i < 0 {
 			return nil
 		}
+		if r.Problems[i].Unconverted {
+			next = fault.Stepf("if the database comes from Python 2, stop the server and convert its records with "+
+				"zodbupdate --convert-py3\n%s", next)
+		}
 		return fault.New(fault.Corrupt, "%s has %s; the first: %s", o.data, what, r.Problems[i]).Remedy("%s", next)
 	}
 	inside := fault.Stepf("if the bytes were damaged after a backup, stop the server and restore them: %s\n"+

@@ -60,6 +60,8 @@ type Problem struct {
 	Class   string          `json:"class,omitempty"`
 	TID     filestorage.TID `json:"tid,omitzero"` // of its current record
 	Problem string          `json:"problem"`
+	// Unconverted: it is Unreadable only because the file is of Python 3; see Parser.NeedsPython2.
+	Unconverted bool `json:"-"`
 	// Referrer is an object that refers to it; nil: none does.
 	Referrer      *filestorage.OID `json:"referrer_oid,omitempty"`
 	ReferrerClass string           `json:"referrer_class,omitempty"`
@@ -98,7 +100,11 @@ func Check(ctx context.Context, f *filestorage.File, end int64, o Options) (Repo
 
 // Check is the function Check for a State.
 func (s *State) Check(ctx context.Context, o Options) (Report, error) {
-	c := &checker{Options: o, state: s, reader: reader{file: s.file},
+	magic, err := s.file.Magic()
+	if err != nil {
+		return Report{}, err
+	}
+	c := &checker{Options: o, state: s, reader: reader{file: s.file}, isPython3: magic == "FS30",
 		Report: Report{Problems: []Problem{}, MissingOIDs: &filestorage.Index{}}}
 	readers := streams.Pool[*reader]{Make: func() *reader {
 		return &reader{Parser: Parser{isSmall: true}, file: s.file, buf: make([]byte, 2*smallRecord)}
@@ -119,7 +125,7 @@ func (s *State) Check(ctx context.Context, o Options) (Report, error) {
 			return c.Report, err
 		}
 	}
-	err := cmp.Or(ctx.Err(), c.findReferrers(ctx), c.root())
+	err = cmp.Or(ctx.Err(), c.findReferrers(ctx), c.root())
 	return c.Report, err
 }
 
@@ -131,6 +137,8 @@ type checker struct {
 	Options Options
 	state   *State
 	reader  reader
+
+	isPython3 bool // only that opens the file
 }
 
 func (c *checker) passed(ctx context.Context, batch []int64) error {
@@ -158,7 +166,7 @@ func (c *checker) sift(r *reader, batch []int64) (s sifted) {
 		_, data, err := r.read(pos)
 		if err == nil {
 			class, found, follow, err := c.parse(&r.Parser, data)
-			if err == nil && !follow && (!class.IsBlob() || c.Options.HasBlob == nil) {
+			if err == nil && !follow && !c.isUnconverted(r) && (!class.IsBlob() || c.Options.HasBlob == nil) {
 				s.count(found)
 				continue
 			}
@@ -167,6 +175,8 @@ func (c *checker) sift(r *reader, batch []int64) (s sifted) {
 	}
 	return s
 }
+
+func (c *checker) isUnconverted(r *reader) bool { return c.isPython3 && r.NeedsPython2() }
 
 // parse counts a record and its references. follow: one of them must be reported.
 func (c *checker) parse(p *Parser, data []byte) (class Class, found Report, follow bool, err error) {
@@ -206,6 +216,10 @@ func (c *checker) object(pos int64) error {
 		c.add(&c.Unreadable, Problem{Kind: Unreadable, OID: r.OID, TID: r.TID, Class: class.String(),
 			Problem: "cannot be unpickled: " + err.Error()})
 		return nil
+	}
+	if c.isUnconverted(&c.reader) { // its references are real all the same
+		c.add(&c.Unreadable, Problem{Kind: Unreadable, OID: r.OID, TID: r.TID, Class: class.String(), Unconverted: true,
+			Problem: "cannot be unpickled by Python 3: it has a str of Python 2 that is not ASCII"})
 	}
 	if c.count(found); follow { // only now are its references known to be real
 		c.follow(r, class.String(), data)

@@ -53,6 +53,7 @@ type machine struct {
 	data       []byte
 	persistent func(id value) error
 	protocol   byte // that the current pickle states; 0: none
+	hasStr8    bool // the record has a str of Python 2 that is not ASCII
 
 	stack []value
 	marks []uint32 // heights of the stack
@@ -62,7 +63,7 @@ type machine struct {
 }
 
 func (m *machine) begin(data []byte, persistent func(id value) error) {
-	m.Reader, m.data, m.persistent = *pickle.NewReader(data), data, persistent
+	m.Reader, m.data, m.persistent, m.hasStr8 = *pickle.NewReader(data), data, persistent, false
 	m.stack, m.marks, m.memo, m.saved, m.kept = m.stack[:0], m.marks[:0], m.memo[:0], 0, m.kept[:0]
 }
 
@@ -178,6 +179,7 @@ func (m *machine) do(op byte, arg []byte) {
 		m.push(value{kind: isScalar})
 	case pickle.OpString:
 		m.require(len(arg) >= 2 && (arg[0] == '\'' || arg[0] == '"') && arg[len(arg)-1] == arg[0], errQuotes)
+		m.hasStr8 = m.hasStr8 || !isASCII(arg) || hasHighEscape(arg)
 		m.push(value{kind: isScalar})
 	case pickle.OpInt, pickle.OpLong:
 		digits := bytes.TrimPrefix(arg, []byte("-"))
@@ -189,8 +191,10 @@ func (m *machine) do(op byte, arg []byte) {
 	case pickle.OpBinUnicode, pickle.OpShortBinUnicode, pickle.OpBinUnicode8:
 		m.require(isUnicode(arg), errUnicode)
 		fallthrough
-	case pickle.OpBinString, pickle.OpShortBinString, pickle.OpBinBytes, pickle.OpShortBinBytes, pickle.OpBinBytes8,
-		pickle.OpByteArray8:
+	case pickle.OpBinBytes, pickle.OpShortBinBytes, pickle.OpBinBytes8, pickle.OpByteArray8:
+		m.push(m.argument(isText, arg, 0))
+	case pickle.OpBinString, pickle.OpShortBinString:
+		m.hasStr8 = m.hasStr8 || !isASCII(arg)
 		m.push(m.argument(isText, arg, 0))
 	case pickle.OpBinPut, pickle.OpLongBinPut:
 		m.put(pickle.Uint(arg))

@@ -100,7 +100,8 @@ func (s *search) record(r filestorage.Record, data []byte, skipped error) error 
 	whole := s.whole[int64(r.Back)]
 	if r.DataLen > 0 {
 		_, err := s.parser.Parse(data, nil)
-		whole = err == nil || errors.Is(cmp.Or(skipped, err), objects.ErrNotExamined)
+		whole = err == nil && !(s.wanted[r.OID].Unconverted && s.parser.NeedsPython2()) ||
+			errors.Is(cmp.Or(skipped, err), objects.ErrNotExamined)
 	}
 	if s.whole[r.Pos] = whole; s.wanted[r.OID].Kind == objects.MissingBlob {
 		whole = whole && s.blobs[blob.ID{OID: r.OID, TID: r.TID}]

@@ -211,9 +211,8 @@ func damage(r *rand.Rand, data []byte) []byte {
 	return data
 }
 
-// otherPickler matches how referencesf fails on damage that has made a valid pickle of another writer: a str of
-// Python 2 that is not ASCII, or protocol 4 or 5.
-var otherPickler = regexp.MustCompile(`^! (UnicodeDecodeError: "'ascii' codec|ValueError: .*pickle protocol: [45]')`)
+// otherPickler matches how referencesf fails on damage that has made a valid pickle of another writer: protocol 4 or 5.
+var otherPickler = regexp.MustCompile(`^! ValueError: .*pickle protocol: [45]'`)
 
 func TestZODBWalksADamagedRecordThatIsCalledWhole(t *testing.T) {
 	t.Parallel()
@@ -231,7 +230,7 @@ func TestZODBWalksADamagedRecordThatIsCalledWhole(t *testing.T) {
 	tries := testkit.Size(30_000, 500_000)
 	for range tries {
 		data := damage(random, sound[random.IntN(len(sound))].data)
-		if _, strong, err := parse(&p, data); err == nil {
+		if _, strong, err := parse(&p, data); err == nil && !p.NeedsPython2() {
 			whole, ours = append(whole, data), append(ours, strings.Join(strong, " "))
 			fmt.Fprintf(&input, "%x\n", data)
 		}
