@@ -43,6 +43,10 @@ type Backup struct {
 
 // Examine ends a backup. It warns of blobs that the master or the repository has lost.
 func (c *Copier) Examine(ctx context.Context, done Backup) {
+	if c.Directory != "" || c.None { // any other backup shows nothing about blobs
+		c.Found(ctx, finding.UnsavedBlobs, finding.Recent, c.Directory, nil)
+		c.Found(ctx, finding.BlobsLeftOut, finding.Recent, c.Repository.String(), nil)
+	}
 	c.bringEarlier(ctx)
 	c.lookAtBlobs(ctx, done)
 	c.lookAtStore(ctx, *done.Last.Entry)
@@ -50,7 +54,6 @@ func (c *Copier) Examine(ctx context.Context, done Backup) {
 
 // lookAtStore warns if the repository has lost blobs.
 func (c *Copier) lookAtStore(ctx context.Context, last history.Record) {
-	c.Found(ctx, finding.UnsavedBlobs, finding.Recent, c.Directory, nil)
 	var err error
 	if store := absolute(c.Repository.Path("blobs")); c.Hint.Sample.Covers(last) {
 		err = c.Hint.Sample.Check(c.Repository, last)
@@ -75,7 +78,11 @@ func (c *Copier) lookAtStore(ctx context.Context, last history.Record) {
 // missing, when the first is back.
 func (c *Copier) lookAtBlobs(ctx context.Context, done Backup) {
 	if c.Directory == "" {
-		c.Hint.Look = hints.BlobLook{}
+		// check goes on examining the directory that was backed up, unless the operator has given the blobs up.
+		last := c.Hint.Look
+		if c.Hint.Look = (hints.BlobLook{}); !c.None && last.Epoch == done.Epoch {
+			c.Hint.Look.Directory, c.Hint.Look.Epoch = last.Directory, last.Epoch
+		}
 		return
 	}
 	from, err := c.open()
