@@ -38,9 +38,6 @@ func (r *run) accept(ctx context.Context, seen observation, p plan) (header, err
 	r.dir.Hint.Warn(r.Log, "server", reason, "Data.fs is another file than before: cannot determine whether the "+
 		"server writes to it", "data", r.Data, "next", "unless the server was started after the file was replaced, "+
 		"run the backup as root on the server's host before you stop the server")
-	if r.Blobs.Directory != "" || r.Blobs.None {
-		r.dir.Found(ctx, finding.BlobsLeftOut, finding.Recent, r.Repository.String(), nil)
-	}
 	return header, nil
 }
 
@@ -102,7 +99,8 @@ func (r *run) recordHeader(ctx context.Context, damage error) error {
 func (r *run) recordAltered(ctx context.Context, report *scrub.Report) {
 	if report != nil {
 		report.Data = r.live // the next step is typed in another directory
-		r.dir.Found(ctx, finding.AlteredData, finding.Broad, r.live, report.Err())
+		known, _ := r.dir.Findings.Get(finding.AlteredData)
+		r.dir.Findings.Keep(ctx, r.Log, report.Finding(r.live, known))
 	}
 }
 

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -86,12 +88,12 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	}
 	f, closer, err := filestorage.Open(o.data)
 	if err != nil {
-		return unreadable(o.data, o.advise(err))
+		return o.failed(ctx, out, err)
 	}
 	defer closer.Close()
 	data, err := filepath.EvalSymlinks(o.data)
 	if err != nil {
-		return unreadable(o.data, err)
+		return o.failed(ctx, out, err)
 	}
 	record := finding.Open(ctx, data, nil)
 	tell, done := out.progress("check-fs")
@@ -105,6 +107,9 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	if done(); ctx.Err() != nil {
 		return err
 	}
+	if err != nil && !errors.Is(err, fault.Corrupt) {
+		err = o.failed(ctx, out, err)
+	}
 	if err = unreadable(o.data, o.advise(err)); repository.StampOf(filepath.Base(data)) != "" {
 		record = nil // verify answers for an increment
 	} else {
@@ -113,7 +118,7 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	if index != nil {
 		report, failed := o.checkObjects(ctx, objects.StateOf(f, doc.End, index), out)
 		if failed != nil {
-			return unreadable(o.data, failed)
+			return o.failed(ctx, out, failed)
 		}
 		doc.ObjectCheck = &report
 		if problem := o.settleObjects(ctx, out, record, data, report); problem != nil {
@@ -124,6 +129,28 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 		printHealth(w, doc.FileReport)
 		printObjects(w, doc.ObjectCheck)
 	}))
+}
+
+// failed records an error that has kept the check from a result, and returns it with its next step.
+func (o *checkFSOptions) failed(ctx context.Context, out *console, err error) error {
+	err = unreadable(o.data, o.advise(err))
+	e := o.ofData(finding.UnfinishedCheckFS, finding.Thorough)
+	if o.objects {
+		e.kind = finding.UnfinishedObjectCheck
+		if _, err := os.Stat(o.blobs); errors.Is(err, os.ErrNotExist) { // none is given, or it is mistyped
+			e.depth = finding.Broad
+		}
+	}
+	if e.failed(ctx, out.logger(), err); o.isBadSector(err) {
+		o.ofData(finding.DamagedData, finding.Broad).failed(ctx, out.logger(), err)
+	}
+	return err
+}
+
+// isBadSector reports whether the disk could not read a part of the file.
+func (o *checkFSOptions) isBadSector(err error) bool {
+	at, ok := errors.AsType[*os.PathError](err)
+	return ok && at.Op == "read" && errors.Is(at, syscall.EIO) && site.IsSamePath(at.Path, o.data)
 }
 
 // repair returns the command that restores damaged bytes of the file from its backups.
@@ -140,6 +167,10 @@ func (o *checkFSOptions) advise(err error) error {
 	case errors.Is(err, filestorage.ErrNotFileStorage):
 		return fault.New(nil, "").Because(err).
 			Remedy("%s\nif this is a Data.fs whose beginning is damaged: %s", fault.NextStep(err), o.repair())
+	case o.isBadSector(err):
+		return fault.New(nil, "").Because(err).
+			Remedy("check the disk; if the file is backed up, stop its server and restore the unreadable bytes: %s",
+				o.repair())
 	case errors.Is(err, fault.Corrupt) && fault.Next(err) == "":
 		return fault.New(nil, "").Because(err).
 			Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+

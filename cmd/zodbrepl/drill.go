@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -32,7 +33,8 @@ once, and then only counted. A new one fails every drill until it is
 repaired, or accepted with --accept-dangling.
 
 The result and the duration of the recovery are recorded in a small file in
-drills/ in the repository. zodbrepl status and check show them.
+drills/ in the repository. zodbrepl status and check show them. A drill that
+cannot run is a WARNING of check until another one has a result.
 
 Run it by cron, for instance once a week. It prints nothing on success. It
 first removes the files that a killed run has left in DIR.`,
@@ -78,7 +80,9 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 		return err
 	}
 	defer place.Close()
+	trial := o.ofRepository(finding.UnfinishedDrill, finding.Thorough, place)
 	if err := lowerPriority(o.command, o.nice, out.logger()); err != nil {
+		trial.failed(ctx, out.logger(), err)
 		return err
 	}
 	tell, tellBlobs, done := out.siteProgress("drill")
@@ -89,6 +93,11 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 		Progress: tellBlobs}
 	res, err := restore.Drill(ctx, drill)
 	done()
+	if err == nil || res.Problem != "" {
+		trial.finished(ctx, out.logger())
+	} else {
+		trial.failed(ctx, out.logger(), err)
+	}
 	if !res.OK && res.Problem == "" {
 		return err // it proves nothing
 	}

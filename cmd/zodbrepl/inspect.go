@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -153,6 +154,8 @@ func unreadable(data string, err error) error {
 			"to list the transactions after the damage, use %s",
 			fault.Run("repair", "-f", site.Absolute(data), "-r", "REPOSITORY"), fault.Run("recover"),
 			fault.Run("inspect", "--tail", site.Absolute(data)))
+	case errors.Is(err, syscall.EIO):
+		return e.Remedy("%s", fault.Advice(err))
 	case errors.As(err, new(*filestorage.ShrunkError)):
 		return e.Remedy("a pack or a restore may have replaced the file meanwhile: try again")
 	}

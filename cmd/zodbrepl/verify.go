@@ -100,6 +100,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	}
 	whole, err := o.wholeSite(out)
 	if err != nil {
+		o.settleVerification(ctx, out.logger(), source, ownCheck{repository: err})
 		return err
 	}
 	defer whole.Close()
@@ -165,6 +166,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 			v.Live = &c.blobs
 		}
 		c.Result, c.repository = verify.Repository(ctx, source, v)
+		o.settleVerification(ctx, v.Log, source, c)
 	}
 	c.OK, c.isDataPartial = c.OK && damage == nil, data.Partial
 	return c

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
@@ -25,10 +26,8 @@ import (
 func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
 	error) {
 	isAsked := o.data != ""
-	configured := o.db.Implied()
-	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil &&
-		(o.db.Repository == configured.Repository || o.db.Repository == configured.From) {
-		o.data = configured.Data
+	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil {
+		o.data = o.configuredData()
 	}
 	if o.data == "" {
 		return scrub.Result{}, nil
@@ -36,6 +35,11 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	res, err := o.compare(ctx, source, alone, out)
 	isRefused := errors.Is(err, repository.ErrWentBack) || errors.Is(err, continuity.ErrSharesNothing) // by backup too
 	isBad := res.Report != nil && res.IsDamaged() || errors.Is(err, continuity.ErrTruncated)
+	// check finds a divergence by itself, and the verification of the repository records its damage.
+	hasResult := err == nil || isBad || errors.Is(err, fault.Diverged) || !alone && fault.IsUnusable(err)
+	if !hasResult && (!isAsked || errors.Is(err, fault.Unreachable) || hasBackups(ctx, source)) {
+		o.ofData(finding.UnfinishedComparison, finding.Broad).failed(ctx, out.logger(), err)
+	}
 	if isAsked || err == nil || isRefused || isBad || ctx.Err() != nil {
 		return res, err
 	}

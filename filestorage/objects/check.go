@@ -218,8 +218,8 @@ func (c *checker) object(pos int64) error {
 		return nil
 	}
 	if c.isUnconverted(&c.reader) { // its references are real all the same
-		c.add(&c.Unreadable, Problem{Kind: Unreadable, OID: r.OID, TID: r.TID, Class: class.String(), Unconverted: true,
-			Problem: "cannot be unpickled by Python 3: it has a str of Python 2 that is not ASCII"})
+		c.add(&c.Unreadable, Problem{Kind: Unreadable, OID: r.OID, TID: r.TID, Class: class.String(),
+			Unconverted: true, Problem: "cannot be unpickled by Python 3: it has a str of Python 2 that is not ASCII"})
 	}
 	if c.count(found); follow { // only now are its references known to be real
 		c.follow(r, class.String(), data)

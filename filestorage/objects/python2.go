@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// NeedsPython2 reports whether the record of the last successful Parse has a str of Python 2 that is not ASCII. ZODB on
-// Python 3 cannot load such a record, even if the str is an oid or the state of a datetime.
+// NeedsPython2 reports whether the record of the last successful Parse has a str of Python 2 that is not ASCII. ZODB
+// on Python 3 cannot load such a record, even if the str is an oid or the state of a datetime.
 func (p *Parser) NeedsPython2() bool { return p.hasStr8 }
 
 func isASCII(b []byte) bool {

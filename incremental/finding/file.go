@@ -32,7 +32,7 @@ type document struct {
 	Steps [][]string `json:"remedy_parts,omitempty"` // see fault.Step.Parts
 }
 
-// directory holds findings, each in a file KIND.DEPTH.RANDOM.json.
+// directory holds findings, each in a file KIND.DEPTH.RANDOM.json; see Kind.ext for the exception.
 type directory struct {
 	place backend.Source
 	name  string
@@ -108,7 +108,7 @@ func (d directory) cleared(ctx context.Context, entries []fs.DirEntry) map[strin
 
 func parseName(name string) (f file, ok bool) {
 	parts := strings.Split(name, ".")
-	if len(parts) != 4 || "."+parts[3] != fileExt || parts[0] == "" {
+	if len(parts) != 4 || "."+parts[3] != Kind(parts[0]).ext() || parts[0] == "" {
 		return file{}, false
 	}
 	depth, err := strconv.Atoi(parts[1])
@@ -143,7 +143,7 @@ func (d directory) write(ctx context.Context, found Finding) (file, error) {
 	}
 	var id [8]byte
 	rand.Read(id[:]) // never fails
-	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, fileExt)}
+	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, found.Kind.ext())}
 	b, err := json.MarshalIndent(document{Format, found, found.next.Parts()}, "", "  ")
 	if err != nil {
 		return file{}, err

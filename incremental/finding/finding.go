@@ -46,7 +46,7 @@ const MisnamedBlob Kind = "misnamed-blob"
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
 func (k Kind) IsOfData() bool {
 	return k == DamagedData || k == IncompleteEnd || k == UnorderedTIDs || k == AlteredData || k == DamagedObjects ||
-		k == DanglingReferences
+		k == DanglingReferences || k == UnfinishedCheckFS || k == UnfinishedObjectCheck || k == UnfinishedComparison
 }
 
 // IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
@@ -78,7 +78,7 @@ type Finding struct {
 	Problem string    `json:"problem"`
 	Master            // for a kind that IsOfNode, in a repository; zero: not known
 	// TID is, for LostTransactions, one that the repository has and Data.fs does not: the last one, if that is so.
-	// It is 0 if packs may have removed them all.
+	// It is 0 if packs may have removed them all. For AlteredData, a comparison must reach it to clear the finding.
 	TID filestorage.TID `json:"tid,omitzero"`
 
 	next fault.Step

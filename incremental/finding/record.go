@@ -157,6 +157,8 @@ func (r *Record) write(ctx context.Context, found Finding) (file, error) {
 	isOfStandby := found.Kind == DamagedBlobs || found.Kind == BlobsLeftOut || found.Kind == AbandonedTransactions
 	if found.Kind.IsOfData() || isOfStandby && r.repo.place == nil { // a standby has no repository
 		dirs = []directory{r.data, r.repo}
+	} else if found.Kind.IsUnfinished() { // its subject says which repository it is about
+		dirs = []directory{r.repo, r.data}
 	}
 	var first error
 	for _, d := range dirs {
@@ -175,9 +177,10 @@ func (r *Record) write(ctx context.Context, found Finding) (file, error) {
 	return file{}, cmp.Or(first, errors.New("no repository is known"))
 }
 
-// Clear removes the findings of a kind, up to a depth, because an examination of that depth has found nothing.
+// Clear removes the findings of a kind, up to a depth, because an examination of that depth has found nothing. That
+// also ends the findings about unfinished examinations which looked for this kind.
 func (r *Record) Clear(ctx context.Context, kind Kind, depth Depth) error {
-	return r.remove(ctx, func(f file) bool { return f.Kind == kind && f.Depth <= depth })
+	return r.remove(ctx, func(f file) bool { return (f.Kind == kind || sought[f.Kind] == kind) && f.Depth <= depth })
 }
 
 func (r *Record) remove(ctx context.Context, which func(file) bool) (first error) {

@@ -169,7 +169,31 @@ func (r Result) Settle(ctx context.Context, log *slog.Logger, record *finding.Re
 	}
 	known, _ := record.Get(finding.AlteredData)
 	isWhole := !r.Partial && r.Gap == nil && r.Behind == nil && (r.began.IsZero() || !known.Found.After(r.began))
-	if r.IsDamaged() || isWhole {
-		record.Settle(ctx, log, finding.AlteredData, finding.Broad, data, r.Err())
+	if r.IsDamaged() {
+		record.Keep(ctx, log, r.Finding(data, known))
+	} else if isWhole && (r.Uncompared == 0 || known.TID <= r.reach()) { // a target may end before the damage
+		record.Settle(ctx, log, finding.AlteredData, finding.Broad, data, nil)
 	}
+}
+
+// Finding returns the finding of a report that IsDamaged, with the transaction that a comparison must reach to clear
+// it. known is the finding that it replaces, or zero.
+func (r *Report) Finding(data string, known finding.Finding) finding.Finding {
+	f := finding.New(finding.AlteredData, finding.Broad, data, r.Err())
+	for _, damage := range r.all {
+		for _, tid := range damage.TIDs {
+			f.TID = max(f.TID, tid)
+		}
+	}
+	f.TID = max(known.TID, min(cmp.Or(f.TID, r.reach()), r.reach()))
+	return f
+}
+
+// reach returns the last transaction of the increments that were compared, 0 if the log has none of them.
+func (r *Report) reach() filestorage.TID {
+	last, ok := lastLogged(r.Increments)
+	if !ok {
+		return 0
+	}
+	return max(last.Entry.Data.LastTID, r.Increments[len(r.Increments)-1].LastJournalTID())
 }

@@ -27,6 +27,8 @@ var (
 	checkObjects = checkFS.With("--objects")
 	verify       = fault.Run("verify", "-r", Copy)
 	verifyBlobs  = verify.With("--blobs", Blobs)
+	compare      = fault.Run("verify", "-f", Data, "-r", "REPOSITORY")
+	drill        = fault.Run("drill", "-r", Copy)
 	tryPrune     = fault.Run("prune", "-r", Copy, "--keep-within", "14d", "--dry-run")
 
 	readWatchLog = fault.Text("check the log messages of watch")
@@ -63,7 +65,7 @@ var (
 	LiveLag   = kind(Critical,
 		fault.Text("check whether the disk or connection is slow, or a large increment is being copied"))
 
-	DrillFailed = Kind{Level: Critical, Next: runDrill, Clears: [4]fault.Command{fault.Run("drill", "-r", Copy)}}
+	DrillFailed = Kind{Level: Critical, Next: runDrill, Clears: [4]fault.Command{drill}}
 	DrillDue    = kind(Critical, runDrill)
 	KeyDrillDue = kind(Warning, fault.Stepf("on a host that has recovery.key: %s",
 		fault.Run("drill", "-r", Copy, "--key", "RECOVERY.KEY")))
@@ -94,6 +96,12 @@ var recorded = map[string]Kind{
 	"damaged-chain":          {Level: Critical},
 	"unsaved-blobs":          {Level: Critical},
 	"blobs-left-out":         {Level: Warning},
+
+	"unfinished-check-fs":     cleared(Warning, checkFS, checkFS, checkFS),
+	"unfinished-object-check": cleared(Warning, checkObjects, checkObjects, checkObjects.With("--blobs", Blobs)),
+	"unfinished-comparison":   cleared(Warning, compare, compare, compare),
+	"unfinished-verify":       cleared(Warning, verify.With("--quick"), verify.With("--quick"), verify),
+	"unfinished-drill":        cleared(Warning, drill, drill, drill),
 }
 
 // Recorded returns a kind of package finding. One of a later release is critical.

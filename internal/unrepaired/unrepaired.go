@@ -107,8 +107,8 @@ func isInherited(k finding.Kind) bool {
 }
 
 // needsNoOldBackup lists the kinds for which the newest chain has all that any backup has. A kind of a later release
-// is not among them.
+// is not among them. An unfinished examination shows no damage, and must not let the disk fill up.
 func needsNoOldBackup(f finding.Finding) bool {
 	return slices.Contains([]finding.Kind{finding.IncompleteEnd, finding.UnorderedTIDs, finding.BlobsLeftOut,
-		finding.UnsavedBlobs, finding.LostTransactions, finding.ReplacedUnderServer}, f.Kind)
+		finding.UnsavedBlobs, finding.LostTransactions, finding.ReplacedUnderServer}, f.Kind) || f.Kind.IsUnfinished()
 }

@@ -33,6 +33,9 @@ func (a *assessment) assessRecords() {
 	}
 	for i, f := range a.Findings {
 		switch {
+		case f.Kind.IsUnfinished():
+			a.assessUnfinished(f)
+			continue
 		case f.Kind == finding.DamagedData && i > 0 && a.Findings[i-1].Kind == f.Kind:
 			continue // a deeper examination has found the first damage
 		case f.Kind == finding.LostTransactions && a.Condition.Name == node.ConditionDiverged,
@@ -51,6 +54,30 @@ func (a *assessment) assessRecords() {
 		}
 		a.Add(triage.Recorded(string(f.Kind)).With(a.stepFor(f)), about, "%s", text).Cause = f.Problem
 	}
+}
+
+// assessUnfinished adds an examination that has ended without a result. Its cause may have passed, so the step is to
+// repeat it.
+func (a *assessment) assessUnfinished(f RecordedFinding) {
+	values := map[string]string{triage.Data: cmp.Or(a.Data, f.Subject),
+		triage.Blobs: cmp.Or(a.blobs, a.disks.dir, "DIR")}
+	repo := cmp.Or(f.Repository, f.Subject)
+	switch {
+	case f.Kind.IsOfData():
+		repo = ""
+	case a.Data != "" && len(a.Copies) > 0 && a.Copies[0].Where == repo:
+		values[triage.Copy] = "REPOSITORY" // a path would turn the configuration off
+	case f.Repository == "":
+		return // this node has left that repository
+	}
+	kind := triage.Recorded(string(f.Kind))
+	again := kind.Clears[min(max(f.Depth, finding.Recent), finding.Thorough)]
+	if f.Depth > finding.Recent { // else it was made with writer.key
+		again = a.withKey(again, repo)
+	}
+	kind.Next = triage.Fill(fault.Stepf("run it again, and correct any error that it reports: %s", again), values)
+	a.Add(kind, repo, "%s of %s failed without a result: %s (found at %s)", again.Name, cmp.Or(repo, f.Subject),
+		f.Problem, fault.Time(f.Found))
 }
 
 // stepFor returns the repair of a finding, and the examination that clears it.

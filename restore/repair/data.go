@@ -136,8 +136,14 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 	if !r.DryRun && (len(ranges) == 0 || r.busy == nil) {
 		r.findings.SettleCheck(ctx, r.Log, r.Path, structure, flaw)
 	}
-	if err := r.blobs(ctx, found, mended, structure); err != nil || len(ranges) == 0 || r.busy == nil {
+	if err := r.blobs(ctx, found, mended, structure); err != nil {
 		return err
+	}
+	if len(ranges) == 0 || r.busy == nil {
+		if r.DryRun || r.res.left > 0 {
+			return nil
+		}
+		return r.settleObjects(ctx, mended, structure.End)
 	}
 	return fault.New(nil, "%s is damaged, and in use", r.Path).Because(r.busy).Keeping("Data.fs is unchanged").
 		Remedy("stop the ZEO server (on a standby, watch), and do not start it or pack before this repair: %s",

@@ -211,7 +211,8 @@ func damage(r *rand.Rand, data []byte) []byte {
 	return data
 }
 
-// otherPickler matches how referencesf fails on damage that has made a valid pickle of another writer: protocol 4 or 5.
+// otherPickler matches how referencesf fails on damage that has made a valid pickle of another writer:
+// protocol 4 or 5.
 var otherPickler = regexp.MustCompile(`^! ValueError: .*pickle protocol: [45]'`)
 
 func TestZODBWalksADamagedRecordThatIsCalledWhole(t *testing.T) {

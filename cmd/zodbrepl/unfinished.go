@@ -1,0 +1,139 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeout"
+)
+
+// examination is a run of drill, verify or check-fs on one subject. If it ends without a result, that is a finding:
+// otherwise check would go on reporting the success of an earlier run.
+type examination struct {
+	kind    finding.Kind
+	depth   finding.Depth
+	subject string
+	// The finding is stored in the repository, or else beside the Data.fs. Either may be missing.
+	repo backend.Source
+	data string
+
+	known func() site.Known // finds the Data.fs of a repository that was given by its path
+}
+
+// ofData returns an examination of the Data.fs of the command.
+func (c *common) ofData(kind finding.Kind, depth finding.Depth) examination {
+	data := site.Absolute(c.data)
+	return examination{kind: kind, depth: depth, subject: data, data: data}
+}
+
+// ofRepository returns an examination of the repository of the command, which is open as repo.
+func (c *common) ofRepository(kind finding.Kind, depth finding.Depth, repo backend.Source) examination {
+	return examination{kind: kind, depth: depth, subject: repo.String(), repo: repo, data: c.configuredData(),
+		known: c.advisor().known}
+}
+
+// configuredData returns the configured Data.fs that is backed up into the repository of the command, or follows it.
+func (c *common) configuredData() string {
+	if s := c.db.Implied(); c.db.Repository == s.Repository || c.db.Repository == s.From {
+		return s.Data
+	}
+	return ""
+}
+
+// isFailure reports whether an error means that an examination has failed, and not that it was called off, has met
+// another run, or is not for this command line or this release to make.
+func isFailure(ctx context.Context, err error) bool {
+	excuses := []error{fault.Usage, fault.Refused, fault.Busy, fault.LaterFormat, repository.ErrPruned}
+	return err != nil && ctx.Err() == nil && !errors.As(err, new(*filestorage.ShrunkError)) &&
+		!slices.ContainsFunc(excuses, func(excuse error) bool { return errors.Is(err, excuse) })
+}
+
+// failed records why the examination has no result. A mistyped path or an empty mount point gets no file.
+func (e examination) failed(ctx context.Context, log *slog.Logger, err error) {
+	if !isFailure(ctx, err) {
+		return
+	}
+	if e.repo != nil && (errors.Is(err, fault.Unreachable) || !hasBackups(ctx, e.repo)) {
+		if e.repo = nil; errors.Is(err, fault.Gap) { // there is nothing to examine yet, which check reports
+			return
+		}
+	}
+	if !isDataFile(ctx, e.data) {
+		e.data = ""
+	}
+	if e.repo == nil && e.data == "" {
+		return
+	}
+	record := finding.Open(ctx, e.data, e.repo)
+	// Damage that is recorded already is the result.
+	if _, isKnown := record.Get(finding.DamagedRepository); !isKnown || !fault.IsDamage(err) {
+		record.Settle(ctx, log, e.kind, e.depth, e.subject, err)
+	}
+}
+
+// finished clears the failures of earlier examinations of a repository. Those of a Data.fs end with the record of the
+// result: see finding.Record.Clear.
+func (e examination) finished(ctx context.Context, log *slog.Logger) {
+	finding.Open(ctx, "", e.repo).Settle(ctx, log, e.kind, e.depth, e.subject, nil)
+	data := cmp.Or(e.data, e.known().Data)
+	_ = timeout.Do(ctx, briefly(data), func() error { // a finding that stays is reported
+		record := finding.Open(ctx, data, nil)
+		if f, _ := record.Get(e.kind); f.Subject == e.subject {
+			record.Settle(ctx, log, e.kind, e.depth, e.subject, nil)
+		}
+		return nil
+	})
+}
+
+// settleVerification records whether verify.Repository has come to a result for the repository of the command.
+func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger, repo backend.Source, res ownCheck) {
+	err := res.repository
+	if !errors.Is(res.blobs.Unread, os.ErrNotExist) { // check knows whether a blob directory must exist
+		err = cmp.Or(err, res.blobs.Unread)
+	}
+	e := o.ofRepository(finding.UnfinishedVerify, finding.Thorough, repo)
+	if backend.RequireUnsealed(repo) != nil {
+		e.depth = finding.Recent
+	} else if o.quick {
+		e.depth = finding.Broad
+	}
+	if err == nil && !res.Partial {
+		e.finished(ctx, log)
+	} else if res.Repository == "" || !fault.IsUnusable(err) { // damage is a result
+		e.failed(ctx, log, err)
+	}
+}
+
+// hasBackups reports whether a place is known to be a repository, of zodbrepl or of repozo.
+func hasBackups(ctx context.Context, repo backend.Source) bool {
+	entries, _ := repo.List(ctx, "")
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return repository.StampOf(e.Name()) != "" })
+}
+
+// isDataFile reports whether a path is known to be that of a Data.fs: by its first bytes, or else by its index.
+func isDataFile(ctx context.Context, path string) bool {
+	if path == "" || repository.StampOf(filepath.Base(path)) != "" { // verify answers for an increment
+		return false
+	}
+	return timeout.Do(ctx, briefly(path), func() error {
+		_, closer, err := filestorage.Open(path)
+		if err == nil {
+			return closer.Close()
+		}
+		if !errors.Is(err, os.ErrNotExist) {
+			_, err = os.Lstat(path + ".index")
+		}
+		return err
+	}) == nil
+}
