@@ -1,9 +1,16 @@
 package s3
 
 import (
+	"fmt"
+	"io/fs"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/s3test"
 	"zodbrepl/transport/placetest"
 )
 
@@ -14,4 +21,38 @@ func TestABucketIsAPlace(t *testing.T) {
 			return openURL(t, s.URL("site/"+name), Options{})
 		}}
 	})
+}
+
+func TestTheBucketInMemoryIsAPlace(t *testing.T) {
+	m := s3test.StartMemory(t)
+	var places atomic.Int64
+	placetest.Contract(t, func(t *testing.T) placetest.Place {
+		prefix := fmt.Sprint("site", places.Add(1))
+		b := openURL(t, m.URL(prefix), Options{MayBegin: true})
+		require.NoError(t, b.beginWrite(t.Context(), true))
+		return placetest.Place{Place: b, Large: 100_000, Sub: func(name string) backend.Place {
+			return openURL(t, m.URL(prefix+"/"+name), Options{})
+		}}
+	})
+}
+
+func TestTheBucketInMemoryLocksAsAServerDoes(t *testing.T) {
+	locks := func(t *testing.T, url string) {
+		ctx, o := t.Context(), Options{MayBegin: true}
+		require.NoError(t, openURL(t, url, o).Create(ctx, anEntry, []byte("a")))
+		b := openURL(t, url+"&lock=35d", o)
+		require.NoError(t, b.ProveLock(ctx))
+		left, err := b.LockLeft(ctx, anEntry)
+		require.NoError(t, err)
+		require.Zero(t, left)
+		require.NoError(t, b.ExtendLock(ctx, anEntry))
+		require.NoError(t, b.lockUntil(ctx, anEntry, time.Now().Add(day)))
+		left, err = b.LockLeft(ctx, anEntry)
+		require.NoError(t, err)
+		require.Equal(t, 43*day, left.Round(day), "a lock is never shortened")
+		require.NoError(t, b.Remove(ctx, anEntry))
+		require.ErrorIs(t, b.ExtendLock(ctx, anEntry), fs.ErrNotExist)
+	}
+	t.Run("server", func(t *testing.T) { locks(t, s3test.StartLocked(t).URL("site")) })
+	t.Run("memory", func(t *testing.T) { locks(t, s3test.StartMemory(t).URL("site")) })
 }

@@ -1,0 +1,174 @@
+package s3test
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/md5"
+	"encoding/xml"
+	"fmt"
+	"html"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Object is the current version of a key in a Memory.
+type Object struct {
+	Content              string
+	Written, LockedUntil time.Time
+	Frozen               bool // in the storage class GLACIER
+}
+
+// Contents is the state of a Memory.
+type Contents struct {
+	Objects   map[string]Object
+	Now       time.Time // the store's clock, which only the test moves
+	Intercept Interceptor
+}
+
+// Memory is a bucket with object lock in this process, for tests that need a clock or storage classes. It has no
+// accounts, earlier versions, multipart uploads or pages, and of a Fault it knows only the error.
+type Memory struct {
+	endpoint string
+	mu       sync.Mutex
+	contents Contents
+}
+
+// StartMemory returns an empty bucket, and sets the AWS_* variables for it. Call it outside a synctest bubble; its
+// clients may be inside.
+func StartMemory(t testing.TB) *Memory {
+	m := &Memory{contents: Contents{Objects: map[string]Object{}, Now: time.Now()}}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(m.serve))
+	// Simulated time stands still while a connection is open. A client retries if it loses one.
+	server.Config.IdleTimeout = 200 * time.Millisecond
+	server.Config.ReadHeaderTimeout = 2 * time.Second
+	server.Start()
+	t.Cleanup(server.Close)
+	m.endpoint = server.URL
+	for _, variable := range append(Owner.Env(), "AWS_REGION="+Region, "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_ENDPOINT_URL="+m.endpoint, "AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+os.DevNull,
+		"AWS_PROFILE=", "AWS_SESSION_TOKEN=") {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+	return m
+}
+
+// URL is like [Server.URL].
+func (m *Memory) URL(prefix string, options ...string) string {
+	return (&Server{Bucket: "memory", Endpoint: m.endpoint}).URL(prefix, options...)
+}
+
+// With lets a test read and change the bucket between two requests.
+func (m *Memory) With(do func(*Contents)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	do(&m.contents)
+}
+
+func (m *Memory) serve(w http.ResponseWriter, in *http.Request) {
+	body, err := io.ReadAll(in.Body)
+	if err != nil {
+		hangUp()
+	}
+	_, key, _ := strings.Cut(in.URL.Path[1:], "/")
+	r := &Request{Method: in.Method, Key: key, Query: in.URL.Query(), Header: in.Header}
+	var f Fault
+	answer := httptest.NewRecorder() // a slow client must not hold the lock
+	m.With(func(c *Contents) {
+		w.Header().Set("Date", c.Now.UTC().Format(http.TimeFormat))
+		if c.Intercept != nil {
+			f = c.Intercept(r)
+		}
+		if f.Status == 0 {
+			f.Status, f.Code = c.answer(answer, r, body)
+		}
+	})
+	if f.Status != 0 {
+		answerError(w, f)
+		return
+	}
+	maps.Copy(w.Header(), answer.Header())
+	w.WriteHeader(answer.Code)
+	_, _ = answer.Body.WriteTo(w) // the client may have gone
+}
+
+// answer serves a request, or returns its error.
+func (c *Contents) answer(w http.ResponseWriter, r *Request, body []byte) (status int, code string) {
+	switch o, exists := c.Objects[r.Key]; {
+	case r.Query.Has("list-type"):
+		c.list(w, r.Query.Get("prefix"), r.Query.Get("start-after"), r.Query.Has("delimiter"))
+	case r.Query.Has("object-lock"):
+		fmt.Fprint(w, "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>",
+			"</ObjectLockConfiguration>")
+	case r.Key == "", r.Method == http.MethodPost, r.Query.Has("versionId"), r.Header.Get("X-Amz-Copy-Source") != "":
+		return http.StatusNotImplemented, "NotImplemented"
+	case r.Method == http.MethodDelete: // a lock does not prevent a delete marker
+		delete(c.Objects, r.Key)
+		w.WriteHeader(http.StatusNoContent)
+	case r.Method == http.MethodPut && !r.Query.Has("retention"):
+		if exists && r.Header.Get("If-None-Match") != "" {
+			return http.StatusPreconditionFailed, "PreconditionFailed"
+		}
+		until, _ := time.Parse(time.RFC3339, r.Header.Get("X-Amz-Object-Lock-Retain-Until-Date"))
+		c.Objects[r.Key] = Object{Content: string(body), Written: c.Now, LockedUntil: until}
+	case !exists:
+		return http.StatusNotFound, "NoSuchKey"
+	case r.Method == http.MethodPut:
+		var lock struct{ RetainUntilDate time.Time }
+		if xml.Unmarshal(body, &lock) != nil || lock.RetainUntilDate.Before(o.LockedUntil) {
+			return http.StatusForbidden, "AccessDenied"
+		}
+		o.LockedUntil = lock.RetainUntilDate
+		c.Objects[r.Key] = o
+	case r.Query.Has("retention") && o.LockedUntil.IsZero():
+		return http.StatusNotFound, "NoSuchObjectLockConfiguration"
+	case r.Query.Has("retention"):
+		fmt.Fprintf(w, "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>%s</RetainUntilDate></Retention>",
+			o.LockedUntil.UTC().Format(time.RFC3339))
+	case o.Frozen:
+		return http.StatusForbidden, "InvalidObjectState"
+	default:
+		content := []byte(o.Content)
+		w.Header().Set("Content-Type", "binary/octet-stream")
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(content)))
+		http.ServeContent(w, &http.Request{Method: r.Method, Header: r.Header}, "", o.Written, bytes.NewReader(content))
+	}
+	return 0, ""
+}
+
+func (c *Contents) list(w io.Writer, prefix, after string, delimited bool) {
+	var keys []string
+	for key := range c.Objects {
+		if name, ok := strings.CutPrefix(key, prefix); ok && key > after {
+			if delimited {
+				name = name[:cmp.Or(strings.Index(name, "/")+1, len(name))]
+			}
+			keys = append(keys, prefix+name)
+		}
+	}
+	slices.Sort(keys)
+	fmt.Fprint(w, "<ListBucketResult><IsTruncated>false</IsTruncated>")
+	for _, key := range slices.Compact(keys) {
+		o, exists := c.Objects[key]
+		if !exists {
+			fmt.Fprintf(w, "<CommonPrefixes><Prefix>%s</Prefix></CommonPrefixes>", html.EscapeString(key))
+			continue
+		}
+		class := "STANDARD"
+		if o.Frozen {
+			class = "GLACIER"
+		}
+		fmt.Fprintf(w, "<Contents><Key>%s</Key><Size>%d</Size><LastModified>%s</LastModified>"+
+			"<StorageClass>%s</StorageClass></Contents>",
+			html.EscapeString(key), len(o.Content), o.Written.UTC().Format(time.RFC3339), class)
+	}
+	fmt.Fprint(w, "</ListBucketResult>")
+}
