@@ -60,6 +60,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/evidence", "incremental/backend incremental/repository internal/clock internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
+	{"internal/sitetest", "internal/s3test"}, // its model shares no code with the product
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
@@ -164,14 +165,14 @@ const onlyForCompat = "restore/diff restore/handover restore/monitor restore/rej
 // libraries lists, for a library of another module, the packages that may import it: the others use those packages.
 var libraries = map[string][]string{
 	"golang.org/x/crypto/ssh":                 {"zodbrepl/transport/ssh", "zodbrepl/internal/sshtest"},
-	"filippo.io/age":                          {"zodbrepl/transport/encrypted"},
+	"filippo.io/age":                          {"zodbrepl/transport/encrypted", "zodbrepl/internal/sitetest"},
 	"github.com/aws/aws-sdk-go-v2/service/s3": {"zodbrepl/transport/s3", "zodbrepl/internal/s3test"},
 	"github.com/pkg/sftp":                     {"zodbrepl/transport/sftp", "zodbrepl/internal/sshtest"},
 }
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
 var testOnly = []string{"fixtures/...", "internal/sshtest", "internal/testkit", "restore/restoretest",
-	"internal/s3test", "transport/placetest", "scripts/..."}
+	"internal/s3test", "internal/sitetest", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.
 type goPackage struct {

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/sitetest"
+	"zodbrepl/internal/testkit"
+)
+
+var (
+	siteYears = flag.Uint64("site.years", 0, "how many years of a site to simulate, with the seeds from TEST_SEED on")
+	siteTrace = flag.Bool("site.trace", false, "log the trace of a simulated site also if it keeps its promises")
+)
+
+func simulatedProduct(t *testing.T) sitetest.Product {
+	cron, err := os.ReadFile("../../scripts/cron/zodbrepl")
+	require.NoError(t, err)
+	testkit.Cores(t, 1) // with so little data, a second core only spins
+	return sitetest.Product{Cron: string(cron), Trace: *siteTrace, Run: func(args []string) (int, string) {
+		var printed output
+		code := run(args, &printed, &printed)
+		return code, printed.String()
+	}}
+}
+
+func TestASiteSurvivesEachHarm(t *testing.T) { simulatedProduct(t).Table(t) }
+
+func TestASiteSurvivesAnyYear(t *testing.T) {
+	p, first := simulatedProduct(t), testkit.Seed(t)
+	for i := range cmp.Or(*siteYears, testkit.Size[uint64](3, 30)) {
+		if !t.Run(fmt.Sprint(first+i), func(t *testing.T) { p.History(t, first+i) }) {
+			t.Logf("to replay: make years YEARS=1 TEST_SEED=%d", first+i)
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package sitetest
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"regexp"
+	"slices"
+	"time"
+)
+
+// transaction changes the root, and may write a blob.
+type transaction struct {
+	tid      uint64
+	isPacked bool
+	records  []record
+}
+
+type record struct {
+	oid  uint64 // 0 is the root; the others are blobs
+	data string
+}
+
+// database is a state of the master. It is never changed in place.
+type database []transaction
+
+// Each commit and each blob has a text that occurs nowhere else, by which it is found in a file of any name.
+var payloads = regexp.MustCompile(`<payload \d+ [0-9a-f]{16}>`)
+
+func payload(oid, tid uint64) string { return fmt.Sprintf("<payload %d %016x>", oid, tid) }
+
+func tidAt(t time.Time) uint64 {
+	t = t.UTC()
+	minutes := ((((t.Year()-1900)*12+int(t.Month())-1)*31+t.Day()-1)*24+t.Hour())*60 + t.Minute()
+	return uint64(minutes)<<32 | uint64(t.Second())<<32/60
+}
+
+// commit adds a transaction that also writes the blobs with these oids.
+func (d database) commit(blobs ...uint64) database {
+	t := transaction{tid: tidAt(time.Now())}
+	if len(d) > 0 {
+		t.tid = max(t.tid, d[len(d)-1].tid+1)
+	}
+	text := payload(0, t.tid)
+	root := fmt.Appendf(nil, "\x80\x03csite\nRoot\n.\x80\x03(C%c%s", len(text), text)
+	for _, oid := range blobs {
+		t.records = append(t.records, record{oid, "\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."})
+	}
+	seen := map[uint64]bool{0: true}
+	for _, each := range append(slices.Clip(d), t) {
+		for _, r := range each.records {
+			if !seen[r.oid] {
+				root, seen[r.oid] = append(numbers(append(root, 'C', 8), r.oid), 'Q'), true
+			}
+		}
+	}
+	t.records = append(t.records, record{0, string(root) + "t."})
+	return append(slices.Clip(d), t)
+}
+
+// pack keeps the current revision of each object.
+func (d database) pack() (packed database) {
+	seen := map[uint64]bool{}
+	for _, t := range slices.Backward(d) {
+		kept := transaction{tid: t.tid, isPacked: true}
+		for _, r := range t.records {
+			if !seen[r.oid] {
+				kept.records, seen[r.oid] = append(kept.records, r), true
+			}
+		}
+		if kept.records != nil {
+			packed = slices.Insert(packed, 0, kept)
+		}
+	}
+	return packed
+}
+
+// bytes returns the Data.fs:
+//
+//	transaction: tid(8) length(8) status(1) zeros(6) records length(8)
+//	record:      oid(8) tid(8) previous(8) transaction(8) zeros(2) size(8) data
+func (d database) bytes() string {
+	b, previous := []byte("FS30"), map[uint64]uint64{}
+	for _, t := range d {
+		start, status := uint64(len(b)), byte(' ')
+		if t.isPacked {
+			status = 'p'
+		}
+		b = append(numbers(b, t.tid, 0), status, 0, 0, 0, 0, 0, 0)
+		for _, r := range t.records {
+			at := uint64(len(b))
+			b = append(numbers(b, r.oid, t.tid, previous[r.oid], start), 0, 0)
+			b, previous[r.oid] = append(numbers(b, uint64(len(r.data))), r.data...), at
+		}
+		length := uint64(len(b)) - start
+		binary.BigEndian.PutUint64(b[start+8:], length)
+		b = numbers(b, length)
+	}
+	return string(b)
+}
+
+func numbers(b []byte, values ...uint64) []byte {
+	for _, v := range values {
+		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	return b
+}
+
+// endHash identifies a state in an entry.
+func endHash(data string) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(data[max(0, len(data)-65536):])))
+}
+
+// blobs returns the content of each blob, by its name in a layout.
+func (d database) blobs(name func(oid, tid uint64) string) map[string]string {
+	all := map[string]string{}
+	for _, t := range d {
+		for _, r := range t.records {
+			if r.oid != 0 {
+				all[name(r.oid, t.tid)] = payload(r.oid, t.tid)
+			}
+		}
+	}
+	return all
+}
+
+func storedBlob(oid, tid uint64) string { return fmt.Sprintf("blobs/%02x/%016x.%016x", oid, oid, tid) }
+
+// liveBlob has the layout lawn, whose few directories are cheap to examine.
+func liveBlob(oid, tid uint64) string { return fmt.Sprintf("blobs/0x%02x/0x%016x.blob", oid, tid) }
+
+// files returns the files of a host that has this state.
+func (d database) files() map[string]string {
+	all := d.blobs(liveBlob)
+	all["Data.fs"] = d.bytes()
+	return all
+}

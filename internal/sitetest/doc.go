@@ -1,0 +1,17 @@
+// Package sitetest runs the commands of zodbrepl on a simulated site, harms its files, and verifies the promises.
+//
+// The site has two hosts, a directory target that the standby follows, and an encrypted and locked bucket for which
+// the hosts have writer.key. The master runs the packaged cron file; the standby runs watch --once and verify.
+//
+//	sitetest.Product{Run: run, Cron: text}.Table(t)
+//
+// A failure begins with the promise that is broken:
+//
+//	truth      after the promised time, check is OK only if every copy recovers exactly what it claims
+//	silence    without harm, check is OK and the scheduled commands print nothing
+//	last copy  no command destroys the last copy of a retained commit or blob
+//	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
+//	healing    a repository or target gets a file back without a person, if the master can read another copy of it
+//
+// The package imports nothing of the product. It writes Data.fs and reads the copies by docs/format.md.
+package sitetest

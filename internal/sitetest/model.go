@@ -1,0 +1,236 @@
+package sitetest
+
+import (
+	"encoding/json"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// model knows the right bytes.
+type model struct {
+	db       database
+	states   map[string]database  // all that the master has had, by end hash
+	claims   map[string]claim     // by the path of the entry
+	retained map[string]time.Time // the payloads, and until when some file must have each
+}
+
+func newModel() model {
+	return model{states: map[string]database{}, claims: map[string]claim{}, retained: map[string]time.Time{}}
+}
+
+func (m model) clone() model {
+	return model{m.db, maps.Clone(m.states), maps.Clone(m.claims), maps.Clone(m.retained)}
+}
+
+// claim is an entry that has appeared in a copy. It lasts until the copy marks it as pruned, also if its file is lost.
+type claim struct {
+	entry
+	where, name string
+	needs       map[string]string // the plain content of its files, by their names in the copy
+	isOver      bool              // pruned, or given up in a failover
+}
+
+type position struct{ Epoch, Number int }
+
+type entry struct {
+	position
+	Previous position
+	Created  time.Time `json:"created_at"`
+	Content  *struct {
+		Full            position
+		File            string
+		Start, Position int
+		EndHash         string `json:"end_hash"`
+		Blobs           struct{ File string }
+	}
+}
+
+var (
+	entryPath  = regexp.MustCompile(`^(\w+/(?:repository/)?)(log/\d{5}-\d{10})$`)
+	prunedPath = regexp.MustCompile(`^(\w+/(?:repository/)?)pruned/([\d-]+)_([\d-]+)$`)
+)
+
+// observe takes note of what commands have done.
+func (s *site) observe() {
+	before := s.stock()
+	s.scan()
+	after := s.stock()
+	for p := range before {
+		if !after[p] && s.retained[p].After(time.Now()) {
+			s.fail("last copy: no file has %s any more", p)
+		}
+	}
+	for path := range s.files {
+		if _, isKnown := s.claims[path]; !isKnown && strings.Contains(path, "/log/") {
+			if m := entryPath.FindStringSubmatch(path); m != nil {
+				s.claims[path] = s.newClaim(m[1], m[2])
+			}
+		}
+	}
+	for path := range s.files {
+		if strings.Contains(path, "/pruned/") {
+			if m := prunedPath.FindStringSubmatch(path); m != nil {
+				s.notePruned(m[1], "log/"+m[2], "log/"+m[3])
+			}
+		}
+	}
+	for _, c := range s.claims {
+		if c.Number == 0 {
+			s.endClaims(func(o claim) bool { return o.Epoch == c.Previous.Epoch && o.Number > c.Previous.Number })
+		}
+	}
+}
+
+// stock returns the payloads that some file has.
+func (s *site) stock() map[string]bool {
+	all := map[string]bool{}
+	for _, f := range s.files {
+		for _, p := range f.payloads {
+			all[p] = true
+		}
+	}
+	return all
+}
+
+// newClaim compares a new increment with the model. Other copies of its entry must then have the same files.
+func (s *site) newClaim(where, name string) claim {
+	text := s.files[where+name].plain
+	for _, c := range s.claims {
+		if c.needs[name] == text {
+			c.where, c.isOver = where, false
+			return c
+		}
+	}
+	c := claim{where: where, name: name, needs: map[string]string{name: text}}
+	if err := json.Unmarshal([]byte(text), &c.entry); err != nil {
+		s.fail("truth: the new entry %s: %v", where+name, err)
+	}
+	if c.Content == nil {
+		return c
+	}
+	need := func(name string) (raw string) {
+		f, ok := s.files[where+name]
+		if !ok {
+			s.fail("truth: the new entry %s has no %s", where+c.name, name)
+		}
+		c.needs[name] = f.plain
+		return f.raw
+	}
+	in := c.Content
+	db, ok := s.states[in.EndHash]
+	if !ok || in.Start < in.Position && need(in.File) != db.bytes()[in.Start:] {
+		s.fail("truth: the new entry %s has bytes that were never committed", where+name)
+	}
+	if in.Blobs.File != "" {
+		need(in.Blobs.File)
+	}
+	maps.Copy(c.needs, db.blobs(storedBlob))
+	return c
+}
+
+// notePruned ends the claims in a range, which the retention policy must have given up.
+func (s *site) notePruned(where, first, last string) {
+	s.endClaims(func(c claim) bool {
+		isPruned := c.where == where && first <= c.name && c.name <= last
+		if isPruned && c.Content != nil {
+			if db := s.states[c.Content.EndHash]; db[len(db)-1].tid > tidAt(time.Now().Add(-keepWithin)) {
+				s.fail("last copy: %s is pruned, although the policy retains it", where+c.name)
+			}
+		}
+		return isPruned
+	})
+}
+
+func (s *site) endClaims(ends func(claim) bool) {
+	for path, c := range s.claims {
+		if !c.isOver && ends(c) {
+			c.isOver = true
+			s.claims[path] = c
+		}
+	}
+}
+
+// increments returns those that a copy claims, the oldest first.
+func (s *site) increments(where string) (all []claim) {
+	for _, c := range s.claims {
+		if c.where == where && !c.isOver && c.Content != nil {
+			all = append(all, c)
+		}
+	}
+	slices.SortFunc(all, func(a, b claim) int { return strings.Compare(a.name, b.name) })
+	return all
+}
+
+// need is a file that a copy must have.
+type need struct {
+	where, name, plain string
+	isLocked           bool // the locks of the newest chain are promised
+}
+
+func (n need) path() string { return n.where + n.name }
+
+func isLive(where string) bool { return strings.HasSuffix(where, live) }
+
+// isSealed reports whether writer.key cannot decrypt the file.
+func (n need) isSealed() bool {
+	return n.where == bucket && (strings.HasPrefix(n.name, "blobs/") || strings.HasSuffix(n.name, "fsz"))
+}
+
+func (s *site) stores() []string { return []string{s.master + repository, directory, bucket} }
+
+func (s *site) copies() []string { return append(s.stores(), s.master+live, s.standby+live) }
+
+// needs returns the files of the copies, in an order that a seed can rely on.
+func (s *site) needs(copies ...string) (all []need) {
+	for _, where := range copies {
+		files, locked := map[string]string{}, map[string]string{}
+		if isLive(where) {
+			files = s.db.files()
+		}
+		increments := s.increments(where)
+		for _, c := range s.claims {
+			if c.where == where && !c.isOver && (c.Content != nil || c.Number == 0) {
+				maps.Copy(files, c.needs)
+				if where == bucket && (c.Number == 0 || c.Content.Full == increments[len(increments)-1].Content.Full) {
+					maps.Copy(locked, c.needs)
+				}
+			}
+		}
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			all = append(all, need{where, name, files[name], locked[name] != ""})
+		}
+	}
+	return all
+}
+
+// harmOf returns what is wrong with a file, or "".
+func (s *site) harmOf(n need) harm {
+	switch f, ok := s.files[n.path()]; {
+	case !ok:
+		return removed
+	case f.plain != n.plain && len(f.Content) < len(n.plain):
+		return cutShort
+	case f.plain != n.plain:
+		return changed
+	case f.Frozen:
+		return frozen
+	case n.isLocked && time.Until(f.LockedUntil) < lockLength:
+		return unlocked
+	}
+	return ""
+}
+
+// harmed returns the files of the copies that are not as they must be.
+func (s *site) harmed(copies ...string) []need {
+	return slices.DeleteFunc(s.needs(copies...), func(n need) bool { return s.harmOf(n) == "" })
+}
+
+// sources returns the readable files of the copies that have the content of a file.
+func (s *site) sources(of need, copies ...string) []need {
+	return slices.DeleteFunc(s.needs(copies...), func(n need) bool {
+		return n.plain != of.plain || s.harmOf(n) != "" && s.harmOf(n) != unlocked
+	})
+}

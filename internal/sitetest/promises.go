@@ -1,0 +1,99 @@
+package sitetest
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// settle waits the promised time for each injury, verifies the promises, and leaves a healthy site.
+func (s *site) settle(injuries ...injury) {
+	var last examination
+	for _, i := range injuries {
+		last = max(last, i.noticed())
+	}
+	for e := range last + 1 {
+		due := slices.DeleteFunc(slices.Clone(injuries), func(i injury) bool { return i.noticed() != e })
+		switch {
+		case e == byAudit && len(due) > 0:
+			s.pass(day)
+		case e == byVerify:
+			s.pass(s.untilNext("verify") + time.Minute)
+		case e == byKeyHolder:
+			s.run(keyHolder, "verify", "-r", s.address(bucket, "recovery.key"))
+			s.pass(time.Minute)
+		}
+		for _, n := range s.harmed(s.copies()...) {
+			if slices.ContainsFunc(due, func(i injury) bool { return i.path() == n.path() }) {
+				s.judge(n, e)
+			}
+		}
+	}
+	for _, i := range injuries {
+		isNeeded := slices.ContainsFunc(s.needs(i.where), func(n need) bool { return n.name == i.name })
+		if isNeeded && i.name != "Data.fs" && len(s.sources(i.need, s.copies()...)) == 0 {
+			s.note("no copy has %s: it comes back from a tape", i.path())
+			s.put(i.path(), i.was)
+			s.scan()
+		}
+	}
+	s.followSteps()
+	s.requireWhole()
+	s.isDisturbed = false
+}
+
+// judge is for a file that is still harmed after its examination.
+func (s *site) judge(n need, e examination) {
+	host := s.master
+	if n.where == s.standby+live {
+		host = s.standby
+	}
+	if code, _ := s.run(host, "check"); code == 0 {
+		s.fail("truth: check is OK, but %s is %s", n.path(), s.harmOf(n))
+	}
+	if isLive(n.where) || e == byKeyHolder {
+		return
+	}
+	for _, source := range s.sources(n, append(s.stores(), s.master+live)...) {
+		if !source.isSealed() || source == n {
+			s.t.Errorf("healing: %s is still %s, although %s has it", n.path(), s.harmOf(n), source.where)
+			return
+		}
+	}
+}
+
+// requireWhole is for a site on which check is OK.
+func (s *site) requireWhole() {
+	for _, n := range s.harmed(s.copies()...) {
+		s.fail("truth: check is OK in the end, but %s is %s", n.path(), s.harmOf(n))
+	}
+	for _, where := range s.stores() {
+		if all := s.increments(where); all == nil || all[len(all)-1].Content.EndHash != endHash(s.db.bytes()) {
+			s.fail("truth: check is OK, but %s does not have the newest state", where)
+		}
+	}
+}
+
+// requireRecovery recovers the newest state on a host that knows no other copy.
+func (s *site) requireRecovery(where string) {
+	const out = keyHolder + live
+	defer s.remove(out)
+	s.write(out+"blobs/.layout", "lawn")
+	code, printed := s.run(keyHolder, "recover", "-r", s.address(where, "recovery.key"), "-o", s.path(out+"Data.fs"),
+		"--blobs", s.path(out+"blobs"))
+	if code != 0 {
+		s.fail("truth: check is OK, but the recovery from %s fails: %s", where, firstLine(printed))
+	}
+	for name, content := range s.db.files() {
+		if b, _ := os.ReadFile(s.path(out + name)); string(b) != content {
+			s.fail("truth: the recovery from %s has a wrong %s", where, name)
+		}
+	}
+}
+
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(text, "\n")
+	line, _, _ = strings.Cut(line, " | ")
+	return line
+}

@@ -1,0 +1,158 @@
+package sitetest
+
+import (
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Table has a subtest COPY/FILE/HARM for each single harm. The copy "all" stands for every copy at once.
+func (p Product) Table(t *testing.T) {
+	s, saved := p.prepare(t)
+	for _, r := range s.rows() {
+		parent := t
+		t.Run(r.name, func(t *testing.T) {
+			if !s.canRestore(saved) {
+				s, saved = p.prepare(parent)
+			}
+			s.simulate(t, saved.at, func() {
+				s.restore(saved)
+				s.try(r)
+			})
+		})
+	}
+}
+
+// prepare returns a site with a pruned chain, an old one and the newest one. It is Monday, so the next day has neither
+// a drill nor a verification, and the copies were just audited.
+func (p Product) prepare(t *testing.T) (s *site, saved snapshot) {
+	s = p.newSite(t)
+	s.simulate(t, beginning, func() {
+		s.install()
+		s.work(true)
+		s.pass(49 * day)
+		s.work(true, 1)
+		s.work(false, 2)
+		s.work(false)
+		s.pass(7 * day)
+		s.drillWithKey()
+		s.settle()
+		s.scan()
+		saved = snapshot{time.Now(), s.model, maps.Clone(s.files)}
+	})
+	return s, saved
+}
+
+type row struct {
+	name  string
+	paths []string
+	harm  harm
+}
+
+func (s *site) rows() (rows []row) {
+	all := s.increments(directory)
+	old, full, delta, last := all[0], all[len(all)-3], all[len(all)-2], all[len(all)-1]
+	first, newer := s.db[0].tid, s.db[len(s.db)-2].tid
+	kinds := [][2]string{
+		{"Data.fs", "Data.fs"}, {"blob", liveBlob(2, first)}, {"new-blob", liveBlob(2, newer)},
+		{"old-full", old.Content.File}, {"old-entry", old.name}, {"old-blob", storedBlob(1, first)},
+		{"full", full.Content.File}, {"delta", delta.Content.File}, {"last-delta", last.Content.File},
+		{"blob-list", full.Content.Blobs.File}, {"blob", storedBlob(2, first)},
+		{"first-entry", "log/00001-0000000000"}, {"entry", delta.name}, {"last-entry", last.name},
+		{"dat", strings.TrimSuffix(full.Content.File, "fsz") + "dat"}, {"pruned", "pruned/*"},
+		{"checksum", "meta/" + full.Content.File + ".*"}, {"marker", "zodbrepl.bucket"},
+		{"key-marker", "zodbrepl.encrypted"},
+	}
+	names := []string{"repository", "directory", "bucket", "master", "standby"}
+	for _, kind := range kinds {
+		var paths []string
+		for i, where := range s.copies() {
+			if n, ok := s.find(where + kind[1]); ok {
+				paths = append(paths, where+kind[1])
+				for _, h := range s.harmsOf(n) {
+					rows = append(rows, row{path.Join(names[i], kind[0], string(h)), []string{where + kind[1]}, h})
+				}
+			}
+		}
+		switch kind[0] {
+		case "old-blob", "delta":
+			rows = append(rows, row{"all/" + kind[0] + "/removed", paths, removed},
+				row{"all/" + kind[0] + "/changed", paths, changed})
+		}
+		if paths == nil {
+			s.fail("the site has no file of the kind %s", kind[0])
+		}
+	}
+	return rows
+}
+
+// find returns the file that matches a pattern, whether a recovery needs it or not.
+func (s *site) find(pattern string) (need, bool) {
+	for _, where := range s.copies() {
+		if !strings.HasPrefix(pattern, where) {
+			continue
+		}
+		for _, n := range s.needs(where) {
+			if n.path() == pattern {
+				return n, true
+			}
+		}
+		for _, name := range slices.Sorted(maps.Keys(s.files)) {
+			if ok, _ := path.Match(pattern, name); ok {
+				return need{where: where, name: name[len(where):]}, true
+			}
+		}
+	}
+	return need{}, false
+}
+
+func (s *site) try(r row) {
+	var injuries []injury
+	for _, pattern := range r.paths {
+		n, _ := s.find(pattern)
+		injuries = append(injuries, s.injure(n, r.harm, 0.9)) // after the header of an encrypted file
+	}
+	s.pass(time.Minute)
+	s.settle(injuries...)
+	if where := injuries[0].where; !isLive(where) {
+		s.requireRecovery(where)
+	}
+	s.work(false)
+	s.requireWhole()
+}
+
+type snapshot struct {
+	at    time.Time
+	model model
+	files map[string]file
+}
+
+// canRestore reports whether each Data.fs still has its inode. Commands would examine a new one more closely.
+func (s *site) canRestore(saved snapshot) bool {
+	for _, name := range []string{s.master + live + "Data.fs", s.standby + live + "Data.fs"} {
+		if info, _ := os.Stat(s.path(name)); !os.SameFile(info, saved.files[name].info) {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *site) restore(saved snapshot) {
+	s.scan()
+	for name := range s.files {
+		if _, ok := saved.files[name]; !ok {
+			s.remove(name)
+		}
+	}
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(saved.files))) { // a directory after its files
+		if f := saved.files[name]; f.isDir() || f.Object != s.files[name].Object {
+			s.put(name, f)
+		}
+	}
+	s.model, s.isDisturbed = saved.model.clone(), false
+	s.scan()
+}
