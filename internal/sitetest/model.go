@@ -231,6 +231,7 @@ func (s *site) harmed(copies ...string) []need {
 // sources returns the readable files of the copies that have the content of a file.
 func (s *site) sources(of need, copies ...string) []need {
 	return slices.DeleteFunc(s.needs(copies...), func(n need) bool {
-		return n.plain != of.plain || s.harmOf(n) != "" && s.harmOf(n) != unlocked
+		isSame := n.plain == of.plain && (n.name == of.name || isLive(n.where) != isLive(of.where))
+		return !isSame || s.harmOf(n) != "" && s.harmOf(n) != unlocked
 	})
 }

@@ -5,15 +5,18 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"zodbrepl/internal/s3test"
 )
 
-// maxSteps is the patience of the operator.
-const maxSteps = 8
+// The operator gives up after so many steps, or so many tries of the same one.
+const maxSteps, maxRepeats = 12, 3
 
 // followSteps types the first step that check suggests, until it is OK on both hosts. If a command fails, the operator
 // goes on with the step that it suggests.
 func (s *site) followSteps() {
-	for steps := 0; ; {
+	seen := map[string]int{}
+	for steps := 0; ; steps++ {
 		host, problem := s.check()
 		if host == "" {
 			return
@@ -21,10 +24,11 @@ func (s *site) followSteps() {
 		if !s.isDisturbed {
 			s.fail("silence: without harm, check on %s reports %s", host, firstLine(problem))
 		}
+		step := firstStep.FindString(problem)
+		if seen[step]++; seen[step] > maxRepeats || steps == maxSteps {
+			s.fail("steps: they do not end %s", firstLine(problem))
+		}
 		for printed, depth := problem, 0; printed != "" && depth < 3; depth++ {
-			if steps++; steps > maxSteps {
-				s.fail("steps: they do not end %s", firstLine(problem))
-			}
 			printed = s.typeStep(host, printed)
 		}
 		s.pass(time.Minute)
@@ -46,38 +50,81 @@ func (s *site) check() (host, printed string) {
 }
 
 var (
-	// firstStep matches the first alternative, with the lines that continue it.
-	firstStep = regexp.MustCompile(`(?m)^ *next: .*(\n *next: +(then|afterwards|and) .*|\n +zodbrepl .*)*`)
+	// firstStep matches the alternatives of the first next step, from check or from an error.
+	firstStep = regexp.MustCompile(`(?m)^ *next: .*(\n +.*)*`)
 	// A command has options, paths, URLs, placeholders and numbers. Any other word is prose.
 	command = regexp.MustCompile(`\b(zodbrepl [a-z-]+|rm|mv)( ('[^']*'|main\b|(s3:|[-/A-Z\d])[^\s,;:)]*))*`)
+	// inapplicable matches an alternative that only shows something, or whose condition never holds here.
+	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has`)
+	// sequel matches a line that is no alternative, but follows each of them.
+	sequel     = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
+	markerLine = regexp.MustCompile(`store this line as that file: (.*)`)
+	objectName = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
 )
 
-// typeStep runs the commands of the first step in an output. It returns the output of one that fails.
+// typeStep follows the first alternative that applies and says what to do. It returns the output of a command that
+// fails.
 func (s *site) typeStep(host, printed string) (failure string) {
-	step := firstStep.FindString(printed)
-	switch {
-	case strings.Contains(step, "on the master"):
-		host = s.master
-	case strings.Contains(step, "on the standby"):
-		host = s.standby
-	}
-	fill := strings.NewReplacer("'", "", "RECOVERY.KEY", s.path("keys/recovery.key"))
-	for _, line := range command.FindAllString(step, -1) {
-		words := strings.Fields(fill.Replace(line))
-		if words[0] != "zodbrepl" {
-			s.shell(words)
+	defer s.observe()
+	isDone := false
+	for line := range strings.Lines(firstStep.FindString(printed)) {
+		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) {
 			continue
 		}
-		if words[1] == "watch" {
-			words = append(words, "--once")
-		}
-		s.note("the operator types:")
-		code, printed := s.run(host, words[1:]...)
-		if s.observe(); code != 0 {
-			return printed
+		commands := command.FindAllString(line, -1)
+		isDone = s.useConsole(line, printed) || isDone || commands != nil
+		for _, c := range commands {
+			if code, printed := s.typeCommand(s.hostIn(line, host), c); code != 0 {
+				return printed
+			}
 		}
 	}
 	return ""
+}
+
+func (s *site) hostIn(step, otherwise string) string {
+	switch {
+	case strings.Contains(step, "on the master"):
+		return s.master
+	case strings.Contains(step, "on the standby"):
+		return s.standby
+	}
+	return otherwise
+}
+
+func (s *site) typeCommand(host, line string) (code int, printed string) {
+	words := strings.Fields(strings.NewReplacer("'", "", "RECOVERY.KEY", s.path("keys/recovery.key")).Replace(line))
+	if words[0] != "zodbrepl" {
+		s.shell(words)
+		return 0, ""
+	}
+	if words[1] == "watch" {
+		words = append(words, "--once")
+	}
+	s.note("the operator types:")
+	return s.run(host, words[1:]...)
+}
+
+// useConsole follows a step that needs the tools of the store, and reports whether it is one.
+func (s *site) useConsole(step, problem string) (isDone bool) {
+	s.store.With(func(c *s3test.Contents) {
+		switch line, name := markerLine.FindStringSubmatch(step), objectName.FindStringSubmatch(problem); {
+		case strings.Contains(step, "restore the objects with the tools of the store"):
+			for key, o := range c.Objects {
+				o.Frozen = false
+				c.Objects[key] = o
+			}
+		case line != nil:
+			c.Objects[bucket+"zodbrepl.encrypted"] = s3test.Object{Content: line[1] + "\n", Written: c.Now}
+		case name != nil && strings.Contains(step, "then remove it"):
+			delete(c.Objects, name[1])
+		default:
+			return
+		}
+		s.note("the operator does that in the console of the store")
+		isDone = true
+	})
+	return isDone
 }
 
 // shell removes or renames files of the site.
@@ -96,5 +143,4 @@ func (s *site) shell(words []string) {
 	} else if len(names) == 2 {
 		s.must(os.Rename(s.path(names[0]), s.path(names[1])))
 	}
-	s.observe()
 }

@@ -42,7 +42,7 @@ var beginning = time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC)
 
 const configuration = `keep-within: %dd
 prune-targets: true
-full-every: 100d
+full-every: 110d
 max-verify-age: 30d
 max-drill-age: 30d
 min-free: 1M

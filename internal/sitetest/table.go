@@ -34,7 +34,9 @@ func (p Product) prepare(t *testing.T) (s *site, saved snapshot) {
 	s.simulate(t, beginning, func() {
 		s.install()
 		s.work(true)
-		s.pass(49 * day)
+		time.Sleep(49 * day)
+		s.work(false)
+		time.Sleep(49 * day) // retention takes a single long pause for a wrong clock
 		s.work(true, 1)
 		s.work(false, 2)
 		s.work(false)
