@@ -26,6 +26,7 @@ given = $(if $(filter command,$(origin $1)),$($1))
 FUZZTIME   ?= 20s
 ROUNDS     ?= 1000
 HISTORIES  ?= 3000
+YEARS      ?= 1000
 EXPLORE_LIMIT ?= 5000000
 # Faults to play in place of random ones, separated by semicolons: once, or over and over for CLUSTER_ROUNDS rounds.
 export CLUSTER_PLAY ?=
@@ -54,7 +55,7 @@ FULL  ?=
 SHORT := $(if $(FULL),,-short)
 # Random tests take their seed from TEST_SEED, or else use a fixed one. These targets draw a new one.
 NEW_SEED := $(shell echo $$((RANDOM * 32768 + RANDOM + 1)))
-test-all kill lastcopy walk cluster: export TEST_SEED := $(or $(TEST_SEED),$(NEW_SEED))
+test-all kill lastcopy walk years cluster: export TEST_SEED := $(or $(TEST_SEED),$(NEW_SEED))
 # Arguments for go test, such as GOTESTFLAGS='-run TestShip -v'. To keep results, go test would look at every file that
 # a test has opened, for minutes.
 GOTESTFLAGS ?= -count=1
@@ -64,12 +65,12 @@ GOTESTFLAGS ?= -count=1
 SHM := $(shell [ -w /dev/shm ] && [ "$$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -ge 2097152 ] && \
 	echo /dev/shm)
 ifneq ($(SHM),)
-test race interop seaweedfs hosts kill lastcopy walk: export TMPDIR := $(SHM)
+test race interop seaweedfs hosts kill lastcopy walk years: export TMPDIR := $(SHM)
 endif
 
 # With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler is
 # faster when it collects less garbage. make lint runs vet.
-CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk cluster explore
+CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk years cluster explore
 $(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
@@ -177,6 +178,11 @@ walk: s3-server ## check every promise in HISTORIES (3000) random histories of t
 		-run TestAnyHistoryOfASite -rapid.checks=$(HISTORIES) $(GOTESTFLAGS)
 	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./restore \
 		-run TestAnyHistoryOffSite -rapid.checks=$$((($(HISTORIES) + 9) / 10)) $(GOTESTFLAGS)
+
+.PHONY: years
+years: ## harm a simulated site in YEARS (1000) histories of a year, with the seeds from TEST_SEED on
+	CGO_ENABLED=0 $(GOTEST) -count=1 -timeout 0 -v ./cmd/zodbrepl -run TestASiteSurvivesAnyYear -site.years=$(YEARS) \
+		$(GOTESTFLAGS)
 
 .PHONY: cluster
 cluster: ## let CLUSTER_ROUNDS (100) random things fail in Pacemaker clusters of three machines; needs root; hours

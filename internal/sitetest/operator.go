@@ -38,7 +38,7 @@ func (s *site) followSteps() {
 // check returns a host on which check is not OK, or "". The master refers to the standby for that host's problems.
 func (s *site) check() (host, printed string) {
 	code, ofMaster := s.run(s.master, "check")
-	if code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby") {
+	if s.down != s.standby && (code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby")) {
 		if code, printed := s.run(s.standby, "check"); code != 0 {
 			return s.standby, printed
 		}

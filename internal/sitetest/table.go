@@ -118,10 +118,18 @@ func (s *site) try(r row) {
 		n, _ := s.find(pattern)
 		injuries = append(injuries, s.injure(n, r.harm, 0.9)) // after the header of an encrypted file
 	}
-	s.pass(time.Minute)
+	first := injuries[0]
+	if s.down = ""; !testing.Short() {
+		s.pass(time.Minute)
+	} else if len(injuries) == 1 && (first.where == bucket || first.where == s.master+repository) {
+		s.down = s.standby // it reads neither
+	}
 	s.settle(injuries...)
-	if where := injuries[0].where; !isLive(where) {
-		s.requireRecovery(where)
+	if testing.Short() && first.plain != "" { // the model has seen the right bytes again
+		return
+	}
+	if s.down = ""; !isLive(first.where) {
+		s.requireRecovery(first.where)
 	}
 	s.work(false)
 	s.requireWhole()
