@@ -172,7 +172,9 @@ func (s *siteCheck) targetLine(c audit.Copy, res audit.Result) copyCheck {
 	case backend.RequireUnsealed(c.Place) != nil:
 		line.Result, line.Note = checkPartial, line.Note+"; the bytes of deltas and blobs need recovery.key"
 	}
-	if line = line.withHealed(res.Healed); res.Failure != nil {
+	if line = line.withHealed(res.Healed); errors.Is(res.Failure, fault.Busy) {
+		line.Result, line.Note = checkSkipped, "another run is examining it"
+	} else if res.Failure != nil {
 		line.Result, line.Note = checkUnexamined, fault.Line(res.Failure)
 	}
 	return line.orFault(res.Damage)

@@ -217,10 +217,9 @@ func (c *Chain) add(ctx context.Context, r *Repository, inc Increment, broken bo
 }
 
 // opens reports whether an increment can be opened although the listing does not show it: the source has it from
-// another copy, or its entry was published since.
+// another copy, or it was published since.
 func (r *Repository) opens(ctx context.Context, inc Increment) bool {
-	return intact.Choose(ctx, r.src, inc.File, inc.check(ctx)) ||
-		inc.Entry != nil && opens(ctx, r.src, inc.File) == nil
+	return intact.Choose(ctx, r.src, inc.File, inc.check(ctx)) || opens(ctx, r.src, inc.File) == nil
 }
 
 func opens(ctx context.Context, src backend.Source, name string) error {

@@ -27,6 +27,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
 	"zodbrepl/internal/timeout"
 )
 
@@ -113,7 +114,9 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		})
 	}
 	if err == nil {
-		err = turn(ctx)
+		if err = turn(ctx); heal.IsLost(err) { // a prune has removed a list that was being read
+			err = turn(ctx)
+		}
 	}
 	r.reportHealing(ctx)
 	if r.Failure = cmp.Or(ctx.Err(), err); ctx.Err() != nil || errors.Is(err, fault.Busy) {

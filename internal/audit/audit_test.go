@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/crashpoint"
@@ -238,4 +239,34 @@ func TestATurnThatDiesIsRepeated(t *testing.T) {
 		require.True(t, s.turn(s.own).IsComplete, point)
 		require.Equal(t, good, s.files(s.own, needed), point)
 	}
+}
+
+func TestAChangedEntryThatNoOtherVouchesForIsNoticed(t *testing.T) {
+	s := newSite(t)
+	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
+	s.nextDay(s.target)
+	require.NoError(t, s.Shipped.Create(t.Context(), "pruned/00001-0000000004_00001-0000000006", nil))
+	stamps := slices.Sorted(maps.Keys(s.files(s.target, `fsz$`)))[3:6]
+	for name := range s.files(s.target, `^log/.*[456]$|^(`+stamps[0][:19]+"|"+stamps[1][:19]+"|"+stamps[2][:19]+")") {
+		s.harm(s.Shipped.Path(name), "removed")
+	}
+	good := s.files(s.target, needed)
+	e, err := repository.ReadLog(s.Shipped).Read(t.Context(), history.Name{Epoch: 1, Number: 3})
+	require.NoError(t, err)
+	e.Data.EndHash[0]++
+	b, err := e.Encode()
+	require.NoError(t, errors.Join(err, backend.WriteFile(t.Context(), s.Shipped, e.Name.Path(), b)))
+	require.Equal(t, 1, s.Read(t.Context(), s.target, audit.Budget{}).Healed)
+	require.Equal(t, good, s.files(s.target, needed))
+}
+
+func TestShipmentsDuringEverySurveyAreNoDamage(t *testing.T) {
+	s := newSite(t)
+	s.counted.list = func(dir string) []fs.DirEntry {
+		if dir == "pruned" { // after the listings, and before the .dat is read
+			s.StepBlobs(901)
+		}
+		return nil
+	}
+	require.Equal(t, audit.Result{IsComplete: true}, s.turn(s.target))
 }

@@ -74,7 +74,7 @@ func TestTheAuditOfManyBlobsTakesFewRequests(t *testing.T) {
 	}
 	require.NotZero(t, s.record(s.target, evidence.Present).Since)
 	require.Equal(t, 17, turns)
-	const locks = 64
+	const locks = 80
 	t.Logf("%d requests in a round", round)
 	require.LessOrEqual(t, float64(round+locks)*24/audit.Period.Hours(), 500.0)
 }

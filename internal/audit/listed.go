@@ -79,10 +79,9 @@ func (l *listed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 func isEntry(name string) bool { return strings.HasPrefix(name, history.Dir+"/") }
 
 // size returns that of an entry or of a file in the directory itself: see sizeIn.
-func (l *listed) size(name string) int64 {
-	dir, base := path.Split(name)
-	return sizeIn(l.dirs[strings.TrimSuffix(dir, "/")], base)
-}
+func (l *listed) size(name string) int64 { return sizeIn(l.dirs[dirOf(name)], path.Base(name)) }
+
+func dirOf(name string) string { return name[:max(strings.LastIndex(name, "/"), 0)] }
 
 // The results of sizeIn for a file that cannot be read at once.
 const (
@@ -92,15 +91,24 @@ const (
 
 // sizeIn returns the size of a file in a sorted listing.
 func sizeIn(entries []fs.DirEntry, name string) int64 {
+	switch fi := infoIn(entries, name); {
+	case fi == nil:
+		return absent
+	case !fi.Mode().IsRegular() || layers.IsFrozen(fi):
+		return unusable
+	default:
+		return fi.Size()
+	}
+}
+
+// infoIn returns nil for a file that is not listed, or was removed since.
+func infoIn(entries []fs.DirEntry, name string) fs.FileInfo {
 	i, ok := slices.BinarySearchFunc(entries, name, func(e fs.DirEntry, name string) int {
 		return strings.Compare(e.Name(), name)
 	})
 	if !ok {
-		return absent
+		return nil
 	}
-	fi, err := entries[i].Info()
-	if err != nil || !fi.Mode().IsRegular() || layers.IsFrozen(fi) {
-		return unusable
-	}
-	return fi.Size()
+	fi, _ := entries[i].Info()
+	return fi
 }

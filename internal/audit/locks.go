@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"iter"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"time"
 
@@ -17,78 +18,122 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// sampledLocks is how many locks a round reads. No listing shows them, so each costs a request.
-const sampledLocks = 64
+// No listing shows locks, so each costs a request. A round reads some at random. A single file loses its lock only if
+// it is written again: so of the files that were written since the last round, it also reads the oldest.
+const (
+	randomLocks = 32
+	oldestFiles = 8 // entries, and as many other files
+	oldestBlobs = 2 // in each turn
+)
 
-// sampleLocks reads some locks of the newest chain. If one is missing or too short, so may others be: it extends all.
-func (r *run) sampleLocks(ctx context.Context, s *survey) error {
+// locks returns those of the copy, unless the shipments have yet to extend them, which check reports.
+func (r *run) locks(ctx context.Context) layers.Locks {
 	locks := layers.LocksOf(r.Place)
-	if locks == nil || !r.MayWrite || s.hasOtherEnd || s.Catalog == nil {
+	if locks == nil || !r.MayWrite ||
+		r.now.Sub(hints.LocksOf(ctx, r.Repository, r.Place).Done.Since) > locks.LockLength()/2 {
 		return nil
 	}
-	enough := locks.LockLength() / 2
-	if r.now.Sub(hints.LocksOf(ctx, r.Repository, r.Place).Done.Since) > enough {
-		return nil // the shipments have yet to extend them, which check reports
+	return locks
+}
+
+// isRecent reports whether a file of a locked bucket was written since the last round.
+func (r *run) isRecent(entries []fs.DirEntry, name string) bool {
+	if r.record.Since.IsZero() || layers.LocksOf(r.Place) == nil {
+		return false
 	}
-	var unread error
-	all := func(yield func(string) bool) {
-		for _, f := range slices.Concat(s.newest.Files, s.zeros(ctx).Files) {
+	fi := infoIn(entries, path.Base(name))
+	return fi != nil && fi.ModTime().After(r.record.Since.Add(-time.Minute))
+}
+
+// locked yields the files that must be locked: those of the newest chain.
+func (s *survey) locked(ctx context.Context, unread *error) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if s.Catalog == nil || s.hasOtherEnd {
+			return
+		}
+		for _, f := range slices.Concat(s.zeros(ctx).Files, s.newest.Files) {
 			if !yield(f.Name) {
 				return
 			}
 		}
 		for b, err := range s.newest.blobs() {
-			if unread = err; err != nil || !yield(heal.BlobOf(b).Name) {
+			if *unread = err; err != nil || !yield(heal.BlobOf(b).Name) {
 				return
 			}
 		}
 	}
-	errShort := errors.New("the lock is too short")
+}
+
+// sampleLocks checks the locks of the first turn.
+func (r *run) sampleLocks(ctx context.Context, s *survey) (unread error) {
+	if r.locks(ctx) == nil {
+		return nil
+	}
+	var some, oldest []string
+	random, n, taken := rand.New(rand.NewPCG(uint64(r.now.Unix()), 0)), 0, map[string]int{}
+	for name := range s.locked(ctx, &unread) {
+		if dir := dirOf(name); taken[dir] < oldestFiles && r.isRecent(s.dirs[dir], name) {
+			oldest, taken[dir] = append(oldest, name), taken[dir]+1
+		} else if n++; n <= randomLocks {
+			some = append(some, name)
+		} else if i := random.IntN(n); i < randomLocks {
+			some[i] = name
+		}
+	}
+	return cmp.Or(unread, r.checkLocks(ctx, append(some, oldest...)))
+}
+
+// checkLocks reads some locks. If one that is needed is missing or too short, so may others be: it extends all.
+func (r *run) checkLocks(ctx context.Context, names []string) error {
+	locks := r.locks(ctx)
+	if locks == nil {
+		return nil
+	}
+	errShort, short := errors.New("the lock is too short"), map[string]bool{}
 	read := func(ctx context.Context, name string) error {
 		left, err := locks.LockLeft(ctx, name)
-		if err == nil && left < enough {
+		if err == nil && left < locks.LockLength()/2 {
 			return errShort
 		}
 		return err
 	}
-	var short []string
-	for name, err := range streams.Ahead(ctx, slices.Values(sample(all, r.now)), filesAtOnce, read) {
+	for name, err := range streams.Ahead(ctx, slices.Values(names), filesAtOnce, read) {
 		if err == errShort {
-			short = append(short, name)
+			short[name] = true
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) { // the listings find that
 			return err
 		}
 	}
-	if unread != nil || short == nil {
-		return unread
+	if len(short) == 0 {
+		return nil
 	}
-	err := locks.ProveLock(ctx)
-	if err == nil {
-		for _, failed := range streams.Ahead(ctx, all, 4*filesAtOnce, locks.ExtendLock) {
-			if failed != nil && !errors.Is(failed, fs.ErrNotExist) {
-				err = failed
-				break
-			}
-		}
-	}
-	if err = cmp.Or(err, unread); err != nil {
-		return fault.New(nil, "%s is not locked, and cannot be locked", fault.Path(r.Place, short[0])).Because(err)
-	}
-	for _, name := range short {
-		r.restored(name)
+	if err := r.extendLocks(ctx, locks, short); err != nil {
+		return fault.New(nil, "%s has files without a lock, and they cannot be locked", r.Place).Because(err)
 	}
 	return nil
 }
 
-// sample draws up to sampledLocks of the names, others at each time.
-func sample(names iter.Seq[string], at time.Time) (some []string) {
-	random, n := rand.New(rand.NewPCG(uint64(at.Unix()), 0)), 0
-	for name := range names {
-		if n++; n <= sampledLocks {
-			some = append(some, name)
-		} else if i := random.IntN(n); i < sampledLocks {
-			some[i] = name
+func (r *run) extendLocks(ctx context.Context, locks layers.Locks, short map[string]bool) (unread error) {
+	s, err := r.settle(ctx)
+	if err != nil {
+		return err
+	}
+	isNeeded := false
+	for name := range s.locked(ctx, &unread) {
+		isNeeded = isNeeded || short[name]
+	}
+	if !isNeeded {
+		return unread
+	}
+	if err := locks.ProveLock(ctx); err != nil {
+		return err
+	}
+	for name, err := range streams.Ahead(ctx, s.locked(ctx, &unread), 4*filesAtOnce, locks.ExtendLock) {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		} else if short[name] {
+			r.restored(name)
 		}
 	}
-	return some
+	return unread
 }

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -158,6 +159,7 @@ func (r *run) begin(ctx context.Context) (*inventory, error) {
 func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
 	type listing struct {
 		doubts []string
+		recent []sizedBlob
 		err    error
 	}
 	list := func(ctx context.Context, needed []sizedBlob) (l listing) {
@@ -169,11 +171,13 @@ func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
 		for _, b := range needed {
 			if name := b.name(); sizeIn(entries, path.Base(name)) != int64(b.Size) {
 				l.doubts = append(l.doubts, name)
+			} else if r.isRecent(entries, name) {
+				l.recent = append(l.recent, b)
 			}
 		}
 		return l
 	}
-	known := len(r.doubts)
+	known, recent := len(r.doubts), []sizedBlob(nil)
 	for _, l := range streams.Ahead(ctx, slices.Values(dirs), dirsAtOnce, list) {
 		if l.err != nil {
 			return l.err
@@ -181,10 +185,17 @@ func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
 		for _, name := range l.doubts {
 			r.doubts[name] = true
 		}
+		recent = append(recent, l.recent...)
 	}
-	if len(r.doubts) == known {
-		return nil
+	if len(r.doubts) > known {
+		if _, err := r.settle(ctx); err != nil {
+			return err
+		}
 	}
-	_, err := r.settle(ctx)
-	return err
+	slices.SortFunc(recent, func(a, b sizedBlob) int { return cmp.Compare(a.TID, b.TID) })
+	var oldest []string
+	for _, b := range recent[:min(len(recent), oldestBlobs*len(dirs)/dirsPerTurn)] {
+		oldest = append(oldest, b.name())
+	}
+	return r.checkLocks(ctx, oldest)
 }

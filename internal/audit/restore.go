@@ -78,6 +78,15 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	if r.IsOwn {
 		recorded = hints.Own(ctx, r.Repository).Log.Head
 	}
+	for _, f := range s.altered {
+		if s.doubts[f.Name] && heal.IsLost(f.Check(ctx, r.Place)) {
+			if err := r.restore(ctx, f); err == nil {
+				r.restored(f.Name)
+			} else if err != errNoCopy {
+				r.hinder(err)
+			}
+		}
+	}
 	entries := s.entriesInDoubt(recorded)
 	_, noNames := r.Repository.List(ctx, "names")
 	for src := range r.sources {

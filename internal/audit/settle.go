@@ -8,9 +8,12 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 	"zodbrepl/internal/layers"
@@ -81,6 +84,10 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 // doubtProblems doubts the files that the catalog complains of. An entry that does not fit may be the one before it.
 func (r *run) doubtProblems(s *survey) {
 	for _, p := range s.problems {
+		if _, isData := repository.ParseFileName(p.File); isData && s.size(p.File) >= 0 {
+			r.doubts[""] = true // it lies after a gap, or its .dat is wrong: the next survey shows whether that lasts
+			continue
+		}
 		r.doubts[p.File] = true
 		if name, err := history.ParseName(path.Base(p.File)); err == nil && name.Number > 0 {
 			name.Number--
@@ -91,7 +98,12 @@ func (r *run) doubtProblems(s *survey) {
 
 // mend judges the needed files, and puts back what is lost. The log comes first, since it describes the others.
 func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
-	lock, err := r.lock(ctx, "heal")
+	var lock *backend.Lock
+	var err error
+	_ = clock.Poll(ctx, time.Minute, 100*time.Millisecond, func() bool {
+		lock, err = r.lock(ctx, "heal")
+		return !errors.Is(err, fault.Busy)
+	})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type survey struct {
 	memos            memos
 	problems         []repository.Problem
 	troubled         []repository.Stamp // the chains that have some of them
+	altered          []heal.File        // see checkEnds
 	lists            []blobs            // of all chains
 	newest           part
 }
@@ -72,18 +74,24 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest = p
 		}
 	}
+	s.checkEnds(ctx)
 	s.memos.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {
 		names, err = []repository.Problem{{File: "names", Err: err}}, nil
 	}
 	s.problems = append(s.problems, names...)
+	return s, cmp.Or(err, s.unread())
+}
+
+// unread returns the first of the problems that shows no damage.
+func (s *survey) unread() error {
 	for _, p := range s.problems {
 		if !heal.IsLost(p) && !errors.Is(p, fault.Diverged) {
-			return nil, p
+			return p
 		}
 	}
-	return s, err
+	return nil
 }
 
 // note adds the problems of a catalog.
@@ -109,7 +117,9 @@ func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
 		}
 		rest := s.zeros(ctx)
 		for _, inc := range s.Repo.ListedOnly(ctx) {
-			rest.Files = append(rest.Files, heal.DataOf(inc))
+			if s.Repo.Has(inc.File) || s.doubts[inc.File] { // else it is newer than the listing, or a problem
+				rest.Files = append(rest.Files, heal.DataOf(inc))
+			}
 		}
 		yield(rest.sorted(), nil)
 	}
@@ -151,7 +161,7 @@ func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part
 		p.full = blob.InStore(repository.Blobs(ctx, s.listed, first))
 	}
 	p.position = fmt.Sprintf("0%08x%016x", ^uint32(first.Entry.Epoch), ^uint64(first.Entry.Number))
-	return p.sorted(), ctx.Err()
+	return p.sorted(), cmp.Or(ctx.Err(), s.unread())
 }
 
 // increments returns their needs, without the blob list of the first one.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
@@ -27,7 +28,11 @@ type File struct {
 // DataOf returns the data file of an increment.
 func DataOf(inc repository.Increment) File {
 	if inc.Entry == nil {
-		return File{Name: inc.File, Size: -1, unlogged: &inc}
+		f := File{Name: inc.File, Size: -1, unlogged: &inc}
+		if strings.HasSuffix(inc.File, "fs") { // it is not compressed
+			f.Size = inc.End - inc.Start
+		}
+		return f
 	}
 	return File{Name: inc.File, Size: inc.Entry.Data.StoredSize, SHA256: inc.Entry.Data.StoredSHA256}
 }
