@@ -108,9 +108,10 @@ func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger
 	} else if o.quick {
 		e.depth = finding.Broad
 	}
+	isOfBlobs := len(res.Chains) > 0 && (o.blobs != "" || res.blobs.Damage != nil)
 	if err == nil && !res.Partial {
 		e.finished(ctx, log)
-	} else if res.Repository == "" || !fault.IsUnusable(err) { // damage is a result
+	} else if !isOfBlobs || !fault.IsUnusable(err) { // damage in a blob directory is a result
 		e.failed(ctx, log, err)
 	}
 }
