@@ -83,6 +83,7 @@ func (s *site) outage(of string, during func()) {
 // failover promotes the standby. The commits that it does not have must survive the rejoin of the old master.
 func (s *site) failover() {
 	s.note("FAILOVER")
+	defer func(was bool) { s.isDisturbed = was }(s.isDisturbed)
 	s.isDisturbed = true
 	s.mustRun(s.standby, "promote")
 	s.master, s.standby = s.standby, s.master
@@ -96,13 +97,13 @@ func (s *site) failover() {
 	s.commit()
 	s.scheduled(s.master, "backup")
 	s.mustRun(s.standby, "rejoin")
+	s.scheduled(s.standby, "watch", "--once")
 	s.observe()
 	s.pass(time.Minute)
 }
 
 func (s *site) handover() {
 	s.note("HANDOVER")
-	s.isDisturbed = true
 	ended := make(chan int)
 	go func() {
 		code, _ := s.run(s.master, "handover")
@@ -115,6 +116,7 @@ func (s *site) handover() {
 		s.fail("steps: handover exits with code %d", code)
 	}
 	s.master, s.standby = s.standby, s.master
+	s.scheduled(s.standby, "watch", "--once")
 	s.observe()
 	s.pass(time.Minute)
 }
@@ -127,9 +129,4 @@ func (s *site) work(packs bool, blobs ...uint64) {
 		s.pack()
 		s.pass(time.Minute)
 	}
-}
-
-// drillWithKey is the drill that docs/encryption.md asks for.
-func (s *site) drillWithKey() {
-	s.scheduled(keyHolder, "drill", "-r", s.address(bucket, "recovery.key"), "--scratch", s.root)
 }

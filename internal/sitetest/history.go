@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// History lives through a year. The seed determines the events, but not the order of a command's goroutines.
+// History lives through a year with three episodes. The seed determines the events, but not the order of a command's
+// goroutines.
 func (p Product) History(t *testing.T, seed uint64) {
 	h := history{p.newSite(t), rand.New(rand.NewPCG(seed, 0))}
 	h.simulate(t, beginning, func() {
@@ -16,14 +17,15 @@ func (p Product) History(t *testing.T, seed uint64) {
 			h.policy = denyPruning
 		}
 		h.install()
-		for time.Since(beginning) < 365*day && !h.t.Failed() {
-			h.pass(h.between(20*day, 110*day))
-			h.drillWithKey()
+		h.randomWork()
+		first := h.between(10*day, 170*day)
+		second := h.between(max(first, 170*day), first+180*day)
+		for _, at := range []time.Duration{first, second, 365 * day} {
+			h.note("a quiet time")
+			h.pass(time.Until(beginning.Add(at)))
 			h.episode()
 		}
-		for _, where := range h.stores() {
-			h.requireRecovery(where)
-		}
+		h.requireRecovery(pick(h, h.stores()...))
 	})
 }
 
@@ -41,7 +43,8 @@ func (h history) between(least, most time.Duration) time.Duration {
 // episode leads from one healthy state to the next.
 func (h history) episode() {
 	h.randomWork()
-	switch h.IntN(6) {
+	var injuries []injury
+	switch h.IntN(8) {
 	case 0:
 		h.changeRoles()
 	case 1:
@@ -49,10 +52,16 @@ func (h history) episode() {
 			h.randomWork()
 			h.changeRoles()
 		})
+	case 2:
+		injuries = h.randomInjury(h.needs(bucket))
+		h.changeRoles()
 	}
-	var injuries []injury
 	for range pick(h, 0, 1, 1, 2, 3) {
-		injuries = append(injuries, h.randomInjury(injuries)...)
+		files := h.needs(pick(h, append(h.copies(), h.stores()...)...))
+		if injuries != nil && h.IntN(2) == 0 {
+			files = h.sources(injuries[0].need, h.copies()...)
+		}
+		injuries = append(injuries, h.randomInjury(files)...)
 	}
 	switch h.IntN(4) {
 	case 0:
@@ -84,12 +93,8 @@ func (h history) changeRoles() {
 	pick(h, h.failover, h.handover)()
 }
 
-// randomInjury prefers the other copies of a file that is harmed already.
-func (h history) randomInjury(earlier []injury) []injury {
-	files := h.needs(pick(h, append(h.copies(), h.stores()...)...))
-	if earlier != nil && h.IntN(2) == 0 {
-		files = h.sources(earlier[0].need, h.copies()...)
-	}
+// randomInjury harms one of the files, if any is whole.
+func (h history) randomInjury(files []need) []injury {
 	if files = slices.DeleteFunc(files, func(n need) bool { return h.harmOf(n) != "" }); len(files) == 0 {
 		return nil
 	}

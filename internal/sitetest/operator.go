@@ -102,7 +102,11 @@ func (s *site) typeCommand(host, line string) (code int, printed string) {
 		words = append(words, "--once")
 	}
 	s.note("the operator types:")
-	return s.run(host, words[1:]...)
+	code, printed = s.run(host, words[1:]...)
+	if code != 0 && strings.Contains(printed, "next: give the path of recovery.key with --key") {
+		return s.run(host, append(words[1:], "--key", s.path("keys/recovery.key"))...)
+	}
+	return code, printed
 }
 
 // useConsole follows a step that needs the tools of the store, and reports whether it is one.

@@ -25,7 +25,7 @@ type Product struct {
 const (
 	day        = 24 * time.Hour
 	keepWithin = 40 * day
-	lockLength = 120 * day // longer than any stretch of the schedule that is skipped
+	lockLength = 200 * day // longer than any stretch of the schedule that is skipped
 
 	// The paths of the copies. Those of a host follow its name.
 	directory  = "directory/"
@@ -42,9 +42,9 @@ var beginning = time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC)
 
 const configuration = `keep-within: %dd
 prune-targets: true
-full-every: 110d
-max-verify-age: 30d
-max-drill-age: 30d
+full-every: 200d
+max-audit-age: 3d
+max-copy-verify-age: 30d
 min-free: 1M
 accept-handover: true
 scratch: ROOT/HOST/scratch

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Table has a subtest COPY/FILE/HARM for each single harm. The copy "all" stands for every copy at once.
+// Table has a subtest COPY/FILE/HARM for each single harm. The copy "all" stands for the repository and both targets
+// at once, and "plain" leaves the file in the bucket alone.
 func (p Product) Table(t *testing.T) {
 	s, saved := p.prepare(t)
 	for _, r := range s.rows() {
@@ -41,7 +42,6 @@ func (p Product) prepare(t *testing.T) (s *site, saved snapshot) {
 		s.work(false, 2)
 		s.work(false)
 		s.pass(7 * day)
-		s.drillWithKey()
 		s.settle()
 		s.scan()
 		saved = snapshot{time.Now(), s.model, maps.Clone(s.files)}
@@ -62,6 +62,7 @@ func (s *site) rows() (rows []row) {
 	kinds := [][2]string{
 		{"Data.fs", "Data.fs"}, {"blob", liveBlob(2, first)}, {"new-blob", liveBlob(2, newer)},
 		{"old-full", old.Content.File}, {"old-entry", old.name}, {"old-blob", storedBlob(1, first)},
+		{"old-last-entry", all[len(all)-4].name},
 		{"full", full.Content.File}, {"delta", delta.Content.File}, {"last-delta", last.Content.File},
 		{"blob-list", full.Content.Blobs.File}, {"blob", storedBlob(2, first)},
 		{"first-entry", "log/00001-0000000000"}, {"entry", delta.name}, {"last-entry", last.name},
@@ -82,8 +83,10 @@ func (s *site) rows() (rows []row) {
 		}
 		switch kind[0] {
 		case "old-blob", "delta":
-			rows = append(rows, row{"all/" + kind[0] + "/removed", paths, removed},
-				row{"all/" + kind[0] + "/changed", paths, changed})
+			for _, h := range []harm{removed, changed} {
+				name := path.Join(kind[0], string(h))
+				rows = append(rows, row{"all/" + name, paths, h}, row{"plain/" + name, paths[:2], h})
+			}
 		}
 		if paths == nil {
 			s.fail("the site has no file of the kind %s", kind[0])
