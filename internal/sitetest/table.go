@@ -82,6 +82,8 @@ func (s *site) rows() (rows []row) {
 			}
 		}
 		switch kind[0] {
+		case "old-last-entry":
+			rows = append(rows, row{"all/old-last-entry/removed", paths, removed})
 		case "old-blob", "delta":
 			for _, h := range []harm{removed, changed} {
 				name := path.Join(kind[0], string(h))
