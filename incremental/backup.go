@@ -22,16 +22,24 @@ import (
 // there, Corrupt for damage in Data.fs or the repository, Diverged for a repository of another database, and for a
 // Data.fs that was replaced or went back.
 func Backup(ctx context.Context, o BackupOptions) (BackupResult, error) {
-	res, err := backupLocked(ctx, o)
-	if !errors.Is(err, errNoLog) {
-		return res, err
+	for {
+		switch res, err := backupLocked(ctx, o); {
+		case errors.Is(err, errNoLog):
+			if err := o.RestoreLog(ctx); err != nil {
+				return BackupResult{}, err
+			}
+			o.RestoreLog, o.Heal = nil, nil
+		case errors.Is(err, errMayHeal):
+			o.Heal(ctx)
+			o.Heal = nil
+		default:
+			return res, err
+		}
 	}
-	if err := o.RestoreLog(ctx); err != nil {
-		return BackupResult{}, err
-	}
-	o.RestoreLog = nil
-	return backupLocked(ctx, o)
 }
+
+// errMayHeal ends a run that must ask Heal before it gives up the newest chain.
+var errMayHeal = errors.New("the newest chain has lost a file")
 
 // errNoLog ends a run that must ask RestoreLog before it begins a history.
 var errNoLog = errors.New("the repository has no log")

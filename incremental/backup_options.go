@@ -50,6 +50,11 @@ type BackupOptions struct {
 	// RestoreLog is called, without the lock of the repository, when the backup finds no log there. It may copy the
 	// log from a target. Then the backup starts again, and begins a new history if there is still none. nil: at once.
 	RestoreLog func(context.Context) error
+	// Heal is called likewise when the newest chain has lost a file, before a full backup takes its place. nil: none.
+	Heal func(context.Context)
+	// Targets opens the other copies. A full backup reads their blob lists if the repository does not have its own, so
+	// that it takes no damaged blob in place of a good one. nil: none.
+	Targets func() []backend.Place
 
 	Version  string           // of the program, for the entry
 	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
@@ -100,7 +105,8 @@ func newRun(ctx context.Context, o BackupOptions) (r *run, err error) {
 		r.Version += "+run." + r.dir.Run
 	}
 	r.dir.KeepsLists = r.Blobs.Directory != ""
-	r.blobs = &blobcopy.Copier{Options: blobcopy.Options(r.Blobs), Dir: r.dir, Data: r.Data, Live: r.live,
+	r.blobs = &blobcopy.Copier{Targets: o.Targets,
+		Options: blobcopy.Options(r.Blobs), Dir: r.dir, Data: r.Data, Live: r.live,
 		Moved: r.Moved, Reopen: func(ctx context.Context) (*filestorage.File, io.Closer, error) {
 			src, err := r.open(ctx, r.live)
 			return src.File, src.file, err

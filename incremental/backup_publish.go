@@ -71,7 +71,7 @@ func (r *run) write(ctx context.Context, at *tip, p plan, news changes, keepsDam
 	var blobs blobcopy.Copied
 	if header, err = r.store(ctx, p, d, &named, keepsDamage); err == nil {
 		blobs, err = r.blobs.Store(ctx, blobcopy.Job{Stamp: repository.StampOf(d.File), Named: &named,
-			Unstored: news.unstored, Last: at.last, Journal: at.journal, IsFull: p.prev == nil})
+			Unstored: news.unstored, Last: at.last, Journal: at.journal, IsFull: p.prev == nil, Epoch: at.head.Epoch})
 	}
 	if d.Blobs = blobs.List; err == nil && p.prev != nil {
 		err = r.dir.MustBeAlone()

@@ -85,6 +85,9 @@ func (t *tidying) all(ctx context.Context) error {
 		}
 	}
 	err := t.repair(ctx)
+	if errors.Is(err, errMayHeal) {
+		return err
+	}
 	t.dir.Files.Last = t.listing.LastStamp()
 	t.recordLostFile(ctx)
 	switch {
@@ -120,7 +123,9 @@ func (t *tidying) repair(ctx context.Context) (err error) {
 		t.broken = t.lostFile("the chain is broken: " + err.Error())
 		return nil
 	}
-	t.broken, err = t.disorder(ctx)
+	if t.broken, err = t.disorder(ctx); err == nil && t.Heal != nil && t.hasLostFile(ctx) {
+		return errMayHeal
+	}
 	for _, step := range []func(context.Context) error{t.mendDat, t.completeOrphans, t.adopt} {
 		if err != nil || t.broken == "" {
 			break
@@ -130,7 +135,9 @@ func (t *tidying) repair(ctx context.Context) (err error) {
 		}
 	}
 	if err == nil && t.broken == "" {
-		t.broken, err = t.hole(ctx)
+		if t.broken, err = t.hole(ctx); t.broken != "" && t.Heal != nil {
+			return errMayHeal
+		}
 	}
 	return err
 }
@@ -244,6 +251,12 @@ func (t *tidying) noticePromotion(ctx context.Context) error {
 func (t *tidying) lostFile(reason string) string {
 	t.missing = reason
 	return reason
+}
+
+// hasLostFile reports whether the disorder is a missing data file, or may be the missing entry of the last increment.
+func (t *tidying) hasLostFile(ctx context.Context) bool {
+	isAsBefore := t.dir.Recalled.Log.Head == t.head
+	return t.broken != "" && (t.broken == t.missing && !t.isChainElsewhere(ctx) || t.last == nil && isAsBefore)
 }
 
 // recordLostFile makes a finding of a file that is still missing after the repairs. The full backup that follows

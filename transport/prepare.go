@@ -26,6 +26,7 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 	c = c.withDefaults()
 	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
 	if len(c.Targets) > 0 {
+		o.Targets = c.openBriefly
 		o.RestoreLog = func(ctx context.Context) error {
 			_, err := Continue(ctx, c)
 			if err != nil && fault.Kept(err) == "" {
@@ -38,6 +39,17 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 		return o, c.catchUp(ctx)
 	}
 	return c.takeOver(ctx, o)
+}
+
+// openBriefly opens the targets for a question that must not hold up a backup.
+func (o ContinueOptions) openBriefly() (targets []backend.Place) {
+	o.Connect.Timeout = 10 * time.Second
+	for _, where := range o.Targets {
+		if place, err := OpenWith(where, o.Connect); err == nil { // else the shipment fails
+			targets = append(targets, place)
+		}
+	}
+	return targets
 }
 
 // hasBackedUp reports whether this host has written an entry of its own to a repository, which it tests first.

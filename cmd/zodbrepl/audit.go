@@ -5,11 +5,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/audit"
@@ -45,17 +45,23 @@ func endingOf(err error) ending {
 	if err == nil {
 		return ending{isOpen: true}
 	}
-	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
-	return ending{isLost, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, problem.Of(err))))}
+	if !fault.IsDamage(err) && !errors.Is(err, layers.ErrFrozen) {
+		return ending{}
+	}
+	return ending{true, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, problem.Of(err))))}
 }
 
-// backedUp notes the outcome of a backup. A lost file makes it begin a new chain.
-func (a *auditor) backedUp(res incremental.BackupResult, err error) {
+// backedUp notes how a backup has ended. While backups fail, the copies matter most, so they are audited without a
+// shipment, unless this host is not the one to work there now.
+func (a *auditor) backedUp(err error) {
 	o := endingOf(err)
-	if res.Unasked {
-		o.suspicion = res.File
+	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
+	o.isOpen = !slices.ContainsFunc(others, func(kind error) bool { return errors.Is(err, kind) })
+	if a.endings.Store("", o); err != nil && o.isOpen && backsUpInto(a.repo) {
+		for _, target := range a.targets {
+			a.endings.LoadOrStore(target.String(), endingOf(nil))
+		}
 	}
-	a.endings.Store("", o)
 }
 
 // shipped notes the outcome of a shipment. It also fails for a file that the repository has lost.
@@ -71,16 +77,27 @@ func (a *auditor) shipped(results []transport.TargetResult, err error) {
 	}
 }
 
-// turn audits the repository first, since the others are healed from it.
-func (a *auditor) turn(ctx context.Context) {
+// turn audits the repository first, since the others are healed from it. It reports whether it has healed any.
+func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 	s := openSite(a.repo, a.targets, a.to)
 	defer s.Close()
 	s.Blobs, s.MayWrite = a.blobs, true
 	for i, where := range append([]site.Address{{}}, a.targets...) {
 		known, _ := a.endings.Load(where.String())
 		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || backsUpInto(a.repo)) {
-			s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
+			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
+			hasHealed = hasHealed || res.Healed > 0
 		}
+	}
+	return hasHealed
+}
+
+// heal is incremental.BackupOptions.Heal.
+func (a *auditor) heal(ctx context.Context) {
+	s := openSite(a.repo, a.targets, a.to)
+	defer s.Close()
+	if s.Blobs, s.MayWrite = a.blobs, true; backsUpInto(a.repo) {
+		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
 	}
 }
 

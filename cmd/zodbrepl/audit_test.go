@@ -122,3 +122,37 @@ func TestTheAuditLocksAFileThatWasStoredWithoutALock(t *testing.T) {
 	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1")
 	s.requireLocked()
 }
+
+func TestADamagedLiveBlobReplacesNoBackupWhoseListIsLost(t *testing.T) {
+	for lost, code := range map[string]int{"a list": 0, "both lists": 6, "the repository": 4} {
+		t.Run(lost, func(t *testing.T) {
+			s := newOffsite(t, "encrypted directory")
+			s.backup()
+			good := s.read(s.stored("/blobs/../")[0])
+			live := &offsite{blobSite: s.blobSite, dir: s.blobs}
+			live.damage(`\.blob$`, half)
+			switch live.dir = "repo"; lost {
+			case "the repository":
+				s.loseRepository()
+			case "both lists":
+				s.damage(`\.blobs$`, half)
+				fallthrough
+			default:
+				live.damage(`\.blobs$`, half)
+			}
+			s.run(code, "backup --full A -r repo --ship WRITE")
+			require.Equal(t, good, s.read(s.stored("/blobs/../")[0]))
+		})
+	}
+}
+
+func TestABackupHealsItsChainInsteadOfBeginningAnother(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	s.upload(2, "second")
+	s.backup()
+	s.dir = "repo"
+	require.NoError(t, os.Remove(s.stored("deltafsz$")[0]))
+	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1")
+	require.Len(t, s.stored(`\.fsz$`), 1)
+}

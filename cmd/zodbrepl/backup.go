@@ -157,6 +157,9 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 	}
 	defer b.audit.turn(ctx) // last, and without the locks of the backup
 	doc, err := b.runOnce(ctx, turn)
+	if doc.Action == "" && fault.IsDamage(err) && b.audit.turn(ctx) {
+		doc, err = b.runOnce(ctx, turn)
+	}
 	b.audit.shipped(doc.Ship, err)
 	if doc.Action == "" {
 		return nil, err
@@ -212,7 +215,9 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	}
 	b.audit = &auditor{repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
 		retries: len(o.targets) == 0 && !o.live}
-	b.to.MayBegin = true
+	if b.to.MayBegin = true; len(o.targets) > 0 {
+		b.base.Heal = b.audit.heal
+	}
 	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
 		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState})
 	return b, node.RequireAddresses(ctx, o.requireAddress)
@@ -229,7 +234,7 @@ func asPromoted(st node.State, c transport.ContinueOptions) transport.ContinueOp
 // increment makes one increment, which the targets can take.
 func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (res incremental.BackupResult,
 	err error) {
-	defer func() { b.audit.backedUp(res, err) }()
+	defer func() { b.audit.backedUp(err) }()
 	site := b.site
 	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
 	if err := b.db.RefuseTarget(ctx); err != nil {

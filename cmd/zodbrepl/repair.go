@@ -120,17 +120,32 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		res.OK, err = res.OK && failed == nil, cmp.Or(failed, err)
 	}
 	if done(); errors.Is(err, fault.Corrupt) {
+		next := fault.NextStep(err)
 		for _, p := range places {
 			if sealed := backend.RequireUnsealed(p); sealed != nil {
 				out.logger().Warn("an encrypted target was not used", "target", p, "err", sealed, "next",
 					"give the path of recovery.key with --key")
+				next = fault.Stepf("to read that target too: %s\n%s", o.withRecoveryKey(p), fault.Advice(err))
 			}
 		}
+		err = fault.New(nil, "").Because(err).Remedy("%s", next)
 	}
 	if res.Repository == "" {
 		return err
 	}
 	return cmp.Or(err, out.report(res, func(w io.Writer) { printRepair(w, res) }))
+}
+
+// withRecoveryKey returns the same repair from an encrypted target, with the key that decrypts everything.
+func (o *repairOptions) withRecoveryKey(target backend.Source) fault.Command {
+	again := fault.Run("repair", "-r", o.repository, "--from", target)
+	if o.data != "" {
+		again = again.With("-f", o.data)
+	}
+	if o.data != "" && o.blobs != "" {
+		again = again.With("--blobs", site.Absolute(o.blobs))
+	}
+	return again.With("--key", "RECOVERY.KEY")
 }
 
 // includesRepository reports whether the repair of a configured Data.fs is that of its repository too.

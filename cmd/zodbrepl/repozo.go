@@ -163,7 +163,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		return err
 	}
 	a := &auditor{repo: r.dir, blobs: r.blobs, to: transport.Options{Log: r.log}, retries: true}
-	a.backedUp(res, nil)
+	a.backedUp(nil)
 	defer a.turn(ctx)
 	switch {
 	case damaged != nil:

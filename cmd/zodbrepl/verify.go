@@ -63,6 +63,8 @@ type verifyOptions struct {
 	quick       bool
 	maxTime     time.Duration
 	maxDownload string
+
+	uncompared copyCheck // of a configured Data.fs; no flag sets it
 }
 
 func (o *verifyOptions) flags() []cli.Flag {

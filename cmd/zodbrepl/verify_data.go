@@ -49,6 +49,10 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 		errors.Is(err, fault.Gap) { // a gap is reported with the repository
 		level = slog.LevelInfo
 	}
+	o.uncompared = copyCheck{o.data, "data", checkSkipped, fault.Line(err)}
+	if level == slog.LevelWarn {
+		o.uncompared.Result = checkUnexamined
+	}
 	out.logger().Log(ctx, level, "Data.fs was not verified", "data", o.data, "err", err, "next", fault.Next(err))
 	return scrub.Result{}, nil
 }

@@ -202,6 +202,8 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 	}
 	if data := s.o.db.Configured.Data; data != "" && s.o.quick {
 		lines = append(lines, copyCheck{data, "data", checkSkipped, "--quick does not read it"})
+	} else if own.Data == nil && s.o.uncompared.Copy != "" {
+		lines = append(lines, s.o.uncompared)
 	} else if data != "" {
 		lines = append(lines, line(data, "data", own.Data != nil, own.isDataPartial).orFault(own.data))
 	}

@@ -100,9 +100,9 @@ func (s *BlobSample) Check(repo backend.Dir, newest history.Record) error {
 		path := repo.Path(blob.Store.Path(id.OID, id.TID))
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			return fault.New(fault.Gap, "%s has lost blobs, for example %s", repo, path).
-				Remedy("if %s is a separate file system, mount it\n"+
+				Remedy("if %s is a separate file system, mount it\n%s\n"+
 					"if the blobs are lost, back them up again: %s",
-					repo.Path("blobs"), fault.Run("backup", "--full", "--blobs", "DIR"))
+					repo.Path("blobs"), fault.FromCopy(repo.String()), fault.Run("backup", "--full", "--blobs", "DIR"))
 		}
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 )
 
@@ -123,6 +124,9 @@ func (c *blobCheck) compare(ctx context.Context) error {
 	err := blobstore.Compare(ctx, c.repo.Source(), c.known, lost, func(name string, e fs.DirEntry) {
 		if tid, err := blobstore.TIDOf(e); err == nil && c.past.EndsBefore(tid) {
 			return
+		}
+		if c.Live != nil && c.Blobs != "" && strings.HasSuffix(name, durable.QuarantineSuffix) {
+			return // the run that has replaced it has reported that
 		}
 		if unlisted++; unlisted <= namedBlobs {
 			strange = append(strange, name)

@@ -141,6 +141,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 		return res, err
 	}
 	v.outside(ctx, stored)
+	v.problems(stored.LostEnds(ctx))
 	journals, err := repository.JournalProblems(ctx, src, past.Head)
 	if err != nil {
 		return res, err

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -78,6 +79,7 @@ type run struct {
 	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were read.
 	doubts     map[string]bool
 	verdicts   map[string]error
+	disputed   map[blob.ID]bool
 	problem    error // of the log or a chain, as the last survey has it
 	obstacle   error // the first one to healing
 	firstFile  string
@@ -86,7 +88,7 @@ type run struct {
 
 func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {
 	r := &run{Site: s, Copy: c, depth: d, of: evidence.Of{Repository: s.Repository, Copy: c.Place.String()},
-		doubts: map[string]bool{}, verdicts: map[string]error{}}
+		doubts: map[string]bool{}, verdicts: map[string]error{}, disputed: map[blob.ID]bool{}}
 	r.now, _ = clock.Now() // the command has failed without it
 	r.now, r.record = r.now.UTC().Truncate(time.Second), r.of.Read(ctx, d)
 	return r

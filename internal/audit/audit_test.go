@@ -270,3 +270,17 @@ func TestShipmentsDuringEverySurveyAreNoDamage(t *testing.T) {
 	}
 	require.Equal(t, audit.Result{IsComplete: true}, s.turn(s.target))
 }
+
+func TestABlobWithTwoListedContentsIsReportedAndLeftAlone(t *testing.T) {
+	s := newSite(t)
+	stored := s.first(s.own, "^blobs/fc/")
+	good := s.files(s.target, "^blobs/")
+	for name := range s.files(s.own, `\.blobs$`) { // the next full backup knows nothing of the blob
+		s.harm(s.Repo.Path(name), "removed")
+	}
+	s.harm(stored, "removed")
+	s.harm(s.first(audit.Copy{Place: backend.Dir(s.MasterBlobs())}, "0xfc/"), "changed")
+	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
+	require.ErrorContains(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, "different contents")
+	require.Equal(t, good, s.files(s.target, "^blobs/"))
+}

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
@@ -40,7 +43,12 @@ func (r *run) damage() error {
 		}
 	}
 	cause, where := cmp.Or(r.verdicts[first], r.problem), r.Place.String()
-	if cause == nil {
+	if cause == nil && len(r.disputed) > 0 {
+		id := slices.MinFunc(slices.Collect(maps.Keys(r.disputed)), blob.ID.Compare)
+		return fault.New(fault.Corrupt, "%s was backed up twice, with different contents",
+			fault.Path(where, blob.Store.Path(id.OID, id.TID))).
+			Remedy("open that file in each copy, upload the good one to the site as a new blob, and pack")
+	} else if cause == nil {
 		return nil
 	}
 	text, next := fault.Line(cause), cmp.Or(fault.InRepository(cause, where), fault.FromCopy(where))

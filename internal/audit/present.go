@@ -107,7 +107,7 @@ func (b sizedBlob) name() string {
 }
 
 func (r *run) turn(ctx context.Context) (err error) {
-	rec, file, inv := &r.record, r.of.File("blobs"), new(inventory)
+	rec, file, inv := &r.record, r.of.File("inventory"), new(inventory)
 	isNew := r.now.Sub(rec.Round.Began) >= Period || load(ctx, r.Repository, file, inv) != nil ||
 		!inv.Began.Equal(rec.Round.Began)
 	if isNew {

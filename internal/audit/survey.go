@@ -31,6 +31,7 @@ type survey struct {
 	altered          []heal.File        // see checkEnds
 	lists            []blobs            // of all chains
 	newest           part
+	disputed         map[blob.ID]bool // see blobs
 }
 
 // part is what one chain needs.
@@ -47,7 +48,7 @@ func (p part) blobs() blobs { return blob.Merge(p.full, blob.Each(p.Blobs)) }
 // survey reads the catalog of the copy, and calls each for every file that it needs, except the blobs.
 func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *survey, err error) {
 	s = &survey{memos: memos{Of: r.of, isOff: r.depth == evidence.Intact && r.Dir != "", used: map[string]bool{}},
-		newest: part{full: blob.Each(nil)}}
+		newest: part{full: blob.Each(nil)}, disputed: r.disputed}
 	if s.listed, err = r.list(ctx); err != nil {
 		return nil, err
 	}
@@ -63,6 +64,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		s.Catalog = c
 	}
 	s.note(s.Catalog)
+	s.problems = append(s.problems, s.LostEnds(ctx)...)
 	for p, err := range s.parts(ctx) {
 		if err != nil {
 			return nil, err
@@ -216,5 +218,27 @@ func (p part) sorted() part {
 	return p
 }
 
-// blobs yields all stored blobs that the copy needs, by oid and tid.
-func (s *survey) blobs() blobs { return blob.Merge(s.lists...) }
+// blobs yields all stored blobs that the copy needs, by oid and tid. One for which two lists have different hashes is a
+// dispute: to heal it for one chain would destroy it for the other.
+func (s *survey) blobs() blobs {
+	return func(yield func(blob.Blob, error) bool) {
+		heads, lists := map[blob.ID]blob.Blob{}, slices.Clone(s.lists)
+		for i, list := range s.lists {
+			lists[i] = func(yield func(blob.Blob, error) bool) {
+				list(func(b blob.Blob, err error) bool {
+					if other, ok := heads[b.ID]; ok && other != b && err == nil {
+						s.disputed[b.ID] = true
+					}
+					heads[b.ID] = b
+					return yield(b, err)
+				})
+			}
+		}
+		for b, err := range blob.Merge(lists...) {
+			delete(heads, b.ID)
+			if !s.disputed[b.ID] && !yield(b, err) {
+				return
+			}
+		}
+	}
+}

@@ -98,6 +98,9 @@ func (s Status) stepFor(f RecordedFinding) fault.Step {
 	case f.Kind == finding.DamagedData && repo != "": // a backup could not write beside Data.fs
 		clears = fault.Run("backup", "--deep")
 	}
+	if f.Kind == finding.DamagedRepository {
+		repair = cmp.Or(repair, fault.FromCopy(repo))
+	}
 	step := triage.Fill(fault.Stepf("%s\nafter the repair, clear this finding: %s",
 		cmp.Or(repair, fault.Stepf("repair %s", f.Subject)), s.withKey(clears, repo)),
 		map[string]string{triage.Copy: cmp.Or(repo, "REPOSITORY"), triage.Data: cmp.Or(s.Data, f.Subject),

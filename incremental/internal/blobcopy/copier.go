@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
@@ -45,9 +46,10 @@ type Options struct {
 type Copier struct {
 	Options
 	*locked.Dir
-	Data  string // Data.fs, for messages
-	Live  string // its absolute path
-	Moved func()
+	Data    string // Data.fs, for messages
+	Live    string // its absolute path
+	Moved   func()
+	Targets func() []backend.Place // see incremental.BackupOptions
 	// Reopen opens the file that has that path now: a pack may have replaced the one that is backed up.
 	Reopen func(context.Context) (*filestorage.File, io.Closer, error)
 
@@ -66,6 +68,7 @@ type Job struct {
 	Last     *repository.Increment // the newest increment before it; nil: none
 	Journal  repository.Increment  // after Last
 	IsFull   bool
+	Epoch    int
 }
 
 // Copied is the result of a Job.
@@ -118,7 +121,8 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 		}
 		return blob.Merge(named.Described(known), job.Unstored.Described(known))
 	}
-	file, before := string(job.Stamp)+layout.BlobsExt, c.listedBefore(ctx, job)
+	file := string(job.Stamp) + layout.BlobsExt
+	before, isWhole := c.listedBefore(ctx, job)
 	if c.Directory == "" {
 		res.List, err = c.writeList(ctx, file, "", described(before))
 		return res, err
@@ -140,11 +144,21 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 		return res, err
 	}
 	known = slices.Insert(known, 0, repository.Blobs(ctx, c.Repository, job.Journal))
+	if !isWhole && c.Targets != nil {
+		targets := c.Targets()
+		for _, target := range targets {
+			defer target.Close()
+		}
+		known = append(known, c.listedIn(ctx, targets))
+	}
 	want := described(blob.Merge(append(known, before)...))
 	var lost, different atomic.Int64
 	o := blob.Options{Link: c.Link, Progress: func(int64) { c.Moved() }, Have: func(bl blob.Blob) (bool, error) {
 		has, err := c.isStored(ctx, store, bl)
-		if bl.State == blob.Stored && !has {
+		if !isWhole && bl.State != blob.Stored && job.Last != nil && bl.TID <= job.Last.Entry.Data.LastTID {
+			return false, c.mustAgree(ctx, store, from, bl.ID)
+		}
+		if bl.State == blob.Stored && !has && isWhole {
 			lost.Add(1)
 		}
 		if has && differs(from, bl) && different.Add(1) <= namedLacking {
@@ -208,6 +222,9 @@ func (c *Copier) isStored(ctx context.Context, store *blob.Tree, bl blob.Blob) (
 
 // uncopied returns the error of a blob as that of the blob directory or of the repository.
 func (c *Copier) uncopied(err error) error {
+	if errors.Is(err, fault.Gap) { // see mustAgree
+		return err
+	}
 	if _, reading := errors.AsType[*blob.ReadError](err); reading {
 		return fault.New(nil, "the blob directory %s cannot be read", c.Directory).Because(err).
 			Keeping("nothing was published")

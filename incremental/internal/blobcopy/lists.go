@@ -9,24 +9,79 @@ import (
 	"iter"
 	"strings"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
 )
 
-// listedBefore returns what the lists of the chain tell of the blobs that a new increment lists again. What cannot be
-// read now, is read in the blob directory.
-func (c *Copier) listedBefore(ctx context.Context, job Job) iter.Seq2[blob.Blob, error] {
+// listedBefore returns what the lists of the chain tell of the blobs that a new increment lists again, and whether that
+// is all that earlier backups have listed.
+func (c *Copier) listedBefore(ctx context.Context, job Job) (_ iter.Seq2[blob.Blob, error], isWhole bool) {
 	if job.Last == nil || !job.IsFull && job.Unstored.Len() == 0 {
-		return blob.Each(nil)
+		return blob.Each(nil), job.Last != nil || job.Epoch < 2
 	}
-	chain, err := c.Chain(ctx, *job.Last)
+	return c.listedUpTo(ctx, c.Repository, c.History, *job.Last)
+}
+
+// listedUpTo returns the blobs in those lists of a chain that can be read.
+func (c *Copier) listedUpTo(ctx context.Context, src backend.Source, log *history.Log, last repository.Increment) (
+	_ iter.Seq2[blob.Blob, error], isWhole bool) {
+	chain, _, _ := repository.ChainTo(ctx, log, last)
+	var good []repository.Increment
+	for _, inc := range chain {
+		if err := repository.CheckBlobs(ctx, src, inc); err == nil {
+			good = append(good, inc)
+		} else if c.Log.Info("a blob list cannot be read", "repository", src, "err", err); !fault.IsDamage(err) {
+			break
+		}
+		c.Moved()
+	}
+	return c.asFarAsGood(repository.AllBlobs(ctx, src, good)), len(chain) > 0 && len(good) == len(chain)
+}
+
+// listedIn returns the stored blobs of the newest chains of the targets, up to the first that has all its lists.
+func (c *Copier) listedIn(ctx context.Context, targets []backend.Place) iter.Seq2[blob.Blob, error] {
+	var lists []iter.Seq2[blob.Blob, error]
+	for _, target := range targets {
+		log := repository.ReadLog(target)
+		sight := log.Sight(ctx, history.Line{}, history.Hint{})
+		if c.Moved(); sight.Err != nil || len(sight.Epochs) == 0 { // the shipment reports that
+			continue
+		}
+		if newest, ok, _ := log.NewestIncrement(ctx, sight.Line().At); ok {
+			last, err := repository.IncrementOf(newest)
+			if err != nil {
+				continue
+			}
+			list, isWhole := c.listedUpTo(ctx, target, log, last)
+			if lists = append(lists, blob.InStore(list)); isWhole {
+				break
+			}
+		}
+	}
+	return blob.Merge(lists...)
+}
+
+// mustAgree refuses a blob that was backed up with another content, and whose list is lost. Either may be the damaged
+// one, and the new list would make every copy give up the other.
+func (c *Copier) mustAgree(ctx context.Context, store *blob.Tree, from directory, id blob.ID) error {
+	f, err := store.OpenBlob(ctx, id)
 	if err != nil {
-		return blob.Each(nil)
+		return nil
 	}
-	return c.asFarAsGood(repository.AllBlobs(ctx, c.Repository, chain))
+	defer f.Close()
+	stored, sum := blob.Blob{ID: id, State: blob.Stored}, sha256.New()
+	stored.Size, err = io.Copy(sum, f)
+	if sum.Sum(stored.SHA256[:0]); err != nil || !errors.Is(blob.Check(ctx, from, stored), fault.Corrupt) {
+		return nil
+	}
+	return fault.New(fault.Gap, "%s and its backup %s differ, and the blob list that tells which is right is lost",
+		from.Path(id), store.Path(id)).Keeping("nothing was published").
+		Remedy("open both files, copy the good one over the other, and back up again")
 }
 
 // asFarAsGood ends a list before its first error.

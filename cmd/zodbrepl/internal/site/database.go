@@ -111,6 +111,7 @@ type Database struct {
 
 // Resolve returns the database. The error says that a target might get plain text that is meant to be encrypted.
 func Resolve(of Sources) (d Database, err error) {
+	of.selectForRepair()
 	d = Database{Settings: of.Options, of: of}
 	if env := of.Environment; of.Selected != nil {
 		d.Configured = *of.Selected
@@ -136,6 +137,19 @@ func Resolve(of Sources) (d Database, err error) {
 		}
 	}
 	return d, nil
+}
+
+// selectForRepair selects the database of the file that has the repository. A path turns the configuration off, but a
+// repair needs every copy: after a change of roles, only a target may have the old chains.
+func (of *Sources) selectForRepair() {
+	if of.Selected != nil || !of.Use.Has(Repairs) || of.File == nil {
+		return
+	}
+	file, _ := of.File() // a command with paths needs no configuration
+	i := slices.IndexFunc(file, func(s Settings) bool { return s.Has(of.Options.Repository) && len(s.Targets) > 0 })
+	if i >= 0 {
+		of.Selected, of.Options.Key = &file[i], cmp.Or(of.Options.Key, file[i].Key)
+	}
 }
 
 // state returns the zero State if there is no Data.fs.
@@ -171,7 +185,7 @@ func (d Database) Shipped() ([]Address, error) {
 	if of.Selected != nil {
 		file = *of.Selected
 	}
-	of.Use, of.AreTargetsTyped = Ships, false
+	of.Use, of.AreTargetsTyped = Ships|of.Use&Decrypts, false
 	of.Options = Settings{Key: d.Key, Repository: cmp.Or(env.Repository, file.Repository), Targets: env.Targets}
 	if env.Targets == nil {
 		of.Options.Targets = file.Targets

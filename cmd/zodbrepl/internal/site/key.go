@@ -25,6 +25,16 @@ func (s Settings) hasKeyInURL() bool {
 	return slices.ContainsFunc(s.Addresses(), func(a Address) bool { return a.Key != "" })
 }
 
+// keyFor returns the key for an address whose URL has none. A recovery.key that was typed for a site with plain and
+// encrypted targets is meant for the latter.
+func (d Database) keyFor(s Settings, a Address) string {
+	isMixed := s.hasKeyInURL() && !IsKey(cmp.Or(d.of.Environment.Key, s.Key))
+	if d.of.Use.Has(Decrypts) && d.of.IsKeyTyped && isMixed && s.names(a) {
+		return ""
+	}
+	return d.Key
+}
+
 // rekeyed returns an address with the key of the command line in place of its own. One without a key stays plain: a
 // hint or a state remembers the key of an encrypted one.
 func (d Database) rekeyed(a Address) Address {
@@ -40,7 +50,7 @@ func (d Database) AsSource(a Address) Address {
 		return a
 	}
 	if d.of.Selected != nil || d.Key != "" {
-		return d.rekeyed(d.Configured.keyed(a, d.Key))
+		return d.rekeyed(d.Configured.keyed(a, d.keyFor(d.Configured, a)))
 	}
 	// A path on the command line gets the key that the configuration has for it. Without a key, a plain forgery in
 	// place of an encrypted target would be read.
@@ -91,7 +101,7 @@ func (d Database) AsTargets(targets ...Address) ([]Address, error) {
 		if err != nil {
 			return nil, err
 		}
-		key := cmp.Or(d.Key, s.Key)
+		key := cmp.Or(d.keyFor(s, a), s.Key)
 		if d.of.AreTargetsTyped && key == "" && s.hasKeyInURL() && !s.names(a) {
 			return nil, unknownKey(errors.New("the database has keys only in the URLs of other targets"))
 		}
