@@ -1,7 +1,6 @@
 package s3test
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/md5"
 	"encoding/xml"
@@ -13,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -31,10 +31,12 @@ type Contents struct {
 	Objects   map[string]Object
 	Now       time.Time // the store's clock, which only the test moves
 	Intercept Interceptor
+
+	uploads []map[int][]byte // the parts by their numbers
 }
 
 // Memory is a bucket with object lock in this process, for tests that need a clock or storage classes. It has no
-// accounts, earlier versions, multipart uploads or pages, and of a Fault it knows only the error.
+// accounts, earlier versions, pages or listings of uploads, and of a Fault it knows only the error.
 type Memory struct {
 	endpoint string
 	mu       sync.Mutex
@@ -108,8 +110,14 @@ func (c *Contents) answer(w http.ResponseWriter, r *Request, body []byte) (statu
 	case r.Query.Has("object-lock"):
 		fmt.Fprint(w, "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>",
 			"</ObjectLockConfiguration>")
-	case r.Key == "", r.Method == http.MethodPost, r.Query.Has("versionId"), r.Header.Get("X-Amz-Copy-Source") != "":
+	case r.Key == "", r.Query.Has("versionId"), r.Header.Get("X-Amz-Copy-Source") != "":
 		return http.StatusNotImplemented, "NotImplemented"
+	case r.Query.Has("uploads"):
+		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%d</UploadId></InitiateMultipartUploadResult>",
+			len(c.uploads))
+		c.uploads = append(c.uploads, map[int][]byte{})
+	case r.Query.Has("uploadId"):
+		return c.upload(w, r, body)
 	case r.Method == http.MethodDelete: // a lock does not prevent a delete marker
 		delete(c.Objects, r.Key)
 		w.WriteHeader(http.StatusNoContent)
@@ -136,10 +144,29 @@ func (c *Contents) answer(w http.ResponseWriter, r *Request, body []byte) (statu
 	case o.Frozen:
 		return http.StatusForbidden, "InvalidObjectState"
 	default:
-		content := []byte(o.Content)
+		in := &http.Request{Method: r.Method, Header: r.Header}
 		w.Header().Set("Content-Type", "binary/octet-stream")
-		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(content)))
-		http.ServeContent(w, &http.Request{Method: r.Method, Header: r.Header}, "", o.Written, bytes.NewReader(content))
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum([]byte(o.Content))))
+		http.ServeContent(w, in, "", o.Written, strings.NewReader(o.Content))
+	}
+	return 0, ""
+}
+
+// upload takes a part, or completes an object, which gets no lock.
+func (c *Contents) upload(w http.ResponseWriter, r *Request, body []byte) (status int, code string) {
+	id, _ := strconv.Atoi(r.Query.Get("uploadId"))
+	switch parts := c.uploads[id]; r.Method {
+	case http.MethodPut:
+		number, _ := strconv.Atoi(r.Query.Get("partNumber"))
+		parts[number] = body
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(body)))
+	case http.MethodPost:
+		var whole []byte
+		for i := range len(parts) {
+			whole = append(whole, parts[i+1]...)
+		}
+		fmt.Fprint(w, "<CompleteMultipartUploadResult><ETag>parts</ETag></CompleteMultipartUploadResult>")
+		return c.answer(w, &Request{Method: http.MethodPut, Key: r.Key, Header: r.Header}, whole)
 	}
 	return 0, ""
 }

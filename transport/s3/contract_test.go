@@ -30,7 +30,7 @@ func TestTheBucketInMemoryIsAPlace(t *testing.T) {
 		prefix := fmt.Sprint("site", places.Add(1))
 		b := openURL(t, m.URL(prefix), Options{MayBegin: true})
 		require.NoError(t, b.beginWrite(t.Context(), true))
-		return placetest.Place{Place: b, Large: 100_000, Sub: func(name string) backend.Place {
+		return placetest.Place{Place: b, Large: 1000, Sub: func(name string) backend.Place {
 			return openURL(t, m.URL(prefix+"/"+name), Options{})
 		}}
 	})
