@@ -9,7 +9,7 @@
 //
 //	truth      after the promised time, check is OK only if every copy recovers exactly what it claims
 //	silence    without harm, check is OK and the scheduled commands print nothing
-//	last copy  no command destroys the last copy of a retained commit or blob
+//	last copy  no command destroys the last copy of a retained commit or blob, or replaces a good file
 //	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
 //	healing    a repository or target gets a file back without a person, if the master can read another copy of it
 //

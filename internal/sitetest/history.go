@@ -61,7 +61,10 @@ func (h history) episode() {
 		if injuries != nil && h.IntN(2) == 0 {
 			files = h.sources(injuries[0].need, h.copies()...)
 		}
-		injuries = append(injuries, h.randomInjury(files)...)
+		for _, i := range h.randomInjury(files) {
+			isHealed := func(earlier injury) bool { return earlier.path() == i.path() }
+			injuries = append(slices.DeleteFunc(injuries, isHealed), i)
+		}
 	}
 	switch h.IntN(4) {
 	case 0:

@@ -55,8 +55,16 @@ var (
 
 // observe takes note of what commands have done.
 func (s *site) observe() {
-	before := s.stock()
+	before, was := s.stock(), s.files
 	s.scan()
+	for _, c := range s.claims {
+		for name, plain := range c.needs {
+			old, now := was[c.where+name].decoded, s.files[c.where+name].decoded
+			if !c.isOver && old != nil && now != nil && old.plain == plain && now.plain != plain {
+				s.fail("last copy: the good %s was replaced by other bytes", c.where+name)
+			}
+		}
+	}
 	after := s.stock()
 	for p := range before {
 		if !after[p] && s.retained[p].After(time.Now()) {

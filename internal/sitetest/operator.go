@@ -3,6 +3,7 @@ package sitetest
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,9 +58,10 @@ var (
 	// inapplicable matches an alternative that only shows something, or whose condition never holds here.
 	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has`)
 	// sequel matches a line that is no alternative, but follows each of them.
-	sequel     = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
-	markerLine = regexp.MustCompile(`store this line as that file: (.*)`)
-	objectName = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
+	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
+	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)
+	markerLine  = regexp.MustCompile(`store this line as that file: (.*)`)
+	objectName  = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
 )
 
 // typeStep follows the first alternative that applies and says what to do. It returns the output of a command that
@@ -97,6 +99,9 @@ func (s *site) typeCommand(host, line string) (code int, printed string) {
 	if words[0] != "zodbrepl" {
 		s.shell(words)
 		return 0, ""
+	}
+	if i := slices.IndexFunc(words, placeholder.MatchString); i >= 0 {
+		s.fail("steps: the first one needs %s: %s", words[i], line)
 	}
 	if words[1] == "watch" {
 		words = append(words, "--once")

@@ -17,7 +17,10 @@ func (s *site) settle(injuries ...injury) {
 		due := slices.DeleteFunc(slices.Clone(injuries), func(i injury) bool { return i.noticed() != e })
 		switch {
 		case e == byAudit && len(due) > 0:
-			s.pass(day)
+			s.pass(day - time.Minute)
+			if len(s.harmed(s.stores()...)) > 0 { // a backup that has failed leaves the targets to the next
+				s.pass(time.Minute)
+			}
 		case e == byVerify:
 			s.pass(s.untilNext("verify") + time.Minute)
 		case e == byKeyHolder:
@@ -52,7 +55,8 @@ func (s *site) judge(n need, e examination) {
 	if code, _ := s.run(host, "check"); code == 0 {
 		s.fail("truth: check is OK, but %s is %s", n.path(), s.harmOf(n))
 	}
-	if isLive(n.where) || e == byKeyHolder {
+	// A master that has lost transactions may write nowhere.
+	if isLive(n.where) || e == byKeyHolder || len(s.files[s.master+live+"Data.fs"].Content) < len(s.db.bytes()) {
 		return
 	}
 	for _, source := range s.sources(n, append(s.stores(), s.master+live)...) {

@@ -24,7 +24,8 @@ func (s *site) readSchedule() {
 			n, _ := strconv.Atoi(m[i]) // * is 0
 			return time.Duration(n)
 		}
-		j := job{strings.Fields(m[5]), time.Minute, number(1)*time.Minute + number(2)*time.Hour + number(4)*time.Second}
+		j := job{args: strings.Fields(m[5]), every: time.Minute}
+		j.offset = number(1)*time.Minute + number(2)*time.Hour + number(4)*time.Second
 		switch {
 		case m[3] != "*":
 			j.every, j.offset = 7*day, j.offset+(number(3)+6)%7*day
@@ -70,11 +71,22 @@ func (s *site) pass(d time.Duration) {
 	time.Sleep(time.Until(to))
 }
 
+// The end of a warning is reported some minutes later, and so perhaps after a stretch that is skipped.
+var (
+	standbyWarning = regexp.MustCompile(`msg="(a standby lags|(a standby|the former master) does not follow)`)
+	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
+)
+
 func (s *site) scheduled(host string, args ...string) {
 	if host == s.down {
 		return
 	}
-	if code, printed := s.run(host, args...); !s.isDisturbed && (code != 0 || printed != "") {
+	code, printed := s.run(host, args...)
+	if s.awaitsAllClear && allClear.MatchString(printed) {
+		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
+	}
+	s.awaitsAllClear = s.awaitsAllClear || standbyWarning.MatchString(printed)
+	if !s.isDisturbed && (code != 0 || printed != "") {
 		s.t.Error(s.shorten("silence: without harm, " + args[0] + " fails or prints: " + printed))
 	}
 }

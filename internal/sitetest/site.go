@@ -75,6 +75,7 @@ type site struct {
 	master, standby string
 	down            string // the target or the standby that has an outage
 	isDisturbed     bool   // since the last time that all was well
+	awaitsAllClear  bool
 }
 
 func (p Product) newSite(t *testing.T) *site {

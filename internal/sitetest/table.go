@@ -168,6 +168,6 @@ func (s *site) restore(saved snapshot) {
 			s.put(name, f)
 		}
 	}
-	s.model, s.isDisturbed = saved.model.clone(), false
+	s.model, s.isDisturbed, s.awaitsAllClear = saved.model.clone(), false, false
 	s.scan()
 }
