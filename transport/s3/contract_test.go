@@ -23,6 +23,7 @@ func TestABucketIsAPlace(t *testing.T) {
 	})
 }
 
+// Its large files are small, because it resumes no upload.
 func TestTheBucketInMemoryIsAPlace(t *testing.T) {
 	m := s3test.StartMemory(t)
 	var places atomic.Int64
@@ -30,7 +31,7 @@ func TestTheBucketInMemoryIsAPlace(t *testing.T) {
 		prefix := fmt.Sprint("site", places.Add(1))
 		b := openURL(t, m.URL(prefix), Options{MayBegin: true})
 		require.NoError(t, b.beginWrite(t.Context(), true))
-		return placetest.Place{Place: b, Large: 1000, Sub: func(name string) backend.Place {
+		return placetest.Place{Place: b, Large: 900, Sub: func(name string) backend.Place {
 			return openURL(t, m.URL(prefix+"/"+name), Options{})
 		}}
 	})
