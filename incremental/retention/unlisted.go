@@ -30,6 +30,11 @@ func checkDats(ctx context.Context, repo *repository.Repository) (damaged, err e
 // can still be recovered. So its chain stays as long as the policy would retain that delta.
 func (p *prune) findUnlisted(ctx context.Context) error {
 	p.unlisted = make(map[repository.Stamp]string)
+	for _, chain := range repository.ByChain(p.past.Increments) {
+		if chain[0].Kind != history.Full && !p.Orphans {
+			p.unlisted[p.lostFull(chain[0])] = chain[0].File
+		}
+	}
 	damaged, err := checkDats(ctx, p.repo)
 	names := p.repo.Unpublished(ctx, p.chains)
 	if p.hidesIncrements = damaged != nil && len(names) > 0; err != nil || len(names) == 0 {
@@ -50,4 +55,19 @@ func (p *prune) findUnlisted(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// lostFull returns the full backup before the first logged increment of a chain, if that has lost its entry. It passes
+// for a chain of repozo, although the deltas need it.
+func (p *prune) lostFull(first repository.Increment) repository.Stamp {
+	var full repository.Increment
+	for _, f := range p.repo.Files() {
+		if f.Kind == history.Full && f.Stamp < first.Stamp {
+			full = f
+		}
+	}
+	if p.past.Mentions(full.File) {
+		return ""
+	}
+	return full.Stamp
 }

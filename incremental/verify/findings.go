@@ -58,7 +58,10 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	if n := len(v.past.Increments); n > 0 && v.past.Increments[n-1].Entry != nil {
 		e := v.past.Increments[n-1].Entry
 		newest = e.Name
-		record.For(finding.Master{Epoch: newest.Epoch, Data: e.Entry.Path})
+		if head, err := v.repo.Log().Read(ctx, v.past.Head.Name); err == nil { // a new master may have no increment
+			e = &head
+		}
+		record.For(finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
 	}
 	if !v.found.compared {
 		return

@@ -58,7 +58,9 @@ func (r *run) damage() error {
 	switch {
 	case r.obstacle != nil:
 		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
-	case (count > 0 || len(r.Copies) < 2) && !errors.Is(cause, layers.ErrFrozen):
+	case count == 0 && len(r.Copies) < 2:
+		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))
+	case count > 0 && !errors.Is(cause, layers.ErrFrozen):
 		text, next = text+"; no other copy has it", heal.WithoutCopy(first)
 	}
 	kind := fault.Corrupt

@@ -12,10 +12,20 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// LostEnds returns the entries that are missing between two chains although their files are there. Such a chain only
-// looks shorter, so nothing else shows it. A shipment that leaves entries out marks that, and so does a prune.
+// LostEnds returns the missing entries that break no chain: the first one of an epoch, without which no standby or
+// target can begin, and those between two chains whose files are there. A shipment that leaves entries out marks that,
+// and so does a prune.
 func (c *Catalog) LostEnds(ctx context.Context) (lost []repository.Problem) {
 	incs, src := c.Past.Increments, c.Repo.Source()
+	for i, inc := range incs {
+		if zero := inc.Entry.Zero(); i == 0 || incs[i-1].Entry.Epoch != zero.Epoch {
+			if _, err := c.Repo.Log().Read(ctx, zero); errors.Is(err, fs.ErrNotExist) {
+				lost = append(lost, repository.Problem{File: zero.Path(),
+					Err: fault.New(fault.Gap, "missing: no standby can begin to follow this log").
+						Remedy("%s\notherwise back up into a new repository", fault.FromCopy(src.String()))})
+			}
+		}
+	}
 	for _, hole := range c.Past.Listing.Holes() {
 		i, _ := slices.BinarySearchFunc(incs, hole.First, func(inc repository.Increment, n history.Name) int {
 			return inc.Entry.Compare(n)

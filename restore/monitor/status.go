@@ -187,7 +187,11 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		s.LastTime = s.LastTID.Time()
 	}
 	if st.Role == node.Promoted {
-		return s, s.readMaster(ctx, f, o, st)
+		if err = s.readMaster(ctx, f, o, st); err == nil && unreadable != nil && s.InOrder() {
+			s.set(newCondition(node.ConditionFailed, fault.Line(unreadable), fault.Stepf(
+				"%s%sif its disk is not mounted, mount it", ifDamaged(unreadable), ifLost(o, unreadable))))
+		}
+		return s, err
 	}
 	s.readStandbyDisks(ctx, st)
 	if c := node.ReadClients(o.Data); s.LockedBy != 0 && c.Current(time.Now()) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -211,12 +212,13 @@ func readList(path string) iter.Seq2[blob.Blob, error] {
 func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2[blob.Blob, error]) (
 	iter.Seq2[blob.Blob, error], error) {
 	f, _, closer, err := diff.OpenData(file)
+	level := slog.LevelWarn // rejoin has reported a torn end
 	var named iter.Seq2[blob.Blob, error]
 	if err == nil {
 		defer closer.Close()
 		var ext filestorage.Extent
 		if ext, err = f.LastCommit(ctx); err == nil && ext.InFlight > 0 {
-			err = fmt.Errorf("the bytes after position %d are no commit", ext.End)
+			level, err = slog.LevelInfo, fmt.Errorf("the bytes after position %d are no commit", ext.End)
 		} else if err == nil {
 			named, err = incremental.FindBlobs(ctx, f, f.First(), ext.End, repository.InList(list))
 		}
@@ -225,7 +227,7 @@ func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		s.logger.Warn("a saved Data.fs cannot be read: keeping every blob that it may refer to",
+		s.logger.Log(ctx, level, "a saved Data.fs cannot be read: keeping every blob that it may refer to",
 			"data", s.data, "saved", file, "err", err)
 		return list, nil
 	}

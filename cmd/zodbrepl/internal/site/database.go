@@ -142,7 +142,8 @@ func Resolve(of Sources) (d Database, err error) {
 // selectForRepair selects the database of the file that has the repository. A path turns the configuration off, but a
 // repair needs every copy: after a change of roles, only a target may have the old chains.
 func (of *Sources) selectForRepair() {
-	if of.Selected != nil || !of.Use.Has(Repairs) || of.File == nil {
+	hasOwnKey := of.Options.Key == NoKey || of.Options.Key != "" && !of.IsKeyTyped // that of the file would replace it
+	if of.Selected != nil || !of.Use.Has(Repairs) || of.File == nil || hasOwnKey {
 		return
 	}
 	file, _ := of.File() // a command with paths needs no configuration
