@@ -162,7 +162,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 		v := verify.Options{Quick: o.quick, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local()), Progress: tell,
 			Record: true, Each: checks.take, Log: out.logger()}
 		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
-		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // the next step of a finding is typed in another directory
+		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // a next step is typed in another directory
 		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.data, o.db.Configured.Data), source)
 		if o.blobs == "" {
 			v.Live = &c.blobs

@@ -76,7 +76,8 @@ type run struct {
 	record evidence.Record
 	now    time.Time
 
-	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were read.
+	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were
+	// read.
 	doubts     map[string]bool
 	verdicts   map[string]error
 	disputed   map[blob.ID]bool

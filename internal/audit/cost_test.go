@@ -45,7 +45,8 @@ func (s *site) listBlobs(count int) {
 	require.NoError(s.t, w.Close())
 	e, err := repository.ReadLog(s.Repo).Read(ctx, full.Entry.Name)
 	require.NoError(s.t, err)
-	*e.Data.Blobs = history.BlobList{File: e.Data.Blobs.File, Count: int64(count), SHA256: history.HashOf(list.Bytes())}
+	*e.Data.Blobs = history.BlobList{File: e.Data.Blobs.File, Count: int64(count),
+		SHA256: history.HashOf(list.Bytes())}
 	e.Data.Sum(nil)
 	entry, err := e.Encode()
 	require.NoError(s.t, err)

@@ -106,7 +106,8 @@ func (r *run) recordFindings(ctx context.Context) error {
 		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.Damage, "next", fault.NextStep(r.Damage))
 	}
 	r.record.Reported = fault.Line(r.Damage)
-	if err := findings.Add(ctx, finding.New(finding.DamagedRepository, depth, r.Place.String(), r.Damage)); err != nil {
+	found := finding.New(finding.DamagedRepository, depth, r.Place.String(), r.Damage)
+	if err := findings.Add(ctx, found); err != nil {
 		return fault.New(nil, "%s; and that cannot be recorded", r.record.Reported).Because(err)
 	}
 	return nil

@@ -181,7 +181,7 @@ func (r *run) hinder(err error) {
 		next = advice
 	case errors.Is(err, backend.ErrSealed):
 	case errors.Is(err, fs.ErrPermission):
-		next = fault.Stepf("with an account that may read the other copies and overwrite files in this one: %s", repair)
+		next = fault.Stepf("with an account that may read the other copies and overwrite files here: %s", repair)
 	case advice != fault.Step{}:
 		next = fault.Stepf("%s\nthen %s", advice, next)
 	}

@@ -218,8 +218,8 @@ func (p part) sorted() part {
 	return p
 }
 
-// blobs yields all stored blobs that the copy needs, by oid and tid. One for which two lists have different hashes is a
-// dispute: to heal it for one chain would destroy it for the other.
+// blobs yields all stored blobs that the copy needs, by oid and tid. One for which two lists have different hashes is
+// a dispute: to heal it for one chain would destroy it for the other.
 func (s *survey) blobs() blobs {
 	return func(yield func(blob.Blob, error) bool) {
 		heads, lists := map[blob.ID]blob.Blob{}, slices.Clone(s.lists)

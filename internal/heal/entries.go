@@ -31,8 +31,8 @@ func (r *Run) Entries(ctx context.Context) error {
 	return cmp.Or(err, r.unread)
 }
 
-// zeros repairs the entries that begin the epochs. They stay when the entries with their hashes are pruned. So those of
-// From count if both logs have one later entry in common, and a valid one gives way only to the hash in a hint.
+// zeros repairs the entries that begin the epochs. They stay when the entries with their hashes are pruned. So those
+// of From count if both logs have one later entry in common, and a valid one gives way only to the hash in a hint.
 func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 	var zeros history.Zeros
 	isKnown := func(ref history.Ref) bool {
@@ -72,8 +72,8 @@ func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 // lagging is by how many entries From may lag for zeros.
 const lagging = 100
 
-// lostEnd restores the entries after the last one, if this host has recorded that it published them. It adds no others,
-// since only history.Judge decides whose history continues there.
+// lostEnd restores the entries after the last one, if this host has recorded that it published them. It adds no
+// others, since only history.Judge decides whose history continues there.
 func (r *Run) lostEnd(ctx context.Context, last history.Name) error {
 	var lost []history.Record
 	at := r.Recorded

@@ -43,7 +43,8 @@ func BlobOf(b blob.Blob) File {
 }
 
 // Check reads the file in a copy, and returns nil if it is the one that the log describes. If the key does not decrypt
-// it, that shows only that it has the size and was stored for that hash, and of a full backup that no byte has changed.
+// it, that shows only that it has the size and was stored for that hash, and of a full backup that no byte has
+// changed.
 func (f File) Check(ctx context.Context, src backend.Source) error {
 	err := f.read(ctx, src)
 	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {

@@ -40,8 +40,8 @@ type repositoryRepair struct {
 
 // Repository replaces the damaged or missing entries, increments, blob lists, blobs and names of a repository by those
 // of another copy, and writes a damaged .dat anew. Then it verifies the repository, which settles its findings. The
-// error is of the kind fault.Corrupt if damage is left. It keeps what it replaces in damaged/ of the repository. A crash
-// leaves each file as it was, moved there, or repaired, and perhaps a *.tmp.
+// error is of the kind fault.Corrupt if damage is left. It keeps what it replaces in damaged/ of the repository. A
+// crash leaves each file as it was, moved there, or repaired, and perhaps a *.tmp.
 func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error) {
 	if o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler)); o.Progress == nil {
 		o.Progress = func(int64, int64) {}

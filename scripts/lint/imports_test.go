@@ -118,7 +118,7 @@ var allowed = []struct{ from, to string }{
 		"restore restore/internal/graph"},
 	{"restore/internal/graph", "internal/... filestorage filestorage/objects"},
 	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
-		"incremental/blob incremental/codec incremental/finding incremental/hints incremental/history " +
+		"incremental/blob incremental/finding incremental/hints incremental/history " +
 		"incremental/repository incremental/scrub incremental/verify restore/node"},
 	{"restore/node", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository"},

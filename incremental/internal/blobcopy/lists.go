@@ -18,8 +18,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// listedBefore returns what the lists of the chain tell of the blobs that a new increment lists again, and whether that
-// is all that earlier backups have listed.
+// listedBefore returns what the lists of the chain tell of the blobs that a new increment lists again, and whether
+// that is all that earlier backups have listed.
 func (c *Copier) listedBefore(ctx context.Context, job Job) (_ iter.Seq2[blob.Blob, error], isWhole bool) {
 	if job.Last == nil || !job.IsFull && job.Unstored.Len() == 0 {
 		return blob.Each(nil), job.Last != nil || job.Epoch < 2

@@ -18,6 +18,7 @@ package layout
 //	drills/<stamp>.json        the evidence of a recovery on trial
 //	names/<id>[.dropped]       the name of a moment, and its end
 //	findings/                  the faults that commands have found; see package finding
+//	damaged/                   the files that were replaced; see package heal
 //	hints/                     what this host remembers; see package hints
 //	zodbrepl.lock              flock'ed by the run that changes the repository
 //	zodbrepl.running.lock      flock'ed while a live backup runs
