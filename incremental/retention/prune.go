@@ -281,7 +281,7 @@ type prune struct {
 	quarantined     map[history.Name]bool // see findStale
 	damage          damage
 	unlisted        map[repository.Stamp]string // by chain, a retained delta that neither an entry nor the .dat lists
-	hidesIncrements bool                        // a damaged .dat may list increments that are in no chain
+	hidesIncrements bool                        // damage may leave increments outside all chains
 }
 
 // newest returns the stamps of the newest chains.

@@ -35,9 +35,10 @@ func (p *prune) findUnlisted(ctx context.Context) error {
 			p.unlisted[p.lostFull(chain[0])] = chain[0].File
 		}
 	}
+	delete(p.unlisted, "")
 	damaged, err := checkDats(ctx, p.repo)
 	names := p.repo.Unpublished(ctx, p.chains)
-	if p.hidesIncrements = damaged != nil && len(names) > 0; err != nil || len(names) == 0 {
+	if p.hidesIncrements = len(p.unlisted) > 0 || damaged != nil && len(names) > 0; err != nil || len(names) == 0 {
 		return err
 	}
 	files := filesIn(p.repo.AllNames())
