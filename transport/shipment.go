@@ -164,6 +164,7 @@ func (s *shipment) prepare(ctx context.Context) error {
 		if err := s.checkEmpty(ctx); err != nil {
 			return err
 		}
+		s.noteEmptied(ctx)
 		s.hint.Exclusive = "" // it may be another server under the same name
 	}
 	if err := s.proveLocks(ctx, isNew); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -41,11 +42,16 @@ type ending struct {
 	suspicion string
 }
 
+// mayBeDamage includes a divergence: that is how an entry with one changed digit looks.
+func mayBeDamage(err error) bool {
+	return fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) || errors.Is(err, fault.Diverged)
+}
+
 func endingOf(err error) ending {
 	if err == nil {
 		return ending{isOpen: true}
 	}
-	if !fault.IsDamage(err) && !errors.Is(err, layers.ErrFrozen) {
+	if !mayBeDamage(err) {
 		return ending{}
 	}
 	return ending{true, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, problem.Of(err))))}
@@ -64,17 +70,26 @@ func (a *auditor) backedUp(err error) {
 	}
 }
 
-// shipped notes the outcome of a shipment. It also fails for a file that the repository has lost.
+// shipped notes the result of transport.Ship. It also fails for a file that the repository has lost.
 func (a *auditor) shipped(results []transport.TargetResult, err error) {
+	failures := joined(cmp.Or(joined(err)...))
 	for _, r := range results {
 		o := endingOf(nil)
-		if r.Error != "" {
-			o = endingOf(err)
+		if r.Error != "" { // the errors of the targets are joined in their order
+			o, failures = endingOf(failures[0]), failures[1:]
 		}
 		if a.endings.Store(r.Target, o); o.isOpen {
 			a.endings.CompareAndSwap("", endingOf(nil), o)
 		}
 	}
+}
+
+// joined undoes errors.Join.
+func joined(err error) []error {
+	if all, ok := err.(interface{ Unwrap() []error }); ok {
+		return all.Unwrap()
+	}
+	return nil
 }
 
 // turn audits the repository first, since the others are healed from it. It reports whether it has healed any.
@@ -92,8 +107,10 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 	return hasHealed
 }
 
-// heal is incremental.BackupOptions.Heal.
+// heal is incremental.BackupOptions.Heal. No increment is made meanwhile, so a full backup is better than a long wait.
 func (a *auditor) heal(ctx context.Context) {
+	ctx, cancel := clock.Within(ctx, 5*time.Minute)
+	defer cancel()
 	s := openSite(a.repo, a.targets, a.to)
 	defer s.Close()
 	if s.Blobs, s.MayWrite = a.blobs, true; backsUpInto(a.repo) {

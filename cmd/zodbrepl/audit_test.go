@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"slices"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/testkit"
 )
@@ -155,4 +158,55 @@ func TestABackupHealsItsChainInsteadOfBeginningAnother(t *testing.T) {
 	require.NoError(t, os.Remove(s.stored("deltafsz$")[0]))
 	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1")
 	require.Len(t, s.stored(`\.fsz$`), 1)
+}
+
+func TestTheWriterKeyClearsNothingThatTheRecoveryKeyHasFound(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	s.upload(2, "second")
+	s.run(0, "backup")
+	s.run(0, "backup --full")
+	s.run(0, "prune --keep-last 1")
+	s.damage("deltafsz$", flipLast)
+	s.run(4, "verify --key keys/recovery.key")
+	s.run(4, "verify")
+	s.run(2, "check")
+}
+
+func TestOneChangedDigitInTheNewestEntryIsNoOtherHistory(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	for dir, code := range map[string]int{s.dir: 5, "repo": 0} {
+		s.dir = dir
+		s.damage("/log/.*1$", func(b []byte) []byte {
+			return bytes.Replace(b, []byte(`"created_at": "2`), []byte(`"created_at": "3`), 1)
+		})
+		require.Contains(t, s.run(code, "backup A -r repo --ship WRITE"), "files=1", dir)
+		s.backup()
+		s.run(0, "check A -r repo --target WRITE")
+	}
+}
+
+func TestATargetThatWasEmptyAgainIsAWarning(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
+	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "is empty now")
+	s.backup()
+	require.Contains(t, s.run(1, "check A -r repo --target WRITE"), "was filled again")
+}
+
+func TestALossThatNoCopyHasCanBeGivenUpOnAnyTarget(t *testing.T) {
+	s := newOffsite(t, "encrypted bucket")
+	s.configure("targets: ['WRITE']")
+	for i, line := range []string{"backup", "backup", "backup", "backup --full", "prune --keep-last 1"} {
+		s.upload(filestorage.OID(2+i), "more")
+		s.run(0, line)
+	}
+	s.bucket.Delete(s.stored("deltafsz$")[0])
+	require.Contains(t, s.run(6, "verify"), "--orphans")
+	s.run(0, "prune -r READ --orphans")
+	require.Empty(t, s.run(0, "verify"))
+	s.run(0, "check")
 }

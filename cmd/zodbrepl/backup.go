@@ -157,10 +157,9 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 	}
 	defer b.audit.turn(ctx) // last, and without the locks of the backup
 	doc, err := b.runOnce(ctx, turn)
-	if doc.Action == "" && fault.IsDamage(err) && b.audit.turn(ctx) {
+	if doc.Action == "" && mayBeDamage(err) && b.audit.turn(ctx) {
 		doc, err = b.runOnce(ctx, turn)
 	}
-	b.audit.shipped(doc.Ship, err)
 	if doc.Action == "" {
 		return nil, err
 	}
@@ -214,7 +213,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 		return nil, err
 	}
 	b.audit = &auditor{repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
-		retries: len(o.targets) == 0 && !o.live}
+		retries: out.isShown() && !o.live}
 	if b.to.MayBegin = true; len(o.targets) > 0 {
 		b.base.Heal = b.audit.heal
 	}

@@ -87,6 +87,7 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 	err = b.patiently(ctx, func() (err error) {
 		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
 			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true})
+		b.audit.shipped(results, err)
 		return err
 	})
 	return results, err

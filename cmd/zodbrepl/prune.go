@@ -50,7 +50,7 @@ Without a retention policy, --drop-name removes nothing.
 
 If another program has removed a full backup or a delta, the deltas after it
 cannot be recovered. They are kept, because the file may be restored, until
-you run prune --orphans on the host of the repository. --quarantine-age also
+you run prune --orphans for that repository or target. --quarantine-age also
 removes the directories that ship --anew has made; it removes single files
 only on the host of the repository. Neither option needs a --keep option.
 

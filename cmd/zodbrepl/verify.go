@@ -148,6 +148,7 @@ type ownCheck struct {
 	data, repository error
 	isDataPartial    bool
 	blobs            verify.LiveBlobs
+	faulty           []string // files of the repository
 }
 
 // verifyOwn verifies all but the targets. blobs is the configured directory, or "".
@@ -164,6 +165,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
 		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // a next step is typed in another directory
 		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.data, o.db.Configured.Data), source)
+		v.Faulty = func(name string) { c.faulty = append(c.faulty, name) }
 		if o.blobs == "" {
 			v.Live = &c.blobs
 		}

@@ -45,7 +45,7 @@ func (c copyCheck) orFault(err error) copyCheck {
 	if err == nil {
 		return c
 	}
-	if c.Result, c.Note = checkUnexamined, fault.Line(err); fault.IsDamage(err) || errors.Is(err, fault.Diverged) {
+	if c.Result, c.Note = checkUnexamined, fault.Line(err); mayBeDamage(err) {
 		c.Result = checkDamaged
 	}
 	return c
@@ -67,8 +67,10 @@ type siteCheck struct {
 	o          *verifyOptions
 	out        *console
 	budget     audit.Budget
-	unfilled   string // the blob directory of a standby that does not have all blobs yet
-	healed     int    // files of the repository
+	maxTime    time.Duration // for all targets together
+	unknown    error         // why the targets are not known
+	unfilled   string        // the blob directory of a standby that does not have all blobs yet
+	healed     int           // files of the repository
 }
 
 func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
@@ -80,9 +82,7 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 	if o.isRepositoryTyped || o.isDataTyped {
 		return s, nil
 	}
-	if s.o = o; o.maxTime > 0 {
-		s.budget.Until = time.Now().Add(o.maxTime)
-	}
+	s.o, s.maxTime = o, o.maxTime
 	var st node.State
 	if data := o.db.Configured.Data; data != "" {
 		st, _, _ = node.ReadState(data) // the comparison of Data.fs reports the error
@@ -90,8 +90,8 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 	if repo := backend.Dir(o.db.Repository.Local()); repo != "" && st.Role != node.Standby {
 		targets, unknown := o.db.Shipped()
 		to, err := o.connect(out.logger())
-		if err = cmp.Or(unknown, err, checkTargets(targets)); err != nil {
-			return nil, err
+		if s.unknown = cmp.Or(unknown, err, checkTargets(targets)); s.unknown != nil {
+			targets = nil
 		}
 		s.Site = openSite(repo, targets, to)
 		s.MayWrite = backsUpInto(repo)
@@ -107,8 +107,8 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 
 // heals puts back what the repository has lost, and reports whether it has changed.
 func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
-	if s.MayWrite && fault.IsDamage(own.repository) && !own.blobs.IsOnlyFault {
-		s.healed = s.Heal(ctx, s.Copies[0]).Healed
+	if s.MayWrite && mayBeDamage(own.repository) && !own.blobs.IsOnlyFault {
+		s.healed = s.Heal(ctx, s.Copies[0], own.faulty).Healed
 	}
 	return s.healed > 0
 }
@@ -119,7 +119,9 @@ func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocum
 	if s.o == nil || ctx.Err() != nil {
 		return nil
 	}
-	doc.Copies = s.ownLines(own)
+	if doc.Copies = s.ownLines(own); s.unknown != nil { // backup and check refuse these settings
+		doc.Copies, doc.Partial = append(doc.Copies, copyCheck{Copy: "all", Kind: "target"}.orFault(s.unknown)), true
+	}
 	for _, c := range s.Copies[min(1, len(s.Copies)):] {
 		res := s.readTarget(ctx, c)
 		if ctx.Err() != nil {
@@ -142,6 +144,9 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 	if c.Dir != "" {
 		b.Bytes = 0
 	}
+	if s.maxTime > 0 {
+		b.Until = time.Now().Add(s.maxTime / time.Duration(len(s.Copies)-1))
+	}
 	var done func()
 	b.Progress, done = s.out.progress("verify " + c.Place.String())
 	defer done()
@@ -153,7 +158,10 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 	if known, ok := finding.Open(ctx, "", c.Place).Get(finding.DamagedRepository); ok {
 		res.Damage = fault.New(fault.Corrupt, "").Because(known.Err())
 		if res.IsWhole && backend.RequireUnsealed(c.Place) == nil {
-			_, res.Damage = verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.jobs, Record: true, Log: s.Log})
+			_, err := verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.jobs, Record: true, Log: s.Log})
+			if err == nil || fault.IsDamage(err) {
+				res.Damage = err
+			}
 		}
 	}
 	return res
@@ -174,6 +182,8 @@ func (s *siteCheck) targetLine(c audit.Copy, res audit.Result) copyCheck {
 	}
 	if line = line.withHealed(res.Healed); errors.Is(res.Failure, fault.Busy) {
 		line.Result, line.Note = checkSkipped, "another run is examining it"
+	} else if errors.Is(res.Failure, audit.ErrUnused) {
+		line.Result, line.Note = checkSkipped, "it has no backup yet"
 	} else if res.Failure != nil {
 		line.Result, line.Note = checkUnexamined, fault.Line(res.Failure)
 	}
@@ -213,6 +223,10 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 	}
 	if own.blobs.Damage != nil && own.blobs.IsOnlyFault {
 		own.repository = nil
+	}
+	if own.Repository != "" && len(own.Chains)+len(own.Problems) == 0 && errors.Is(own.repository, fault.Gap) {
+		return append(lines, copyCheck{s.o.db.Repository.Name, "repository", checkUnexamined,
+			fault.Line(own.repository)})
 	}
 	return append(lines, line(s.o.db.Repository.Name, "repository", true, own.Partial).withHealed(s.healed).
 		orFault(own.repository))

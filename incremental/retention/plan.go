@@ -128,7 +128,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 			}
 		}
 	}
-	if p.Orphans && len(p.forks) == 0 { // no list has the blobs of a stale journal
+	if p.Orphans && p.Local != "" && len(p.forks) == 0 { // no list has the blobs of a stale journal
 		defer p.spareLeftovers(r, *r)
 		return p.unlistedBlobs(ctx, r)
 	}

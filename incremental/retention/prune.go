@@ -43,8 +43,8 @@ type Options struct {
 	DryRun    bool
 	// Brief leaves the result empty when the names of the files show that nothing is old. Nothing else is read then.
 	Brief bool
-	// Local is the repository when it is a directory of this host: no backup runs meanwhile. Orphans need it, and
-	// Quarantine removes only whole directories without it.
+	// Local is the repository when it is a directory of this host: no backup runs meanwhile. Unlisted blobs need it,
+	// and Quarantine removes only whole directories without it.
 	Local    backend.Dir
 	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
 	Jobs     int              // see verify.Options
@@ -209,14 +209,9 @@ func (p *prune) unlock() {
 
 // check returns an error of kind fault.Usage for options that do not go together.
 func (o Options) check() error {
-	switch {
-	case !o.removes() && len(o.DropNames) == 0:
+	if !o.removes() && len(o.DropNames) == 0 {
 		return fault.New(fault.Usage, "no retention policy is given").Keeping("nothing was removed").
 			Remedy("give at least one of the options --keep-...")
-	case o.Orphans && o.Local == "":
-		return fault.New(fault.Usage, "orphans can only be removed on the host of the repository").
-			Keeping("nothing was removed").Remedy(
-			"if it is an unencrypted directory, run prune on that host\notherwise omit --orphans")
 	}
 	return nil
 }

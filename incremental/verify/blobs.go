@@ -163,7 +163,7 @@ func (c *blobCheck) report(id blob.ID, err error) {
 	if len(c.bad) <= reportedBlobs {
 		c.problems([]repository.Problem{{File: blob.Store.Path(id.OID, id.TID), Err: err}})
 	} else {
-		c.fail(err)
+		c.fail(blob.Store.Path(id.OID, id.TID), err)
 	}
 }
 

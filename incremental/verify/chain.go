@@ -146,7 +146,7 @@ func (j *judge) increment(ctx context.Context, r *visit) IncrementResult {
 		err = j.madeOfDamage(ctx, r)
 	}
 	if err != nil {
-		j.fail(err)
+		j.fail(r.File, err)
 		ir.Problem = err.Error()
 	}
 	return ir

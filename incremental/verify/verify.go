@@ -57,6 +57,8 @@ type Options struct {
 	// recorded.
 	Record bool
 	Log    *slog.Logger // for a finding that cannot be recorded; nil: discarded
+	// Faulty, unless it is nil, gets the names of the files in the repository that may have a fault.
+	Faulty func(name string)
 	// Each, unless it is nil, gets the results of the increments of each chain, with its index in Result.Chains. The
 	// Result then has none of them, and does not grow with the history. After a prune the indexes may restart at 0.
 	Each func(chain int, increments []IncrementResult)
@@ -341,7 +343,10 @@ func newVerifier(repo *repository.Repository, past *repository.Past, chains []re
 }
 
 // fail counts a fault of the repository.
-func (v *verifier) fail(err error) {
+func (v *verifier) fail(name string, err error) {
+	if v.Faulty != nil {
+		v.Faulty(name)
+	}
 	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
 	if v.found.incomplete = true; v.found.repository == nil && isLost {
 		v.found.repository = err
@@ -365,7 +370,7 @@ func (v *verifier) note(err error) {
 
 func (v *verifier) problems(ps []repository.Problem) {
 	for _, p := range ps {
-		v.fail(p)
+		v.fail(p.File, p)
 		v.res.Problems = append(v.res.Problems, p.Error())
 	}
 }

@@ -66,6 +66,9 @@ type Result struct {
 	Failure      error // why the copy could not be examined
 }
 
+// ErrUnused is a kind of the failure for a copy that has never had a backup. It is not recorded: check reports that.
+var ErrUnused = errors.New("the copy has no backup yet")
+
 // run is one turn on one copy.
 type run struct {
 	Site
@@ -83,6 +86,7 @@ type run struct {
 	disputed   map[blob.ID]bool
 	problem    error // of the log or a chain, as the last survey has it
 	obstacle   error // the first one to healing
+	unlocked   error // why the locks are not known to hold; the round goes on
 	firstFile  string
 	unreadable sync.Map // the copies that are not asked again
 }
@@ -111,21 +115,17 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	}
 	defer lock.Close()
 	r.record = r.of.Read(ctx, r.depth)
-	if err = r.Err; err == nil && r.Dir != "" {
-		err = timeout.Do(ctx, timeout.Limit{Where: r.Place, After: time.Minute}, func() error {
-			return durable.MustBeMounted(filepath.Join(r.Dir, "blobs"))
-		})
-	}
-	if err == nil {
+	if err = r.mustBeMounted(ctx); err == nil {
 		if err = turn(ctx); heal.IsLost(err) { // a prune has removed a list that was being read
 			err = turn(ctx)
 		}
 	}
 	r.reportHealing(ctx)
-	if r.Failure = cmp.Or(ctx.Err(), err); ctx.Err() != nil || errors.Is(err, fault.Busy) {
+	if r.Failure = cmp.Or(ctx.Err(), err); ctx.Err() != nil || errors.Is(err, fault.Busy) ||
+		errors.Is(err, ErrUnused) {
 		return r.Result
 	}
-	r.Failure = cmp.Or(err, r.recordFindings(ctx))
+	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.unlocked)
 	crashpoint.At(ctx, "turn taken")
 	rec := &r.record
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {
@@ -142,3 +142,12 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 }
 
 func (r *run) isSealed() bool { return backend.AbilitiesOf(r.Place).Has(backend.IsSealed) }
+
+func (r *run) mustBeMounted(ctx context.Context) error {
+	if r.Err != nil || r.Dir == "" {
+		return r.Err
+	}
+	return timeout.Do(ctx, timeout.Limit{Where: r.Place, After: time.Minute}, func() error {
+		return durable.MustBeMounted(filepath.Join(r.Dir, "blobs"))
+	})
+}

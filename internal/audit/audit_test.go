@@ -102,8 +102,8 @@ func TestWhatIsNotPutBackIsAFindingUntilItIs(t *testing.T) {
 		},
 		"mount it": func(s *site) func() {
 			dir := s.Shipped.Path("blobs")
-			require.NoError(t, errors.Join(os.Rename(dir, s.Dir+"/disk"), os.Mkdir(dir, 0o750)))
-			return func() { require.NoError(t, errors.Join(os.Remove(dir), os.Rename(s.Dir+"/disk", dir))) }
+			require.NoError(t, errors.Join(os.Rename(dir, s.Dir+"/disk"), os.MkdirAll(dir+"/fc", 0o750)))
+			return func() { require.NoError(t, errors.Join(os.RemoveAll(dir), os.Rename(s.Dir+"/disk", dir))) }
 		},
 	} {
 		s := newSite(t)
@@ -142,8 +142,8 @@ func TestARoundClearsNoFindingThatItCannotDisprove(t *testing.T) {
 func TestAnEmptyDirectoryAndAnotherHistoryGetNothing(t *testing.T) {
 	s := newSite(t)
 	empty := audit.Copy{Place: backend.Dir(t.TempDir())}
-	require.ErrorContains(t, s.Turn(t.Context(), empty, audit.Occasion{}).Failure, "has no log")
-	require.NotEmpty(t, s.record(empty, evidence.Present).Failure)
+	require.ErrorIs(t, s.Turn(t.Context(), empty, audit.Occasion{}).Failure, audit.ErrUnused)
+	require.Zero(t, s.record(empty, evidence.Present))
 	require.Empty(t, s.files(empty, "."))
 
 	_, err := s.Watch(s.WithBlobs)
@@ -283,4 +283,16 @@ func TestABlobWithTwoListedContentsIsReportedAndLeftAlone(t *testing.T) {
 	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
 	require.ErrorContains(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, "different contents")
 	require.Equal(t, good, s.files(s.target, "^blobs/"))
+}
+
+func TestWhatTheRealRepozoHasKilledIsNoDamage(t *testing.T) {
+	s := newSite(t)
+	full := repository.StampOf(slices.Sorted(maps.Keys(s.files(s.own, `\.fsz$`)))[1])
+	for name := range s.files(s.own, `fsz$|\.dat$`) {
+		if repository.StampOf(name) < full {
+			s.harm(s.Repo.Path(name), "removed")
+		}
+	}
+	require.NoError(t, os.WriteFile(s.Repo.Path(string(full)+".index"), nil, 0o640))
+	require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(s.own))
 }

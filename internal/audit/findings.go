@@ -61,7 +61,7 @@ func (r *run) damage() error {
 	case count == 0 && len(r.Copies) < 2:
 		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))
 	case count > 0 && !errors.Is(cause, layers.ErrFrozen):
-		text, next = text+"; no other copy has it", heal.WithoutCopy(first)
+		text, next = text+"; no other copy has it", heal.WithoutCopy(where, first)
 	}
 	kind := fault.Corrupt
 	if errors.Is(cause, fault.Gap) {
@@ -82,33 +82,34 @@ func (r *run) recordFindings(ctx context.Context) error {
 	if r.depth == evidence.Intact {
 		depth = finding.Thorough
 	}
+	disproved, isTaken, rec := depth, false, &r.record
 	for _, f := range findings.All() {
 		if f.Kind != finding.DamagedRepository {
 			continue
 		}
-		if f.Depth > finding.Recent && f.Problem != r.record.Reported {
-			depth = min(depth, f.Depth-1)
+		if f.Depth > finding.Recent && (f.Problem != rec.Reported || rec.NeedsKey && round.IsPartial) {
+			disproved, isTaken = min(disproved, f.Depth-1), isTaken || f.Depth == depth
 		}
 		isNewer = isNewer || f.Found.After(round.Began)
 	}
-	if r.Damage == nil {
-		if isNewer || findings.Err() != nil {
-			return nil
-		}
-		err := findings.Clear(ctx, finding.DamagedRepository, depth)
-		if err == nil {
-			r.record.Reported = ""
+	switch {
+	case r.Damage == nil && (isNewer || findings.Err() != nil), r.Damage != nil && isTaken:
+		return nil
+	case r.Damage == nil:
+		err := findings.Clear(ctx, finding.DamagedRepository, disproved)
+		if err == nil && disproved == depth {
+			rec.Reported = ""
 		}
 		return err
 	}
 	if _, isKnown := findings.Get(finding.DamagedRepository); !isKnown && r.depth == evidence.Present &&
-		r.record.Reported != fault.Line(r.Damage) {
+		rec.Reported != fault.Line(r.Damage) {
 		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.Damage, "next", fault.NextStep(r.Damage))
 	}
-	r.record.Reported = fault.Line(r.Damage)
+	rec.Reported, rec.NeedsKey = fault.Line(r.Damage), !r.isSealed()
 	found := finding.New(finding.DamagedRepository, depth, r.Place.String(), r.Damage)
 	if err := findings.Add(ctx, found); err != nil {
-		return fault.New(nil, "%s; and that cannot be recorded", r.record.Reported).Because(err)
+		return fault.New(nil, "%s; and that cannot be recorded", rec.Reported).Because(err)
 	}
 	return nil
 }

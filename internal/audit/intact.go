@@ -39,11 +39,15 @@ func (s Site) Read(ctx context.Context, c Copy, b Budget) Result {
 	})
 }
 
-// Heal reads a whole copy that is known to be damaged, and puts back what it can. It changes no finding.
-func (s Site) Heal(ctx context.Context, c Copy) Result {
+// Heal puts back the files of a copy that a verification has complained of. It changes no finding.
+func (s Site) Heal(ctx context.Context, c Copy, files []string) Result {
 	r := s.newRun(ctx, c, evidence.Intact)
-	r.record = evidence.Record{}
-	r.Failure = r.read(ctx, Budget{})
+	for _, name := range files {
+		r.doubts[name] = true
+	}
+	if r.Failure = r.mustBeMounted(ctx); r.Failure == nil {
+		_, r.Failure = r.settle(ctx)
+	}
 	r.reportHealing(ctx)
 	return r.Result
 }

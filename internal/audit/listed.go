@@ -11,9 +11,11 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/heal"
 	"zodbrepl/internal/layers"
 )
 
@@ -25,12 +27,19 @@ type listed struct {
 	dirs   map[string][]fs.DirEntry
 	own    backend.Dir // "": every file is read from the copy
 	doubts map[string]bool
-	// hasOtherEnd: the last entry is valid, and not one of the master's repository.
+	// hasOtherEnd: the last entry is not known to be one of the master's repository.
 	hasOtherEnd bool
+	// recorded is the last entry that this host has published there. isAltered: it has another hash now.
+	recorded  history.Ref
+	isAltered bool
 }
 
 func (r *run) list(ctx context.Context) (l *listed, err error) {
 	l = &listed{Source: r.Place, dirs: map[string][]fs.DirEntry{}, doubts: maps.Clone(r.doubts)}
+	l.recorded = hints.Own(ctx, r.Repository).Log.Head
+	if !r.IsOwn {
+		l.recorded = hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head
+	}
 	for _, dir := range []string{history.Dir, ""} { // an entry is created after its files
 		if l.dirs[dir], err = dirlimit.ListIfAny(ctx, r.Place, dir); err != nil {
 			return nil, err
@@ -41,12 +50,18 @@ func (r *run) list(ctx context.Context) (l *listed, err error) {
 		if err != nil {
 			continue
 		}
-		there, err := repository.ReadLog(r.Place).Read(ctx, name)
-		if err == nil && !r.IsOwn {
-			here, err := repository.ReadLog(r.Repository).Read(ctx, name)
-			if l.hasOtherEnd = err != nil || here.Ref() != there.Ref(); !l.hasOtherEnd {
-				l.own = r.Repository
-			}
+		there, damage := repository.ReadLog(r.Place).Read(ctx, name)
+		if damage != nil && !heal.IsLost(damage) {
+			return nil, damage
+		}
+		isUnexpected := damage == nil && name == l.recorded.Name && there.Ref() != l.recorded
+		switch here, err := repository.ReadLog(r.Repository).Read(ctx, name); {
+		case r.IsOwn, err == nil && heal.AreTwins(here, there):
+			l.isAltered = isUnexpected
+		case err != nil || damage == nil && here.Ref() != there.Ref():
+			l.hasOtherEnd = true
+		case damage == nil:
+			l.own = r.Repository
 		}
 		break
 	}

@@ -58,7 +58,9 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 		case rec.Due.IsZero() || rec.Due.After(r.now):
 			rec.Due = r.now
 		}
-		r.record.Suspicion = o.Suspicion
+		if !o.IsAsked {
+			r.record.Suspicion = o.Suspicion
+		}
 		return r.turn(ctx)
 	})
 	if res.Failure != nil && ctx.Err() == nil && !o.IsAsked {
@@ -117,7 +119,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 		}
 	}
 	from, to := r.dirsDone(), max(r.dirsDone(), r.dirsDue())
-	if inv.Count <= fewBlobs {
+	if inv.Count <= fewBlobs || r.unlocked != nil { // the next turn must begin with the locks again
 		to = blobDirs
 	}
 	if err := r.findBlobs(ctx, inv.Dirs[from:to]); err != nil {
@@ -152,7 +154,8 @@ func (r *run) begin(ctx context.Context) (*inventory, error) {
 		dir := &inv.Dirs[b.OID%blobDirs]
 		*dir, inv.Count = append(*dir, sizedBlob{uint64(b.OID), uint64(b.TID), uint64(b.Size)}), inv.Count+1
 	}
-	return inv, r.sampleLocks(ctx, s)
+	r.unlocked = r.sampleLocks(ctx, s)
+	return inv, nil
 }
 
 // findBlobs lists the directories of some blobs.
@@ -197,5 +200,8 @@ func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
 	for _, b := range recent[:min(len(recent), oldestBlobs*len(dirs)/dirsPerTurn)] {
 		oldest = append(oldest, b.name())
 	}
-	return r.checkLocks(ctx, oldest)
+	if r.unlocked == nil {
+		r.unlocked = r.checkLocks(ctx, oldest)
+	}
+	return nil
 }

@@ -13,7 +13,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -74,10 +74,7 @@ func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 
 // mendLog puts back entries, names and .dat files.
 func (r *run) mendLog(ctx context.Context, s *survey) {
-	recorded := hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head
-	if r.IsOwn {
-		recorded = hints.Own(ctx, r.Repository).Log.Head
-	}
+	recorded := s.recorded
 	for _, f := range s.altered {
 		if s.doubts[f.Name] && heal.IsLost(f.Check(ctx, r.Place)) {
 			if err := r.restore(ctx, f); err == nil {
@@ -109,20 +106,32 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 			break
 		}
 	}
-	if len(s.troubled) == 0 || len(s.Others) > 0 { // a .dat is written only from a sound log
+	if s.Catalog == nil || len(s.Others) > 0 { // a .dat is written only from a sound log
 		return
 	}
-	h := r.healer(r.Place)
-	h.Restored = r.restored
+	hasDats := backend.AbilitiesOf(r.Place).Has(backend.CanAppend)
 	for _, chain := range repository.ByChain(s.Past.Increments) {
-		if slices.Contains(s.troubled, chain[0].Stamp) {
+		h, full := r.healer(r.Place), chain[0]
+		isTroubled := slices.Contains(s.troubled, full.Stamp)
+		if isTroubled { // one that is only missing may be on its way, and only repozo needs it
+			h.Restored = r.restored
+		}
+		if isTroubled || hasDats && full.Family() == codec.RepozoFamily && s.Repo.Has(full.File) &&
+			!s.Repo.Has(repository.DatName(full.Stamp)) {
 			whole, problems, err := s.Repo.Logged(ctx, chain)
-			if err == nil && len(problems) == 0 && isContiguous(whole) {
+			if err == nil && len(problems) == 0 && isContiguous(whole) && !s.isContinued(whole) {
 				err = h.Dats(ctx, s.Repo, whole)
 			}
 			r.hinder(err)
 		}
 	}
+}
+
+// isContinued reports whether a delta without an entry follows a chain. Only the .dat has its hash.
+func (s *survey) isContinued(chain []repository.Increment) bool {
+	files := s.Repo.Files()
+	i := slices.IndexFunc(files, func(f repository.Increment) bool { return f.Stamp > chain[len(chain)-1].Stamp })
+	return i >= 0 && files[i].Kind == history.Delta && !s.Past.Mentions(files[i].File)
 }
 
 func isContiguous(chain []repository.Increment) bool {

@@ -116,14 +116,14 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 		return ctx.Err()
 	}
 	type outcome struct{ damage, obstacle error }
-	isBare := r.hasBareStore(ctx, needed)
+	isBare := slices.ContainsFunc(needed, isBlob) && r.hasBareStore(ctx, s)
 	judge := func(ctx context.Context, f heal.File) (o outcome) {
 		switch o.damage = f.Check(ctx, r.Place); {
 		case !heal.IsLost(o.damage):
 		case !mayWrite:
 			o.obstacle = errNoCopy
 		case isBare && isBlob(f):
-			o.obstacle = fault.New(nil, "blobs/ is empty, and may be a mount point").
+			o.obstacle = fault.New(nil, "blobs/ is nearly empty, and may be a mount point").
 				Remedy("if a file system belongs there, mount it")
 		default:
 			o.obstacle = r.restore(ctx, f)
@@ -153,13 +153,28 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 
 func isBlob(f heal.File) bool { return strings.HasPrefix(f.Name, "blobs/") }
 
-// hasBareStore reports whether blobs are needed in a directory blobs/ that has nothing, not even empty directories.
-func (r *run) hasBareStore(ctx context.Context, needed []heal.File) bool {
-	if !slices.ContainsFunc(needed, isBlob) {
+// hasBareStore reports whether blobs/ exists without the directories of most blobs, unless it is being refilled. New
+// blobs may have been written below a mount point, so it need not be empty.
+func (r *run) hasBareStore(ctx context.Context, s *survey) bool {
+	past := r.of.Healings(ctx, r.now)
+	if n := len(past) - 1; backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) ||
+		n >= 0 && strings.HasPrefix(past[n].First, "blobs/") && r.now.Sub(past[n].At) < oneIncident {
 		return false
 	}
-	entries, err := layers.Storage(r.Place).List(ctx, "blobs")
-	return err == nil && len(entries) == 0
+	dirs, err := r.Place.List(ctx, "blobs")
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	has, balance := map[string]bool{}, 0
+	for _, dir := range dirs {
+		has["blobs/"+dir.Name()] = true
+	}
+	for b := range s.blobs() {
+		if balance++; !has[dirOf(heal.BlobOf(b).Name)] {
+			balance -= 2
+		}
+	}
+	return balance < 0
 }
 
 func (r *run) restored(name string) {

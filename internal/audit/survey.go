@@ -58,12 +58,21 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		return s, nil
 	case err != nil:
 		return nil, err
+	case len(c.Past.Listing.Entries) == 0 && s.recorded == history.Ref{}:
+		return nil, fault.New(ErrUnused, "%s has no backup yet", r.Place)
 	case len(c.Past.Listing.Entries) == 0: // it may be an empty mount point
-		return nil, fault.New(nil, "%s has no log", r.Place).Remedy("check its path and its mount")
+		return nil, fault.New(nil, "%s has no log; is it mounted?", r.Place)
 	default:
 		s.Catalog = c
 	}
 	s.note(s.Catalog)
+	for _, chain := range repository.ByChain(s.Past.Increments) {
+		if first, last := chain[0].Stamp, chain[len(chain)-1].Stamp; s.isKilled(chain) {
+			s.problems = slices.DeleteFunc(s.problems, func(p repository.Problem) bool {
+				return first <= repository.StampOf(p.File) && repository.StampOf(p.File) <= last
+			})
+		}
+	}
 	s.problems = append(s.problems, s.LostEnds(ctx)...)
 	for p, err := range s.parts(ctx) {
 		if err != nil {
@@ -76,7 +85,10 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest = p
 		}
 	}
-	s.checkEnds(ctx)
+	if s.checkEnds(ctx); s.isAltered {
+		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
+			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
+	}
 	s.memos.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {
@@ -113,7 +125,7 @@ func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
 			return
 		}
 		for _, chain := range slices.Backward(repository.ByChain(s.Past.Increments)) {
-			if !yield(s.chain(ctx, chain)) {
+			if !s.isKilled(chain) && !yield(s.chain(ctx, chain)) {
 				return
 			}
 		}
@@ -125,6 +137,14 @@ func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
 		}
 		yield(rest.sorted(), nil)
 	}
+}
+
+// isKilled reports whether the real repozo -k has removed a chain, which leaves its entries: the oldest data file is a
+// later full backup with repozo's index.
+func (s *survey) isKilled(chain []repository.Increment) bool {
+	files := s.Repo.Files()
+	return len(files) > 0 && files[0].Kind == history.Full && files[0].Stamp > chain[len(chain)-1].Stamp &&
+		s.Repo.Has(string(files[0].Stamp)+".index") && !s.Repo.Has(repository.DatName(chain[0].Stamp))
 }
 
 // zeros returns the entries that begin the epochs.

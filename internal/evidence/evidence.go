@@ -51,6 +51,8 @@ type Record struct {
 	Suspicion string `json:"suspicion,omitempty"`
 	// Reported is the problem of the last finding that a round has recorded.
 	Reported string `json:"reported,omitempty"`
+	// NeedsKey: that round had recovery.key, so one with writer.key cannot disprove it.
+	NeedsKey bool `json:"needs_key,omitempty"`
 }
 
 // Round is an unfinished examination of a whole copy.
@@ -66,6 +68,8 @@ type Healing struct {
 	At    time.Time `json:"healed_at"`
 	Files int       `json:"file_count"`
 	First string    `json:"first_file"`
+	// WasEmpty: the whole copy was gone, and a backup has begun it anew. It may be below a mount point.
+	WasEmpty bool `json:"was_empty,omitempty"`
 }
 
 // Of names the records of one copy.
@@ -98,7 +102,7 @@ func identity(where string) string {
 func (o Of) Read(ctx context.Context, d Depth) Record {
 	r := read[Record](ctx, o, string(d))
 	if now, _ := clock.Now(); repository.IsAhead(r.Tried, now) {
-		return Record{Failure: r.Failure, Reported: r.Reported}
+		return Record{Failure: r.Failure, Reported: r.Reported, NeedsKey: r.NeedsKey}
 	}
 	return r
 }
@@ -109,15 +113,21 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 	return o.write(ctx, string(d), r)
 }
 
+// Forget removes the records of a copy that was begun anew.
+func (o Of) Forget(ctx context.Context) error {
+	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)))
+}
+
 const healedExt = "healed"
 
 // HealingsPath returns the file that a person removes to acknowledge repeated damage.
 func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
 
-// Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage.
+// Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage. One that
+// WasEmpty does not expire.
 func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
 	for _, h := range read[[]Healing](ctx, o, healedExt) {
-		if now.Sub(h.At).Abs() < RepeatWindow {
+		if h.WasEmpty || now.Sub(h.At).Abs() < RepeatWindow {
 			recent = append(recent, h)
 		}
 	}
@@ -127,7 +137,7 @@ func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
 // AddHealing records one. It is part of the last one if that was in the same round, which began at since.
 func (o Of) AddHealing(ctx context.Context, h Healing, since time.Time) (isNew bool, _ error) {
 	all := o.Healings(ctx, h.At)
-	if isNew = len(all) == 0 || all[len(all)-1].At.Before(since); isNew {
+	if isNew = len(all) == 0 || h.WasEmpty || all[len(all)-1].At.Before(since); isNew {
 		all = append(all, h)
 	} else {
 		all[len(all)-1].Files += h.Files

@@ -210,7 +210,8 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 		}
 	}
 	switch {
-	case damage == nil && (err != nil || own.Ref() == other.Ref() || own.Ref() == r.Recorded || r.Unattended):
+	case damage == nil && (err != nil || own.Ref() == other.Ref() || own.Ref() == r.Recorded),
+		damage == nil && r.Unattended && (other.Ref() != r.Recorded || !AreTwins(own, other)):
 		return own, nil
 	case err == nil && other.Ref() == r.Recorded:
 		return other, r.write(ctx, name.Path(), other.Bytes)
@@ -238,4 +239,16 @@ func (r *Run) isSound(ctx context.Context, entry history.Record) bool {
 		}
 	}
 	return entry.Data == nil || entry.Data.Empty() || r.hasData(ctx, entry)
+}
+
+// AreTwins reports whether two valid entries differ in a few bytes. Two runs never write such a pair for different
+// commits, since their hashes differ: so one is damaged, and neither shows another history.
+func AreTwins(a, b history.Record) bool {
+	differing := 0
+	for i := range min(len(a.Bytes), len(b.Bytes)) {
+		if a.Bytes[i] != b.Bytes[i] {
+			differing++
+		}
+	}
+	return len(a.Bytes) == len(b.Bytes) && 0 < differing && differing <= 4
 }

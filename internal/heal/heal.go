@@ -28,7 +28,8 @@ type Options struct {
 	Spool string      // the directory for a file from another host; "": the temporary one
 	// Recorded is the last entry that this host has published in Place; zero: none is known.
 	Recorded history.Ref
-	// Unattended: no person has asked, so a valid entry is replaced only if the next one has another hash for it.
+	// Unattended: no person has asked, so a valid entry is replaced only if the next one has another hash for it, or
+	// if it is the twin of Recorded.
 	Unattended bool
 	// Examines selects the entries; nil: all. One is vouched for only if the entry after it is selected too.
 	Examines func(history.Name) bool
@@ -88,7 +89,7 @@ func (r *Run) File(ctx context.Context, name string, check func(backend.Source) 
 	}
 	if err = check(r.From); IsLost(err) {
 		r.Left(fault.New(nil, "%s; and in the other copy: %s", repository.Problem{File: name, Err: damage}, err).
-			Remedy("%s\notherwise %s", fault.FurtherCopy, WithoutCopy(name)))
+			Remedy("%s\notherwise %s", fault.FurtherCopy, WithoutCopy(r.Place.String(), name)))
 		return false, nil
 	}
 	if err == nil {
@@ -98,13 +99,14 @@ func (r *Run) File(ctx context.Context, name string, check func(backend.Source) 
 }
 
 // WithoutCopy returns the next step for a file that no copy has.
-func WithoutCopy(name string) fault.Step {
+func WithoutCopy(where, name string) fault.Step {
 	if strings.HasPrefix(name, "blobs/") { // a full backup copies no blob that the repository has
 		return fault.Stepf("copy it again from the master's blob directory: %s",
 			fault.Run("backup", "--deep", "--blobs", "DIR"))
 	}
 	return fault.Stepf("make a new full backup on the master, unless there is a later one: %s\n"+
-		"verify and repair report the file until prune has removed its chain", fault.Run("backup", "--full"))
+		"verify and repair report the file until prune has removed its chain; to give up the part after a missing "+
+		"file: %s", fault.Run("backup", "--full"), fault.Run("prune", "-r", where, "--orphans"))
 }
 
 // Replace is File for one that is known to be lost, and good in From.

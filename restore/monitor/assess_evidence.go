@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/triage"
 )
@@ -16,7 +17,10 @@ func (a *assessment) assessEvidence(c Copy) {
 	if e == nil {
 		return
 	}
-	if n := len(e.healings); n > 1 {
+	if i := slices.IndexFunc(e.healings, func(h evidence.Healing) bool { return h.WasEmpty }); i >= 0 {
+		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where, "%s was empty at %s, and was filled again: it is not "+
+			"mounted, or has lost its older backups", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
+	} else if n := len(e.healings); n > 1 {
 		last := e.healings[n-1]
 		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where,
 			"%s has repeated damage: it was healed %d times since %s, last in %s", c.Where, n,
@@ -72,5 +76,5 @@ func (s Status) auditCommand() fault.Command {
 	if slices.ContainsFunc(s.Copies[1:], func(c Copy) bool { return !c.Standby }) {
 		return fault.Run("ship")
 	}
-	return fault.Run("backup")
+	return fault.Run("backup", "-v") // a silent one waits an hour after a failure
 }

@@ -114,7 +114,7 @@ func (s Status) stepFor(f RecordedFinding) fault.Step {
 			accept = "rm " + fault.Quote(filepath.Join(repo, "findings", string(f.Kind))) + ".*"
 		}
 		return fault.Stepf("%s\nif no copy has the file, verify finds the damage until prune has removed that chain; "+
-			"to accept it until then, after each verify: %s", step, accept)
+			"to accept it until then, after each verify or audit: %s", step, accept)
 	}
 	return step
 }

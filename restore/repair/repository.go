@@ -69,8 +69,9 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			continue
 		}
 		res.Problems, res.left = nil, 0
+		recorded := cmp.Or(hints.Own(ctx, o.Place).Log.Head, hints.OfTarget(ctx, from, o.Place.String()).Log.Head)
 		r := &repositoryRepair{o, heal.New(own, heal.Options{Place: o.Place, From: from, Local: o.Local,
-			Spool: string(o.Local), Recorded: hints.Own(ctx, o.Place).Log.Head, DryRun: o.DryRun, Jobs: o.Jobs,
+			Spool: string(o.Local), Recorded: recorded, DryRun: o.DryRun, Jobs: o.Jobs,
 			Progress: o.Progress, Restored: res.restored, Left: res.leave})}
 		for _, step := range []func(context.Context) error{r.Entries, r.files, r.Names} {
 			if err := step(ctx); err != nil {

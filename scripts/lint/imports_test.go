@@ -55,7 +55,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/heal", "internal/... incremental/backend incremental/blob incremental/codec incremental/history " +
 		"incremental/hints incremental/repository"},
 	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
-		"incremental/hints incremental/history incremental/repository"},
+		"incremental/codec incremental/hints incremental/history incremental/repository"},
 	{"internal/layers", "incremental/backend"},
 	{"internal/evidence", "incremental/backend incremental/repository internal/clock internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},
