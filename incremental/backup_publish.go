@@ -184,8 +184,10 @@ func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry
 		return err
 	}
 	crashpoint.At(ctx, "published")
-	if hint := &r.dir.Hint.Log; len(hint.Epochs) > 0 { // else the next run lists the log
+	if hint := &r.dir.Hint.Log; len(hint.Epochs) > 0 {
 		*hint = hint.After(record)
+	} else if first := r.dir.History.Sight(ctx, history.Line{}, *hint).Hint(); first.Head == record.Ref() {
+		*hint = first // only this hash shows damage in the newest entry
 	}
 	inc, err := repository.IncrementOf(record)
 	if err != nil {

@@ -200,6 +200,11 @@ func (t *tidying) disorder(ctx context.Context) (string, error) {
 // hole returns which entry of the newest chain the log lacks, "" for none: a standby could not follow across it.
 func (t *tidying) hole(ctx context.Context) (string, error) {
 	log, err := t.dir.History.Listing(ctx)
+	for i, name := range log.Entries {
+		if t.Heal != nil && name.Number > 0 && (i == 0 || log.Entries[i-1].Epoch != name.Epoch) {
+			return "", errMayHeal // the entry that begins this epoch
+		}
+	}
 	for _, hole := range log.Holes() {
 		if t.last == nil || hole.Last.Compare(t.last.Entry.Data.Chain) <= 0 {
 			continue

@@ -91,9 +91,10 @@ func (s *shipment) collectDamage(ctx context.Context, id string) {
 // noteEmptied reports a target that had backups, and is about to be filled like a new one. If no person has asked for
 // this shipment, check warns until one has looked.
 func (s *shipment) noteEmptied(ctx context.Context) {
-	if s.sent == (history.Ref{}) {
+	if !s.hadBackups {
 		return
 	}
+	s.hadBackups = false
 	of := evidence.Of{Repository: s.Repository, Copy: s.target.String()}
 	now, err := clock.Now()
 	if err = cmp.Or(err, of.Forget(ctx)); err == nil && s.AfterBackup {

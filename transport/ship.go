@@ -191,7 +191,7 @@ func isSameDir(ctx context.Context, repo, dir backend.Dir) bool {
 // explained returns the failure that a verdict is. An error of the place itself has a remedy of its own.
 func explained(v history.Verdict) error {
 	if v.Rule == history.Unreadable && fault.NextStep(v.Err) != (fault.Step{}) {
-		return fault.New(nil, "").Because(v.Err).Remedy("%s", fault.InRepository(v.Err, v.Place))
+		return v.Err
 	}
 	return v.Error()
 }

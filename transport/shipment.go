@@ -62,6 +62,7 @@ type shipment struct {
 	namesErr  error // see sendNames
 
 	isForwarded bool // see forwardDamage
+	hadBackups  bool // see noteEmptied
 }
 
 // ship locks the target against other runs of this host, and remembers what it learned.
@@ -94,6 +95,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	s.hint, s.sent = recalled, recalled.Log.Head
+	s.hadBackups = s.sent != history.Ref{}
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
 	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {

@@ -90,7 +90,7 @@ func (l *Log) fetch(ctx context.Context, name Name) (Record, error) {
 	}
 	e, err := Decode(name, b)
 	if err != nil {
-		return Record{}, fault.New(nil, "%s", l.place).Because(err)
+		return Record{}, fault.New(nil, "%s", l.place).Because(err).Remedy("%s", fault.InRepository(err, l.String()))
 	}
 	return Record{e, HashOf(b), b}, nil
 }

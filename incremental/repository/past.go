@@ -124,6 +124,22 @@ func (r *Repository) begin(ctx context.Context) (err error) {
 	return err
 }
 
+// lostFork returns the epoch at which the timeline breaks off because its promotion is missing, or 0, and adds that
+// problem. Nothing then tells which of the earlier entries belong to the history.
+func (r *Repository) lostFork(p *Past) int {
+	if len(p.Timeline) == 0 {
+		return 0
+	}
+	zero, entries := p.Timeline[0].Zero(), p.Listing.Entries
+	i, isListed := slices.BinarySearchFunc(entries, zero, history.Name.Compare)
+	if isListed || i == 0 || i == len(entries) || entries[i].Epoch != zero.Epoch {
+		return 0
+	}
+	p.add(Problem{zero.Path(), fault.New(fault.Gap, "missing: the backups before that promotion cannot be used").
+		Remedy("%s", fault.FromCopy(r.src.String()))})
+	return zero.Epoch
+}
+
 // Past reads the log, once. Faults of entries are in its Problems; err is that of listing the log, of finding the
 // timeline, or of ctx.
 func (r *Repository) Past(ctx context.Context) (*Past, error) {
@@ -138,6 +154,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		entries = listing.Entries
 	}
 	p.Increments, p.named = make([]Increment, 0, len(entries)), make(map[string]bool)
+	forked := r.lostFork(p)
 	var before history.Ref
 	var usual [5]string            // texts that the entries share, instead of each having a copy
 	ends := map[history.Ref]bool{} // the last entries of the timeline's epochs that were read
@@ -193,6 +210,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 		case removed: // the run that removes it has died
 		case p.Timeline.Has(name):
 			p.Increments = append(p.Increments, inc)
+		case name.Epoch < forked: // it is not known to be stale
 		default:
 			p.Stale = append(p.Stale, inc)
 		}

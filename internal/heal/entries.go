@@ -25,6 +25,11 @@ func (r *Run) Entries(ctx context.Context) error {
 	if err == nil {
 		err = r.listedEntries(ctx, listing)
 	}
+	for _, hole := range listing.Holes() {
+		if err == nil {
+			err = r.beforeGap(ctx, hole)
+		}
+	}
 	if n := len(listing.Entries); err == nil && n > 0 && r.Local != "" {
 		err = r.lostEnd(ctx, listing.Entries[n-1])
 	}
@@ -67,6 +72,28 @@ func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 		}
 	}
 	return nil
+}
+
+// beforeGap restores the increments that are missing up to the mark of a gap that a shipment has left.
+func (r *Run) beforeGap(ctx context.Context, hole history.Range) error {
+	last, err := readEntry(ctx, r.view, history.Name{Epoch: hole.First.Epoch, Number: hole.First.Number - 1})
+	for err == nil && hole.Has(last.Next()) {
+		if _, err := r.Place.Facts(ctx, last.Name.Path()+".hole"); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		var next history.Record
+		if next, err = readEntry(ctx, r.From, last.Next()); err != nil || *next.Previous != last.Ref() ||
+			r.view.has(next.Name.Path()) || !r.hasData(ctx, next) {
+			break
+		}
+		if last, err = r.vouchedEntry(ctx, next.Ref()); last.Entry == nil {
+			break
+		}
+	}
+	if IsLost(err) {
+		return nil
+	}
+	return err
 }
 
 // lagging is by how many entries From may lag for zeros.

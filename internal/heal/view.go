@@ -45,3 +45,9 @@ func (v *view) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	slices.SortStableFunc(all, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
 	return slices.CompactFunc(all, func(a, b fs.DirEntry) bool { return a.Name() == b.Name() }), nil
 }
+
+// has reports whether this run has replaced a file, or would have.
+func (v *view) has(name string) bool {
+	_, ok := v.replaced[name]
+	return ok
+}

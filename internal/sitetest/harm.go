@@ -46,7 +46,8 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 	case cutShort:
 		f.Content = f.Content[:at]
 	case changed:
-		f.Content = f.Content[:at] + string([]byte{^f.Content[at]}) + f.Content[at+1:]
+		bits := [...]byte{0xff, 1}[at%2] // one bit may leave an entry valid
+		f.Content = f.Content[:at] + string([]byte{f.Content[at] ^ bits}) + f.Content[at+1:]
 	case frozen:
 		f.Frozen = true
 	case unlocked:
