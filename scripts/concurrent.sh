@@ -13,6 +13,7 @@ restore/standby blobs exec_internal guard idle journal master observer promote r
 transport/sftp batches channels extend silent spares timeouts
 transport bucket early limit ship upload wait
 incremental backup_blobs codecs concurrent verify verify_blobs
+internal/audit parallel
 restore blobs recover'
 
 case ${1:-} in

@@ -46,7 +46,7 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 	require.NoError(t, own.Write(ctx, evidence.Present, evidence.Record{Failure: "I/O error"}))
 	s, err := readStatus(t, monitor.StatusOptions{Places: []monitor.Place{{Source: p.Repo, Local: string(p.Repo)}}})
 	require.NoError(t, err)
-	requireWarning(t, s.Check(monitor.Limits{}, time.Now()), "run zodbrepl backup,")
+	requireWarning(t, s.Check(monitor.Limits{}, time.Now()), "run zodbrepl backup -v,")
 }
 
 func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {

@@ -111,7 +111,6 @@ type Database struct {
 
 // Resolve returns the database. The error says that a target might get plain text that is meant to be encrypted.
 func Resolve(of Sources) (d Database, err error) {
-	of.selectForRepair()
 	d = Database{Settings: of.Options, of: of}
 	if env := of.Environment; of.Selected != nil {
 		d.Configured = *of.Selected
@@ -139,18 +138,17 @@ func Resolve(of Sources) (d Database, err error) {
 	return d, nil
 }
 
-// selectForRepair selects the database of the file that has the repository. A path turns the configuration off, but a
-// repair needs every copy: after a change of roles, only a target may have the old chains.
-func (of *Sources) selectForRepair() {
-	hasOwnKey := of.Options.Key == NoKey || of.Options.Key != "" && !of.IsKeyTyped // that of the file would replace it
-	if of.Selected != nil || !of.Use.Has(Repairs) || of.File == nil || hasOwnKey {
-		return
+// repaired returns the configured database that has the repository of a repair, if any. A path turns the configuration
+// off, but a repair needs every copy: after a change of roles, only a target may have the old chains.
+func (d Database) repaired() (none Settings) {
+	if d.of.Selected != nil || !d.of.Use.Has(Repairs) {
+		return none
 	}
-	file, _ := of.File() // a command with paths needs no configuration
-	i := slices.IndexFunc(file, func(s Settings) bool { return s.Has(of.Options.Repository) && len(s.Targets) > 0 })
-	if i >= 0 {
-		of.Selected, of.Options.Key = &file[i], cmp.Or(of.Options.Key, file[i].Key)
+	all, _ := d.all() // a command with paths needs no configuration
+	if i := slices.IndexFunc(all, func(s Settings) bool { return s.Has(d.Repository) && s.Targets != nil }); i >= 0 {
+		return all[i]
 	}
+	return none
 }
 
 // state returns the zero State if there is no Data.fs.
@@ -206,6 +204,11 @@ func (d Database) OtherCopies(limit time.Duration) (copies []Address) {
 		shipped, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: limit},
 			func() ([]string, error) { return hints.Targets(context.Background(), dir), nil }, nil)
 		all = append(all, ParseAll(shipped)...)
+	}
+	whole := d.repaired()
+	all = append(all, whole.Repository)
+	for _, a := range whole.Targets {
+		all = append(all, whole.keyed(a, whole.Key))
 	}
 	st, _ := Settings{Data: cmp.Or(d.Data, d.Configured.Data)}.state() // its disk may be the one that was lost
 	for _, a := range append(all, d.From, d.AsSource(d.Configured.From), Parse(st.Source)) {

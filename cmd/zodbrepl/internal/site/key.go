@@ -28,6 +28,9 @@ func (s Settings) hasKeyInURL() bool {
 // keyFor returns the key for an address whose URL has none. A recovery.key that was typed for a site with plain and
 // encrypted targets is meant for the latter.
 func (d Database) keyFor(s Settings, a Address) string {
+	if whole := d.repaired(); whole.Targets != nil {
+		s = whole
+	}
 	isMixed := s.hasKeyInURL() && !IsKey(cmp.Or(d.of.Environment.Key, s.Key))
 	if d.of.Use.Has(Decrypts) && d.of.IsKeyTyped && isMixed && s.names(a) {
 		return ""
