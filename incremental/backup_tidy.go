@@ -260,8 +260,14 @@ func (t *tidying) lostFile(reason string) string {
 
 // hasLostFile reports whether the disorder is a missing data file, or may be the missing entry of the last increment.
 func (t *tidying) hasLostFile(ctx context.Context) bool {
-	isAsBefore := t.dir.Recalled.Log.Head == t.head
-	return t.broken != "" && (t.broken == t.missing && !t.isChainElsewhere(ctx) || t.last == nil && isAsBefore)
+	switch {
+	case t.broken == "" || t.isChainElsewhere(ctx):
+		return false
+	case t.last == nil:
+		return t.dir.Recalled.Log.Head == t.head
+	}
+	full, ok, _ := t.dir.History.FullOf(ctx, *t.last.Entry)
+	return t.broken == t.missing || !ok || !t.listing.Has(full.Data.File)
 }
 
 // recordLostFile makes a finding of a file that is still missing after the repairs. The full backup that follows

@@ -110,7 +110,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.close()
 	own := o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
-	if whole.heals(ctx, own) {
+	for tries := 0; tries < 3 && whole.heals(ctx, own); tries++ { // an entry hides its list, and a list its blobs
 		o.data, o.maxTime = "", 0 // only a whole round clears the finding
 		own = o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
 	}

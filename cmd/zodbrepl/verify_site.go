@@ -107,10 +107,11 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 
 // heals puts back what the repository has lost, and reports whether it has changed.
 func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
+	before := s.healed
 	if s.MayWrite && mayBeDamage(own.repository) && !own.blobs.IsOnlyFault {
-		s.healed = s.Heal(ctx, s.Copies[0], own.faulty).Healed
+		s.healed += s.Heal(ctx, s.Copies[0], own.faulty).Healed
 	}
-	return s.healed > 0
+	return s.healed > before
 }
 
 // complete verifies the targets, and adds the lines of all copies. It returns the first damage in a target. One that

@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 )
 
@@ -33,6 +34,13 @@ func (p *prune) findUnlisted(ctx context.Context) error {
 	for _, chain := range repository.ByChain(p.past.Increments) {
 		if chain[0].Kind != history.Full && !p.Orphans {
 			p.unlisted[p.lostFull(chain[0])] = chain[0].File
+		}
+	}
+	for last, lost := range catalog.Shortened(ctx, p.repo, p.past) { // the lost increment may not have expired
+		for _, c := range p.chains {
+			if first := c.Increments[0].Entry; first != nil && first.Name == last.Entry.Data.Chain && !p.Orphans {
+				p.unlisted[c.Stamp] = lost.File
+			}
 		}
 	}
 	delete(p.unlisted, "")

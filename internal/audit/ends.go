@@ -2,34 +2,51 @@ package audit
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 )
 
-// end is the last entry of an old chain, as this host first saw it. Once the next chain is pruned, no entry has its
-// hash any more, and a changed digit would leave it valid.
+// end is the last entry of an old chain or the first one of an epoch, as this host first saw it. Once the next chain
+// is pruned, no entry has its hash any more, and a changed digit would leave it valid.
 type end struct {
 	Entry, Data history.Hash
 	Created     int64
 }
 
 // checkEnds compares the ends of the old chains with those of earlier rounds. An entry of the same name is that of
-// another history unless it has the same data or the same time.
+// another history unless it has the same data or id, or the same time.
 func (s *survey) checkEnds(ctx context.Context) {
-	file, known, ends := s.memos.File("ends"), map[string]end{}, map[string]end{}
+	file, known, ends := s.memos.File(evidence.EndsExt), map[string]end{}, map[string]end{}
 	_ = load(ctx, s.memos.Repository, file, &known)
+	seen := map[history.Name]end{}
 	chains := repository.ByChain(s.Past.Increments)
 	for _, chain := range chains[:max(len(chains)-1, 0)] {
 		e := chain[len(chain)-1].Entry
-		name, is := e.Name.Path(), end{e.SHA256, e.Data.StoredSHA256, e.Created.UnixNano()}
+		seen[e.Name] = end{e.SHA256, history.HashOf(fmt.Append(nil, e.Data.File, e.Data.StoredSHA256)),
+			e.Created.UnixNano()}
+	}
+	zeros, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
+	for _, e := range zeros {
+		id := e.Lineage
+		if e.Promotion != nil {
+			id = e.Promotion.ID
+		}
+		if !e.IsMigrated() { // it has no time
+			seen[e.Name] = end{e.Ref().SHA256, history.HashOf([]byte(id)), e.Created.UnixNano()}
+		}
+	}
+	for _, e := range slices.SortedFunc(maps.Keys(seen), history.Name.Compare) {
+		name, is := e.Path(), seen[e]
 		_, isVouched := slices.BinarySearchFunc(s.Past.Listing.Entries, e.Next(), history.Name.Compare)
 		was, ok := known[name]
-		if ok && was != is && !isVouched && (was.Data == is.Data && !e.Data.Empty() || was.Created == is.Created) {
+		if ok && was != is && !isVouched && (was.Data == is.Data || was.Created == is.Created) {
 			s.altered, is = append(s.altered, heal.File{Name: name, Size: -1, SHA256: was.Entry}), was
 			s.problems = append(s.problems, repository.Problem{File: name,
 				Err: fault.New(fault.Corrupt, "the entry has changed since an earlier audit")})

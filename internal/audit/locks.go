@@ -29,11 +29,14 @@ const (
 // locks returns those of the copy, unless the shipments have yet to extend them, which check reports.
 func (r *run) locks(ctx context.Context) layers.Locks {
 	locks := layers.LocksOf(r.Place)
-	if locks == nil || !r.MayWrite ||
-		r.now.Sub(hints.LocksOf(ctx, r.Repository, r.Place).Done.Since) > locks.LockLength()/2 {
+	if locks == nil || !r.MayWrite || r.sinceExtension(ctx) > locks.LockLength()/2 {
 		return nil
 	}
 	return locks
+}
+
+func (r *run) sinceExtension(ctx context.Context) time.Duration {
+	return r.now.Sub(hints.LocksOf(ctx, r.Repository, r.Place).Done.Since)
 }
 
 // isRecent reports whether a file of a locked bucket was written since the last round.
@@ -89,10 +92,11 @@ func (r *run) checkLocks(ctx context.Context, names []string) error {
 	if locks == nil {
 		return nil
 	}
+	least := locks.LockLength() - max(r.sinceExtension(ctx), 0)
 	errShort, short := errors.New("the lock is too short"), map[string]bool{}
 	read := func(ctx context.Context, name string) error {
 		left, err := locks.LockLeft(ctx, name)
-		if err == nil && left < locks.LockLength()/2 {
+		if err == nil && left < least {
 			return errShort
 		}
 		return err

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"iter"
 	"slices"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -26,28 +28,63 @@ func (c *Catalog) LostEnds(ctx context.Context) (lost []repository.Problem) {
 			}
 		}
 	}
-	for _, hole := range c.Past.Listing.Holes() {
-		i, _ := slices.BinarySearchFunc(incs, hole.First, func(inc repository.Increment, n history.Name) int {
-			return inc.Entry.Compare(n)
-		})
-		if i == 0 || incs[i-1].Entry.Next() != hole.First || !c.Past.Timeline.Has(hole.First) ||
-			i < len(incs) && incs[i].Entry.Data.Chain == incs[i-1].Entry.Data.Chain { // the chain reports that
-			continue
-		}
-		orphan := slices.IndexFunc(c.Repo.Files(), func(f repository.Increment) bool {
-			return f.Stamp > incs[i-1].Stamp && (i == len(incs) || f.Stamp < incs[i].Stamp) && !c.Past.Mentions(f.File)
-		})
-		if orphan < 0 {
-			continue
-		}
-		_, err := backend.ReadSmall(ctx, src, incs[i-1].Entry.Name.Path()+".hole", history.MaxEntry)
-		if errors.Is(err, fs.ErrNotExist) {
-			err = fault.New(fault.Gap, "missing, although %s is there", c.Repo.Files()[orphan].File).
-				Remedy("%s", fault.FromCopy(src.String()))
-		}
-		if err != nil {
-			lost = append(lost, repository.Problem{File: hole.First.Path(), Err: err})
-		}
+	for _, problem := range Shortened(ctx, c.Repo, c.Past) {
+		lost = append(lost, problem)
 	}
 	return lost
+}
+
+// Shortened yields the last increment before each entry that is lost between two chains, with that problem.
+func Shortened(ctx context.Context, repo *repository.Repository,
+	past *repository.Past) iter.Seq2[repository.Increment, repository.Problem] {
+	return func(yield func(repository.Increment, repository.Problem) bool) {
+		incs, src := past.Increments, repo.Source()
+		for _, hole := range past.Listing.Holes() {
+			before := history.Name{Epoch: hole.First.Epoch, Number: hole.First.Number - 1}
+			i, _ := slices.BinarySearchFunc(incs, hole.First, func(inc repository.Increment, n history.Name) int {
+				return inc.Entry.Compare(n)
+			})
+			if i == 0 || past.Listing.Removed(before) || !past.Timeline.Has(hole.First) ||
+				i < len(incs) && incs[i].Entry.Data.Chain == incs[i-1].Entry.Data.Chain { // the chain reports that
+				continue
+			}
+			orphan := slices.IndexFunc(repo.Names(), func(name string) bool {
+				stamp := repository.StampOf(name)
+				if stamp <= incs[i-1].Stamp || i < len(incs) && stamp >= incs[i].Stamp || past.Mentions(name) {
+					return false
+				}
+				_, isData := repository.ParseFileName(name)
+				return isData || name == string(stamp)+".blobs"
+			})
+			if orphan < 0 {
+				continue
+			}
+			isMeant, err := isMarkedFirst(ctx, src, before, hole.Last.Next())
+			if err == nil && !isMeant {
+				err = fault.New(fault.Gap, "missing, although %s is there", repo.Names()[orphan]).
+					Remedy("%s\notherwise let its chain expire: %s", fault.FromCopy(src.String()),
+						fault.Run("prune", "-r", src, "--orphans"))
+			}
+			if err != nil && !yield(incs[i-1], repository.Problem{File: hole.First.Path(), Err: err}) {
+				return
+			}
+		}
+	}
+}
+
+// isMarkedFirst reports whether the gap between two entries was marked before the second was created. A new master
+// also marks one that it finds.
+func isMarkedFirst(ctx context.Context, src backend.Source, before, after history.Name) (bool, error) {
+	entries, err := src.List(ctx, history.Dir)
+	written := func(name string) (t time.Time) {
+		if i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return e.Name() == name }); i >= 0 {
+			if fi, err := entries[i].Info(); err == nil {
+				return fi.ModTime()
+			}
+		}
+		return t
+	}
+	mark, entry := written(before.String()+".hole"), written(after.String())
+	const copying = 30 * time.Second // a copy of the directory has them in any order
+	return !mark.IsZero() && (entry.IsZero() || mark.Sub(entry) < copying), err
 }

@@ -115,8 +115,11 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 
 // Forget removes the records of a copy that was begun anew.
 func (o Of) Forget(ctx context.Context) error {
-	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)))
+	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(EndsExt))
 }
+
+// EndsExt is that of the file in which the audit keeps the hashes of some entries.
+const EndsExt = "ends"
 
 const healedExt = "healed"
 

@@ -55,6 +55,12 @@ func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 			log := repository.ReadLog(r.From)
 			_, _ = log.Read(ctx, name)             // from now on it refuses another lineage
 			zeros, _ = log.Zeros(ctx, other.Ref()) // the damage of From is not this run's
+			next, err := log.Read(ctx, names[len(names)-1].Zero())
+			closing, damage := readEntry(ctx, r.Place, names[max(0, len(names)-2)])
+			if err == nil && damage == nil && closing.Kind.Closes() && next.Promotion != nil &&
+				next.Promotion.ID == closing.Promotion.ID {
+				zeros = append(zeros, next.Entry) // the one for which this log has closed the epoch before
+			}
 			break
 		}
 	}

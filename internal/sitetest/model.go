@@ -2,6 +2,7 @@ package sitetest
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -143,6 +144,11 @@ func (s *site) newClaim(where, name string) claim {
 func (s *site) notePruned(where, first, last string) {
 	s.endClaims(func(c claim) bool {
 		isPruned := c.where == where && first <= c.name && c.name <= last
+		if !isPruned && c.where == where && c.Content != nil && s.files[where+c.name].Content == "" {
+			full := fmt.Sprintf("log/%05d-%010d", c.Content.Full.Epoch, c.Content.Full.Number)
+			isPruned = first <= full && full <= last // no mark names an entry that was lost before
+			s.hasOrphans = s.hasOrphans || isPruned
+		}
 		if isPruned && c.Content != nil {
 			if db := s.states[c.Content.EndHash]; db[len(db)-1].tid > tidAt(time.Now().Add(-keepWithin)) {
 				s.fail("last copy: %s is pruned, although the policy retains it", where+c.name)
@@ -179,6 +185,10 @@ type need struct {
 }
 
 func (n need) path() string { return n.where + n.name }
+
+func (n need) describesOthers() bool {
+	return strings.HasPrefix(n.name, "log/") || strings.HasSuffix(n.name, ".blobs")
+}
 
 func isLive(where string) bool { return strings.HasSuffix(where, live) }
 

@@ -20,6 +20,9 @@ func (s *site) followSteps() {
 	for steps := 0; ; steps++ {
 		host, problem := s.check()
 		if host == "" {
+			if steps > 0 { // the master learns what the standby has reported since the last backup
+				s.pass(time.Minute)
+			}
 			return
 		}
 		if !s.isDisturbed {

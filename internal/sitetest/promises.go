@@ -59,6 +59,11 @@ func (s *site) judge(n need, e examination) {
 	if isLive(n.where) || e == byKeyHolder || len(s.files[s.master+live+"Data.fs"].Content) < len(s.db.bytes()) {
 		return
 	}
+	if slices.ContainsFunc(s.harmed(n.where), func(o need) bool {
+		return o != n && o.describesOthers() && len(s.sources(o, s.stores()...)) == 0
+	}) {
+		return // nothing tells its hash any more
+	}
 	for _, source := range s.sources(n, append(s.stores(), s.master+live)...) {
 		if !source.isSealed() || source == n {
 			s.t.Errorf("healing: %s is still %s, although %s has it", n.path(), s.harmOf(n), source.where)

@@ -75,6 +75,8 @@ func (s *site) pass(d time.Duration) {
 var (
 	standbyWarning = regexp.MustCompile(`msg="(a standby lags|(a standby|the former master) does not follow)`)
 	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
+	// The operator cannot follow this step: prune takes the age of a file from the real clock.
+	orphans = regexp.MustCompile(`warning: no blob list refers to .*\n`)
 )
 
 func (s *site) scheduled(host string, args ...string) {
@@ -86,6 +88,9 @@ func (s *site) scheduled(host string, args ...string) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
 	}
 	s.awaitsAllClear = s.awaitsAllClear || standbyWarning.MatchString(printed)
+	if s.hasOrphans = s.hasOrphans || strings.Contains(printed, "a blob list cannot be read: keeping"); s.hasOrphans {
+		printed = orphans.ReplaceAllString(printed, "")
+	}
 	if !s.isDisturbed && (code != 0 || printed != "") {
 		s.t.Error(s.shorten("silence: without harm, " + args[0] + " fails or prints: " + printed))
 	}

@@ -2,8 +2,10 @@ package sitetest
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -74,6 +76,7 @@ type site struct {
 
 	master, standby string
 	down            string // the target or the standby that has an outage
+	hasOrphans      bool   // a prune has announced that it leaves blobs without a list
 	isDisturbed     bool   // since the last time that all was well
 	awaitsAllClear  bool
 }
@@ -96,6 +99,7 @@ func (s *site) simulate(t *testing.T, from time.Time, life func()) {
 		s.t, s.trace = t, nil
 		defer func() {
 			if t.Failed() || s.Trace {
+				s.note("files: %s", slices.Sorted(maps.Keys(s.files)))
 				t.Log("trace:\n" + s.shorten(strings.Join(s.trace, "\n")))
 			}
 		}()
