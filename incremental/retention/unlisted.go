@@ -38,7 +38,9 @@ func (p *prune) findUnlisted(ctx context.Context) error {
 	}
 	for last, lost := range catalog.Shortened(ctx, p.repo, p.past) { // the lost increment may not have expired
 		for _, c := range p.chains {
-			if first := c.Increments[0].Entry; first != nil && first.Name == last.Entry.Data.Chain && !p.Orphans {
+			first := c.Increments[0].Entry // without one, the lost increment may be this full backup
+			if !p.Orphans && (first == nil && c.Stamp > last.Stamp ||
+				first != nil && first.Name == last.Entry.Data.Chain) {
 				p.unlisted[c.Stamp] = lost.File
 			}
 		}

@@ -34,6 +34,7 @@ type blobCheck struct {
 	bad   map[blob.ID]bool
 
 	directory *blob.Tree // the blob directory of Options; nil: none
+	current   []blob.ID  // sorted: the blobs that it must have. Those that a pack has removed may linger
 	mu        sync.Mutex // guards the two below
 	damaged   int        // blobs in the directory whose content is not the listed one
 	firstErr  error      // of one of them
@@ -220,7 +221,8 @@ func (c *blobCheck) read(ctx context.Context) error {
 // readDirectory compares the content of a blob in the blob directory with the list. It passes over a blob that the
 // directory lacks: compareDirectory counts those that it should have.
 func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
-	if c.directory == nil {
+	_, isCurrent := slices.BinarySearchFunc(c.current, b.ID, blob.ID.Compare)
+	if !isCurrent && !c.past.EndsBefore(b.TID) || c.directory == nil {
 		return
 	}
 	if has, err := c.directory.Has(b); err != nil || !has {
@@ -260,6 +262,7 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 		if b.State == blob.Missing || b.State == blob.Packed {
 			continue
 		}
+		c.current = append(c.current, b.ID)
 		has, err := c.directory.Has(b)
 		if err != nil {
 			return err

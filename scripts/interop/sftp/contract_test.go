@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport"
 	"zodbrepl/transport/placetest"
 )
@@ -66,6 +67,7 @@ func TestContractWithTheRealSSHD(t *testing.T) {
 
 // The system's own ssh carries SFTP instead of ours.
 func TestContractThroughTheCommand(t *testing.T) {
+	testkit.Long(t, "each case starts ssh, and only the carrier differs from the test above")
 	s := startSSHD(t, sshdOptions{})
 	fresh := s.places(t)
 	h := s.home()
