@@ -206,6 +206,9 @@ func (t *tidying) hole(ctx context.Context) (string, error) {
 		}
 	}
 	for _, hole := range log.Holes() {
+		if t.Heal != nil && t.last != nil && hole.Has(t.last.Entry.Data.Chain) {
+			return "", errMayHeal
+		}
 		if t.last == nil || hole.Last.Compare(t.last.Entry.Data.Chain) <= 0 {
 			continue
 		}

@@ -89,6 +89,10 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
 	}
+	if last := s.Past.Listing.Entries[len(s.Past.Listing.Entries)-1]; r.IsOwn && last.Compare(s.recorded.Name) < 0 {
+		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
+			Err: fault.New(fault.Gap, "missing, although this host has published it")})
+	}
 	s.memos.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {

@@ -56,7 +56,7 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 	if s.put(n.path(), f); h == removed {
 		s.remove(n.path())
 	}
-	s.isDisturbed = true
+	s.isDisturbed, s.hasOrphans = true, s.hasOrphans || n.describesOthers()
 	s.scan()
 	return injury{n, h, was}
 }

@@ -147,7 +147,6 @@ func (s *site) notePruned(where, first, last string) {
 		if !isPruned && c.where == where && c.Content != nil && s.files[where+c.name].Content == "" {
 			full := fmt.Sprintf("log/%05d-%010d", c.Content.Full.Epoch, c.Content.Full.Number)
 			isPruned = first <= full && full <= last // no mark names an entry that was lost before
-			s.hasOrphans = s.hasOrphans || isPruned
 		}
 		if isPruned && c.Content != nil {
 			if db := s.states[c.Content.EndHash]; db[len(db)-1].tid > tidAt(time.Now().Add(-keepWithin)) {

@@ -88,7 +88,7 @@ func (s *site) scheduled(host string, args ...string) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
 	}
 	s.awaitsAllClear = s.awaitsAllClear || standbyWarning.MatchString(printed)
-	if s.hasOrphans = s.hasOrphans || strings.Contains(printed, "a blob list cannot be read: keeping"); s.hasOrphans {
+	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")
 	}
 	if !s.isDisturbed && (code != 0 || printed != "") {

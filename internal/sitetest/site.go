@@ -76,7 +76,7 @@ type site struct {
 
 	master, standby string
 	down            string // the target or the standby that has an outage
-	hasOrphans      bool   // a prune has announced that it leaves blobs without a list
+	hasOrphans      bool   // a list or an entry was harmed, so a prune may have left blobs behind
 	isDisturbed     bool   // since the last time that all was well
 	awaitsAllClear  bool
 }
