@@ -132,8 +132,13 @@ func (r *run) step(ctx context.Context, at *tip, src source, s history.Sight, v 
 	}
 	err := Refusal(v)
 	if v.Rule == history.RolledBack {
+		next := v.NextStep()
+		if r.Targets != nil {
+			next = fault.Stepf("if only log/ has lost files: %s\notherwise %s",
+				fault.Run("repair", "-r", r.Repository), next)
+		}
 		err = fault.New(nil, "").Because(err).
-			Remedy("%s\nif no copy has the missing entries, continue without them: %s", v.NextStep(),
+			Remedy("%s\nif no copy has the missing entries, continue without them: %s", next,
 				fault.Run("backup", "--full"))
 	}
 	return nil, err

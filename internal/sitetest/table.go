@@ -169,5 +169,6 @@ func (s *site) restore(saved snapshot) {
 		}
 	}
 	s.model, s.isDisturbed, s.awaitsAllClear = saved.model.clone(), false, false
+	s.hasOrphans = false
 	s.scan()
 }
