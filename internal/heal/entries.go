@@ -115,6 +115,9 @@ func (r *Run) lostEnd(ctx context.Context, last history.Name) error {
 		if err != nil && !IsLost(err) {
 			return err
 		} else if err != nil || e.Ref() != at || !e.Kind.Increment() || !e.Data.Empty() && !r.hasData(ctx, e) {
+			r.Left(fault.New(nil, "%s is missing, although this host has published it",
+				fault.Path(r.Place, at.Path())).
+				Remedy("%s\notherwise, for the other ways to continue: %s", fault.FurtherCopy, fault.Run("backup")))
 			return nil
 		}
 		lost, at = append(lost, e), *e.Previous
