@@ -62,6 +62,8 @@ func (v *values) setDatabase() (err error) {
 			Repository: site.Parse(c.repository), From: site.Parse(c.from), Targets: site.ParseAll(targets)},
 		Environment: site.Of(env), File: file.databases, Path: file.path}
 	_, of.TargetsError = setting{name: "targets"}.variable()
+	key, _ := setting{name: "key"}.variable() // a command that uses it has refused a wrong one
+	of.EnvironmentKey = cmp.Or(key.values...)
 	if c.file != nil {
 		s, _ := c.file.storage(c.storage) // it was read a moment ago
 		of.Selected = new(site.Of(s))

@@ -30,8 +30,8 @@ func (r *Run) Entries(ctx context.Context) error {
 			err = r.beforeGap(ctx, hole)
 		}
 	}
-	if n := len(listing.Entries); err == nil && n > 0 && r.Local != "" {
-		err = r.lostEnd(ctx, listing.Entries[n-1])
+	if err == nil && len(listing.Entries) > 0 && r.Local != "" {
+		err = r.lostEnd(ctx, listing)
 	}
 	return cmp.Or(err, r.unread)
 }
@@ -107,9 +107,9 @@ const lagging = 100
 
 // lostEnd restores the entries after the last one, if this host has recorded that it published them. It adds no
 // others, since only history.Judge decides whose history continues there.
-func (r *Run) lostEnd(ctx context.Context, last history.Name) error {
+func (r *Run) lostEnd(ctx context.Context, listing history.Listing) error {
 	var lost []history.Record
-	at := r.Recorded
+	at, last := r.Recorded, listing.Entries[len(listing.Entries)-1]
 	for at.Epoch == last.Epoch && at.Number > last.Number {
 		e, err := readEntry(ctx, r.From, at.Name)
 		if err != nil && !IsLost(err) {
@@ -120,12 +120,17 @@ func (r *Run) lostEnd(ctx context.Context, last history.Name) error {
 				Remedy("%s\notherwise, for the other ways to continue: %s", fault.FurtherCopy, fault.Run("backup")))
 			return nil
 		}
-		lost, at = append(lost, e), *e.Previous
+		if lost, at = append(lost, e), *e.Previous; e.Kind == history.Full {
+			if _, err := r.Place.Facts(ctx, last.Path()+".hole"); err == nil { // the chains before it are gone
+				break
+			}
+		}
 	}
 	if lost == nil {
 		return nil
 	}
-	if e, err := readEntry(ctx, r.view, last); err != nil || e.Ref() != at {
+	if e, err := readEntry(ctx, r.view, last); err != nil || e.Lineage != lost[0].Lineage ||
+		at.Name == last && e.Ref() != at {
 		return ctx.Err() // listedEntries has reported an error
 	}
 	for _, e := range slices.Backward(lost) {

@@ -91,9 +91,10 @@ type Sources struct {
 	// IsKeyTyped: the key is from the command line, and replaces the key in a URL. Targets from there keep theirs.
 	IsKeyTyped, AreTargetsTyped bool
 
-	Selected     *Settings // the database of the file; nil: there is no file, or the command line has turned it off
-	Environment  Settings
-	TargetsError error // why the targets in the environment are not known
+	Selected       *Settings // the database of the file; nil: there is no file, or the command line has turned it off
+	Environment    Settings
+	EnvironmentKey string // also if the environment has no database
+	TargetsError   error  // why the targets in the environment are not known
 	// File returns the databases of the file at Path, also if it is turned off. It is called only if they matter.
 	File func() ([]Settings, error)
 	Path string

@@ -31,8 +31,8 @@ func (d Database) keyFor(s Settings, a Address) string {
 	if whole := d.repaired(); whole.Targets != nil {
 		s = whole
 	}
-	isMixed := s.hasKeyInURL() && !IsKey(cmp.Or(d.of.Environment.Key, s.Key))
-	if d.of.Use.Has(Decrypts) && d.of.IsKeyTyped && isMixed && s.names(a) {
+	isMixed := s.hasKeyInURL() && !IsKey(cmp.Or(d.of.EnvironmentKey, s.Key))
+	if d.of.Use.Has(Decrypts) && d.of.IsKeyTyped && isMixed && s.names(a) && s.keyed(a, "").Key == "" {
 		return ""
 	}
 	return d.Key
