@@ -7,14 +7,28 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# The large packages, each with its test files in which goroutines share data. A file that is missing is an error.
+# The large packages, each with its tests or test files in which goroutines share data. A missing one is an error.
 large='cmd/zodbrepl backup_live_notify bars notifications recover_ask serve signal status storages watch_http zeo
 restore/standby blobs exec_internal guard idle journal master observer promote readers takeover
 transport/sftp batches channels extend silent spares timeouts
 transport bucket early limit ship upload wait
 incremental backup_blobs codecs concurrent verify verify_blobs
 internal/audit parallel
+internal/catalog listing
+incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
+incremental/repository named readers
+restore/monitor board growth health live preflight
+transport/encrypted blobs marker put
+transport/s3 client past read upload
 restore blobs recover'
+
+# tests_of PACKAGE NAME: the tests of a file, or those that begin with NAME.
+tests_of() {
+	case $2 in
+	Test*) grep -hoP "^func \\K$2\\w*" "$1"/*_test.go ;;
+	*) grep -oP '^func \KTest\w+' "$1/$2_test.go" ;;
+	esac
+}
 
 case ${1:-} in
 packages)
@@ -24,7 +38,7 @@ packages)
 	;;
 tests)
 	while read -r package files; do
-		names=$(for file in $files; do grep -oP '^func \KTest\w+' "$package/${file}_test.go" || exit; done)
+		names=$(for file in $files; do tests_of "$package" "$file" || exit; done)
 		echo "./$package -run ^(${names//$'\n'/|})\$|^TestScripts\$/^live"
 	done <<<"$large"
 	;;
