@@ -267,3 +267,26 @@ func TestWhatTheRealRepozoHasKilledIsNoDamage(t *testing.T) {
 	require.NoError(t, os.WriteFile(s.Repo.Path(string(full)+".index"), nil, 0o640))
 	require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(s.own))
 }
+
+// unmoving cannot rename, like a bucket, and its files claim more than any disk has.
+type unmoving struct{ backend.Place }
+
+func (unmoving) Rename(context.Context, string, string) error { return errors.ErrUnsupported }
+
+func (unmoving) Facts(context.Context, string) (backend.Facts, error) {
+	return backend.Facts{Size: 1 << 60}, nil
+}
+
+func TestAFileOfAnAbsurdSizeDoesNotFillTheDisk(t *testing.T) {
+	s := newSite(t)
+	require.NoError(t, os.Truncate(s.first(s.target, `log/.*2$`), 100<<20))
+	require.Equal(t, 1, s.nextDay(s.target).Healed)
+	kept, err := filepath.Glob(s.Shipped.Path("damaged/*"))
+	require.NoError(t, err)
+	fi, err := os.Stat(kept[0])
+	require.NoError(t, errors.Join(err, os.Remove(kept[0])))
+	require.EqualValues(t, 64<<20, fi.Size())
+
+	s.harm(s.first(s.target, `\.fsz$`), "cut")
+	require.ErrorContains(t, s.nextDay(audit.Copy{Place: unmoving{s.Shipped}}).Damage, "free, but a copy of")
+}

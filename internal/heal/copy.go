@@ -7,7 +7,9 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 
@@ -17,6 +19,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
+	"zodbrepl/internal/space"
 	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
@@ -49,6 +52,9 @@ func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(back
 // KeptDir has the files of a repository that were replaced, as they were stored. Only a person removes them.
 const KeptDir = "damaged"
 
+// maxKept is how much is kept of a file that holds no data, such as an entry. A damaged inode may claim terabytes.
+const maxKept = 64 << 20
+
 // keep saves a file that is about to be replaced, unless it is missing or cannot be read.
 func (r *Run) keep(ctx context.Context, name string) error {
 	if layers.LocksOf(r.Place) != nil { // it has versions, and a copy would be locked
@@ -62,10 +68,13 @@ func (r *Run) keep(ctx context.Context, name string) error {
 	kept := KeptDir + "/" + strings.ReplaceAll(name, "/", "_") + "." + strings.ToLower(rand.Text()[:8])
 	// Any other name must never be free: another host would take it for the end of the log, or for a dropped name.
 	_, isLarge := repository.ParseFileName(name)
-	if isLarge = isLarge || strings.HasPrefix(name, "blobs/"); isLarge && storage.Rename(ctx, name, kept) == nil {
-		return nil
+	limit := int64(maxKept)
+	if isLarge || strings.HasPrefix(name, "blobs/") || path.Ext(name) == ".blobs" {
+		if limit = math.MaxInt64; storage.Rename(ctx, name, kept) == nil {
+			return nil
+		}
 	}
-	f, err := r.spool(ctx, storage, name)
+	f, err := r.spool(ctx, storage, name, limit)
 	if IsLost(err) {
 		return nil
 	} else if err != nil {
@@ -87,21 +96,29 @@ func (r *Run) open(ctx context.Context, src backend.Source, name string) (*os.Fi
 	if where := src.String(); filepath.IsAbs(where) {
 		return backend.Dir(where).OpenAt(ctx, name)
 	}
-	return r.spool(ctx, src, name)
+	return r.spool(ctx, src, name, math.MaxInt64)
 }
 
-// spool copies a file to one without a name.
-func (r *Run) spool(ctx context.Context, src backend.Source, name string) (*os.File, error) {
+// spool copies a file, up to a limit, to one without a name. It does not begin if that would fill the disk.
+func (r *Run) spool(ctx context.Context, src backend.Source, name string, limit int64) (*os.File, error) {
+	dir := cmp.Or(r.Spool, os.TempDir())
+	if place, ok := src.(backend.Place); ok {
+		if facts, err := place.Facts(ctx, name); err == nil { // else Open reports the cause
+			if err := space.Require(dir, min(facts.Size, limit), "a copy of "+name); err != nil {
+				return nil, err
+			}
+		}
+	}
 	in, err := src.Open(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
-	f, err := durable.CreateUnnamed(cmp.Or(r.Spool, os.TempDir()))
+	f, err := durable.CreateUnnamed(dir)
 	if err != nil {
 		return nil, err
 	}
-	if _, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: in}); err != nil {
+	if _, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: io.LimitReader(in, limit)}); err != nil {
 		f.Close()
 		return nil, err
 	}
