@@ -95,6 +95,7 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	if err != nil {
 		return o.failed(ctx, out, err)
 	}
+	defer o.examination().begin(ctx, &o.common)()
 	record := finding.Open(ctx, data, nil)
 	tell, done := out.progress("check-fs")
 	var doc checkFSDocument
@@ -131,9 +132,7 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	}))
 }
 
-// failed records an error that has kept the check from a result, and returns it with its next step.
-func (o *checkFSOptions) failed(ctx context.Context, out *console, err error) error {
-	err = unreadable(o.data, o.advise(err))
+func (o *checkFSOptions) examination() examination {
 	e := o.ofData(finding.UnfinishedCheckFS, finding.Thorough)
 	if o.objects {
 		e.kind = finding.UnfinishedObjectCheck
@@ -141,7 +140,13 @@ func (o *checkFSOptions) failed(ctx context.Context, out *console, err error) er
 			e.depth = finding.Broad
 		}
 	}
-	if e.failed(ctx, out.logger(), err); o.isBadSector(err) {
+	return e
+}
+
+// failed records an error that has kept the check from a result, and returns it with its next step.
+func (o *checkFSOptions) failed(ctx context.Context, out *console, err error) error {
+	err = unreadable(o.data, o.advise(err))
+	if o.examination().failed(ctx, out.logger(), err); o.isBadSector(err) {
 		o.ofData(finding.DamagedData, finding.Broad).failed(ctx, out.logger(), err)
 	}
 	return err

@@ -81,6 +81,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *console) error {
 	}
 	defer place.Close()
 	trial := o.ofRepository(finding.UnfinishedDrill, finding.Thorough, place)
+	defer trial.begin(ctx, &o.common)()
 	if err := lowerPriority(o.command, o.nice, out.logger()); err != nil {
 		trial.failed(ctx, out.logger(), err)
 		return err

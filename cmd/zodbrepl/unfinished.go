@@ -59,6 +59,25 @@ func isFailure(ctx context.Context, err error) bool {
 		!slices.ContainsFunc(excuses, func(excuse error) bool { return errors.Is(err, excuse) })
 }
 
+// begin lets check report a kill of this process, until end is called. It stores that only where the jobs of this host
+// keep their records: in the repository that it backs up into, or beside the configured Data.fs.
+func (e examination) begin(ctx context.Context, c *common) (end func()) {
+	end, err := timeout.Get(ctx, briefly(e.subject), func() (func(), error) {
+		if repo := backend.Dir(c.db.Repository.Local()); e.repo != nil && repo != "" && backsUpInto(repo) {
+			return finding.Open(ctx, "", repo).Begin(ctx, e.kind, e.depth, e.subject)
+		} else if site.Absolute(e.data) == site.Absolute(c.db.Configured.Data) && isDataFile(ctx, e.data) {
+			return finding.Open(ctx, e.data, nil).Begin(ctx, e.kind, e.depth, e.subject)
+		}
+		return nil, errors.ErrUnsupported
+	}, func(end func()) { end() })
+	if err != nil { // whoever can read may examine
+		return func() {}
+	}
+	return func() {
+		_ = timeout.Do(context.WithoutCancel(ctx), briefly(e.subject), func() error { end(); return nil })
+	}
+}
+
 // failed records why the examination has no result. A mistyped path or an empty mount point gets no file.
 func (e examination) failed(ctx context.Context, log *slog.Logger, err error) {
 	if !isFailure(ctx, err) {
@@ -96,18 +115,23 @@ func (e examination) finished(ctx context.Context, log *slog.Logger) {
 	})
 }
 
-// settleVerification records whether verify.Repository has come to a result for the repository of the command.
-func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger, repo backend.Source, res ownCheck) {
-	err := res.repository
-	if !errors.Is(res.blobs.Unread, os.ErrNotExist) { // check knows whether a blob directory must exist
-		err = cmp.Or(err, res.blobs.Unread)
-	}
+func (o *verifyOptions) verification(repo backend.Source) examination {
 	e := o.ofRepository(finding.UnfinishedVerify, finding.Thorough, repo)
 	if backend.RequireUnsealed(repo) != nil {
 		e.depth = finding.Recent
 	} else if o.quick {
 		e.depth = finding.Broad
 	}
+	return e
+}
+
+// settleVerification records whether verify.Repository has come to a result for the repository of the command.
+func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger, repo backend.Source, res ownCheck) {
+	err := res.repository
+	if !errors.Is(res.blobs.Unread, os.ErrNotExist) { // check knows whether a blob directory must exist
+		err = cmp.Or(err, res.blobs.Unread)
+	}
+	e := o.verification(repo)
 	isOfBlobs := len(res.Chains) > 0 && (o.blobs != "" || res.blobs.Damage != nil)
 	if err == nil && !res.Partial {
 		e.finished(ctx, log)

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
@@ -106,6 +107,11 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 		return err
 	}
 	defer whole.Close()
+	running := o.verification(source)
+	if onlyData {
+		running = o.ofData(finding.UnfinishedComparison, finding.Broad)
+	}
+	defer running.begin(ctx, &o.common)()
 	verbose := o.verbose || isTerminal(out.stdout)
 	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.close()

@@ -78,8 +78,11 @@ func (d directory) readOnce(ctx context.Context) (files []file, err error) {
 	}
 	for _, e := range entries {
 		if f, ok := parseName(e.Name()); ok && !cleared[e.Name()] { // other names are temporary, or foreign
-			f.in = d
-			f.err = f.read(ctx)
+			if f.in = d; !f.isRunning() {
+				f.err = f.read(ctx)
+			} else if !f.readKilled(ctx) {
+				continue
+			}
 			files = append(files, f)
 		}
 	}
@@ -108,7 +111,7 @@ func (d directory) cleared(ctx context.Context, entries []fs.DirEntry) map[strin
 
 func parseName(name string) (f file, ok bool) {
 	parts := strings.Split(name, ".")
-	if len(parts) != 4 || "."+parts[3] != Kind(parts[0]).ext() || parts[0] == "" {
+	if len(parts) != 4 || "."+parts[3] != Kind(parts[0]).ext() && "."+parts[3] != runningExt || parts[0] == "" {
 		return file{}, false
 	}
 	depth, err := strconv.Atoi(parts[1])
@@ -136,14 +139,14 @@ func (f *file) read(ctx context.Context) error {
 }
 
 // write stores a finding in a new file.
-func (d directory) write(ctx context.Context, found Finding) (file, error) {
+func (d directory) write(ctx context.Context, found Finding, ext string) (file, error) {
 	place, ok := d.place.(backend.Place)
 	if !ok {
 		return file{}, fmt.Errorf("%s is open for reading only", d.place)
 	}
 	var id [8]byte
 	rand.Read(id[:]) // never fails
-	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, found.Kind.ext())}
+	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, ext)}
 	b, err := json.MarshalIndent(document{Format, found, found.next.Parts()}, "", "  ")
 	if err != nil {
 		return file{}, err

@@ -136,11 +136,7 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 			return nil
 		}
 	}
-	if now, err := clock.Now(); err == nil {
-		found.Found = now.UTC().Truncate(time.Second)
-	}
-	found.Host, _ = nodename.Get()
-	added, err := r.write(ctx, found)
+	added, err := r.write(ctx, found.here())
 	if err != nil {
 		return err
 	}
@@ -148,6 +144,15 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 	_ = r.remove(ctx, replaces) // All leaves out one that stays, and Clear removes it
 	r.files = append(r.files, added)
 	return nil
+}
+
+// here returns the finding with this host and time.
+func (f Finding) here() Finding {
+	if now, err := clock.Now(); err == nil {
+		f.Found = now.UTC().Truncate(time.Second)
+	}
+	f.Host, _ = nodename.Get()
+	return f
 }
 
 // write stores a finding with its subject. One about Data.fs goes into the repository if that fails. The reverse would
@@ -168,7 +173,7 @@ func (r *Record) write(ctx context.Context, found Finding) (file, error) {
 		if d.name == r.repo.name && found.Kind.IsOfNode() {
 			found.Master = r.master
 		}
-		f, err := d.write(ctx, found)
+		f, err := d.write(ctx, found, found.Kind.ext())
 		if err == nil {
 			return f, nil
 		}
