@@ -15,13 +15,14 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
 	"zodbrepl/internal/problem"
 	"zodbrepl/transport"
 )
 
-// auditEvery is how often a live backup asks whether a turn is due. Tests change it.
+// auditEvery is how often a service asks whether a turn is due. Tests change it.
 var auditEvery = time.Minute
 
 // auditor takes the turns of the audit that follow backups and shipments. They never change the result of those.
@@ -29,6 +30,8 @@ type auditor struct {
 	repo    backend.Dir
 	targets []site.Address
 	blobs   string
+	data    string // whose backup has read the blobs; "": they are not audited
+	isLive  bool
 	to      transport.Options // with the logger
 	retries bool              // see audit.Occasion
 
@@ -104,6 +107,15 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 			hasHealed = hasHealed || res.Healed > 0
 		}
 	}
+	known, _ := a.endings.Load("")
+	if o, _ := known.(ending); o.isOpen && a.data != "" && a.blobs != "" && ctx.Err() == nil {
+		dir := site.Absolute(a.blobs)
+		live := audit.Live{Data: a.data, Blobs: dir, Records: evidence.Of{Repository: a.repo, Copy: dir},
+			IsBeside: a.isLive, Log: s.Log}
+		if backsUpInto(a.repo) && live.IsDue(ctx) {
+			live.Turn(ctx, a.repo, hints.Own(ctx, a.repo).Log.Head)
+		}
+	}
 	return hasHealed
 }
 
@@ -118,10 +130,10 @@ func (a *auditor) heal(ctx context.Context) {
 	}
 }
 
-// beside takes the turns of a service, with connections of their own, until stop is called.
-func (a *auditor) beside(ctx context.Context) (stop func()) {
+// auditBeside takes the turns of a service, with connections of their own, until stop is called.
+func auditBeside(ctx context.Context, turn func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	wait := clock.Every(auditEvery, func() { a.turn(ctx) })
+	wait := clock.Every(auditEvery, func() { turn(ctx) })
 	return func() { cancel(); wait() }
 }
 

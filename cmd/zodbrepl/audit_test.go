@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/testkit"
 )
@@ -53,6 +54,7 @@ func TestVerifyHealsTheRepositoryOnlyWithAConfiguration(t *testing.T) {
 	s.damage(`\.fsz$`, flipLast)
 	s.run(4, "verify -r repo")
 	s.run(2, "check")
+	require.Contains(t, s.run(0, "status"), "repo: is current, but damaged")
 	require.Contains(t, s.run(0, "verify"), "files were restored")
 	s.run(0, "check")
 	s.requireRecovered("-r repo")
@@ -208,5 +210,52 @@ func TestALossThatNoCopyHasCanBeGivenUpOnAnyTarget(t *testing.T) {
 	require.Contains(t, s.run(6, "verify"), "--orphans")
 	s.run(0, "prune -r READ --orphans")
 	require.Empty(t, s.run(0, "verify"))
+	s.run(0, "check")
+}
+
+func TestAnIdleWatchAuditsItsBlobsAndTheMasterShowsIt(t *testing.T) {
+	defer func(usual time.Duration) { auditEvery = usual }(auditEvery)
+	auditEvery = 10 * time.Millisecond
+	s := newOffsite(t, "directory")
+	s.backup()
+	status := s.expand("status A -r repo --target WRITE")
+	s.data, s.blobs = "b/Data.fs", "b/blobs"
+	s.configure("from: READ\nnode-name: b")
+	s.run(0, "watch --once")
+	s.later(24 * time.Hour)
+	require.Empty(t, s.run(0, "watch --once")+s.run(0, "verify")+s.run(0, "watch --once"))
+	require.Regexp(t, `b/Data.fs: has everything\n +verified since .*\n +found complete`, s.run(0, status))
+
+	s.dir = s.blobs
+	require.NoError(t, os.Remove(s.stored(`\.blob$`)[0]))
+	s.later(48 * time.Hour)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ended := make(chan int, 1)
+	go func() { ended <- runUntil(ctx, []string{"zodbrepl", "watch"}, io.Discard, io.Discard) }()
+	until(t, "the finding", func() bool { return finding.Open(ctx, "b/Data.fs", nil).All() != nil })
+	stop()
+	require.Zero(t, <-ended)
+	s.run(0, "watch --once")
+	require.Contains(t, s.run(0, status), "b/Data.fs: is current, but reports a problem")
+}
+
+func TestAChainThatVanishedFromEveryCopyIsAWarning(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("")
+	s.run(0, "backup")
+	s.dir = "repo"
+	first := s.stored(`/20[^/]*$|/log/.*1$`)
+	s.upload(2, "second")
+	s.run(0, "backup --full")
+	for _, path := range first {
+		require.NoError(t, os.Remove(path))
+	}
+	s.later(24 * time.Hour)
+	require.Contains(t, s.run(0, "backup"), "backups have vanished")
+	s.later(60 * 24 * time.Hour)
+	require.Empty(t, s.run(0, "backup"))
+	require.Contains(t, s.run(1, "check"), "has lost backups of the chain")
+	require.NoError(t, os.Remove(s.stored(`\.healed$`)[0]))
 	s.run(0, "check")
 }

@@ -213,7 +213,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 		return nil, err
 	}
 	b.audit = &auditor{repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
-		retries: out.isShown() && !o.live}
+		data: o.data, isLive: o.live, retries: out.isShown() && !o.live}
 	if b.to.MayBegin = true; len(o.targets) > 0 {
 		b.base.Heal = b.audit.heal
 	}

@@ -89,7 +89,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer b.audit.beside(ctx)()
+	defer auditBeside(ctx, func(ctx context.Context) { b.audit.turn(ctx) })()
 	end := lookOutLive(ctx, b.out.notifier, observer, log)
 	if err = b.awaitNewSite(ctx, observer.Moved); err == nil {
 		err = live.Run(ctx, o)

@@ -162,7 +162,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a := &auditor{repo: r.dir, blobs: r.blobs, to: transport.Options{Log: r.log}}
+	a := &auditor{repo: r.dir, data: r.file, blobs: r.blobs, to: transport.Options{Log: r.log}}
 	a.backedUp(nil)
 	defer a.turn(ctx)
 	switch {

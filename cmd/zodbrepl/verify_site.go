@@ -14,6 +14,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/audit"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -70,7 +72,9 @@ type siteCheck struct {
 	maxTime    time.Duration // for all targets together
 	unknown    error         // why the targets are not known
 	unfilled   string        // the blob directory of a standby that does not have all blobs yet
-	healed     int           // files of the repository
+	standby    string        // the Data.fs of one
+	began      time.Time
+	healed     int // files of the repository
 }
 
 func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
@@ -99,6 +103,9 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 	if s.Blobs = o.db.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
 		s.Blobs = st.Blobs.Directory
 	}
+	if s.began, _ = clock.Now(); st.Role == node.Standby {
+		s.standby = o.db.Configured.Data
+	}
 	if st.Role == node.Standby && (st.Blobs == nil || !st.Blobs.Whole) {
 		s.Blobs, s.unfilled = "", s.Blobs
 	}
@@ -123,6 +130,7 @@ func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocum
 	if doc.Copies = s.ownLines(own); s.unknown != nil { // backup and check refuse these settings
 		doc.Copies, doc.Partial = append(doc.Copies, copyCheck{Copy: "all", Kind: "target"}.orFault(s.unknown)), true
 	}
+	s.vouchForStandby(ctx, doc.Copies)
 	for _, c := range s.Copies[min(1, len(s.Copies)):] {
 		res := s.readTarget(ctx, c)
 		if ctx.Err() != nil {
@@ -135,6 +143,15 @@ func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocum
 		}
 	}
 	return damage
+}
+
+// vouchForStandby records that all files of a standby are good. Its watch passes that on to the master.
+func (s *siteCheck) vouchForStandby(ctx context.Context, lines []copyCheck) {
+	isOpen := func(c copyCheck) bool { return c.Kind != "repository" && c.Result != checkGood }
+	if s.standby != "" && s.maxTime == 0 && s.o.blobs == "" && !slices.ContainsFunc(lines, isOpen) {
+		at := s.began.UTC().Truncate(time.Second)
+		_ = evidence.OfStandby(s.standby).Write(ctx, evidence.Intact, evidence.Record{Since: at, Tried: at})
+	}
 }
 
 func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {

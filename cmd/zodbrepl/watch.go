@@ -159,7 +159,14 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	if o.beforeReplay != "" {
 		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.beforeReplay) }
 	}
+	turn := func(ctx context.Context) { o.auditBlobs(ctx, w.Data, log) }
+	if !o.once {
+		defer auditBeside(ctx, turn)()
+	}
 	res, err := standby.Watch(ctx, w)
+	if o.once && err == nil {
+		defer turn(ctx)
+	}
 	ended(err)
 	replays.End()
 	lookedOut()

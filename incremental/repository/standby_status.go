@@ -37,6 +37,10 @@ type StandbyStatus struct {
 	Condition string    `json:"condition_name"`
 	Message   string    `json:"message,omitempty"`
 	Updated   time.Time `json:"updated_at,omitzero"`
+	// Complete and Verified are when the last audit of its blobs and the last verification of its files began that
+	// have found no fault.
+	Complete time.Time `json:"complete_since,omitzero"`
+	Verified time.Time `json:"verified_since,omitzero"`
 }
 
 // StandbyStatusFormat is the format of the statuses that this program reads and writes. A status without the member

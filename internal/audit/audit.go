@@ -2,7 +2,8 @@
 // lost. It is the same for the master's repository and for every kind of target.
 //
 // Site.Turn compares names, sizes, storage classes and a sample of locks. Site.Read compares hashes. Both work in
-// rounds that several runs share, and keep their progress in package evidence.
+// rounds that several runs share, and keep their progress in package evidence. Live does the first for the blob
+// directory of a master or a standby.
 //
 // Promises:
 //
@@ -87,6 +88,7 @@ type run struct {
 	problem    error // of the log or a chain, as the last survey has it
 	obstacle   error // the first one to healing
 	unlocked   error // why the locks are not known to hold; the round goes on
+	vanished   error // see unrestored; the round goes on
 	firstFile  string
 	unreadable sync.Map // the copies that are not asked again
 }
@@ -99,17 +101,9 @@ func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {
 	return r
 }
 
-// lock keeps other runs of this host from the same work on the copy.
-func (r *run) lock(ctx context.Context, work string) (*backend.Lock, error) {
-	if err := r.Repository.MakeDir(ctx, evidence.Dir); err != nil {
-		return nil, err
-	}
-	return backend.LockFile(r.Repository.Path(r.of.File(work+".lock")), "the audit of "+r.Place.String())
-}
-
 // do runs a turn, and records its result. The findings come before the record, which ends the round.
 func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
-	lock, err := r.lock(ctx, string(r.depth))
+	lock, err := r.of.Lock(ctx, string(r.depth))
 	if err != nil {
 		return Result{Failure: err}
 	}
@@ -125,14 +119,14 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		errors.Is(err, ErrUnused) {
 		return r.Result
 	}
-	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.unlocked)
+	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.vanished, r.unlocked)
 	crashpoint.At(ctx, "turn taken")
 	rec := &r.record
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {
 		rec.Failure = fault.Line(r.Failure)
 	}
 	if r.IsComplete {
-		if !rec.Round.HasFault {
+		if !rec.Round.HasFault && r.vanished == nil {
 			rec.Since, rec.IsPartial = rec.Round.Began, rec.Round.IsPartial
 		}
 		rec.Round = evidence.Round{}

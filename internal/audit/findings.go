@@ -21,13 +21,15 @@ import (
 // oneIncident is the time within which healings are taken to have one cause.
 const oneIncident = 12 * time.Hour
 
+const findCause = "find the cause: the disk, a clean-up job, or a lifecycle rule of the bucket"
+
 // reportHealing logs and records the files that this run has put back.
 func (r *run) reportHealing(ctx context.Context) {
 	if r.Healed == 0 {
 		return
 	}
 	r.Log.Warn("lost or damaged files were restored", "repository", r.Place, "files", r.Healed, "file", r.firstFile,
-		"next", "find the cause: the disk, a clean-up job, or a lifecycle rule of the bucket")
+		"next", findCause)
 	h := evidence.Healing{At: r.now, Files: r.Healed, First: r.firstFile}
 	if _, err := r.of.AddHealing(context.WithoutCancel(ctx), h, r.now.Add(-oneIncident)); err != nil {
 		r.Log.Warn("cannot record that, so check does not notice repeated damage", "err", err)

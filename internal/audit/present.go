@@ -119,7 +119,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 		}
 	}
 	from, to := r.dirsDone(), max(r.dirsDone(), r.dirsDue())
-	if inv.Count <= fewBlobs || r.unlocked != nil { // the next turn must begin with the locks again
+	if inv.Count <= fewBlobs || r.unlocked != nil || r.vanished != nil { // the next turn must begin anew
 		to = blobDirs
 	}
 	if err := r.findBlobs(ctx, inv.Dirs[from:to]); err != nil {

@@ -84,6 +84,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 			}
 		}
 	}
+	r.restoreChains(ctx, s)
 	entries := s.entriesInDoubt(recorded)
 	_, noNames := r.Repository.List(ctx, "names")
 	for src := range r.sources {

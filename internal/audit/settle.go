@@ -22,8 +22,8 @@ import (
 
 const (
 	filesAtOnce = 16
-	// maxSurveys is enough for a damaged entry that hides a list, which hides blobs. Each needs two.
-	maxSurveys = 10
+	// maxSurveys is enough for a damaged entry that hides a vanished chain, a list and its blobs. Each needs two.
+	maxSurveys = 14
 )
 
 // settle surveys the copy until each doubt is resolved, and returns the last survey. A file is in doubt after one
@@ -65,7 +65,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 				take(s, heal.BlobOf(b))
 			}
 		}
-		if doubts > 0 || round == 0 && len(r.doubts) == 0 {
+		if doubts > 0 || len(s.vanished) > 0 || round == 0 && len(r.doubts) == 0 {
 			if err := r.mend(ctx, s, needed); err != nil {
 				return nil, err
 			}
@@ -74,6 +74,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.problem = nil; len(s.problems) > 0 {
 				r.problem = s.problems[0]
 			}
+			r.vanished = r.unrestored(s)
 			return s, nil
 		}
 	}
@@ -101,7 +102,7 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 	var lock *backend.Lock
 	var err error
 	_ = clock.Poll(ctx, time.Minute, 100*time.Millisecond, func() bool {
-		lock, err = r.lock(ctx, "heal")
+		lock, err = r.of.Lock(ctx, "heal")
 		return !errors.Is(err, fault.Busy)
 	})
 	if err != nil {

@@ -27,9 +27,11 @@ type survey struct {
 	*catalog.Catalog // nil: the log cannot be read
 	memos            memos
 	problems         []repository.Problem
-	troubled         []repository.Stamp // the chains that have some of them
-	altered          []heal.File        // see checkEnds
-	lists            []blobs            // of all chains
+	troubled         []repository.Stamp     // the chains that have some of them
+	altered          []heal.File            // see checkEnds
+	reaches          map[history.Name]reach // see findVanished
+	vanished         []history.Name
+	lists            []blobs // of all chains
 	newest           part
 	disputed         map[blob.ID]bool // see blobs
 }
@@ -93,6 +95,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Gap, "missing, although this host has published it")})
 	}
+	s.findVanished(ctx)
 	s.memos.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {

@@ -1,7 +1,8 @@
 // Package evidence is this host's record of what was found good in each copy of a site. A finding says that something
 // is bad, and its absence proves nothing.
 //
-// The records are in hints/ of the master's repository. One that is lost or damaged means "never examined".
+// The records are in hints/ of the master's repository, and those of a standby beside its Data.fs. One that is lost or
+// damaged means "never examined".
 package evidence
 
 import (
@@ -11,6 +12,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"path/filepath"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -70,16 +72,39 @@ type Healing struct {
 	First string    `json:"first_file"`
 	// WasEmpty: the whole copy was gone, and a backup has begun it anew. It may be below a mount point.
 	WasEmpty bool `json:"was_empty,omitempty"`
+	// Lost is the stamp of a chain that has vanished, wholly or from some entry on, and that no other copy had.
+	Lost string `json:"lost_chain,omitempty"`
 }
+
+// IsLoss reports whether recovery points are gone. That is reported until a person removes the record.
+func (h Healing) IsLoss() bool { return h.WasEmpty || h.Lost != "" }
 
 // Of names the records of one copy.
 type Of struct {
 	Repository backend.Dir // the master's own
 	Copy       string      // as its place names itself, with any key and options
+	dir        string      // in Repository; "": Dir
+}
+
+// OfStandby names the records about the files of the standby with that Data.fs.
+func OfStandby(data string) Of {
+	return Of{Repository: backend.Dir(filepath.Dir(data)), dir: filepath.Base(data) + ".zodbrepl-audit"}
+}
+
+// Lock keeps other runs of this host from the same work on the copy.
+func (o Of) Lock(ctx context.Context, work string) (*backend.Lock, error) {
+	name := o.File(work + ".lock")
+	if err := o.Repository.MakeDir(ctx, path.Dir(name)); err != nil {
+		return nil, err
+	}
+	return backend.LockFile(o.Repository.Path(name), "the audit of "+o.Copy)
 }
 
 // File returns the name in the repository of a file about the copy. Hosts that share it have different ones.
 func (o Of) File(ext string) string {
+	if o.dir != "" {
+		return o.dir + "/" + ext
+	}
 	host, _ := nodename.Get() // without a name no backup runs
 	id := sha256.Sum256([]byte(host + "\n" + identity(o.Copy)))
 	return fmt.Sprintf("%s/audit-%x.%s", Dir, id[:8], ext)
@@ -115,11 +140,15 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 
 // Forget removes the records of a copy that was begun anew.
 func (o Of) Forget(ctx context.Context) error {
-	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(EndsExt))
+	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(EndsExt),
+		o.File(ChainsExt))
 }
 
-// EndsExt is that of the file in which the audit keeps the hashes of some entries.
-const EndsExt = "ends"
+// The extensions of the files in which the audit keeps the hashes of some entries, and the chains that it has seen.
+const (
+	EndsExt   = "ends"
+	ChainsExt = "chains"
+)
 
 const healedExt = "healed"
 
@@ -127,10 +156,10 @@ const healedExt = "healed"
 func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
 
 // Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage. One that
-// WasEmpty does not expire.
+// IsLoss does not expire.
 func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
 	for _, h := range read[[]Healing](ctx, o, healedExt) {
-		if h.WasEmpty || now.Sub(h.At).Abs() < RepeatWindow {
+		if h.IsLoss() || now.Sub(h.At).Abs() < RepeatWindow {
 			recent = append(recent, h)
 		}
 	}
@@ -140,7 +169,7 @@ func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
 // AddHealing records one. It is part of the last one if that was in the same round, which began at since.
 func (o Of) AddHealing(ctx context.Context, h Healing, since time.Time) (isNew bool, _ error) {
 	all := o.Healings(ctx, h.At)
-	if isNew = len(all) == 0 || h.WasEmpty || all[len(all)-1].At.Before(since); isNew {
+	if isNew = len(all) == 0 || h.IsLoss() || all[len(all)-1].At.Before(since); isNew {
 		all = append(all, h)
 	} else {
 		all[len(all)-1].Files += h.Files

@@ -134,12 +134,16 @@ func (r *Run) lostEnd(ctx context.Context, listing history.Listing) error {
 		return ctx.Err() // listedEntries has reported an error
 	}
 	for _, e := range slices.Backward(lost) {
-		name := e.Name.Path()
-		if err := r.change(ctx, name, func() error { return r.Place.Create(ctx, name, e.Bytes) }); err != nil {
+		if err := r.AddEntry(ctx, e); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// AddEntry puts back a missing entry that the repository is known to have had. It replaces none.
+func (r *Run) AddEntry(ctx context.Context, e history.Record) error {
+	return r.change(ctx, e.Name.Path(), func() error { return r.Place.Create(ctx, e.Name.Path(), e.Bytes) })
 }
 
 func (r *Run) listedEntries(ctx context.Context, listing history.Listing) (err error) {

@@ -1,6 +1,9 @@
 package sitetest
 
 import (
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -74,8 +77,25 @@ func (i injury) noticed() examination {
 	switch {
 	case i.harm == changed && i.isSealed() && !strings.HasSuffix(i.name, ".fsz"):
 		return byKeyHolder
-	case i.harm == changed, isLive(i.where) && i.name != "Data.fs":
+	case i.harm == changed:
 		return byVerify
 	}
 	return byAudit
+}
+
+// oldestChain returns the files that only the oldest chain of a copy needs, with its entries, unless it is the newest.
+// With the beginnings of the epochs before the next chain, that is what find -mtime -delete takes.
+func (s *site) oldestChain(where string) []need {
+	all, kept := s.increments(where), map[string]string{}
+	for _, c := range all {
+		if c.Content.Full != all[0].Content.Full {
+			maps.Copy(kept, c.needs)
+			kept[fmt.Sprintf("log/%05d-%010d", c.Epoch, 0)] = ""
+		}
+	}
+	return slices.DeleteFunc(s.needs(where), func(n need) bool {
+		_, isKept := kept[n.name]
+		return isKept || len(kept) == 0 || strings.HasPrefix(n.name, "log/") &&
+			n.name < fmt.Sprintf("log/%05d", all[0].Epoch)
+	})
 }

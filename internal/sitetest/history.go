@@ -25,6 +25,9 @@ func (p Product) History(t *testing.T, seed uint64) {
 			h.pass(time.Until(beginning.Add(at)))
 			h.episode()
 		}
+		if h.IntN(4) == 0 {
+			h.cleanUp()
+		}
 		h.requireRecovery(pick(h, h.stores()...))
 	})
 }
@@ -74,6 +77,19 @@ func (h history) episode() {
 		})
 	case 1:
 		h.randomWork()
+	}
+	h.settle(injuries...)
+}
+
+// cleanUp removes the oldest chain from a copy behind the product's back, if another copy can give it.
+func (h history) cleanUp() {
+	h.pass(day)
+	var injuries []injury
+	files := h.oldestChain(pick(h, h.stores()...))
+	if !slices.ContainsFunc(files, func(n need) bool { return len(h.sources(n, h.stores()...)) < 2 }) {
+		for _, n := range files {
+			injuries = append(injuries, h.injure(n, removed, 0))
+		}
 	}
 	h.settle(injuries...)
 }

@@ -94,6 +94,13 @@ func (s *site) rows() (rows []row) {
 			s.fail("the site has no file of the kind %s", kind[0])
 		}
 	}
+	for i, where := range s.stores() {
+		r := row{name: names[i] + "/old-chain/removed", harm: removed}
+		for _, n := range s.oldestChain(where) {
+			r.paths = append(r.paths, n.path())
+		}
+		rows = append(rows, r)
+	}
 	return rows
 }
 

@@ -279,7 +279,7 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 			continue // it was promoted, or is this node as it was
 		}
 		c := Copy{Where: a.Host + ":" + a.Data, Standby: true, LastTID: a.LastTID, updated: a.Updated,
-			follows: place.String(), newest: a.Boundary,
+			follows: place.String(), newest: a.Boundary, Complete: a.Complete, Verified: a.Verified,
 			over: fmt.Sprintf("\nif this standby no longer exists, remove standby/%s from %s", a.Node, place)}
 		if a.Condition != "" && a.Condition != node.ConditionCurrent {
 			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status on the standby"+c.over))

@@ -2,9 +2,11 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/units"
 )
@@ -23,11 +25,21 @@ func (s Status) Describe(c Copy, since string, now time.Time) string {
 		text = fmt.Sprintf("is missing %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
 	case !c.Since.IsZero():
 		text = "is missing the newest full backup, " + since
+	case s.isDamaged(c):
+		text = "is current, but damaged"
+	case c.reports != "":
+		text = "is current, but reports a problem"
 	}
 	if c.BlobsOut {
 		text += "; the last backup did not include the blobs"
 	}
 	return text
+}
+
+func (s Status) isDamaged(c Copy) bool {
+	return slices.ContainsFunc(s.Findings, func(f RecordedFinding) bool {
+		return f.Kind == finding.DamagedRepository && f.Repository == c.Where
+	})
 }
 
 func (s Status) describeApplied(repo Copy, now time.Time) string {

@@ -40,7 +40,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		default:
 			c.Verified = since
 		}
-		if n := len(e.healings); n > 0 {
+		if n := len(e.healings); n > 0 && e.healings[n-1].Lost == "" {
 			c.Healed = e.healings[n-1].At.UTC()
 		}
 	}

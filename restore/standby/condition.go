@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
 	"zodbrepl/restore/node"
@@ -70,6 +71,8 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 	}
 	acceptance, unfit := s.accepting(ctx)
 	a, now := node.StandbyStatusOf(st, acceptance), w.Now()
+	records := evidence.OfStandby(w.Data)
+	a.Complete, a.Verified = records.Read(ctx, evidence.Present).Since, records.Read(ctx, evidence.Intact).Since
 	if unfit != nil && a.Condition == node.ConditionCurrent {
 		a.Message = unfit.Error()
 	}

@@ -1,0 +1,167 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
+)
+
+// reach is how far a chain of the copy went when this host last saw it. A chain that vanishes with its entries leaves
+// no trace in the copy, which may begin at any full backup.
+type reach struct {
+	Zero, Last history.Ref // Zero begins the epoch of Last: a copy that was begun anew has another
+	Stamp      repository.Stamp
+}
+
+// findVanished compares the chains, by the entries of their full backups, with those of earlier rounds.
+func (s *survey) findVanished(ctx context.Context) {
+	known, listing := map[history.Name]reach{}, s.Past.Listing
+	_ = load(ctx, s.memos.Repository, s.memos.File(evidence.ChainsExt), &known)
+	zeros := map[int]history.Ref{}
+	all, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
+	for _, e := range all {
+		zeros[e.Epoch] = e.Ref()
+	}
+	s.reaches = map[history.Name]reach{}
+	for _, chain := range repository.ByChain(s.Past.Increments) {
+		last := chain[len(chain)-1].Entry
+		if len(s.problems) == 0 && !s.isKilled(chain) && s.size(last.Name.Path()) != absent {
+			s.reaches[last.Data.Chain] = reach{zeros[last.Epoch], last.Ref(), chain[0].Stamp}
+		}
+	}
+	for _, full := range slices.SortedFunc(maps.Keys(known), history.Name.Compare) {
+		was := known[full]
+		zero, hasZero := zeros[was.Last.Epoch]
+		isOfOther := hasZero && (zero != was.Zero || !s.Past.Timeline.Has(was.Last.Name))
+		switch {
+		case listing.Removed(full), listing.Removed(was.Last.Name):
+		case len(s.problems) > 0, was.Last.Compare(s.Past.Head.Name) > 0: // mendLog or the next shipment comes first
+			s.reaches[full] = was
+		case s.size(was.Last.Path()) != absent, isOfOther:
+		default:
+			s.reaches[full], s.vanished = was, append(s.vanished, full)
+		}
+	}
+	if !maps.Equal(s.reaches, known) {
+		s.saveReaches(ctx)
+	}
+}
+
+func (s *survey) saveReaches(ctx context.Context) {
+	_ = save(ctx, s.memos.Repository, s.memos.File(evidence.ChainsExt), s.reaches)
+}
+
+// restoreChains puts back the entries of the vanished chains; the next survey misses their files. A chain that no copy
+// has is recorded as lost before it is forgotten.
+func (r *run) restoreChains(ctx context.Context, s *survey) {
+	s.vanished = slices.DeleteFunc(s.vanished, func(full history.Name) bool {
+		was := s.reaches[full]
+		_, err := repository.ReadLog(r.Place).Read(ctx, was.Last.Name) // the listing may be old
+		if errors.Is(err, fs.ErrNotExist) {
+			err = r.restoreChain(ctx, was.Last, s)
+		}
+		if err == errNoCopy {
+			r.Log.Warn("backups have vanished, and no other copy has them", "repository", r.Place, "chain", was.Stamp,
+				"next", findCause)
+			_, err = r.of.AddHealing(ctx, evidence.Healing{At: r.now, Lost: string(was.Stamp)}, r.now)
+			if err == nil {
+				delete(s.reaches, full)
+				s.saveReaches(ctx)
+			}
+		}
+		r.hinder(err)
+		return err == nil
+	})
+}
+
+// restoreChain writes the last entry last, so that the next turn continues after a crash.
+func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (obstacle error) {
+	zeros, err := s.Repo.Log().Zeros(ctx, s.Past.Head)
+	if err != nil {
+		return err
+	}
+	for _, c := range r.Copies {
+		if c.Place.String() == r.Place.String() {
+			continue
+		}
+		entries, err := []history.Record(nil), c.Err
+		if err == nil {
+			if _, err = c.Place.List(ctx, history.Dir); heal.IsLost(err) {
+				err = fault.New(nil, "%s has no log; is it mounted?", c.Place)
+			}
+		}
+		if err == nil {
+			entries, err = missingEntries(ctx, c.Place, last, zeros, s.Past.Listing)
+		}
+		if err != nil {
+			if !heal.IsLost(err) {
+				obstacle = cmp.Or(obstacle, err)
+			}
+			continue
+		}
+		for _, e := range slices.Backward(entries) {
+			if err := r.healer(c.Place).AddEntry(ctx, e); err != nil {
+				return err
+			}
+			r.restored(e.Name.Path())
+		}
+		return nil
+	}
+	return cmp.Or(obstacle, errNoCopy)
+}
+
+// missingEntries reads a chain in another copy, from its last entry back, and returns the entries that the listing
+// lacks. If the chain is older than the zeros of the copy, the beginnings of the epochs between come last.
+func missingEntries(ctx context.Context, src backend.Source, last history.Ref, zeros history.Zeros,
+	listing history.Listing) (missing []history.Record, _ error) {
+	log := repository.ReadLog(src)
+	add := func(at history.Ref) (history.Record, error) {
+		e, err := log.Read(ctx, at.Name)
+		if err == nil && e.Ref() != at {
+			err = fs.ErrNotExist
+		}
+		if _, has := slices.BinarySearchFunc(listing.Entries, at.Name, history.Name.Compare); err == nil && !has {
+			missing = append(missing, e)
+		}
+		return e, err
+	}
+	e, err := add(last)
+	for err == nil && e.Kind != history.Full && e.Previous != nil {
+		e, err = add(*e.Previous)
+	}
+	if err != nil || len(zeros) == 0 || zeros[0].Epoch <= e.Epoch {
+		return missing, err
+	}
+	if _, err := add(zeros[0].Ref()); err != nil {
+		return nil, err
+	}
+	earlier, err := log.Zeros(ctx, zeros[0].Ref())
+	if err == nil && !slices.ContainsFunc(earlier, func(z *history.Entry) bool { return z.Epoch == last.Epoch }) {
+		err = fs.ErrNotExist
+	}
+	for _, z := range earlier {
+		if err == nil && (z.Epoch == e.Epoch || z.Epoch > last.Epoch) {
+			_, err = add(z.Ref())
+		}
+	}
+	return missing, err
+}
+
+// unrestored returns why a vanished chain is neither back nor known to be lost, or nil.
+func (r *run) unrestored(s *survey) error {
+	if len(s.vanished) == 0 {
+		return nil
+	}
+	return fault.New(nil, "backups of the chain %s have vanished, and were not restored: %s",
+		s.reaches[s.vanished[0]].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries"))))
+}
