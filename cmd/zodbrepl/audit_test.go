@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/s3test"
 	"zodbrepl/internal/testkit"
@@ -258,4 +259,22 @@ func TestAChainThatVanishedFromEveryCopyIsAWarning(t *testing.T) {
 	require.Contains(t, s.run(1, "check"), "has lost backups of the chain")
 	require.NoError(t, os.Remove(s.stored(`\.healed$`)[0]))
 	s.run(0, "check")
+}
+
+func TestATargetKeepsWhatADamagedCopyMayNeed(t *testing.T) {
+	for _, damaged := range []string{"repo", "second"} {
+		t.Run(damaged, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			require.NoError(t, os.Mkdir("second", 0o750))
+			s.configure("targets: ['WRITE', second]\nkeep-last: 2")
+			s.run(0, "backup")
+			s.upload(2, "more")
+			s.run(0, "backup --full")
+			require.NoError(t, finding.Open(t.Context(), "", backend.Dir(damaged)).Add(t.Context(),
+				finding.New(finding.DamagedRepository, finding.Thorough, damaged, errors.New("a wrong byte"))))
+			s.upload(3, "more")
+			require.Contains(t, s.run(0, "backup --full --prune-targets"), "expired backups are kept")
+			require.Len(t, s.stored(`\.fsz$`), 3)
+		})
+	}
 }

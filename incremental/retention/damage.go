@@ -42,18 +42,23 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 	found, err := site.Find(ctx)
 	isOfRepository := func(f finding.Finding) bool { return f.Kind == finding.DamagedRepository }
 	d.ofRepository = slices.ContainsFunc(found, isOfRepository)
+	found = slices.DeleteFunc(found, isOfRepository)
 	_, absent := os.Stat(string(o.Origin))
 	if err == nil && o.Origin != o.Local && !errors.Is(absent, fs.ErrNotExist) {
 		var more []finding.Finding
 		site.Repository = o.Origin
 		more, err = site.Find(ctx)
-		found = append(found, slices.DeleteFunc(more, unrepaired.IsOfCopy)...)
+		// A damaged copy may need the files of this one. Two damaged ones must not wait for each other for ever.
+		if d.ofRepository {
+			more = slices.DeleteFunc(more, unrepaired.IsOfCopy)
+		}
+		found = append(found, more...)
 	}
 	if err != nil {
 		return d, fault.New(nil, "cannot determine whether the database is known to be damaged").Because(err).
 			Remedy("%s\n"+giveUp, fault.UnlessLater(err, fault.Text("make that record readable, or remove it")))
 	}
-	d.ofDatabase = append(slices.DeleteFunc(found, isOfRepository), o.KnownDamage...)
+	d.ofDatabase = append(found, o.KnownDamage...)
 	return d, nil
 }
 
