@@ -33,12 +33,12 @@ func (r *Record) Begin(ctx context.Context, kind Kind, depth Depth, subject stri
 	}
 	found := New(kind, depth, subject,
 		errors.New("it was killed, perhaps for lack of memory, or the host went down")).here()
-	f, err := d.write(ctx, found, runningExt+".tmp") // no reader sees it without its lock
+	f, err := d.write(ctx, found, runningExt+".new") // no reader sees it without its lock
 	if err != nil {
 		return nil, err
 	}
 	temp := f.path()
-	f.name = strings.TrimSuffix(f.name, ".tmp")
+	f.name = strings.TrimSuffix(f.name, ".new")
 	lock, err := durable.Open(dir.Path(temp), os.O_RDWR|unix.O_NOFOLLOW, 0)
 	if err == nil {
 		err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
