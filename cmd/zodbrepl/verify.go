@@ -111,7 +111,9 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	if onlyData {
 		running = o.ofData(finding.UnfinishedComparison, finding.Broad)
 	}
-	defer running.begin(ctx, &o.common)()
+	if !o.quick || !o.isRepositoryTyped { // that one writes nothing into a sound repository
+		defer running.begin(ctx, &o.common)()
+	}
 	verbose := o.verbose || isTerminal(out.stdout)
 	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.close()
