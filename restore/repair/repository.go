@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 )
@@ -78,7 +79,7 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 				return Result{}, err
 			}
 		}
-		if own, isRead = r.View(), true; res.left == 0 {
+		if own, isRead = r.View(), true; res.left == 0 && (i == len(o.Others) || !hasLostEnds(ctx, own)) {
 			break
 		}
 	}
@@ -99,6 +100,12 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	}
 	err = res.end()
 	return res, err
+}
+
+// hasLostEnds reports whether entries may be missing that no other entry demands. A copy without them shows no fault.
+func hasLostEnds(ctx context.Context, src backend.Source) bool {
+	c, err := catalog.Open(ctx, src)
+	return err != nil || len(c.LostEnds(ctx)) > 0
 }
 
 // inNoCopy returns the error about a file that no known copy has intact.
