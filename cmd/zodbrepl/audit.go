@@ -25,6 +25,9 @@ import (
 // auditEvery is how often a service asks whether a turn is due. Tests change it.
 var auditEvery = time.Minute
 
+// healLimit bounds a turn for which backups wait.
+const healLimit = 5 * time.Minute
+
 // auditor takes the turns of the audit that follow backups and shipments. They never change the result of those.
 type auditor struct {
 	repo    backend.Dir
@@ -121,7 +124,7 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 
 // heal is incremental.BackupOptions.Heal. No increment is made meanwhile, so a full backup is better than a long wait.
 func (a *auditor) heal(ctx context.Context) {
-	ctx, cancel := clock.Within(ctx, 5*time.Minute)
+	ctx, cancel := clock.Within(ctx, healLimit)
 	defer cancel()
 	s := openSite(a.repo, a.targets, a.to)
 	defer s.Close()

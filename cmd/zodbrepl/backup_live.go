@@ -165,7 +165,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 }
 
 func (b *backup) pruneLive(ctx context.Context) {
-	daily, log := dailyPrune{&b.common, b.out, b.base.Repository}, b.base.Log
+	daily, log := dailyPrune{&b.common, b.out, b.base.Repository, b.audit}, b.base.Log
 	if b.prune {
 		if err := daily.ofRepository(ctx); err != nil && ctx.Err() == nil {
 			log.Error("the daily prune failed", "repository", daily.repo, "err", err, "next", fault.Next(err))

@@ -35,7 +35,7 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 		return doc, err
 	}
 	err = cmp.Or(err, b.out.quietly(doc, func(w io.Writer) { doc.print(w) }))
-	daily := dailyPrune{&b.common, b.out, b.base.Repository}
+	daily := dailyPrune{&b.common, b.out, b.base.Repository, b.audit}
 	if err == nil && b.prune {
 		err = daily.ofRepository(ctx)
 	}

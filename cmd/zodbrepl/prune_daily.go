@@ -31,6 +31,7 @@ type dailyPrune struct {
 	after *common // the options of that command
 	out   *console
 	repo  backend.Dir
+	audit *auditor // takes a due turn first, since another copy may have lost what expires here
 }
 
 // ofRepository is the daily prune of the repository after a backup.
@@ -87,6 +88,9 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, brief bool) e
 	if err != nil {
 		return err
 	}
+	limited, cancel := clock.Within(ctx, healLimit)
+	d.audit.turn(limited)
+	cancel()
 	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
 	o.targets = d.after.db.Targets
 	o.brief, o.origin, out.stdout, out.json = brief, d.repo, io.Discard, false

@@ -124,7 +124,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	defer a.turn(ctx)
 	err = cmp.Or(err, out.quietly(results, func(w io.Writer) { printShip(w, results) }))
 	if o.pruneTargets {
-		dailyPrune{&o.common, out, repo}.ofTargets(ctx, results)
+		dailyPrune{&o.common, out, repo, a}.ofTargets(ctx, results)
 	}
 	return results, err
 }
