@@ -278,3 +278,51 @@ func TestATargetKeepsWhatADamagedCopyMayNeed(t *testing.T) {
 		})
 	}
 }
+
+func TestADueAuditComesBeforeTheDailyPrune(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']\nkeep-last: 1")
+	s.run(0, "backup")
+	s.upload(2, "more")
+	s.run(0, "backup --full")
+	require.NoError(t, os.Remove(s.stored(`\.fsz$`)[0]))
+	s.later(24 * time.Hour)
+	require.Contains(t, s.run(0, "backup --prune"), "files were restored")
+	s.dir = "repo"
+	require.Len(t, s.stored(`\.fsz$`), 1)
+}
+
+func TestAnAuditOfLiveBlobsThatFailsIsAWarning(t *testing.T) {
+	s := newOffsite(t, "bucket")
+	s.backup()
+	s.data, s.blobs = "b/Data.fs", "b/blobs"
+	s.configure("from: 'READ'\nnode-name: b")
+	s.run(0, "watch --once")
+	s.later(24 * time.Hour)
+	s.bucket.Intercept(func(r *s3test.Request) (f s3test.Fault) {
+		if strings.HasSuffix(r.Key, ".blobs") {
+			f = s3test.Fault{Status: 403, Code: "AccessDenied"}
+		}
+		return f
+	})
+	s.run(0, "watch --once")
+	s.bucket.Intercept(func(*s3test.Request) (none s3test.Fault) { return none })
+	require.Regexp(t, `WARNING +the audit of \S+/b/blobs failed .*\n.*zodbrepl verify`, s.run(0, "status"))
+	s.later(26 * time.Hour)
+	s.run(0, "watch --once")
+	require.NotContains(t, s.run(0, "status"), "the audit of")
+}
+
+func TestRepairAsksEachCopyForTheLostEndOfAChain(t *testing.T) {
+	s := newOffsite(t, "directory")
+	require.NoError(t, os.Mkdir("second", 0o750))
+	s.configure("targets: [second, 'WRITE']")
+	for i, line := range []string{"backup", "backup", "backup --full"} {
+		s.upload(filestorage.OID(2+i), "more")
+		s.run(0, line)
+	}
+	const end = "/log/00001-0000000002"
+	require.NoError(t, errors.Join(os.Remove("repo"+end), os.Remove("second"+end)))
+	s.run(0, "repair")
+	require.FileExists(t, "repo"+end)
+}

@@ -60,10 +60,11 @@ func isFailure(ctx context.Context, err error) bool {
 }
 
 // begin lets check report a kill of this process, until end is called. It stores that only where the jobs of this host
-// keep their records: in the repository that it backs up into, or beside the configured Data.fs.
+// keep their records: in a directory that it backs up into or drills, or beside the configured Data.fs.
 func (e examination) begin(ctx context.Context, c *common) (end func()) {
 	remove, err := timeout.Get(ctx, briefly(e.subject), func() (func(), error) {
-		if repo := backend.Dir(c.db.Repository.Local()); e.repo != nil && repo != "" && backsUpInto(repo) {
+		if repo := backend.Dir(c.db.Repository.Local()); e.repo != nil && repo != "" &&
+			(backsUpInto(repo) || e.kind == finding.UnfinishedDrill && hasBackups(ctx, repo)) {
 			return finding.Open(ctx, "", repo).Begin(ctx, e.kind, e.depth, e.subject)
 		} else if site.Absolute(e.data) == site.Absolute(c.db.Configured.Data) && isDataFile(ctx, e.data) {
 			return finding.Open(ctx, e.data, nil).Begin(ctx, e.kind, e.depth, e.subject)

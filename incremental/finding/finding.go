@@ -52,7 +52,7 @@ func (k Kind) IsOfData() bool {
 // IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
 func (k Kind) IsOfNode() bool {
 	return k.IsOfData() || k == LostTransactions || k == DamagedBlobs || k == UnsavedBlobs || k == BlobsLeftOut ||
-		k == ReplacedUnderServer || k == DamagedChain
+		k == ReplacedUnderServer || k == DamagedChain || k == UnfinishedBlobAudit
 }
 
 // IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.

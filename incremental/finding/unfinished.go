@@ -5,6 +5,7 @@ const (
 	UnfinishedCheckFS     Kind = "unfinished-check-fs"
 	UnfinishedObjectCheck Kind = "unfinished-object-check"
 	UnfinishedComparison  Kind = "unfinished-comparison" // of Data.fs with its backups
+	UnfinishedBlobAudit   Kind = "unfinished-blob-audit" // of the blob directory
 
 	// These are about a repository, and are stored beside Data.fs if that takes no file.
 	UnfinishedVerify Kind = "unfinished-verify"
@@ -16,6 +17,7 @@ var sought = map[Kind]Kind{
 	UnfinishedCheckFS:     DamagedData,
 	UnfinishedObjectCheck: DamagedObjects,
 	UnfinishedComparison:  AlteredData,
+	UnfinishedBlobAudit:   DamagedBlobs,
 	UnfinishedVerify:      DamagedRepository,
 	UnfinishedDrill:       UnfinishedDrill, // only a drill does
 }

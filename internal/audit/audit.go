@@ -126,7 +126,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		rec.Failure = fault.Line(r.Failure)
 	}
 	if r.IsComplete {
-		if !rec.Round.HasFault && r.vanished == nil {
+		if !rec.Round.HasFault {
 			rec.Since, rec.IsPartial = rec.Round.Began, rec.Round.IsPartial
 		}
 		rec.Round = evidence.Round{}

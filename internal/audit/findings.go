@@ -51,7 +51,7 @@ func (r *run) damage() error {
 			fault.Path(where, blob.Store.Path(id.OID, id.TID))).
 			Remedy("open that file in each copy, upload the good one to the site as a new blob, and pack")
 	} else if cause == nil {
-		return nil
+		return r.vanished
 	}
 	text, next := fault.Line(cause), cmp.Or(fault.InRepository(cause, where), fault.FromCopy(where))
 	if count > 1 {

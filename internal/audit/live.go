@@ -18,6 +18,7 @@ import (
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
 	"zodbrepl/internal/timeout"
 )
 
@@ -50,10 +51,11 @@ func (l Live) IsDue(ctx context.Context) bool {
 // Turn continues the round. src has the log, and head is the last entry whose blobs the directory has got.
 func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 	lock, err := l.Records.Lock(ctx, string(evidence.Present))
-	if err != nil {
-		return // another run is at it
+	if errors.Is(err, fault.Busy) {
+		return
+	} else if err == nil { // without it, two runs may do the same work
+		defer lock.Close()
 	}
-	defer lock.Close()
 	now, _ := clock.Now()
 	now, rec := now.UTC().Truncate(time.Second), l.Records.Read(ctx, evidence.Present)
 	if rec.Round.Began.IsZero() {
@@ -64,10 +66,17 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 		limit = Period
 	}
 	rec.Tried, rec.Due, rec.Failure = now, now, ""
-	switch err := l.turn(ctx, src, head, &rec, limit); {
+	findings := finding.Open(ctx, l.Data, nil)
+	if !l.IsStandby {
+		findings = finding.Open(ctx, "", l.Records.Repository)
+		if e, err := repository.ReadLog(l.Records.Repository).Read(ctx, head.Name); err == nil {
+			findings.For(finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
+		}
+	}
+	switch err = l.turn(ctx, src, head, findings, &rec, limit); {
 	case ctx.Err() != nil, err == errPacked: // the next turn has the new chain
 		return
-	case err != nil: // the backup, the watch or the audit of src reports the cause
+	case err != nil:
 		rec.Due, rec.Failure = now.Add(Retry), fault.Line(err)
 		l.Log.Info("the blob directory could not be audited", "directory", l.Blobs, "err", err)
 	case rec.Round.HasFault:
@@ -75,21 +84,19 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 	case rec.Round.Cursor == "":
 		rec.Since, rec.Due, rec.Round = rec.Round.Began, rec.Round.Began.Add(Period), evidence.Round{}
 	}
+	if !heal.IsLost(err) { // the backup, the watch or the audit of src reports a lost directory, entry or list
+		findings.Settle(ctx, l.Log, finding.UnfinishedBlobAudit, finding.Broad, l.Blobs, err)
+	}
 	_ = l.Records.Write(ctx, evidence.Present, rec) // else the turn is repeated
 }
 
 var errPacked = errors.New("the chain is no longer that of Data.fs")
 
-func (l Live) turn(ctx context.Context, src backend.Source, head history.Ref, rec *evidence.Record,
-	limit time.Duration) error {
+func (l Live) turn(ctx context.Context, src backend.Source, head history.Ref, findings *finding.Record,
+	rec *evidence.Record, limit time.Duration) error {
 	last, needed, err := l.needs(ctx, src, head)
 	if err != nil {
 		return err
-	}
-	findings := finding.Open(ctx, l.Data, nil)
-	if !l.IsStandby {
-		findings = finding.Open(ctx, "", src)
-		findings.For(finding.Master{Epoch: head.Epoch, Data: last.Entry.Entry.Path})
 	}
 	moved, cursor := make(chan struct{}, 1), rec.Round.Cursor
 	found, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(l.Blobs), After: 5 * time.Minute, Moved: moved},

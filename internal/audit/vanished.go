@@ -35,7 +35,7 @@ func (s *survey) findVanished(ctx context.Context) {
 	s.reaches = map[history.Name]reach{}
 	for _, chain := range repository.ByChain(s.Past.Increments) {
 		last := chain[len(chain)-1].Entry
-		if len(s.problems) == 0 && !s.isKilled(chain) && s.size(last.Name.Path()) != absent {
+		if !slices.Contains(s.troubled, chain[0].Stamp) && !s.isKilled(chain) && s.size(last.Name.Path()) != absent {
 			s.reaches[last.Data.Chain] = reach{zeros[last.Epoch], last.Ref(), chain[0].Stamp}
 		}
 	}
@@ -43,11 +43,12 @@ func (s *survey) findVanished(ctx context.Context) {
 		was := known[full]
 		zero, hasZero := zeros[was.Last.Epoch]
 		isOfOther := hasZero && (zero != was.Zero || !s.Past.Timeline.Has(was.Last.Name))
+		isThere := s.size(was.Last.Path()) != absent
 		switch {
 		case listing.Removed(full), listing.Removed(was.Last.Name):
-		case len(s.problems) > 0, was.Last.Compare(s.Past.Head.Name) > 0: // mendLog or the next shipment comes first
-			s.reaches[full] = was
-		case s.size(was.Last.Path()) != absent, isOfOther:
+		case was.Last.Compare(s.Past.Head.Name) > 0, len(s.problems) > 0 && (isThere || isOfOther || !hasZero):
+			s.reaches[full] = was // mendLog or the next shipment comes first
+		case isThere, isOfOther:
 		default:
 			s.reaches[full], s.vanished = was, append(s.vanished, full)
 		}
@@ -70,7 +71,9 @@ func (r *run) restoreChains(ctx context.Context, s *survey) {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = r.restoreChain(ctx, was.Last, s)
 		}
-		if err == errNoCopy {
+		if err == errNoCopy && len(s.problems) > 0 { // one of them may be this loss
+			return true
+		} else if err == errNoCopy {
 			r.Log.Warn("backups have vanished, and no other copy has them", "repository", r.Place, "chain", was.Stamp,
 				"next", findCause)
 			_, err = r.of.AddHealing(ctx, evidence.Healing{At: r.now, Lost: string(was.Stamp)}, r.now)
@@ -162,6 +165,7 @@ func (r *run) unrestored(s *survey) error {
 	if len(s.vanished) == 0 {
 		return nil
 	}
-	return fault.New(nil, "backups of the chain %s have vanished, and were not restored: %s",
-		s.reaches[s.vanished[0]].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries"))))
+	return fault.New(fault.Gap, "backups of the chain %s have vanished, and were not restored: %s",
+		s.reaches[s.vanished[0]].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries")))).
+		Remedy("correct that, then on the master: %s", fault.Run("ship"))
 }

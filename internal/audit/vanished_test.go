@@ -76,11 +76,13 @@ func TestAVanishedChainIsNotGivenUpWhileACopyIsOutOfReach(t *testing.T) {
 		s.Copies[1] = away
 		s.wait(24 * time.Hour)
 		require.ErrorContains(t, s.Turn(t.Context(), s.own, audit.Occasion{}).Failure, "have vanished")
+		require.Len(t, s.findings(s.own), 1, "it holds back the prune of the other copies")
 		require.Equal(t, complete, s.record(s.own, evidence.Present).Since)
 	}
 	s.Copies[1] = s.target
 	s.wait(audit.Retry)
 	s.turn(s.own)
+	require.Empty(t, s.findings(s.own))
 	require.Equal(t, good, s.files(s.own, needed))
 }
 
@@ -91,4 +93,17 @@ func TestAPrunedChainHasNotVanished(t *testing.T) {
 	s.vanish(s.target, 1, 2, 3)
 	require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(s.target))
 	require.Empty(t, s.warnings.String())
+}
+
+func TestOtherDamageDoesNotHideAVanishedChain(t *testing.T) {
+	s := newSite(t)
+	s.nextDay(s.target)
+	last := slices.Max(slices.Collect(maps.Keys(s.files(s.own, `fsz$`))))
+	for _, c := range s.Copies {
+		s.harm(s.first(c, last), "removed")
+	}
+	rest := s.files(s.target, needed)
+	s.vanish(s.target, 1, 2, 3)
+	require.Error(t, s.nextDay(s.target).Damage)
+	require.Equal(t, rest, s.files(s.target, needed))
 }

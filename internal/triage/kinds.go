@@ -101,6 +101,7 @@ var recorded = map[string]Kind{
 	"unfinished-object-check": cleared(Warning, checkObjects, checkObjects, checkObjects.With("--blobs", Blobs)),
 	"unfinished-comparison":   cleared(Warning, compare, compare, compare),
 	"unfinished-verify":       cleared(Warning, verify.With("--quick"), verify.With("--quick"), verify),
+	"unfinished-blob-audit":   cleared(Warning, verifyBlobs.With("--quick"), verifyBlobs.With("--quick"), verifyBlobs),
 	"unfinished-drill":        cleared(Warning, drill, drill, drill),
 }
 

@@ -61,8 +61,12 @@ func (a *assessment) assessRecords() {
 func (a *assessment) assessUnfinished(f RecordedFinding) {
 	values := map[string]string{triage.Data: cmp.Or(a.Data, f.Subject),
 		triage.Blobs: cmp.Or(a.blobs, a.disks.dir, "DIR")}
-	repo := cmp.Or(f.Repository, f.Subject)
+	repo, name := cmp.Or(f.Repository, f.Subject), ""
 	switch {
+	case f.Kind == finding.UnfinishedBlobAudit:
+		if repo, name, values[triage.Blobs] = "", "the audit", f.Subject; len(a.Copies) > 0 {
+			values[triage.Copy] = a.Copies[0].Where
+		}
 	case f.Kind.IsOfData():
 		repo = ""
 	case a.Data != "" && len(a.Copies) > 0 && a.Copies[0].Where == repo:
@@ -76,8 +80,8 @@ func (a *assessment) assessUnfinished(f RecordedFinding) {
 		again = a.withKey(again, repo)
 	}
 	kind.Next = triage.Fill(fault.Stepf("run it again, and correct any error that it reports: %s", again), values)
-	a.Add(kind, repo, "%s of %s failed without a result: %s (found at %s)", again.Name, cmp.Or(repo, f.Subject),
-		f.Problem, fault.Time(f.Found))
+	a.Add(kind, repo, "%s of %s failed without a result: %s (found at %s)", cmp.Or(name, again.Name),
+		cmp.Or(repo, f.Subject), f.Problem, fault.Time(f.Found))
 }
 
 // stepFor returns the repair of a finding, and the examination that clears it.
