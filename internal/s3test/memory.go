@@ -8,6 +8,7 @@ import (
 	"html"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -48,9 +49,9 @@ type Memory struct {
 func StartMemory(t testing.TB) *Memory {
 	m := &Memory{contents: Contents{Objects: map[string]Object{}, Now: time.Now()}}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(m.serve))
-	// Simulated time stands still while a connection is open. A client retries if it loses one.
-	server.Config.IdleTimeout = 200 * time.Millisecond
-	server.Config.ReadHeaderTimeout = 2 * time.Second
+	idle := &idleConns{conns: map[net.Conn]bool{}}
+	server.Config.ConnState = idle.track
+	go idle.sweep(t.Context())
 	server.Start()
 	t.Cleanup(server.Close)
 	m.endpoint = server.URL
