@@ -125,7 +125,8 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 			if sealed := backend.RequireUnsealed(p); sealed != nil {
 				out.logger().Warn("an encrypted target was not used", "target", p, "err", sealed, "next",
 					"give the path of recovery.key with --key")
-				next = fault.Stepf("to read that target too: %s\n%s", o.withRecoveryKey(p), fault.Advice(err))
+				next = fault.Stepf("to read that target too: %s\n%s", o.withRecoveryKey(p),
+					cmp.Or(fault.Advice(err), fault.Stepf("%s", fault.FurtherCopy)))
 			}
 		}
 		err = fault.New(nil, "").Because(err).Remedy("%s", next)

@@ -42,3 +42,16 @@ func TestASiteSurvivesAnyYear(t *testing.T) {
 		}
 	}
 }
+
+// Each of these years has a rare coincidence. The seeds hold as long as History draws the same events.
+func TestASiteSurvivesRareYears(t *testing.T) {
+	testkit.Long(t, "each year takes seconds")
+	for name, seed := range map[string]uint64{
+		"a bucket needs what expires in the directory":   410014,
+		"only the second copy has the end of a chain":    430110,
+		"a standby loses a blob and its source an entry": 430188,
+		"only the bucket has the newest entry":           430212,
+	} {
+		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
+	}
+}

@@ -84,7 +84,7 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 	case rec.Round.Cursor == "":
 		rec.Since, rec.Due, rec.Round = rec.Round.Began, rec.Round.Began.Add(Period), evidence.Round{}
 	}
-	if !heal.IsLost(err) { // the backup, the watch or the audit of src reports a lost directory, entry or list
+	if l.IsStandby || !heal.IsLost(err) { // the backup or the audit of its repository reports what a master has lost
 		findings.Settle(ctx, l.Log, finding.UnfinishedBlobAudit, finding.Broad, l.Blobs, err)
 	}
 	_ = l.Records.Write(ctx, evidence.Present, rec) // else the turn is repeated

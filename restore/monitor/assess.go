@@ -24,6 +24,7 @@ type assessment struct {
 
 	*triage.List
 	measures []Measure
+	deferred []Copy // whose problems may follow from damage in the master's repository, which is repaired first
 }
 
 // The labels of measures that are no lag of a copy.
@@ -43,6 +44,9 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	a.assessDrill()
 	a.assessDisks()
 	a.assessRecords()
+	for _, c := range a.deferred {
+		a.assessProblem(c)
+	}
 	v := verdictOf(*a.List, s.summary())
 	v.Measures = a.measures
 	return v
@@ -114,8 +118,12 @@ func (a *assessment) assessMaster() {
 	if len(a.Copies) == 0 && a.Condition.Name != node.ConditionFailed { // else no copy was read
 		a.Add(triage.NoCopy, "", "no copy of %s is known", cmp.Or(a.Data, "the database"))
 	}
-	for _, c := range a.Copies {
-		a.assessProblem(c)
+	for i, c := range a.Copies {
+		if i > 0 && a.isDamaged(a.Copies[0]) {
+			a.deferred = append(a.deferred, c)
+		} else {
+			a.assessProblem(c)
+		}
 		if c.reports != "" {
 			a.Add(triage.StandbyUnfit, c.Where, "%s is current, but reports a problem: %s", c.Where, c.reports)
 		}
