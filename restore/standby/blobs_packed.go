@@ -18,6 +18,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/restore/diff"
@@ -130,6 +131,10 @@ func (s *follower) removeRetired(ctx context.Context) error {
 		since, err := strconv.ParseInt(at, 10, 64)
 		if !ok || err != nil || s.now().Before(time.Unix(since, 0).Add(s.blobs.Grace)) {
 			continue
+		}
+		findings := finding.Open(ctx, "", s.src)
+		if _, isDamaged := findings.Get(finding.DamagedRepository); isDamaged || findings.Err() != nil {
+			return findings.Err() // an older recovery point may need one, and have no other copy
 		}
 		if err := s.removeListed(ctx, filepath.Join(filepath.Dir(s.data), name)); err != nil {
 			return err

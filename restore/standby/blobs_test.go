@@ -12,6 +12,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
@@ -127,6 +128,13 @@ func TestBlobsThatAPackRemovesStayForTheirGracePeriod(t *testing.T) {
 	require.NoError(t, err)
 	require.FileExists(t, d.blobFile(5001, old))
 	d.Forward(2 * time.Hour)
+	findings := finding.Open(t.Context(), "", d.Shipped)
+	require.NoError(t, findings.Add(t.Context(),
+		finding.New(finding.DamagedRepository, finding.Recent, d.Shipped.String(), fault.Gap)))
+	_, err = d.Watch(grace)
+	require.NoError(t, err)
+	require.FileExists(t, d.blobFile(5001, old), "the repository may have lost it")
+	require.NoError(t, findings.Clear(t.Context(), finding.DamagedRepository, finding.Recent))
 	_, err = d.Watch(grace)
 	require.NoError(t, err)
 	require.NoFileExists(t, d.blobFile(5001, old))
