@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"iter"
 	"slices"
+	"strings"
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -106,7 +107,7 @@ func (l *Log) accept(r Record, err error) (Record, error) {
 	if r.Lineage != l.lineage {
 		return Record{}, fault.New(fault.Diverged, "%s: the entry has lineage %s, but the log has lineage %s",
 			fault.Path(l.place, r.Name.Path()), r.Lineage, l.lineage).
-			Remedy("two databases write into one repository: give one of them another directory")
+			Remedy("%s", l.lineageStep(r.Lineage))
 	}
 	if err := l.keep(r); err != nil {
 		return Record{}, err
@@ -115,6 +116,15 @@ func (l *Log) accept(r Record, err error) (Record, error) {
 		l.zeros[r.Epoch] = r
 	}
 	return r, nil
+}
+
+// lineageStep returns the next step for an entry with another lineage. Two random ones have neither half in common.
+func (l *Log) lineageStep(other string) fault.Step {
+	half := len(other) / 2
+	if strings.HasPrefix(l.lineage, other[:half]) || strings.HasSuffix(l.lineage, other[half:]) {
+		return fault.Stepf("one of the two is damaged; %s", fault.FromCopy(l.String()))
+	}
+	return fault.Text("two databases write into one repository: give one of them another directory")
 }
 
 // maxKept bounds, in bytes, the texts and the promotions of a log that are longer than usual. The usual ones do not

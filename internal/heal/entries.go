@@ -89,7 +89,8 @@ func (r *Run) beforeGap(ctx context.Context, hole history.Range) error {
 		}
 		var next history.Record
 		if next, err = readEntry(ctx, r.From, last.Next()); err != nil || *next.Previous != last.Ref() ||
-			r.view.has(next.Name.Path()) || !r.hasData(ctx, next) {
+			next.Lineage != last.Lineage || r.view.has(next.Name.Path()) || r.isRefuted(ctx, next) ||
+			!r.hasData(ctx, next) {
 			break
 		}
 		if last, err = r.vouchedEntry(ctx, next.Ref()); last.Entry == nil {
@@ -100,6 +101,19 @@ func (r *Run) beforeGap(ctx context.Context, hole history.Range) error {
 		return nil
 	}
 	return err
+}
+
+// isRefuted reports whether an entry of From has a successor in either copy, and none that records its hash.
+func (r *Run) isRefuted(ctx context.Context, e history.Record) (is bool) {
+	for _, src := range []backend.Source{r.view, r.From} {
+		var next history.Record
+		if r.confirmed(func() (err error) { next, err = readEntry(ctx, src, e.Next()); return err }) == nil {
+			if is = *next.Previous != e.Ref(); !is {
+				break
+			}
+		}
+	}
+	return is
 }
 
 // lagging is by how many entries From may lag for zeros.
@@ -266,7 +280,7 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 				name.Path()).Remedy("repair on the master, which has recorded the hash of this entry"))
 		}
 		return own, nil
-	case err == nil && r.hasData(ctx, other):
+	case err == nil && !r.isRefuted(ctx, other) && r.hasData(ctx, other):
 		return other, r.write(ctx, name.Path(), other.Bytes)
 	}
 	if damage != nil {
