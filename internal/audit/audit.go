@@ -79,6 +79,8 @@ type run struct {
 	depth  evidence.Depth
 	record evidence.Record
 	now    time.Time
+	// isSuspected: a shipment has met damage, perhaps in a file of the right size.
+	isSuspected bool
 
 	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were
 	// read.

@@ -59,13 +59,23 @@ func (r *run) list(ctx context.Context) (l *listed, err error) {
 		case r.IsOwn, err == nil && heal.AreTwins(here, there):
 			l.isAltered = isUnexpected
 		case err != nil || damage == nil && here.Ref() != there.Ref():
-			l.hasOtherEnd = true
-		case damage == nil:
+			l.hasOtherEnd = damage != nil || !r.closesForOwn(ctx, there)
+		case damage == nil && !r.isSuspected:
 			l.own = r.Repository
 		}
 		break
 	}
 	return l, nil
+}
+
+// closesForOwn reports whether an entry closes its epoch for a promotion that the master's repository has. Each log
+// has a closing entry of its own.
+func (r *run) closesForOwn(ctx context.Context, e history.Record) bool {
+	if !e.Kind.Closes() {
+		return false
+	}
+	next, err := repository.ReadLog(r.Repository).Read(ctx, history.Name{Epoch: e.Epoch + 1})
+	return err == nil && next.Promotion != nil && next.Promotion.ID == e.Promotion.ID
 }
 
 // Abilities returns those of the copy: see backend.AbilitiesOf.
