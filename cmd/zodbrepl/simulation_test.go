@@ -51,6 +51,11 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"only the second copy has the end of a chain":    430110,
 		"a standby loses a blob and its source an entry": 430188,
 		"only the bucket has the newest entry":           430212,
+		"only the standby has a packed blob":             430528,
+		"a damaged log ends with its own closing entry":  430693,
+		"shipments fail for an entry of the right size":  430749,
+		"the other copy's entry has a changed digit":     430819,
+		"an emptied Data.fs has never been shipped":      430832,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
@@ -15,17 +16,22 @@ import (
 )
 
 // findForeign finds the repositories that hold another database than Data.fs: no transaction is in both, and this host
-// and path have written nothing there, so Data.fs was not replaced by a new one. Nothing else that is said about such
-// a repository is true, least of all a way to recover Data.fs from it.
+// and path have written nothing in that lineage, so Data.fs was not replaced by a new one. Nothing else that is said
+// about such a repository is true, least of all a way to recover Data.fs from it.
 func (s *Status) findForeign(ctx context.Context, f *filestorage.File) error {
+	written := map[string]bool{} // the master's own repository comes first
 	for i := range s.Copies {
 		c := &s.Copies[i]
 		refused := s.Condition.Name == node.ConditionRefused && s.isCondition(*c)
 		if c.place == nil || !c.apart && !refused {
 			continue
 		}
-		m, err := node.OfMaster(ctx, s.Data, repository.ReadLog(c.place))
-		if err != nil || m.Last.Entry != nil {
+		log := repository.ReadLog(c.place)
+		m, err := node.OfMaster(ctx, s.Data, log)
+		if m.Last.Entry != nil {
+			written[m.Last.Lineage] = true
+		}
+		if err != nil || m.Last.Entry != nil || written[log.Sight(ctx, history.Line{}, history.Hint{}).Lineage] {
 			continue // the problem is what it is
 		}
 		stranger := continuity.Case{File: f, Repository: c.place, Evidence: continuity.Evidence{IsStranger: true}}
