@@ -106,8 +106,10 @@ def check(address, master, written):
     def catch_up(storage):
         until("the last transaction", lambda: storage.lastTransaction() == master.lastTransaction())
 
+    early = connect(address, cache_size=0)  # a ZEO client keeps the len() that it gets when it connects
+    catch_up(early)
+    early.close()
     real, standby = connect(sys.argv[1], cache_size=0), connect(address, cache_size=0)
-    catch_up(standby)
     same_answers(real, standby)
     copy = FileStorage(address + ".copy", blob_dir=address + ".copy.blobs")
     copy.copyTransactionsFrom(standby)  # as zodbconvert does
