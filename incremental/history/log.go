@@ -80,8 +80,19 @@ func (l *Log) Entries(ctx context.Context, names []Name) iter.Seq[Reading] {
 	}
 }
 
-// fetch reads an entry and changes nothing in l.
+// fetch reads an entry and changes nothing in l. One wrong read shows no damage: a reader would go on without the
+// entry, and a later read that succeeds would take it for a new one.
 func (l *Log) fetch(ctx context.Context, name Name) (Record, error) {
+	r, err := l.fetchOnce(ctx, name)
+	if errors.Is(err, fault.Corrupt) {
+		if again, failed := l.fetchOnce(ctx, name); failed == nil {
+			return again, nil
+		}
+	}
+	return r, err
+}
+
+func (l *Log) fetchOnce(ctx context.Context, name Name) (Record, error) {
 	b, err := l.place.Read(ctx, name)
 	if errors.Is(err, fault.Corrupt) { // it names the file
 		return Record{}, err
