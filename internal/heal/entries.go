@@ -103,8 +103,12 @@ func (r *Run) beforeGap(ctx context.Context, hole history.Range) error {
 	return err
 }
 
-// isRefuted reports whether an entry of From has a successor in either copy, and none that records its hash.
+// isRefuted reports whether an entry of From has another hash than this host has recorded, or than its successors in
+// both copies record.
 func (r *Run) isRefuted(ctx context.Context, e history.Record) (is bool) {
+	if e.Name == r.Recorded.Name {
+		return e.Ref() != r.Recorded
+	}
 	for _, src := range []backend.Source{r.view, r.From} {
 		var next history.Record
 		if r.confirmed(func() (err error) { next, err = readEntry(ctx, src, e.Next()); return err }) == nil {
