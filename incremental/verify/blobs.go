@@ -58,6 +58,7 @@ func (v *verifier) blobs(ctx context.Context) error {
 		return nil
 	}
 	if err := c.list(ctx); err != nil {
+		v.found.unlisted = err
 		return ctx.Err() // a damaged list was found with its increment
 	}
 	if err := c.compare(ctx); err != nil {
@@ -245,13 +246,16 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 // the Data.fs that was backed up last.
 func (c *blobCheck) compareDirectory(ctx context.Context) error {
 	newest, err := c.newest(ctx)
+	whole := newest.Increments
 	if c.Live != nil && c.StandbyEntry != (history.Name{}) {
 		newest.Increments = slices.DeleteFunc(slices.Clone(newest.Increments), func(inc repository.Increment) bool {
 			return inc.Entry == nil || inc.Entry.Compare(c.StandbyEntry) > 0
 		})
 	}
-	if err != nil || len(newest.Increments) == 0 {
+	if err != nil {
 		return err
+	} else if len(newest.Increments) == 0 {
+		return c.expectContent(ctx, whole)
 	}
 	count, onlyGone := 0, true
 	var first error
@@ -290,6 +294,17 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 		c.found.blobSizes = err
 	}
 	c.found.compared = true
+	return nil
+}
+
+// expectContent is for a standby that has yet to apply a chain: it will keep those of the blobs that it has already.
+func (c *blobCheck) expectContent(ctx context.Context, chain []repository.Increment) error {
+	for b, err := range repository.AllBlobs(ctx, c.repo.Source(), chain) {
+		if err != nil {
+			return err
+		}
+		c.current = append(c.current, b.ID)
+	}
 	return nil
 }
 

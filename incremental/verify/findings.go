@@ -17,7 +17,8 @@ type found struct {
 	repository  error
 	blobSizes   error // in the blob directory
 	blobContent error
-	compared    bool // the blob directory was
+	unlisted    error // why the blobs are not known
+	compared    bool  // the blob directory was
 	// incomplete is true if a part of the repository has a fault or could not be read.
 	incomplete bool
 }
@@ -64,6 +65,7 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 		record.For(finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
 	}
 	if !v.found.compared {
+		v.recordUncompared(ctx, record)
 		return
 	}
 	isMasters, isCurrent := v.isBackedUp(ctx, record), v.StandbyEntry.Compare(newest) >= 0 ||
@@ -85,6 +87,21 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 		v.Log.Warn(unrecorded, "directory", v.Blobs, "reason", "the standby may have yet to get these blobs",
 			"next", "run verify again when the standby is current")
 	}
+}
+
+// recordUncompared records that a blob list has kept the blob directory of a site from being read. The repair of the
+// list shows nothing about that directory.
+func (v *verifier) recordUncompared(ctx context.Context, record *finding.Record) {
+	if v.found.unlisted == nil || v.Live == nil || v.Quick || v.MaxTime > 0 || ctx.Err() != nil {
+		return
+	}
+	if !v.isBackedUp(ctx, record) {
+		if v.StandbyData == "" {
+			return
+		}
+		record = finding.Open(ctx, v.StandbyData, nil)
+	}
+	record.Settle(ctx, v.Log, finding.UnfinishedBlobAudit, finding.Thorough, v.Blobs, v.found.unlisted)
 }
 
 // recordBlobs records the result for the blob directory. Unless it isCurrent, blobs may still be on their way.
