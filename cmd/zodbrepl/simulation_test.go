@@ -56,6 +56,10 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"shipments fail for an entry of the right size":  430749,
 		"the other copy's entry has a changed digit":     430819,
 		"an emptied Data.fs has never been shipped":      430832,
+		"only the hash of the newest entry is left":      500393,
+		"a damaged list hides a damaged live blob":       500435,
+		"a standby behind a pack has a damaged blob":     500475,
+		"a changed promotion looks like another one":     500975,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

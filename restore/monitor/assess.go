@@ -36,6 +36,11 @@ const (
 // Check judges a status.
 func (s Status) Check(l Limits, now time.Time) Verdict {
 	a := assessment{Status: s, limits: l, now: now, List: new(triage.List)}
+	// An entry with a changed digit looks like that of another master, so the repair comes first.
+	mayBeDamage := s.Condition.Name == conditionSplit && len(s.Copies) > 0 && s.isDamaged(s.Copies[0])
+	if mayBeDamage {
+		a.assessRecords()
+	}
 	if a.assessCondition(); s.isStandby() {
 		a.assessStandby()
 	} else {
@@ -43,7 +48,9 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	}
 	a.assessDrill()
 	a.assessDisks()
-	a.assessRecords()
+	if !mayBeDamage {
+		a.assessRecords()
+	}
 	for _, c := range a.deferred {
 		a.assessProblem(c)
 	}
