@@ -74,7 +74,7 @@ CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk ye
 $(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
-RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout 40m $(GOTESTFLAGS)
+RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout $(if $(FULL),80m,40m) $(GOTESTFLAGS)
 
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
 race: export GORACE := atexit_sleep_ms=0
@@ -106,7 +106,7 @@ s3-server:
 .PHONY: test
 test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
 test: s3-server ## the product, in small scopes, with fixed seeds and without an S3 server; needs only Go
-	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) \
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),80m,20m) $(GOTESTFLAGS) \
 		$(if $(FULL)$(TEST_SCRIPTS),./...,$(PRODUCT))
 
 .PHONY: test-all

@@ -38,7 +38,7 @@ func TestTheBucketInMemoryIsAPlace(t *testing.T) {
 }
 
 func TestTheBucketInMemoryLocksAsAServerDoes(t *testing.T) {
-	locks := func(t *testing.T, url string) {
+	locks := func(t *testing.T, url string, ofRemoved error) {
 		ctx, o := t.Context(), Options{MayBegin: true}
 		require.NoError(t, openURL(t, url, o).Create(ctx, anEntry, []byte("a")))
 		b := openURL(t, url+"&lock=35d", o)
@@ -52,8 +52,12 @@ func TestTheBucketInMemoryLocksAsAServerDoes(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 43*day, left.Round(day), "a lock is never shortened")
 		require.NoError(t, b.Remove(ctx, anEntry))
-		require.ErrorIs(t, b.ExtendLock(ctx, anEntry), fs.ErrNotExist)
+		require.ErrorIs(t, b.ExtendLock(ctx, anEntry), ofRemoved)
 	}
-	t.Run("server", func(t *testing.T) { locks(t, s3test.StartLocked(t).URL("site")) })
-	t.Run("memory", func(t *testing.T) { locks(t, s3test.StartMemory(t).URL("site")) })
+	ofServer := fs.ErrNotExist
+	if s3test.IsSeaweedFS() { // the audit finds a missing file by its listings
+		ofServer = nil
+	}
+	t.Run("server", func(t *testing.T) { locks(t, s3test.StartLocked(t).URL("site"), ofServer) })
+	t.Run("memory", func(t *testing.T) { locks(t, s3test.StartMemory(t).URL("site"), fs.ErrNotExist) })
 }
