@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
@@ -164,4 +165,47 @@ func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	require.NotZero(t, check(limited))
 	require.NoError(t, os.Rename(file+".away", file))
 	require.Zero(t, check(whole))
+}
+
+func TestADamagedListIsAFaultAtAnyTurnAndHidesNoOtherBlob(t *testing.T) {
+	w, incs, _ := turnsWorld(t)
+	limited := verify.Options{Local: w.repo, MaxTime: 1}
+	for range incs {
+		_, err := verify.Repository(t.Context(), w.repo, limited)
+		require.NoError(t, err)
+	}
+	list := incs[1].Entry.Data.Blobs.File
+	writeFile(t, w.repo.Path(list), "")
+	_, _, bad, last := verifyTurns(t, w.repo)
+	require.NotZero(t, bad, "the round had read that increment before")
+	require.Zero(t, last.Since)
+	require.Contains(t, FoundDamage(t.Context(), w.repo).Problem, list)
+
+	lost := blob.Store.Path(5, incs[5].Entry.Data.LastTID)
+	require.NoError(t, os.Remove(w.repo.Path(lost)))
+	var faulty []string
+	res, err := verify.Repository(t.Context(), w.repo,
+		verify.Options{Faulty: func(name string) { faulty = append(faulty, name) }})
+	require.Error(t, err)
+	require.Equal(t, []string{incs[1].File, lost}, faulty)
+	require.Empty(t, res.Warnings)
+}
+
+func TestLiveBlobsBehindADamagedListStayUnexaminedUntilAWholeRound(t *testing.T) {
+	w, incs, _ := turnsWorld(t)
+	isUnexaminedAfterARound := func() bool {
+		for res := (verify.Result{Partial: true}); res.Partial; {
+			res, _ = verify.Repository(t.Context(), w.repo,
+				verify.Options{Local: w.repo, MaxTime: 1, Blobs: w.dir, Live: new(verify.LiveBlobs)})
+		}
+		_, is := finding.Open(t.Context(), "", w.repo).Get(finding.UnfinishedBlobAudit)
+		return is
+	}
+	for i, isOfNewestChain := range map[int]bool{1: false, 4: true} {
+		list := w.repo.Path(incs[i].Entry.Data.Blobs.File)
+		require.NoError(t, os.Rename(list, list+".away"))
+		require.Equal(t, isOfNewestChain, isUnexaminedAfterARound())
+		require.NoError(t, os.Rename(list+".away", list))
+		require.False(t, isUnexaminedAfterARound())
+	}
 }

@@ -33,6 +33,8 @@ type blobCheck struct {
 	known []blobstore.Expected
 	bad   map[blob.ID]bool
 
+	lacksLists bool // see dropUnreadable
+
 	directory *blob.Tree // the blob directory of Options; nil: none
 	current   []blob.ID  // sorted: the blobs that it must have. Those that a pack has removed may linger
 	mu        sync.Mutex // guards the two below
@@ -57,9 +59,11 @@ func (v *verifier) blobs(ctx context.Context) error {
 	if lines == 0 {
 		return nil
 	}
-	if err := c.list(ctx); err != nil {
-		v.found.unlisted = err
-		return ctx.Err() // a damaged list was found with its increment
+	if c.list(ctx) != nil {
+		c.dropUnreadable(ctx)
+		if err := cmp.Or(ctx.Err(), c.list(ctx)); err != nil {
+			return err
+		}
 	}
 	if err := c.compare(ctx); err != nil {
 		return err
@@ -70,9 +74,15 @@ func (v *verifier) blobs(ctx context.Context) error {
 			defer c.directory.Close()
 			err = c.compareDirectory(ctx)
 		}
-		if err != nil && (v.Live == nil || ctx.Err() != nil) {
+		switch {
+		case err == nil:
+		case ctx.Err() != nil:
 			return err
-		} else if err != nil { // the repository is verified all the same
+		case c.lacksLists && v.found.incomplete && c.directory != nil:
+			v.found.unlisted, c.directory = err, nil
+		case v.Live == nil:
+			return err
+		default: // the repository is verified all the same
 			v.Live.Unread, c.directory = err, nil
 		}
 	}
@@ -83,8 +93,26 @@ func (v *verifier) blobs(ctx context.Context) error {
 	return c.read(ctx)
 }
 
+// dropUnreadable leaves out the increments whose lists cannot be read, so that the other blobs are verified. Such a
+// list is usually reported with its increment, but an earlier turn may have read that. Stale increments are no part of
+// the history, and a journal may have been sealed meanwhile.
+func (c *blobCheck) dropUnreadable(ctx context.Context) {
+	all := c.incs
+	c.incs = nil
+	for i, inc := range all {
+		err := repository.CheckBlobs(ctx, c.repo.Source(), inc)
+		isExcused := i >= len(c.withBlobs) && (fault.IsDamage(err) || errors.Is(err, fs.ErrNotExist))
+		if c.lacksLists = c.lacksLists || err != nil; err == nil {
+			c.incs = append(c.incs, inc)
+		} else if !isExcused && !c.found.incomplete && ctx.Err() == nil {
+			c.problems([]repository.Problem{{File: inc.File, Err: err}})
+		}
+	}
+}
+
 // list reads the lists.
 func (c *blobCheck) list(ctx context.Context) error {
+	c.res.Blobs, c.res.BlobBytes = 0, 0
 	n := 0
 	for _, err := range repository.AllBlobs(ctx, c.repo.Source(), c.incs) {
 		if err != nil {
@@ -143,7 +171,7 @@ func (c *blobCheck) compare(ctx context.Context) error {
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blob directory was missing %s when Data.fs was "+
 			"backed up: %s", fault.Count(lacked, "blob"), nameSome(missing, lacked)))
 	}
-	if unlisted > 0 {
+	if unlisted > 0 && !c.lacksLists {
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("no blob list refers to %s in blobs/ (quarantined, or "+
 			"left by an unpublished backup or a removed increment); zodbrepl prune --orphans removes them: %s",
 			fault.Count(unlisted, "file"), nameSome(strange, unlisted)))

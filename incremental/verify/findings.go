@@ -45,7 +45,7 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	if v.Quick {
 		depth = finding.Broad
 	}
-	if v.found.repository != nil || v.readAllSince(record) {
+	if v.found.repository != nil || v.readAllSince(record, finding.DamagedRepository) {
 		record.Settle(ctx, v.Log, finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
 	}
 	if v.found.repository != nil && v.MaxTime == 0 && v.writes() { // a round that has read a part proves nothing
@@ -92,7 +92,7 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 // recordUncompared records that a blob list has kept the blob directory of a site from being read. The repair of the
 // list shows nothing about that directory.
 func (v *verifier) recordUncompared(ctx context.Context, record *finding.Record) {
-	if v.found.unlisted == nil || v.Live == nil || v.Quick || v.MaxTime > 0 || ctx.Err() != nil {
+	if v.found.unlisted == nil || v.Live == nil || v.Quick || ctx.Err() != nil {
 		return
 	}
 	if !v.isBackedUp(ctx, record) {
@@ -116,14 +116,14 @@ func (v *verifier) recordBlobs(ctx context.Context, record *finding.Record, isCu
 	readAll := !v.Quick && !v.turn.cut && !v.turn.continued && v.found.blobSizes == nil
 	if v.found.blobContent != nil || readAll {
 		record.Settle(ctx, v.Log, finding.DamagedBlobs, finding.Thorough, dir, v.found.blobContent)
+	} else if v.turn.continued && v.readAllSince(record, finding.UnfinishedBlobAudit) {
+		record.Settle(ctx, v.Log, finding.UnfinishedBlobAudit, finding.Thorough, dir, nil)
 	}
 }
 
-// readAllSince reports whether the whole repository was read without a fault since its damage was found.
-func (v *verifier) readAllSince(record *finding.Record) bool {
-	isNewer := func(f finding.Finding) bool {
-		return f.Kind == finding.DamagedRepository && f.Found.After(v.turn.Began)
-	}
+// readAllSince reports whether the whole repository was read without a fault since the findings of a kind.
+func (v *verifier) readAllSince(record *finding.Record, kind finding.Kind) bool {
+	isNewer := func(f finding.Finding) bool { return f.Kind == kind && f.Found.After(v.turn.Began) }
 	return !v.found.incomplete && !v.turn.cut && !v.turn.Fault && v.total > 0 && !isSealed(v.repo.Source()) &&
 		!(v.turn.continued && slices.ContainsFunc(record.All(), isNewer))
 }
