@@ -444,3 +444,23 @@ func TestWhatClosedAnEpochIsNoFull(t *testing.T) {
 	other.add(d)
 	require.Zero(t, other.sight(standby.Ref(), Hint{}).Chain)
 }
+
+// shortOnce cuts its first read short.
+type shortOnce struct {
+	*memory
+	once sync.Once
+}
+
+func (p *shortOnce) Read(ctx context.Context, name Name) ([]byte, error) {
+	b, err := p.memory.Read(ctx, name)
+	p.once.Do(func() { b = b[:len(b)/2] })
+	return b, err
+}
+
+func TestOneShortReadIsNoDamage(t *testing.T) {
+	w := newWriter(t)
+	want := w.next(Full)
+	got, err := Open(&shortOnce{memory: w.place}).Read(t.Context(), want.Name)
+	require.NoError(t, err)
+	require.Equal(t, want.Ref(), got.Ref())
+}
