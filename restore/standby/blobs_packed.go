@@ -134,6 +134,8 @@ func (s *follower) removeRetired(ctx context.Context) error {
 		}
 		findings := finding.Open(ctx, "", s.src)
 		if _, isDamaged := findings.Get(finding.DamagedRepository); isDamaged || findings.Err() != nil {
+			s.logger.Info("keeping the blobs that the master's pack has removed, since the repository may be damaged",
+				"data", s.data, "repository", s.src)
 			return findings.Err() // an older recovery point may need one, and have no other copy
 		}
 		if err := s.removeListed(ctx, filepath.Join(filepath.Dir(s.data), name)); err != nil {
