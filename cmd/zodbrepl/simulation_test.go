@@ -59,6 +59,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"only the hash of the newest entry is left":      500393,
 		"a damaged list hides a damaged live blob":       500435,
 		"a standby behind a pack has a damaged blob":     500475,
+		"a pruned epoch loses its first entry":           500660,
 		"a changed promotion looks like another one":     500975,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })

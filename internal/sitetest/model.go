@@ -242,7 +242,14 @@ func (s *site) harmOf(n need) harm {
 
 // harmed returns the files of the copies that are not as they must be.
 func (s *site) harmed(copies ...string) []need {
-	return slices.DeleteFunc(s.needs(copies...), func(n need) bool { return s.harmOf(n) == "" })
+	return slices.DeleteFunc(s.needs(copies...), func(n need) bool { return s.harmOf(n) == "" || s.isDispensable(n) })
+}
+
+// isDispensable reports whether a file is gone that began an epoch before all increments of its copy. A log may begin
+// at any promotion.
+func (s *site) isDispensable(n need) bool {
+	c, isEntry := s.claims[n.path()]
+	return isEntry && c.Number == 0 && s.harmOf(n) == removed && c.Epoch < s.increments(n.where)[0].Content.Full.Epoch
 }
 
 // sources returns the readable files of the copies that have the content of a file.
