@@ -5,10 +5,12 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/restore"
@@ -56,5 +58,11 @@ func (s *site) requireOneNewest(repo backend.Dir) {
 
 	c, err := catalog.Read(ctx, repo, catalog.Options{Skim: true})
 	require.NoError(s.t, err)
+	if c.Past.Head.Epoch > 1 && slices.ContainsFunc(c.LeftOut, func(p repository.Problem) bool {
+		return repository.StampOf(p.File) == res.Chain && !c.Past.Mentions(p.File)
+	}) { // only its content shows whose it is, so the page names it as left out
+		require.True(s.t, c.Decisive[res.Chain], "a prune of %s may remove the newest chain", repo)
+		return
+	}
 	require.Equal(s.t, []any{res.Chain, res.Size}, []any{c.Newest().Stamp, c.Newest().End()}, "the page of %s", repo)
 }
