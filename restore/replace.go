@@ -51,7 +51,9 @@ func (r *recovery) mayReplace(ctx context.Context, built string) (doubt string, 
 
 func (r *recovery) uncompared(err error) error {
 	return fault.New(nil, "output %s", r.Output).Because(err).Keeping("the output is unchanged").
-		Remedy("to keep this file, recover to another path\nto overwrite it and lose its content, add --discard")
+		Remedy("to keep this file, recover to another path, or rename it before you recover again: mv %s %s\n"+
+			"to overwrite it and lose its content, add --discard", fault.Quote(r.Output),
+			fault.Quote(unusedName(r.Output)))
 }
 
 // keepOld lets the output outlast its replacement.

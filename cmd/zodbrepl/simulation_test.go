@@ -61,6 +61,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a standby behind a pack has a damaged blob":     500475,
 		"a pruned epoch loses its first entry":           500660,
 		"a changed promotion looks like another one":     500975,
+		"Data.fs ends inside its magic":                  600046,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

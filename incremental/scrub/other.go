@@ -121,11 +121,17 @@ func (o FileOptions) explain(ctx context.Context, newest []repository.Increment,
 		c.Budget = continuity.Glance
 	}
 	var v continuity.Verdict
-	if _, err := filestorage.NewFile(o.Data, o.Path); err == nil && o.Applied.Position == 0 { // a standby may lag
+	_, err := filestorage.NewFile(o.Data, o.Path)
+	if err == nil && o.Applied.Position == 0 { // a standby may lag
 		v, _ = c.Decide(ctx)
 	}
 	e := fault.New(fault.Diverged, "%s cannot be compared with %s", o.Path, repo).Because(reason)
 	switch {
+	case errors.Is(err, filestorage.ErrNotFileStorage) && o.Applied.Position > 0:
+		return e.Remedy("%s", o.rejoinStep())
+	case errors.Is(err, filestorage.ErrNotFileStorage):
+		return e.Remedy("check the path; if this file was the Data.fs, stop the server and recover it: %s",
+			fault.Run("recover", "-r", repo, "-o", o.Path))
 	case v.Relation == continuity.Foreign, v.Relation == continuity.RolledBack && !c.IsStranger:
 		return v.Refusal(o.Path, repo.String(), "").Because(reason)
 	case v.Relation == continuity.Packed && !c.IsStranger:
@@ -136,6 +142,11 @@ func (o FileOptions) explain(ctx context.Context, newest []repository.Increment,
 	return e.Remedy("if the master's Data.fs was packed, back it up; that compares it as well: %s\n"+
 		"otherwise check the path and the repository, and see how the two differ: %s",
 		fault.Run("backup"), fault.Run("diff", o.Path, repo))
+}
+
+func (o FileOptions) rejoinStep() fault.Step {
+	return fault.Stepf("stop watch, and start it again after this command: %s",
+		fault.Run("rejoin", "--data", o.Path, "--from", o.Sources[0]))
 }
 
 // lastLogged returns the last increment of a chain that has an entry.
@@ -172,8 +183,7 @@ func (o FileOptions) behind(ctx context.Context, r *Report, newest []repository.
 		return false, err
 	case size < o.Applied.Position:
 		return false, fault.New(continuity.ErrTruncated, "%s is truncated: it has %d bytes, and %d were applied",
-			o.Path, size, o.Applied.Position).Remedy("stop watch, and start it again after this command: %s",
-			fault.Run("rejoin", "--data", o.Path, "--from", o.Sources[0]))
+			o.Path, size, o.Applied.Position).Remedy("%s", o.rejoinStep())
 	case o.Applied.Position > 0, isNewest && r.End >= end.End:
 		return false, nil
 	case isLogged && o.wrote(last):

@@ -16,6 +16,10 @@ const (
 	changed  harm = "changed"
 	frozen   harm = "frozen"
 	unlocked harm = "unlocked"
+
+	// These leave nothing that shows what the file was. Only the table has them.
+	emptied     harm = "emptied"
+	overwritten harm = "overwritten"
 )
 
 // harmsOf returns the harms that a file can suffer.
@@ -51,6 +55,10 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 	case changed:
 		bits := [...]byte{0xff, 1}[at%2] // one bit may leave an entry valid
 		f.Content = f.Content[:at] + string([]byte{f.Content[at] ^ bits}) + f.Content[at+1:]
+	case emptied:
+		f.Content = ""
+	case overwritten:
+		f.Content = strings.Repeat("x", len(f.Content))
 	case frozen:
 		f.Frozen = true
 	case unlocked:
@@ -77,7 +85,7 @@ func (i injury) noticed() examination {
 	switch {
 	case i.harm == changed && i.isSealed() && !strings.HasSuffix(i.name, ".fsz"):
 		return byKeyHolder
-	case i.harm == changed:
+	case i.harm == changed, i.harm == overwritten:
 		return byVerify
 	}
 	return byAudit

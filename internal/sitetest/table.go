@@ -76,7 +76,11 @@ func (s *site) rows() (rows []row) {
 		for i, where := range s.copies() {
 			if n, ok := s.find(where + kind[1]); ok {
 				paths = append(paths, where+kind[1])
-				for _, h := range s.harmsOf(n) {
+				harms := s.harmsOf(n)
+				if kind[0] == "Data.fs" {
+					harms = append(harms, emptied, overwritten)
+				}
+				for _, h := range harms {
 					rows = append(rows, row{path.Join(names[i], kind[0], string(h)), []string{where + kind[1]}, h})
 				}
 			}
