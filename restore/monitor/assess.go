@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
@@ -24,7 +25,6 @@ type assessment struct {
 
 	*triage.List
 	measures []Measure
-	deferred []Copy // whose problems may follow from damage in the master's repository, which is repaired first
 }
 
 // The labels of measures that are no lag of a copy.
@@ -36,27 +36,37 @@ const (
 // Check judges a status.
 func (s Status) Check(l Limits, now time.Time) Verdict {
 	a := assessment{Status: s, limits: l, now: now, List: new(triage.List)}
-	// An entry with a changed digit looks like that of another master, so the repair comes first.
-	mayBeDamage := s.Condition.Name == conditionSplit && len(s.Copies) > 0 && s.isDamaged(s.Copies[0])
-	if mayBeDamage {
-		a.assessRecords()
+	a.assessCondition()
+	urgent := len(*a.List)
+	if s.Condition.Name == conditionSplit { // an entry with a changed digit looks like that of another master
+		urgent = 0
 	}
-	if a.assessCondition(); s.isStandby() {
+	if s.isStandby() {
 		a.assessStandby()
 	} else {
 		a.assessMaster()
 	}
 	a.assessDrill()
 	a.assessDisks()
-	if !mayBeDamage {
-		a.assessRecords()
-	}
-	for _, c := range a.deferred {
-		a.assessProblem(c)
-	}
+	a.assessRecords()
+	a.putRepairFirst((*a.List)[urgent:])
 	v := verdictOf(*a.List, s.summary())
 	v.Measures = a.measures
 	return v
+}
+
+// putRepairFirst moves the damage of the node's repository to the front: other problems may follow from it, and their
+// steps read that repository.
+func (a *assessment) putRepairFirst(problems triage.List) {
+	i := slices.IndexFunc(problems, func(p triage.Problem) bool {
+		return len(a.Copies) > 0 && p.About == a.Copies[0].Where &&
+			slices.ContainsFunc(a.Findings, func(f RecordedFinding) bool {
+				return f.Kind == finding.DamagedRepository && f.Repository == p.About && f.Problem == p.Cause
+			})
+	})
+	for ; i > 0; i-- {
+		problems[i-1], problems[i] = problems[i], problems[i-1]
+	}
 }
 
 // summary describes a node without problems.
@@ -125,12 +135,8 @@ func (a *assessment) assessMaster() {
 	if len(a.Copies) == 0 && a.Condition.Name != node.ConditionFailed { // else no copy was read
 		a.Add(triage.NoCopy, "", "no copy of %s is known", cmp.Or(a.Data, "the database"))
 	}
-	for i, c := range a.Copies {
-		if i > 0 && a.isDamaged(a.Copies[0]) {
-			a.deferred = append(a.deferred, c)
-		} else {
-			a.assessProblem(c)
-		}
+	for _, c := range a.Copies {
+		a.assessProblem(c)
 		if c.reports != "" {
 			a.Add(triage.StandbyUnfit, c.Where, "%s is current, but reports a problem: %s", c.Where, c.reports)
 		}

@@ -84,7 +84,7 @@ func TestTheProblemsFollowFromTheFacts(t *testing.T) {
 		"a drill and its finding are cleared by two commands": {func(s *facts) {
 			s.Drill, s.drillIn = &repository.Drill{Repository: "/there", Problem: "x is missing", Next: "look"}, "/own"
 			s.record(finding.DamagedRepository, finding.Thorough, "/own", "x is missing")
-		}, []string{"CRITICAL /there: the last drill .* drill -r /own$", "CRITICAL .* verify -r /own\n"}},
+		}, []string{"CRITICAL .* verify -r /own\n", "CRITICAL /there: the last drill .* drill -r /own$"}},
 		"the blob directory is known from the last backup": {func(s *facts) {
 			s.disks.dir = "/blobs"
 			s.record(finding.DamagedObjects, finding.Thorough, "", "no file")
