@@ -142,6 +142,10 @@ func (r *run) conclude(ctx context.Context, seen observation, done outcome, err 
 	res := BackupResult{Damage: done.tail}
 	if err == nil {
 		res = done.BackupResult
+		// Another copy may have a header that the repository could not give, and a repair loses nothing.
+		if done.prev == nil && done.report != nil && !done.report.IsMendable() {
+			done.header = nil
+		}
 		res.Damage = cmp.Or(done.header, done.alteredError(*seen.tip.last), done.tail, r.blobs.Misnamed)
 	} else if done.report != nil && !errors.Is(err, fault.Diverged) && ctx.Err() == nil {
 		err = failed(done.report.Err())

@@ -52,3 +52,24 @@ func TestDamageThatTheNewestChainHasIsRepairedFromAnOlderOne(t *testing.T) {
 		}
 	}
 }
+
+func TestAHeaderThatOnlyATargetHasIsNotGivenUp(t *testing.T) {
+	s := newSite(t)
+	start := len(s.bytes())
+	s.Step(2)
+	good, deltas := s.bytes(), s.files(s.Repo, "*.deltafsz")
+	last := deltas[len(deltas)-1]
+	stored := restoretest.Read(t, last)
+	flip(t, last)
+	s.blank(int64(start)+8, 8)
+	require.Contains(t, fault.Next(s.Backup().Damage), "zodbrepl repair")
+
+	restart := s.stop()
+	_, err := s.repair(s.withTarget)
+	require.ErrorContains(t, err, "not compared yet")
+	restoretest.RequireSame(t, good, s.bytes())
+	restart()
+	require.NoError(t, os.WriteFile(last, stored, 0o640))
+	require.NoError(t, s.Backup().Damage)
+	s.requireRecovers(good)
+}

@@ -122,7 +122,12 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 	if err := r.checkRest(ctx, mended, found.End, structure, flaw); err != nil {
 		return err
 	}
-	if found.Problem != "" && found.Count == 0 {
+	switch {
+	case found.Problem == "" || found.Count > 0:
+	case len(r.older) > 0 && !structure.IsDamaged():
+		r.res.leave(fault.New(nil, "an older chain has the damaged bytes, but the other records of %s are not "+
+			"compared yet", r.Path).Remedy("back it up; that compares them: %s", fault.Run("backup")))
+	default:
 		r.res.leave(fault.New(nil, "%s: %s", r.Path, found.Problem).Remedy("%s", r.fromElsewhere()))
 	}
 	if !r.DryRun {
