@@ -62,6 +62,8 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a pruned epoch loses its first entry":           500660,
 		"a changed promotion looks like another one":     500975,
 		"Data.fs ends inside its magic":                  600046,
+		"a pruned epoch gets its first entry back":       600264,
+		"a header and its backup are damaged":            600312,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

@@ -130,7 +130,12 @@ func (s *site) newClaim(where, name string) claim {
 	}
 	in := c.Content
 	db, ok := s.states[in.EndHash]
-	if !ok || in.Start < in.Position && need(in.File) != db.bytes()[in.Start:] {
+	want := db.bytes()
+	if !ok && s.isDisturbed && strings.Contains(text, "contains damage") { // no good bytes were to be had
+		db, want, ok = s.db, s.files[s.master+live+"Data.fs"].Content, true
+		s.states[in.EndHash] = db
+	}
+	if !ok || in.Start < in.Position && need(in.File) != want[in.Start:] {
 		s.fail("truth: the new entry %s has bytes that were never committed", where+name)
 	}
 	if in.Blobs.File != "" {

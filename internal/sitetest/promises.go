@@ -42,6 +42,10 @@ func (s *site) settle(injuries ...injury) {
 		}
 	}
 	s.followSteps()
+	if slices.ContainsFunc(s.needs(s.stores()...), s.isDispensable) { // the next audit may restore it, and says so
+		s.pass(day)
+		s.followSteps()
+	}
 	s.requireWhole()
 	s.isDisturbed = false
 }
