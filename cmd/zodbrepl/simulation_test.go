@@ -64,6 +64,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"Data.fs ends inside its magic":                  600046,
 		"a pruned epoch gets its first entry back":       600264,
 		"a header and its backup are damaged":            600312,
+		"the other copy's promotion has changed":         600400,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/evidence"
@@ -20,8 +22,33 @@ type end struct {
 	Created     int64
 }
 
-// checkEnds compares the ends of the old chains with those of earlier rounds. An entry of the same name is that of
-// another history unless it has the same data or id, or the same time.
+func endOf(e *history.Entry, sum history.Hash) end {
+	id := []byte(e.Lineage)
+	if e.Data != nil {
+		id = fmt.Append(nil, e.Data.File, e.Data.StoredSHA256)
+	} else if e.Promotion != nil {
+		id = []byte(e.Promotion.ID)
+	}
+	return end{sum, history.HashOf(id), e.Created.UnixNano()}
+}
+
+// alters reports whether e is a damaged form of was. An entry of the same name is that of another history unless it has
+// the same data or id, or the same time.
+func (e end) alters(was end) bool {
+	return was != end{} && e != was && (was.Data == e.Data || was.Created == e.Created)
+}
+
+// alteredIn returns a test for the entries of another copy that have changed since this host saw them there.
+func (r *run) alteredIn(ctx context.Context, src backend.Source) func(*history.Entry) bool {
+	known := sync.OnceValue(func() (ends map[string]end) {
+		of := evidence.Of{Repository: r.Repository, Copy: src.String()}
+		_ = load(ctx, r.Repository, of.File(evidence.EndsExt), &ends)
+		return ends
+	})
+	return func(e *history.Entry) bool { return endOf(e, e.Ref().SHA256).alters(known()[e.Name.Path()]) }
+}
+
+// checkEnds compares the ends of the old chains with those of earlier rounds.
 func (s *survey) checkEnds(ctx context.Context) {
 	file, known, ends := s.memos.File(evidence.EndsExt), map[string]end{}, map[string]end{}
 	_ = load(ctx, s.memos.Repository, file, &known)
@@ -29,24 +56,18 @@ func (s *survey) checkEnds(ctx context.Context) {
 	chains := repository.ByChain(s.Past.Increments)
 	for _, chain := range chains[:max(len(chains)-1, 0)] {
 		e := chain[len(chain)-1].Entry
-		seen[e.Name] = end{e.SHA256, history.HashOf(fmt.Append(nil, e.Data.File, e.Data.StoredSHA256)),
-			e.Created.UnixNano()}
+		seen[e.Name] = endOf(e.Entry, e.SHA256)
 	}
 	zeros, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
 	for _, e := range zeros {
-		id := e.Lineage
-		if e.Promotion != nil {
-			id = e.Promotion.ID
-		}
 		if !e.IsMigrated() { // it has no time
-			seen[e.Name] = end{e.Ref().SHA256, history.HashOf([]byte(id)), e.Created.UnixNano()}
+			seen[e.Name] = endOf(e, e.Ref().SHA256)
 		}
 	}
 	for _, e := range slices.SortedFunc(maps.Keys(seen), history.Name.Compare) {
 		name, is := e.Path(), seen[e]
 		_, isVouched := slices.BinarySearchFunc(s.Past.Listing.Entries, e.Next(), history.Name.Compare)
-		was, ok := known[name]
-		if ok && was != is && !isVouched && (was.Data == is.Data || was.Created == is.Created) {
+		if was := known[name]; is.alters(was) && !isVouched {
 			s.altered, is = append(s.altered, heal.File{Name: name, Size: -1, SHA256: was.Entry}), was
 			s.problems = append(s.problems, repository.Problem{File: name,
 				Err: fault.New(fault.Corrupt, "the entry has changed since an earlier audit")})

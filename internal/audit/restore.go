@@ -90,6 +90,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	for src := range r.sources {
 		h := r.healer(src)
 		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
+		h.IsAltered = r.alteredIn(ctx, src)
 		var err error
 		if len(entries) > 0 {
 			err = h.Entries(ctx)

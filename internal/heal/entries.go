@@ -65,7 +65,8 @@ func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 		}
 	}
 	for _, zero := range zeros {
-		if !slices.ContainsFunc(names, func(n history.Name) bool { return n.Epoch == zero.Epoch }) {
+		if !slices.ContainsFunc(names, func(n history.Name) bool { return n.Epoch == zero.Epoch }) ||
+			r.isAltered(zero) {
 			continue
 		}
 		var own history.Record
@@ -109,6 +110,7 @@ func (r *Run) isRefuted(ctx context.Context, e history.Record) (is bool) {
 	if e.Name == r.Recorded.Name {
 		return e.Ref() != r.Recorded
 	}
+	is = r.isAltered(e.Entry)
 	for _, src := range []backend.Source{r.view, r.From} {
 		var next history.Record
 		if r.confirmed(func() (err error) { next, err = readEntry(ctx, src, e.Next()); return err }) == nil {
@@ -119,6 +121,8 @@ func (r *Run) isRefuted(ctx context.Context, e history.Record) (is bool) {
 	}
 	return is
 }
+
+func (r *Run) isAltered(e *history.Entry) bool { return r.IsAltered != nil && r.IsAltered(e) }
 
 // lagging is by how many entries From may lag for zeros.
 const lagging = 100

@@ -34,11 +34,13 @@ type Options struct {
 	// Examines selects the entries; nil: all. One is vouched for only if the entry after it is selected too.
 	Examines func(history.Name) bool
 
-	DryRun   bool
-	Jobs     int              // pieces at once; 0: one for each core
-	Progress backend.Progress // nil: none
-	Restored func(name string)
-	Left     func(error) // gets the damage that From cannot mend
+	// IsAltered reports whether an entry of From is known to have had other bytes; nil: none is.
+	IsAltered func(*history.Entry) bool
+	DryRun    bool
+	Jobs      int              // pieces at once; 0: one for each core
+	Progress  backend.Progress // nil: none
+	Restored  func(name string)
+	Left      func(error) // gets the damage that From cannot mend
 }
 
 // Run heals a repository from one other copy. It is for one goroutine.
