@@ -55,17 +55,22 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	return v
 }
 
-// putRepairFirst moves the damage of the node's repository to the front: other problems may follow from it, and their
-// steps read that repository.
+// putRepairFirst moves the damage of a repository before the problems that may follow from it, or whose steps read it:
+// those of its standbys, and for the node's own repository all.
 func (a *assessment) putRepairFirst(problems triage.List) {
-	i := slices.IndexFunc(problems, func(p triage.Problem) bool {
-		return len(a.Copies) > 0 && p.About == a.Copies[0].Where &&
-			slices.ContainsFunc(a.Findings, func(f RecordedFinding) bool {
+	for n, c := range slices.Backward(a.Copies) {
+		damage := slices.IndexFunc(problems, func(p triage.Problem) bool {
+			return p.About == c.Where && slices.ContainsFunc(a.Findings, func(f RecordedFinding) bool {
 				return f.Kind == finding.DamagedRepository && f.Repository == p.About && f.Problem == p.Cause
 			})
-	})
-	for ; i > 0; i-- {
-		problems[i-1], problems[i] = problems[i], problems[i-1]
+		})
+		dependent := slices.IndexFunc(problems, func(p triage.Problem) bool {
+			return n == 0 ||
+				slices.ContainsFunc(a.Copies, func(o Copy) bool { return o.Where == p.About && o.follows == c.Where })
+		})
+		for i := damage; dependent >= 0 && i > dependent; i-- {
+			problems[i-1], problems[i] = problems[i], problems[i-1]
+		}
 	}
 }
 
