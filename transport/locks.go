@@ -34,7 +34,12 @@ type locks struct {
 	name   string // of the hint
 	stored hints.Hint
 	hints.Locks
+	// hidden is the hour in which damage was last seen that has hidden files from a pass; "": none has.
+	hidden string
 }
+
+// hiddenKey is the key of locks.hidden in Hint.Told.
+const hiddenKey = "hidden"
 
 // openLocks sets s.locks if the storage under the target has lock=. It refuses a view of the past.
 func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id string) error {
@@ -48,7 +53,7 @@ func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id stri
 		return nil
 	}
 	stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
-	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks}
+	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks, stored.Told[hiddenKey]}
 	if bucket.Lock() != 0 {
 		s.locks, l.Target = l, TargetName(s.where)
 	} else if l.Days != 0 {
@@ -86,7 +91,11 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 	defer l.save(context.WithoutCancel(ctx))
 	at, err := l.bucket.Activity()
 	if err == nil {
-		err = l.extend(ctx, at)
+		doubt := l.awaitHealing(ctx)
+		err = cmp.Or(l.extend(ctx, at), doubt)
+	}
+	if err == nil && l.hidden != "" {
+		return ctx.Err() // the failure holds
 	}
 	if err == nil {
 		l.Failure = ""
@@ -108,10 +117,25 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 }
 
 func (l *locks) save(ctx context.Context) {
-	if l.stored.Locks != l.Locks {
+	if l.stored.Locks != l.Locks || l.stored.Told[hiddenKey] != l.hidden {
+		l.stored.SetReason(hiddenKey, l.hidden)
 		l.stored.Locks = l.Locks
 		remember(ctx, l.ShipOptions, l.name, l.stored)
 	}
+}
+
+func thisHour() string { return time.Now().UTC().Format("2006-01-02T15") }
+
+// awaitHealing makes a whole pass due when the damage that has hidden files is gone. A backup looks once an hour.
+func (l *locks) awaitHealing(ctx context.Context) (doubt error) {
+	if l.hidden == "" || l.hidden == thisHour() && !l.Findings {
+		return nil
+	}
+	needs, err := retention.Needed(ctx, l.target, l.Chain, history.Name{})
+	if l.hidden, doubt = thisHour(), cmp.Or(err, needs.Problem); doubt == nil {
+		l.hidden, l.Done, l.Begun = "", hints.LockPass{}, hints.LockPass{}
+	}
+	return doubt
 }
 
 // extend does what is due: nothing, the files of new increments that this run has not written, or a whole pass.
@@ -184,6 +208,9 @@ func (l *locks) pass(ctx context.Context, known history.Name, record func(lockab
 		return nil, err
 	}
 	doubt, after := needs.Problem, ""
+	if doubt != nil {
+		l.hidden, l.Failure = thisHour(), doubt.Error()
+	}
 	if record != nil {
 		after = l.Reached
 	}

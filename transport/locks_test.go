@@ -99,10 +99,21 @@ func TestLocksThatFailHoldNothingBackAndAreContinued(t *testing.T) {
 	require.Subset(t, keys, s.List("site/blobs/"))
 	require.NotContains(t, keys, "site/"+m.increments()[0].File)
 
-	s.Put("site/"+m.increments()[0].Entry.Data.Blobs.File, []byte("damaged"))
+	list := "site/" + m.increments()[0].Entry.Data.Blobs.File
+	good := s.Get(list)
+	s.Put(list, []byte("damaged"))
 	m.ageLocks(to, 7)
 	require.ErrorIs(t, m.shipAsCommand(to), fault.Corrupt)
-	require.Empty(t, m.extendedBy(s, to), "the pass has got past the damage")
+	s.Reset()
+	require.ErrorIs(t, m.shipAsCommand(to), fault.Corrupt, "the blobs of that list are still not locked")
+	m.ship(to)
+	require.NotEmpty(t, hints.Read(t.Context(), m.repo, hints.LocksPrefix+hashOf(TargetName(to))).Locks.Failure)
+	for _, r := range s.Requests() {
+		require.False(t, r.Query.Has("retention"), "the pass has got past the damage")
+	}
+	s.Put(list, good)
+	require.Subset(t, m.extendedBy(s, to), s.List("site/blobs/"))
+	require.Empty(t, m.extendedBy(s, to))
 }
 
 func TestLocksNeedABucketWithObjectLock(t *testing.T) {

@@ -65,6 +65,8 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a pruned epoch gets its first entry back":       600264,
 		"a header and its backup are damaged":            600312,
 		"the other copy's promotion has changed":         600400,
+		"a damaged list hides blobs from the locks":      600826,
+		"a standby waits for the repair of its target":   600838,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}
