@@ -32,8 +32,8 @@ func endOf(e *history.Entry, sum history.Hash) end {
 	return end{sum, history.HashOf(id), e.Created.UnixNano()}
 }
 
-// alters reports whether e is a damaged form of was. An entry of the same name is that of another history unless it has
-// the same data or id, or the same time.
+// alters reports whether e is a damaged form of was. An entry of the same name is that of another history unless it
+// has the same data or id, or the same time.
 func (e end) alters(was end) bool {
 	return was != end{} && e != was && (was.Data == e.Data || was.Created == e.Created)
 }
