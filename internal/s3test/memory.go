@@ -8,7 +8,6 @@ import (
 	"html"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -49,7 +48,6 @@ type Memory struct {
 func StartMemory(t testing.TB) *Memory {
 	m := &Memory{contents: Contents{Objects: map[string]Object{}, Now: time.Now()}}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(m.serve))
-	idle := &idleConns{conns: map[net.Conn]bool{}}
 	server.Config.ConnState = idle.track
 	go idle.sweep(t.Context())
 	server.Start()

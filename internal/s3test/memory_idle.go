@@ -16,7 +16,12 @@ type idleConns struct {
 	mu    sync.Mutex
 	conns map[net.Conn]bool
 	quiet int // ticks without a request or other work
+
+	sweeping sync.Mutex // two sweeps that wake together would take each other for work, for ever
 }
+
+// idle has the connections of all buckets of the process.
+var idle = &idleConns{conns: map[net.Conn]bool{}}
 
 // track is http.Server.ConnState.
 func (i *idleConns) track(c net.Conn, state http.ConnState) {
@@ -30,6 +35,8 @@ func (i *idleConns) track(c net.Conn, state http.ConnState) {
 }
 
 func (i *idleConns) sweep(ctx context.Context) {
+	i.sweeping.Lock()
+	defer i.sweeping.Unlock()
 	load := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"},
 		{Name: "/sched/goroutines/running:goroutines"}}
 	for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
