@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -59,6 +60,24 @@ func TestTheBlobListOfAStaleIncrementMakesRoomAtOnce(t *testing.T) {
 	promoted.ship(dir)
 	_, err := verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
 	require.NoError(t, err)
+}
+
+func TestVerifyWarnsOfTheDamagedBlobListOfAStaleIncrement(t *testing.T) {
+	m, dir := newMaster(t), t.TempDir()
+	m.backup()
+	promoted := m.twin()
+	m.backup(m.withBlobs())
+	m.ship(dir)
+	promoted.now = m.now
+	promoted.promote()
+	promoted.backup()
+	_, err := shipWithout(t, promoted.to(dir), backend.CanRename|backend.CanAppend)
+	require.NoError(t, err)
+	list := m.increments()[1].Entry.Data.Blobs.File
+	require.NoError(t, os.Truncate(filepath.Join(dir, list), 9))
+	res, err := verify.Repository(t.Context(), backend.Dir(dir), verify.Options{})
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(res.Warnings, "\n"), list)
 }
 
 func TestAJournalStaysOnATargetThatDoesNotRename(t *testing.T) {

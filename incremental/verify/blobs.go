@@ -104,6 +104,9 @@ func (c *blobCheck) dropUnreadable(ctx context.Context) {
 		isExcused := i >= len(c.withBlobs) && (fault.IsDamage(err) || errors.Is(err, fs.ErrNotExist))
 		if c.lacksLists = c.lacksLists || err != nil; err == nil {
 			c.incs = append(c.incs, inc)
+		} else if isExcused && i < len(c.withBlobs)+len(c.past.Stale) {
+			c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blobs of %s, which a promotion has left out of "+
+				"the history, were not verified: %v", inc.File, err))
 		} else if !isExcused && !c.found.incomplete && ctx.Err() == nil {
 			c.problems([]repository.Problem{{File: inc.File, Err: err}})
 		}
