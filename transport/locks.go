@@ -34,12 +34,8 @@ type locks struct {
 	name   string // of the hint
 	stored hints.Hint
 	hints.Locks
-	// hidden is the hour in which damage was last seen that has hidden files from a pass; "": none has.
-	hidden string
+	hidden hints.HiddenFiles
 }
-
-// hiddenKey is the key of locks.hidden in Hint.Told.
-const hiddenKey = "hidden"
 
 // openLocks sets s.locks if the storage under the target has lock=. It refuses a view of the past.
 func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id string) error {
@@ -53,12 +49,12 @@ func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id stri
 		return nil
 	}
 	stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
-	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks, stored.Told[hiddenKey]}
+	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks, stored.Hidden}
 	if bucket.Lock() != 0 {
 		s.locks, l.Target = l, TargetName(s.where)
 	} else if l.Days != 0 {
 		s.Log.Warn("the URL no longer has lock=: new files are not locked, and no lock is extended", "target", s.where)
-		l.Locks = hints.Locks{}
+		l.Locks, l.hidden = hints.Locks{}, hints.HiddenFiles{}
 		l.save(ctx)
 	}
 	return nil
@@ -74,7 +70,7 @@ func (s *shipment) proveLocks(ctx context.Context, isNew bool) error {
 		return err
 	}
 	if isNew || l.Days == 0 {
-		l.Chain = s.there.Chain
+		l.Chain, l.hidden = s.there.Chain, hints.HiddenFiles{}
 	}
 	l.Locks = hints.Locks{Target: l.Target, Days: l.bucket.Lock().Days(), Chain: l.Chain}
 	l.save(ctx)
@@ -94,7 +90,7 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 		doubt := l.awaitHealing(ctx)
 		err = cmp.Or(l.extend(ctx, at), doubt)
 	}
-	if err == nil && l.hidden != "" {
+	if err == nil && !l.hidden.Seen.IsZero() {
 		return ctx.Err() // the failure holds
 	}
 	if err == nil {
@@ -117,23 +113,22 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 }
 
 func (l *locks) save(ctx context.Context) {
-	if l.stored.Locks != l.Locks || l.stored.Told[hiddenKey] != l.hidden {
-		l.stored.SetReason(hiddenKey, l.hidden)
-		l.stored.Locks = l.Locks
+	if l.stored.Locks != l.Locks || l.stored.Hidden != l.hidden {
+		l.stored.Locks, l.stored.Hidden = l.Locks, l.hidden
 		remember(ctx, l.ShipOptions, l.name, l.stored)
 	}
 }
 
-func thisHour() string { return time.Now().UTC().Format("2006-01-02T15") }
-
 // awaitHealing makes a whole pass due when the damage that has hidden files is gone. A backup looks once an hour.
+// Until then the passes leave out a chain that has ended, so that a prune can remove it if there is no repair.
 func (l *locks) awaitHealing(ctx context.Context) (doubt error) {
-	if l.hidden == "" || l.hidden == thisHour() && !l.Findings {
+	if l.hidden.Seen.IsZero() || time.Since(l.hidden.Seen).Abs() < time.Hour && !l.Findings {
 		return nil
 	}
-	needs, err := retention.Needed(ctx, l.target, l.Chain, history.Name{})
-	if l.hidden, doubt = thisHour(), cmp.Or(err, needs.Problem); doubt == nil {
-		l.hidden, l.Done, l.Begun = "", hints.LockPass{}, hints.LockPass{}
+	needs, err := retention.Needed(ctx, l.target, l.hidden.Chain, history.Name{})
+	if l.hidden.Seen, doubt = time.Now(), cmp.Or(err, needs.Problem); doubt == nil {
+		l.Chain, l.Done, l.Begun = l.hidden.Chain, hints.LockPass{}, hints.LockPass{}
+		l.hidden = hints.HiddenFiles{}
 	}
 	return doubt
 }
@@ -209,7 +204,10 @@ func (l *locks) pass(ctx context.Context, known history.Name, record func(lockab
 	}
 	doubt, after := needs.Problem, ""
 	if doubt != nil {
-		l.hidden, l.Failure = thisHour(), doubt.Error()
+		if l.hidden.Seen.IsZero() {
+			l.hidden = hints.HiddenFiles{Chain: l.Chain, Seen: time.Now()}
+		}
+		l.Failure = doubt.Error()
 	}
 	if record != nil {
 		after = l.Reached

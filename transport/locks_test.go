@@ -25,10 +25,14 @@ func lockedBucket(t *testing.T) (*s3test.Server, string) {
 }
 
 // extendedBy ships, and returns the keys whose locks were extended.
-func (m *master) extendedBy(s *s3test.Server, to string) (keys []string) {
+func (m *master) extendedBy(s *s3test.Server, to string) []string {
 	m.t.Helper()
 	s.Reset()
 	require.NoError(m.t, m.shipAsCommand(to))
+	return extended(s)
+}
+
+func extended(s *s3test.Server) (keys []string) {
 	for _, r := range s.Requests() {
 		if r.Method == "PUT" && r.Query.Has("retention") {
 			keys = append(keys, r.Key)
@@ -113,6 +117,44 @@ func TestLocksThatFailHoldNothingBackAndAreContinued(t *testing.T) {
 	}
 	s.Put(list, good)
 	require.Subset(t, m.extendedBy(s, to), s.List("site/blobs/"))
+	require.Empty(t, m.extendedBy(s, to))
+}
+
+func TestBlobsThatDamageHasHiddenAreLockedAfterTheirChainHasEnded(t *testing.T) {
+	m := newMaster(t)
+	s, to := lockedBucket(t)
+	to += "&lock=35d"
+	m.backup(m.withBlobs())
+	m.ship(to)
+	hidden, list := s.List("site/blobs/"), "site/"+m.increments()[0].Entry.Data.Blobs.File
+	good := s.Get(list)
+	s.Put(list, []byte("damaged"))
+	m.ageLocks(to, 7)
+	require.ErrorIs(t, m.shipAsCommand(to), fault.Corrupt)
+	blobs := m.withBlobs()
+	m.pack()
+	m.backup(blobs)
+	for range 2 {
+		require.ErrorIs(t, m.shipAsCommand(to), fault.Corrupt)
+	}
+	m.ageLocks(to, 7)
+	s.Reset()
+	m.ship(to)
+	require.NotEmpty(t, extended(s))
+	require.NotContains(t, extended(s), "site/"+m.increments()[0].File, "the chain must become prunable")
+
+	s.Put(list, good)
+	s.Reset()
+	m.ship(to)
+	require.Empty(t, extended(s), "a backup looks once an hour")
+	name := hints.LocksPrefix + hashOf(TargetName(to))
+	h := hints.Read(t.Context(), m.repo, name)
+	require.NotEmpty(t, h.Locks.Failure)
+	h.Hidden.Seen = h.Hidden.Seen.Add(-time.Hour)
+	require.NoError(t, hints.Write(t.Context(), m.repo, name, h))
+	m.ship(to)
+	require.Subset(t, extended(s), hidden)
+	require.Empty(t, hints.Read(t.Context(), m.repo, name).Locks.Failure)
 	require.Empty(t, m.extendedBy(s, to))
 }
 

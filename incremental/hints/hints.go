@@ -61,8 +61,9 @@ type Hint struct {
 	News     repository.News `json:"news,omitzero"`
 	Standbys []string        `json:"standbys,omitempty"`
 	Sound    bool            `json:"sound,omitempty"`
-	// Locks is in a hint of its own: see LocksPrefix.
-	Locks Locks `json:"locks,omitzero"`
+	// Locks and Hidden are in a hint of their own: see LocksPrefix.
+	Locks  Locks       `json:"locks,omitzero"`
+	Hidden HiddenFiles `json:"hidden_files,omitzero"`
 	// Unswept is true while a run that died may have left temporary files on a target.
 	Unswept bool `json:"unswept,omitempty"`
 	// EarlierBlobs is a hash of the repository's mark when a target last got the blobs of earlier chains.

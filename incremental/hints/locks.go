@@ -31,6 +31,12 @@ type LockPass struct {
 	Head  history.Ref `json:"head"`
 }
 
+// HiddenFiles says that damage has hidden files from a pass, which is owed to them after the repair.
+type HiddenFiles struct {
+	Chain history.Name `json:"full,omitzero"` // the oldest chain of that pass
+	Seen  time.Time    `json:"seen_at"`       // when the damage was last seen, by the clock of the host
+}
+
 // LocksOf returns how far this host has extended the locks of a target, the zero value if it sets none there.
 func LocksOf(ctx context.Context, repo, target backend.Source) Locks {
 	if !backend.AbilitiesOf(target).Has(backend.StoresObjects) {
