@@ -26,12 +26,18 @@ func (r *recovery) outputName() string {
 // damagedHeader returns the error about a damaged header in a verified increment, after the transaction before.
 func (r *recovery) damagedHeader(inc repository.Increment, damage error, before filestorage.TID) error {
 	earlier := fault.Stepf("for the earlier chains: %s", fault.Run("list", "-r", r.Source))
-	if _, isMarked := r.chain[0].GoodChain(); before != 0 && !isMarked {
+	good, isMarked := r.chain[0].GoodChain()
+	if before != 0 && !isMarked {
 		earlier = fault.Stepf("for the state before the damage, without the later transactions, recover with --at %s",
 			before)
 	}
+	mend := salvage.Step(r.outputName())
+	if good.Number != 0 {
+		mend = fault.Stepf("try a repair first, which loses no transaction; --from adds another copy: %s\n%s",
+			fault.Run("repair", "-f", r.outputName(), "-r", r.Source), mend)
+	}
 	return fault.New(fault.Corrupt, "the backup %s was made of a damaged Data.fs", inc.File).Because(damage).
-		Remedy("%s\n%s", salvage.Step(r.outputName()), earlier)
+		Remedy("%s\n%s", mend, earlier)
 }
 
 // mayWriteDamage keeps a damaged or unverified result from replacing a file, which may have those bytes intact.

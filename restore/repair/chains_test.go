@@ -5,6 +5,7 @@ import (
 	"crypto/md5"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
 	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"
 )
@@ -64,8 +66,15 @@ func TestAHeaderThatOnlyATargetHasIsNotGivenUp(t *testing.T) {
 	s.blank(int64(start)+8, 8)
 	require.Contains(t, fault.Next(s.Backup().Damage), "zodbrepl repair")
 
+	out := filepath.Join(t.TempDir(), "Data.fs")
+	_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Repo, Output: out})
+	require.Regexp(t, `(?s)zodbrepl repair.*fsrecover`, fault.Next(err))
+	_, err = s.repair(s.withTarget, func(o *repair.DataOptions) { o.Path = out })
+	require.ErrorContains(t, err, "not compared yet")
+	restoretest.RequireSame(t, good, restoretest.Read(t, out))
+
 	restart := s.stop()
-	_, err := s.repair(s.withTarget)
+	_, err = s.repair(s.withTarget)
 	require.ErrorContains(t, err, "not compared yet")
 	restoretest.RequireSame(t, good, s.bytes())
 	restart()
