@@ -49,6 +49,8 @@ HOSTS := $(addprefix ./scripts/interop/,cluster container hosts machine packages
 
 # The tests in scripts start thousands of processes, some under ptrace. make test leaves them to .ci/run.
 PRODUCT := $(patsubst %,./%/...,cmd filestorage fixtures incremental internal restore transport)
+# make lint runs the tests of scripts/lint.
+SCRIPTS = $(filter-out zodbrepl/scripts/lint,$(shell $(GO) list ./scripts/...))
 
 # Tests run in small scopes (-short), and with FULL=1 at full size. See docs/development.md.
 FULL  ?=
@@ -74,7 +76,7 @@ CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk ye
 $(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
-RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout $(if $(FULL),80m,40m) $(GOTESTFLAGS)
+RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout 40m $(GOTESTFLAGS)
 
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
 race: export GORACE := atexit_sleep_ms=0
@@ -106,8 +108,8 @@ s3-server:
 .PHONY: test
 test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
 test: s3-server ## the product, in small scopes, with fixed seeds and without an S3 server; needs only Go
-	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),80m,20m) $(GOTESTFLAGS) \
-		$(if $(FULL)$(TEST_SCRIPTS),./...,$(PRODUCT))
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),40m,20m) $(GOTESTFLAGS) \
+		$(PRODUCT) $(if $(FULL)$(TEST_SCRIPTS),$(SCRIPTS))
 
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
