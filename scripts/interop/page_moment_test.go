@@ -5,6 +5,7 @@ package interop
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -161,7 +162,14 @@ func TestThePageHelpsToFindTheMoment(t *testing.T) {
 
 	// The back button does not show the earlier visit as the present.
 	commitAs(t, s.Next, "Plone latecomer", "/Plone/news/edit")
-	time.Sleep(11 * time.Second) // for so long the server shows what it has read
+	until(t, "the server to read again", func() bool { // the slower its last reading, the later
+		r, err := http.Get(url)
+		require.NoError(t, err)
+		defer r.Body.Close()
+		html, err := io.ReadAll(r.Body)
+		require.NoError(t, err)
+		return strings.Contains(string(html), "latecomer")
+	})
 	b.eval("history.back()")
 	until(t, "the status page", func() bool { return b.tryEval("document.querySelector('.notes') !== null") == true })
 	require.Contains(t, b.eval("document.querySelector('.commits').innerText"), "latecomer")
