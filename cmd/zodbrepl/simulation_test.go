@@ -67,6 +67,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"the other copy's promotion has changed":         600400,
 		"a damaged list hides blobs from the locks":      600826,
 		"a standby waits for the repair of its target":   600838,
+		"each backup of a packed blob is damaged":        700070,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

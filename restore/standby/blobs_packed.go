@@ -145,7 +145,7 @@ func (s *follower) removeRetired(ctx context.Context) error {
 	return nil
 }
 
-// removeListed removes the blobs of a list that Data.fs does not name. A Data.fs that rejoin has saved may name them:
+// removeListed releases the blobs of a list that Data.fs does not name. A Data.fs that rejoin has saved may name them:
 // they get a second name beside it first. Where that cannot be, they stay, and are listed anew.
 func (s *follower) removeListed(ctx context.Context, path string) error {
 	named, err := incremental.FindBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position,
@@ -171,27 +171,15 @@ func (s *follower) removeListed(ctx context.Context, path string) error {
 		}
 	}
 	staying := blob.Merge(stay...)
-	if len(stay) > 0 {
-		if err := Retire(s.data, s.now(), staying); err != nil {
-			return err
-		}
-	}
-	tree, err := blob.OpenDirectory(s.state.Blobs.Directory)
-	if err != nil {
+	needed, isDone, err := s.release(ctx, blob.Without(gone, staying))
+	if !isDone {
 		return err
 	}
-	defer tree.Close()
-	removed := 0
-	for b, err := range blob.Without(gone, staying) {
-		if err = errors.Join(err, ctx.Err()); err != nil {
+	if len(stay)+len(needed) > 0 {
+		if err := Retire(s.data, s.now(), blob.Merge(staying, blob.Each(needed))); err != nil {
 			return err
 		}
-		if err := tree.Remove(b.ID); err != nil {
-			return err
-		}
-		removed++
 	}
-	s.logger.Info("removed the blobs that the master's pack has removed", "data", s.data, "blobs", removed)
 	return durable.Remove(path)
 }
 
