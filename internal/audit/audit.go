@@ -134,6 +134,9 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		rec.Round = evidence.Round{}
 	}
 	r.Failure = cmp.Or(r.Failure, r.of.Write(ctx, r.depth, *rec))
+	if r.Healed > 0 && r.Failure == nil && r.damage() == nil { // two damaged copies must not wake each other
+		r.wakeDamaged(ctx)
+	}
 	return r.Result
 }
 

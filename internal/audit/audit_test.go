@@ -290,3 +290,21 @@ func TestAFileOfAnAbsurdSizeDoesNotFillTheDisk(t *testing.T) {
 	s.harm(s.first(s.target, `\.fsz$`), "cut")
 	require.ErrorContains(t, s.nextDay(audit.Copy{Place: unmoving{s.Shipped}}).Damage, "free, but a copy of")
 }
+
+func TestAHealedCopyWakesOnlyADamagedOne(t *testing.T) {
+	s := newSite(t)
+	s.turn(s.own)
+	s.harm(s.first(s.target, "deltafsz$"), "cut")
+	require.Equal(t, 1, s.turn(s.target).Healed)
+	require.Zero(t, s.turn(s.own))
+
+	s.harm(s.first(s.own, "^blobs/fc/"), "cut")
+	s.harm(s.first(s.target, "^blobs/fc/"), "cut")
+	require.Error(t, s.nextDay(s.own).Damage)
+	require.Zero(t, s.turn(s.own))
+	s.Site.Blobs = s.MasterBlobs()
+	require.Equal(t, 1, s.turn(s.target).Healed)
+	s.Site.Blobs = ""
+	require.Equal(t, 1, s.turn(s.own).Healed)
+	require.Zero(t, s.turn(s.target))
+}

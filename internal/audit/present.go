@@ -86,6 +86,27 @@ func (r *run) isDue(o Occasion) bool {
 	return r.dirsDue() > r.dirsDone()
 }
 
+// wakeDamaged makes a round due in the other copies whose last one has left damage: this copy is healed, and may now
+// give what they lack. If that fails, they wait for their next round.
+func (r *run) wakeDamaged(ctx context.Context) {
+	waits := func(rec evidence.Record) bool { return rec.Due.After(r.now) && rec.Due.After(rec.Since.Add(Period)) }
+	for _, c := range r.Copies {
+		of := evidence.Of{Repository: r.Repository, Copy: c.Place.String()}
+		if of == r.of || !waits(of.Read(ctx, evidence.Present)) {
+			continue
+		}
+		lock, err := of.Lock(ctx, string(evidence.Present))
+		if err != nil {
+			continue
+		}
+		if rec := of.Read(ctx, evidence.Present); waits(rec) {
+			rec.Due = r.now
+			_ = of.Write(ctx, evidence.Present, rec)
+		}
+		lock.Close()
+	}
+}
+
 func (r *run) dirsDue() int {
 	turns := min(max(r.now.Sub(r.record.Due), 0), Spread) * (blobDirs / dirsPerTurn) / Spread
 	return int(turns) * dirsPerTurn
