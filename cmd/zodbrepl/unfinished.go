@@ -59,10 +59,26 @@ func isFailure(ctx context.Context, err error) bool {
 		!slices.ContainsFunc(excuses, func(excuse error) bool { return errors.Is(err, excuse) })
 }
 
-// begin lets check report a kill of this process, until end is called. It stores that only where the jobs of this host
-// keep their records: in a directory that it backs up into or drills, or beside the configured Data.fs.
+// begin lets check report a kill of this process, until end is called. The check of another host may watch a copy that
+// is not this host's own, so a drill is announced there. verify promises to change nothing in such a copy.
 func (e examination) begin(ctx context.Context, c *common) (end func()) {
-	remove, err := timeout.Get(ctx, briefly(e.subject), func() (func(), error) {
+	unlock := e.lock(ctx, c)
+	if e.kind != finding.UnfinishedDrill || e.data != "" {
+		return unlock
+	}
+	withdraw := e.record(ctx, func() (func(), error) {
+		if dir := backend.Dir(c.db.Repository.Local()); dir != "" && backsUpInto(dir) || !hasBackups(ctx, e.repo) {
+			return nil, errors.ErrUnsupported
+		}
+		return finding.Open(ctx, "", e.repo).Announce(ctx, e.kind, e.depth, e.subject)
+	})
+	return func() { withdraw(); unlock() }
+}
+
+// lock shows a kill at once, but only where the jobs of this host keep their records: in a directory that it backs up
+// into or drills, or beside the configured Data.fs.
+func (e examination) lock(ctx context.Context, c *common) (end func()) {
+	return e.record(ctx, func() (func(), error) {
 		if repo := backend.Dir(c.db.Repository.Local()); e.repo != nil && repo != "" &&
 			(backsUpInto(repo) || e.kind == finding.UnfinishedDrill && hasBackups(ctx, repo)) {
 			return finding.Open(ctx, "", repo).Begin(ctx, e.kind, e.depth, e.subject)
@@ -70,7 +86,12 @@ func (e examination) begin(ctx context.Context, c *common) (end func()) {
 			return finding.Open(ctx, e.data, nil).Begin(ctx, e.kind, e.depth, e.subject)
 		}
 		return nil, errors.ErrUnsupported
-	}, func(remove func()) { remove() })
+	})
+}
+
+// record bounds the time that it takes to store the record of a running examination, and to remove it.
+func (e examination) record(ctx context.Context, store func() (func(), error)) (end func()) {
+	remove, err := timeout.Get(ctx, briefly(e.subject), store, func(remove func()) { remove() })
 	if err != nil { // whoever can read may examine
 		return func() {}
 	}

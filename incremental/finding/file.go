@@ -45,9 +45,10 @@ func (d directory) String() string {
 // file is a stored finding. If it cannot be read, its name still gives the kind and the depth.
 type file struct {
 	Finding
-	in   directory // without a place: it is not stored in this record
-	name string
-	err  error
+	in     directory // without a place: it is not stored in this record
+	name   string
+	err    error
+	mayRun bool // it announces an examination, and does not count yet
 }
 
 func (f file) path() string { return f.in.name + "/" + f.name }
@@ -78,12 +79,18 @@ func (d directory) readOnce(ctx context.Context) (files []file, err error) {
 	}
 	for _, e := range entries {
 		if f, ok := parseName(e.Name()); ok && !cleared[e.Name()] { // other names are temporary, or foreign
-			if f.in = d; !f.isRunning() {
+			counts := true
+			switch f.in = d; {
+			case f.isRunning():
+				counts = f.readKilled(ctx)
+			case f.isBegun():
+				counts = f.readBegun(ctx, e)
+			default:
 				f.err = f.read(ctx)
-			} else if !f.readKilled(ctx) {
-				continue
 			}
-			files = append(files, f)
+			if counts {
+				files = append(files, f)
+			}
 		}
 	}
 	return files, nil
@@ -111,7 +118,8 @@ func (d directory) cleared(ctx context.Context, entries []fs.DirEntry) map[strin
 
 func parseName(name string) (f file, ok bool) {
 	parts := strings.Split(name, ".")
-	if len(parts) != 4 || "."+parts[3] != Kind(parts[0]).ext() && "."+parts[3] != runningExt || parts[0] == "" {
+	exts := []string{Kind(parts[0]).ext(), runningExt, begunExt}
+	if len(parts) != 4 || !slices.Contains(exts, "."+parts[3]) || parts[0] == "" {
 		return file{}, false
 	}
 	depth, err := strconv.Atoi(parts[1])
@@ -147,11 +155,16 @@ func (d directory) write(ctx context.Context, found Finding, ext string) (file, 
 	var id [8]byte
 	rand.Read(id[:]) // never fails
 	f := file{Finding: found, in: d, name: fmt.Sprintf("%s.%d.%x%s", found.Kind, found.Depth, id, ext)}
-	b, err := json.MarshalIndent(document{Format, found, found.next.Parts()}, "", "  ")
+	b, err := found.marshal()
 	if err != nil {
 		return file{}, err
 	}
-	return f, place.Create(ctx, f.path(), append(b, '\n'))
+	return f, place.Create(ctx, f.path(), b)
+}
+
+func (f Finding) marshal() ([]byte, error) {
+	b, err := json.MarshalIndent(document{Format, f, f.next.Parts()}, "", "  ")
+	return append(b, '\n'), err
 }
 
 func (f file) remove(ctx context.Context) error {
@@ -161,6 +174,9 @@ func (f file) remove(ctx context.Context) error {
 	case backend.Place:
 		err := place.Remove(ctx, f.path())
 		if errors.Is(err, fs.ErrPermission) && backend.AbilitiesOf(place).Has(backend.StoresObjects) {
+			if f.isBegun() {
+				return backend.WriteFile(ctx, place, f.path(), nil)
+			}
 			return place.Create(ctx, f.path()+clearedExt, []byte("cleared\n"))
 		}
 		return err

@@ -96,7 +96,7 @@ func (r *Record) Err() error {
 // All returns the newest finding of each kind and depth, sorted by kind, the deepest first.
 func (r *Record) All() (all []Finding) {
 	for _, f := range r.files {
-		if f.err == nil {
+		if f.err == nil && !f.mayRun {
 			all = append(all, f.Finding)
 		}
 	}

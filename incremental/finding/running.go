@@ -20,6 +20,8 @@ import (
 // that process is gone.
 const runningExt = ".running"
 
+var errKilled = errors.New("it was killed, perhaps for lack of memory, or the host went down")
+
 // Begin records that an examination runs, of a kind that IsUnfinished. If the process is killed before it calls end,
 // that is a finding on this host. The record must be of one local directory.
 func (r *Record) Begin(ctx context.Context, kind Kind, depth Depth, subject string) (end func(), _ error) {
@@ -31,8 +33,7 @@ func (r *Record) Begin(ctx context.Context, kind Kind, depth Depth, subject stri
 	if !isLocal || !kind.IsUnfinished() {
 		return nil, errors.ErrUnsupported
 	}
-	found := New(kind, depth, subject,
-		errors.New("it was killed, perhaps for lack of memory, or the host went down")).here()
+	found := New(kind, depth, subject, errKilled).here()
 	f, err := d.write(ctx, found, runningExt+".new") // no reader sees it without its lock
 	if err != nil {
 		return nil, err
