@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
 )
 
@@ -24,7 +25,8 @@ const (
 
 // release removes blobs that Data.fs no longer needs. An older recovery point may, and its backup may be damaged
 // unnoticed. So a blob goes only if the repository has it intact, or no longer lists it; the others are returned.
-// Unless isDone, the turn has ended first, and a call with the same list continues.
+// Unless isDone, the turn has ended first, and a call with the same list continues, as it does after a
+// crash at "blob released".
 func (s *follower) release(ctx context.Context, list iter.Seq2[blob.Blob, error]) (
 	needed []blob.Blob, isDone bool, err error) {
 	tree, err := blob.OpenDirectory(s.state.Blobs.Directory)
@@ -41,6 +43,7 @@ func (s *follower) release(ctx context.Context, list iter.Seq2[blob.Blob, error]
 		} else if err := tree.Remove(b.ID); err != nil {
 			return nil, false, err
 		}
+		crashpoint.At(ctx, "blob released")
 		if isDone = s.now().Sub(began) < releaseTurn && ctx.Err() == nil; !isDone {
 			break
 		}

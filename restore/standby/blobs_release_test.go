@@ -147,3 +147,19 @@ func TestNoPackedBlobGoesWhenTheRepositoryIsUnmountedMeanwhile(t *testing.T) {
 	require.Contains(t, warnings, "keeping")
 	require.FileExists(t, s.blobFile(5001, s.old))
 }
+
+func TestAWatchThatIsKilledAmongPackedBlobsKeepsTheNeededOne(t *testing.T) {
+	s := newPackedSite(t)
+	path := s.Shipped.Path(blob.Store.Path(5001, s.old))
+	good := restoretest.Read(t, path)
+	replaceFile(t, path, nil)
+	for nth := 1; nth <= 2; nth++ {
+		restoretest.Child{Do: "watch", Data: s.Data, Source: string(s.Shipped), Blobs: s.Blobs(),
+			Kill: "blob released", Nth: nth}.Killed(t)
+		require.Equal(t, good, restoretest.Read(t, s.blobFile(5001, s.old)))
+		s.RequireBlobs()
+	}
+	require.Contains(t, s.nextDay(), "keeping")
+	replaceFile(t, path, good)
+	s.requireReleased()
+}
