@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
@@ -52,6 +53,8 @@ type BackupOptions struct {
 	RestoreLog func(context.Context) error
 	// Heal is called likewise when the newest chain has lost a file, before a full backup takes its place. nil: none.
 	Heal func(context.Context)
+	// Veto is asked, with the lock of the repository, before KillOld removes anything. nil: there is none.
+	Veto retention.Veto
 	// Targets opens the other copies. A full backup reads their blob lists if the repository does not have its own, so
 	// that it takes no damaged blob in place of a good one. nil: none.
 	Targets func() []backend.Place

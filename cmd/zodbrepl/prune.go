@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -42,7 +43,9 @@ removed, and why the others are kept.
 While a finding or a failed drill shows that the database is damaged, expired
 chains are kept, because they may have the last good copy. Repair the damage,
 or give up the damaged data with --ignore-damage, which also gives up the
-stale transactions that a promotion has left in the repository.
+stale transactions that a promotion has left in the repository. On the
+master, the expired files are first read in the other copies that have them,
+and restored there if they are damaged.
 
 The chain of a recovery point with a name (backup --name) is kept until
 --drop-name ends that name. The next shipment drops it on the targets, too.
@@ -73,8 +76,9 @@ type pruneOptions struct {
 	keepWithin, quarantineAge          optional
 	cutChains, orphans, ignoreStandbys bool
 	ignoreDamage                       bool
-	origin                             backend.Dir    // of the command that the prune follows; no flag sets it
+	origin                             site.Address   // of the command that the prune follows; no flag sets it
 	targets                            []site.Address // of that command
+	limit                              *time.Timer    // ends the daily prune of the targets; nil: none
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
@@ -125,6 +129,7 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	shown := o.dryRun || out.isShown() // else cron would mail it
 	tell, done := out.progress("verify")
 	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
+	p.Veto = o.veto(place, p, p.Log)
 	res, err := retention.Prune(ctx, place, p)
 	done()
 	if o.brief && errors.Is(err, retention.ErrMayNotDelete) { // prune-targets is one setting for all targets
@@ -160,7 +165,7 @@ func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
 		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local())}
 	p.IgnoreDamage, p.Data = o.ignoreDamage, o.db.Configured.Data
-	p.Origin = cmp.Or(o.origin, backend.Dir(o.db.Configured.Repository.Local()))
+	p.Origin = backend.Dir(cmp.Or(o.origin, o.db.Configured.Repository).Local())
 	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (retention.Keep{}) {
 		if p.Keep = o.keep; o.keepWithin.given {
 			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -37,7 +38,7 @@ type dailyPrune struct {
 // ofRepository is the daily prune of the repository after a backup.
 func (d dailyPrune) ofRepository(ctx context.Context) error {
 	log, own := d.out.logger(), d.after.db.Repository.AsPath()
-	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false) })
+	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, nil) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
 		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
@@ -53,8 +54,10 @@ func (d dailyPrune) ofRepository(ctx context.Context) error {
 
 // ofTargets is the daily prune of the targets that have everything. A failure is only logged: the shipment is done.
 func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetResult) {
-	limited, cancel := clock.Within(ctx, targetsLimit)
-	defer cancel()
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	limit := time.AfterFunc(targetsLimit, func() { cancel(fmt.Errorf("timed out after %s", targetsLimit)) })
+	defer limit.Stop()
 	log := d.out.logger()
 	for _, target := range d.after.db.Targets {
 		isDone := func(r transport.TargetResult) bool { return r.Target == target.String() && r.Error == "" }
@@ -62,7 +65,7 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 			continue
 		}
 		err := d.onceADay(ctx, target, func() error {
-			err := d.prune(limited, target, true)
+			err := d.prune(limited, target, limit)
 			if err != nil && limited.Err() != nil { // it counts as done, or no other target would get its turn
 				return context.Cause(limited)
 			}
@@ -83,7 +86,8 @@ func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
-func (d dailyPrune) prune(ctx context.Context, where site.Address, brief bool) error {
+// Only a target has a limit.
+func (d dailyPrune) prune(ctx context.Context, where site.Address, limit *time.Timer) error {
 	o, err := pruneOptionsFor(d.after, where)
 	if err != nil {
 		return err
@@ -92,7 +96,7 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, brief bool) e
 	d.audit.turn(limited)
 	cancel()
 	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
-	o.targets = d.after.db.Targets
-	o.brief, o.origin, out.stdout, out.json = brief, d.repo, io.Discard, false
+	o.targets, o.limit = d.after.db.Targets, limit
+	o.brief, o.origin, out.stdout, out.json = limit != nil, d.after.db.Repository, io.Discard, false
 	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
 }

@@ -140,6 +140,10 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		Version: version, Log: r.log,
 		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs, Told: new(sync.Once)},
 	}
+	if r.killOld {
+		own := r.paths().db.Repository
+		o.Veto = survivors{own: own, pruned: own, place: r.dir, to: transport.Options{Log: r.log}}.veto
+	}
 	if r.gzip {
 		o.Codec = "gzip"
 	}

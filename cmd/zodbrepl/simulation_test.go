@@ -37,6 +37,7 @@ func TestASiteSurvivesEachHarm(t *testing.T) { simulatedProduct(t).Table(t) }
 func TestASiteSurvivesAnyYear(t *testing.T) {
 	p, first := simulatedProduct(t), testkit.Seed(t)
 	for i := range cmp.Or(*siteYears, testkit.Size[uint64](2, 30)) {
+		p.Uneven = (first+i)%2 == 1
 		if !t.Run(fmt.Sprint(first+i), func(t *testing.T) { p.History(t, first+i) }) {
 			t.Logf("to replay: make years YEARS=1 TEST_SEED=%d", first+i)
 		}

@@ -19,6 +19,12 @@ import (
 // moment or of stale transactions, and one on which the newest recovery point depends. Nothing is removed while the
 // database is known to be damaged. The caller holds the lock of the repository.
 func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
+	return RemoveBeforeUnless(ctx, place, keep, log, nil)
+}
+
+// RemoveBeforeUnless is RemoveBefore with a veto, which may be nil.
+func RemoveBeforeUnless(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger,
+	veto Veto) error {
 	var before extent
 	var r removal
 	for n := range maxPlans {
@@ -31,6 +37,9 @@ func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Incr
 		planned := r.extent()
 		if r.log = log; before.confirms(planned) {
 			return r.run(ctx)
+		}
+		if objection, err := r.ask(ctx, veto); objection != nil || err != nil {
+			return err
 		}
 		before = planned
 	}

@@ -48,7 +48,8 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 		var more []finding.Finding
 		site.Repository = o.Origin
 		more, err = site.Find(ctx)
-		// A damaged copy may need the files of this one. Two damaged ones must not wait for each other for ever.
+		// A damaged copy may need the files of this one. Two damaged ones must not wait for each other for ever,
+		// so Options.Veto decides by the files.
 		if d.ofRepository {
 			more = slices.DeleteFunc(more, unrepaired.IsOfCopy)
 		}

@@ -38,6 +38,8 @@ type Options struct {
 	Origin backend.Dir
 	// KnownDamage are findings from other places, which retain chains too.
 	KnownDamage []finding.Finding
+	// Veto is asked before anything is removed, without the lock; not with DryRun or IgnoreDamage. nil: there is none.
+	Veto Veto
 	// DropNames are names of moments to drop first, or their ids. Without anything else to do, nothing is removed.
 	DropNames []string
 	DryRun    bool
@@ -111,6 +113,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		more, err = p.round(ctx, place)
 		res = before.with(res, p.batch)
 	}
+	res.retain(p.vetoed)
 	if f := p.damage.retains; f != nil && err == nil {
 		warnOfDamage(o.Log, place, *f)
 	}
@@ -167,29 +170,41 @@ func (p *prune) round(ctx context.Context, place backend.Place) (isNews bool, er
 // confirmedPlan plans until the chains that stay are verified, and the plan before confirms the last one. So the last
 // plan also has the leases, names and findings that were added during the verification.
 func (p *prune) confirmedPlan(ctx context.Context) error {
-	var before extent
+	var before, asked extent
 	for range maxPlans {
 		if err := p.plan(ctx); err != nil || p.DryRun || p.removal.empty() {
 			return err
 		}
 		planned := p.removal.extent()
 		isProven := slices.Equal(p.proven, p.newest()) && (p.provenRetained || !p.doubtsRetained())
-		if isProven && before.confirms(planned) {
+		isAsked := p.Veto == nil || p.IgnoreDamage || asked.confirms(planned)
+		if isProven && isAsked && before.confirms(planned) {
 			return nil
 		}
-		if before = planned; isProven {
-			continue
+		if before = planned; !isProven {
+			if err := p.prove(ctx); err != nil {
+				return err
+			}
 		}
-		p.unlock() // it takes long, and backups may continue the chain meanwhile
-		err := p.proveNewest(ctx)
-		if p.proven, p.provenRetained = p.newest(), p.doubtsRetained(); err == nil && p.provenRetained {
-			err = p.proveRetained(ctx)
-		}
-		if err != nil {
-			return err
+		if !isAsked {
+			p.unlock()
+			if objection, err := p.removal.ask(ctx, p.Veto); objection != nil || err != nil {
+				p.callOff()
+				return err
+			}
+			asked = planned
 		}
 	}
 	return p.removal.unconfirmed()
+}
+
+func (p *prune) prove(ctx context.Context) error {
+	p.unlock() // it takes long, and backups may continue the chain meanwhile
+	err := p.proveNewest(ctx)
+	if p.proven, p.provenRetained = p.newest(), p.doubtsRetained(); err == nil && p.provenRetained {
+		err = p.proveRetained(ctx)
+	}
+	return err
 }
 
 // lock takes the lock of the repository if it is on this host.
@@ -271,6 +286,7 @@ type prune struct {
 	abridged []abridged         // the oldest first
 	batch    []repository.Stamp // the old chains that this round holds whole
 	batched  []repository.Stamp // those of the rounds before
+	vetoed   []repository.Stamp // see callOff
 
 	provenRetained  bool                  // see proveRetained
 	quarantined     map[history.Name]bool // see findStale

@@ -15,3 +15,17 @@ func OneBlobATurn(t *testing.T) {
 	liveTurn = 0
 	t.Cleanup(func() { liveTurn = usual })
 }
+
+// NoExpiryDownload leaves Outlive no bytes for a copy that is not known to retain more.
+func NoExpiryDownload(t *testing.T) {
+	usual := expiryDownload
+	expiryDownload = 0
+	t.Cleanup(func() { expiryDownload = usual })
+}
+
+// NoExpiryTime leaves it no time.
+func NoExpiryTime(t *testing.T) {
+	usual := expiryTime
+	expiryTime = 0
+	t.Cleanup(func() { expiryTime = usual })
+}

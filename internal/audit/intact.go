@@ -104,24 +104,12 @@ func (r *run) read(ctx context.Context, b Budget) error {
 			}
 		}
 	}
-	check := func(ctx context.Context, f stop) error {
-		if _, isJudged := r.verdicts[f.Name]; f.err != nil || isJudged {
-			return f.err
-		}
-		return f.Check(ctx, r.Place)
-	}
-	reached, unread := round.Cursor, error(nil)
-	for f, err := range streams.Ahead(ctx, affordable, filesAtOnce, check) {
-		if err != nil && (f.err != nil || !heal.IsLost(err)) {
-			unread = err
-			break
-		} else if err != nil {
-			r.doubts[f.Name] = true
-		}
+	reached := round.Cursor
+	unread := r.checkEach(ctx, affordable, func(f stop) {
 		if reached, r.Files, r.Bytes = f.position, r.Files+1, r.Bytes+r.download(s, f.File); b.Progress != nil {
 			b.Progress(r.Bytes, max(r.Bytes, total))
 		}
-	}
+	})
 	if len(r.doubts) > known {
 		if s, err = r.settle(ctx); err != nil {
 			return err
@@ -139,6 +127,25 @@ func (r *run) read(ctx context.Context, b Budget) error {
 		}
 	}
 	r.IsComplete, r.IsWhole = !isCut, !isCut && isNew
+	return nil
+}
+
+// checkEach reads the files that have no verdict, and doubts the lost ones. It ends at one that cannot be read.
+func (r *run) checkEach(ctx context.Context, files iter.Seq[stop], passed func(stop)) error {
+	check := func(ctx context.Context, f stop) error {
+		if _, isJudged := r.verdicts[f.Name]; f.err != nil || isJudged {
+			return f.err
+		}
+		return f.Check(ctx, r.Place)
+	}
+	for f, err := range streams.Ahead(ctx, files, filesAtOnce, check) {
+		if err != nil && (f.err != nil || !heal.IsLost(err)) {
+			return err
+		} else if err != nil {
+			r.doubts[f.Name] = true
+		}
+		passed(f)
+	}
 	return nil
 }
 

@@ -58,16 +58,15 @@ func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 	check := func(src backend.Source) error { return f.Check(ctx, src) }
 	for _, src := range sources {
 		err := check(src)
-		if err == nil {
+		if r.failed(src, err); heal.IsLost(err) {
+			continue
+		} else if err == nil {
 			err = r.healer(src).Replace(ctx, f.Name, check)
-		} else {
-			r.failed(src, err)
 		}
 		if err == nil {
 			return check(r.Place)
-		} else if !heal.IsLost(err) {
-			obstacle = cmp.Or(obstacle, err)
 		}
+		obstacle = cmp.Or(obstacle, err)
 	}
 	return cmp.Or(obstacle, errNoCopy)
 }

@@ -16,6 +16,10 @@ func (p Product) History(t *testing.T, seed uint64) {
 			h.note("the bucket denies deletions")
 			h.policy = denyPruning
 		}
+		if p.Uneven {
+			h.longer = pick(h, directory, bucket)
+			h.note("%s retains more", h.longer)
+		}
 		h.install()
 		h.randomWork()
 		first := h.between(10*day, 170*day)

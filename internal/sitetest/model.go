@@ -91,6 +91,27 @@ func (s *site) observe() {
 			s.endClaims(func(o claim) bool { return o.Epoch == c.Previous.Epoch && o.Number > c.Previous.Number })
 		}
 	}
+	s.requireSources(was)
+}
+
+// requireSources fails if a file that the copy with the longer retention lacks has just left all the others. The
+// master's key cannot see a changed byte in every file.
+func (s *site) requireSources(was map[string]file) {
+	if s.longer == "" {
+		return
+	}
+	for _, n := range s.harmed(s.longer) {
+		isIn := func(files map[string]file) bool {
+			return slices.ContainsFunc(s.stores(), func(where string) bool {
+				f, ok := files[where+n.name]
+				return ok && f.plain == n.plain
+			})
+		}
+		isHidden := (injury{need: n, harm: s.harmOf(n)}).noticed() == byKeyHolder
+		if isIn(was) && !isIn(s.files) && !isHidden {
+			s.fail("last copy: %s is %s, and its source was removed", n.path(), s.harmOf(n))
+		}
+	}
 }
 
 // stock returns the payloads that some file has.
@@ -154,7 +175,7 @@ func (s *site) notePruned(where, first, last string) {
 			isPruned = first <= full && full <= last // no mark names an entry that was lost before
 		}
 		if isPruned && c.Content != nil {
-			if db := s.states[c.Content.EndHash]; db[len(db)-1].tid > tidAt(time.Now().Add(-keepWithin)) {
+			if db := s.states[c.Content.EndHash]; db[len(db)-1].tid > tidAt(time.Now().Add(-s.keeps(where))) {
 				s.fail("last copy: %s is pruned, although the policy retains it", where+c.name)
 			}
 		}

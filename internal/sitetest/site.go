@@ -19,14 +19,17 @@ import (
 
 // Product is what is tested.
 type Product struct {
-	Run   func(args []string) (code int, printed string) // runs a command line in this process
-	Cron  string                                         // the packaged cron file
-	Trace bool                                           // log the trace also without a failure
+	Run  func(args []string) (code int, printed string) // runs a command line in this process
+	Cron string                                         // the packaged cron file
+	// Uneven: in a History, one copy retains its backups for longer than the others.
+	Uneven bool
+	Trace  bool // log the trace also without a failure
 }
 
 const (
 	day        = 24 * time.Hour
 	keepWithin = 40 * day
+	keepLonger = 190 * day
 	lockLength = 200 * day // longer than any stretch of the schedule that is skipped
 
 	// The paths of the copies. Those of a host follow its name.
@@ -57,7 +60,7 @@ storages:
     repository: ROOT/HOST/repository
     from: ROOT/directory
     targets:
-      - ROOT/directory
+      - %s
       - %s
 `
 
@@ -74,6 +77,7 @@ type site struct {
 	decoded    map[string]*decoded
 	trace      []string
 
+	longer          string // the target with keepLonger
 	master, standby string
 	down            string // the target or the standby that has an outage
 	hasOrphans      bool   // a list or an entry was harmed, so a prune may have left blobs behind
@@ -114,7 +118,7 @@ func (s *site) install() {
 	var err error
 	s.identities, err = age.ParseIdentities(strings.NewReader(s.read("keys/recovery.key")))
 	s.must(err)
-	text := fmt.Sprintf(configuration, keepWithin/day, s.address(bucket, "writer.key"))
+	text := fmt.Sprintf(configuration, keepWithin/day, s.target(directory), s.target(bucket))
 	for _, host := range []string{s.master, s.standby} {
 		s.write(host+".yaml", strings.NewReplacer("ROOT", s.root, "HOST", host).Replace(text))
 		s.write(host+live+"blobs/.layout", "lawn")
@@ -126,6 +130,26 @@ func (s *site) install() {
 	s.write(s.master+live+"Data.fs", s.db.bytes())
 	s.commit(1, 2)
 	s.pass(time.Minute)
+}
+
+// target returns the line of a target in the configuration.
+func (s *site) target(where string) string {
+	address, policy := s.address(where, "writer.key"), fmt.Sprintf("keep-within=%dd", keepLonger/day)
+	switch {
+	case where != s.longer:
+		return address
+	case where == bucket:
+		return address + "&" + policy
+	}
+	return "file://" + address + "?" + policy
+}
+
+// keeps returns how long the policy of a copy retains a recovery point.
+func (s *site) keeps(where string) time.Duration {
+	if where == s.longer {
+		return keepLonger
+	}
+	return keepWithin
 }
 
 // address returns the path or URL of a repository or target.

@@ -57,6 +57,9 @@ func (a Address) String() string { return a.text }
 // Is reports whether both name one repository.
 func (a Address) Is(b Address) bool { return a.Name != "" && a.Name == b.Name }
 
+// LeadsTo is Is, also through a symbolic link.
+func (a Address) LeadsTo(b Address) bool { return a.Is(b) || IsSamePath(a.Dir, b.Dir) }
+
 // Local returns the directory if its files can be used directly, and "" for an encrypted or remote one.
 func (a Address) Local() string {
 	if a.Key != "" {

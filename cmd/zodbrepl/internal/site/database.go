@@ -68,7 +68,7 @@ func (s Settings) Addresses() []Address {
 
 // Has reports whether a repository is one of the Addresses, perhaps through a symbolic link.
 func (s Settings) Has(a Address) bool {
-	return slices.ContainsFunc(s.Addresses(), func(b Address) bool { return a.Is(b) || IsSamePath(a.Dir, b.Dir) })
+	return slices.ContainsFunc(s.Addresses(), a.LeadsTo)
 }
 
 // Examined returns the repository for a command that Examines. The setting "repository" of a standby is for the time
@@ -139,17 +139,28 @@ func Resolve(of Sources) (d Database, err error) {
 	return d, nil
 }
 
-// repaired returns the configured database that has the repository of a repair, if any. A path turns the configuration
-// off, but a repair needs every copy: after a change of roles, only a target may have the old chains.
+// Whole returns the configured database of the command's repository, if any, with the keys of its targets. A path
+// turns the configuration off, but a repair and a prune need every copy: only a target may have the old chains.
+func (d Database) Whole() (whole Settings) {
+	if d.of.Selected != nil {
+		whole = d.Configured
+		whole.Targets, _ = d.Shipped() // backup and check report the error
+		return whole
+	}
+	all, _ := d.all() // a command with paths needs no configuration
+	if i := slices.IndexFunc(all, func(s Settings) bool { return s.Has(d.Repository) && s.Targets != nil }); i >= 0 {
+		whole = all[i]
+		whole.Targets = convert(whole.Targets, func(a Address) Address { return all[i].keyed(a, all[i].Key) })
+	}
+	return whole
+}
+
+// repaired is Whole for a repair whose path has turned the configuration off.
 func (d Database) repaired() (none Settings) {
 	if d.of.Selected != nil || !d.of.Use.Has(Repairs) {
 		return none
 	}
-	all, _ := d.all() // a command with paths needs no configuration
-	if i := slices.IndexFunc(all, func(s Settings) bool { return s.Has(d.Repository) && s.Targets != nil }); i >= 0 {
-		return all[i]
-	}
-	return none
+	return d.Whole()
 }
 
 // state returns the zero State if there is no Data.fs.
@@ -194,6 +205,11 @@ func (d Database) Shipped() ([]Address, error) {
 	return ship.Targets, cmp.Or(of.TargetsError, err)
 }
 
+// ShippedFrom returns the targets to which this host has shipped a repository.
+func ShippedFrom(ctx context.Context, repo backend.Dir) []Address {
+	return ParseAll(hints.Targets(ctx, repo))
+}
+
 // OtherCopies returns the copies besides the repository of the command: the own repository, the targets, and the
 // repository that this node follows or has followed. Without a configuration, the targets are those that this host
 // has shipped to, if the repository responds within the limit.
@@ -203,14 +219,11 @@ func (d Database) OtherCopies(limit time.Duration) (copies []Address) {
 		all = append(all, targets...)
 	} else if dir := backend.Dir(d.Repository.Local()); d.of.Selected == nil && dir != "" {
 		shipped, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: limit},
-			func() ([]string, error) { return hints.Targets(context.Background(), dir), nil }, nil)
-		all = append(all, ParseAll(shipped)...)
+			func() ([]Address, error) { return ShippedFrom(context.Background(), dir), nil }, nil)
+		all = append(all, shipped...)
 	}
 	whole := d.repaired()
-	all = append(all, whole.Repository)
-	for _, a := range whole.Targets {
-		all = append(all, whole.keyed(a, whole.Key))
-	}
+	all = append(append(all, whole.Repository), whole.Targets...)
 	st, _ := Settings{Data: cmp.Or(d.Data, d.Configured.Data)}.state() // its disk may be the one that was lost
 	for _, a := range append(all, d.From, d.AsSource(d.Configured.From), Parse(st.Source)) {
 		if a.Name != "" && !a.Is(d.Repository) && !slices.ContainsFunc(copies, a.Is) {

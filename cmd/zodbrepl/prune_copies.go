@@ -1,0 +1,118 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/audit"
+	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
+	"zodbrepl/restore/node"
+	"zodbrepl/transport"
+)
+
+// survivors are the copies of a master's site, of which one is being pruned.
+type survivors struct {
+	own     site.Address
+	targets []site.Address // nil: those to which this host has shipped
+	to      transport.Options
+
+	pruned site.Address
+	place  backend.Source
+	longer []site.Address // the copies whose policy retains more
+}
+
+// veto is a retention.Veto.
+func (v survivors) veto(ctx context.Context, goes func(string) bool, last history.Name) error {
+	repo := backend.Dir(v.own.Local())
+	if v.targets == nil {
+		v.targets = site.ShippedFrom(ctx, repo)
+	}
+	all := append([]site.Address{v.own}, v.targets...)
+	if !slices.ContainsFunc(all, v.pruned.LeadsTo) {
+		return nil
+	}
+	s := openSite(repo, v.targets, v.to)
+	defer s.Close()
+	s.MayWrite = true
+	for i, c := range s.Copies {
+		e := audit.Expiry{From: v.place, Goes: goes, Last: last, IsRetained: slices.ContainsFunc(v.longer, all[i].Is)}
+		if all[i].LeadsTo(v.pruned) || !e.IsRetained && !answers(ctx, c) {
+			continue
+		}
+		if err := s.Outlive(ctx, c, e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func answers(ctx context.Context, c audit.Copy) bool {
+	if c.Err != nil {
+		return false
+	}
+	ctx, cancel := clock.Within(ctx, shortPatience)
+	defer cancel()
+	_, err := dirlimit.ListIfAny(ctx, c.Place, "pruned")
+	return err == nil
+}
+
+// veto returns the retention.Veto of the other copies. Only the master knows them, and may heal them.
+func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog.Logger) retention.Veto {
+	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
+		whole := o.db.Whole()
+		v := survivors{targets: o.targets, pruned: o.db.Repository, place: place}
+		if v.own = cmp.Or(o.origin, whole.Repository, v.pruned); len(v.targets) == 0 {
+			v.targets = whole.Targets
+		}
+		if repo := backend.Dir(v.own.Local()); repo == "" || v.own != o.origin && !backsUpInto(repo) {
+			return nil
+		}
+		if data := cmp.Or(p.Data, whole.Data); data != "" {
+			if st, _, _ := node.ReadState(data); st.Role == node.Standby {
+				return nil
+			}
+		}
+		if v.to, err = o.connect(log); err == nil {
+			err = checkTargets(v.targets)
+		}
+		if err != nil {
+			return err
+		}
+		for _, where := range append([]site.Address{v.own}, v.targets...) {
+			if other, err := o.keepOf(where); err != nil || retainsMore(other, p.Keep) {
+				v.longer = append(v.longer, where)
+			}
+		}
+		if o.limit != nil && o.limit.Stop() { // else a long chain would never go
+			defer o.limit.Reset(targetsLimit)
+		}
+		return v.veto(ctx, goes, last)
+	}
+}
+
+// keepOf returns the policy that the settings or its URL give a copy.
+func (o *pruneOptions) keepOf(where site.Address) (retention.Keep, error) {
+	other, err := pruneOptionsFor(&o.common, where)
+	if err != nil {
+		return retention.Keep{}, err
+	}
+	p, err := other.policy()
+	return p.Keep, err
+}
+
+// retainsMore reports whether a policy may select a recovery point that a prune by another one removes.
+func retainsMore(k, than retention.Keep) bool {
+	more := func(a, b int) bool { return b >= 0 && (a < 0 || a > b) }
+	now := time.Now()
+	return than != retention.Keep{} && (k.Within.Before(now).Before(than.Within.Before(now)) ||
+		more(k.Last, than.Last) || more(k.Hourly, than.Hourly) || more(k.Daily, than.Daily) ||
+		more(k.Weekly, than.Weekly) || more(k.Monthly, than.Monthly) || more(k.Yearly, than.Yearly))
+}
