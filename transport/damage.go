@@ -3,6 +3,7 @@ package transport
 import (
 	"cmp"
 	"context"
+	"strconv"
 	"time"
 
 	"zodbrepl/incremental/finding"
@@ -30,12 +31,15 @@ func (s *shipment) knownDamage(ctx context.Context) error {
 	return nil
 }
 
-// forwarded is the key under which the hint has what forwardDamage has recorded.
-const forwarded = "forwarded damage"
+// The keys under which the hint has what forwardDamage has recorded.
+const (
+	forwarded       = "forwarded damage"
+	forwardedCopies = "forwarded damage of copies"
+)
 
-// forwardDamage records in the target whether the database is known to be damaged, for a prune on another host. Like a
-// name, that must arrive before the full backup that lets a chain expire. The target is asked only after a change, or
-// if the hint is lost. A failure does not hold back the increments.
+// forwardDamage records in the target whether the database or another copy is known to be damaged, for a prune on
+// another host. Like a name, that must arrive before the full backup that lets a chain expire. The target is asked
+// only after a change, or if the hint is lost. A failure does not hold back the increments.
 func (s *shipment) forwardDamage(ctx context.Context) {
 	if s.isForwarded {
 		return
@@ -56,6 +60,16 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 	}
 	if err == nil {
 		s.hint.SetReason(forwarded, string(summary))
+	}
+	kind := unrepaired.Elsewhere(found, s.target)
+	state := ""
+	if kind != "" {
+		state = strconv.Itoa(head.Epoch)
+	}
+	if err == nil && (!isKnown || s.hint.Told[forwardedCopies] != state) {
+		if err = unrepaired.ForwardElsewhere(ctx, s.target, head.Epoch, kind); err == nil {
+			s.hint.SetReason(forwardedCopies, state)
+		}
 	}
 	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
 		"prune on another host may remove the last good copy", "target", s.where)

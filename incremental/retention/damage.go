@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
@@ -53,6 +54,9 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 		if d.ofRepository {
 			more = slices.DeleteFunc(more, unrepaired.IsOfCopy)
 		}
+		found = slices.DeleteFunc(found, func(f finding.Finding) bool { // the master has the records themselves
+			return f.Kind == unrepaired.DamagedElsewhere && f.Epoch == hints.Own(ctx, o.Origin).Log.Head.Epoch
+		})
 		found = append(found, more...)
 	}
 	if err != nil {

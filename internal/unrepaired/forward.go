@@ -2,6 +2,7 @@ package unrepaired
 
 import (
 	"context"
+	"path"
 	"slices"
 
 	"zodbrepl/incremental/backend"
@@ -22,7 +23,7 @@ func IsForwarded(f finding.Finding) bool {
 func Summary(found []finding.Finding) (kind finding.Kind) {
 	for _, f := range found {
 		switch f.Kind {
-		case finding.DamagedRepository, DamagedTarget, finding.AbandonedTransactions:
+		case finding.DamagedRepository, DamagedTarget, DamagedElsewhere, finding.AbandonedTransactions:
 		case finding.DanglingReferences:
 			kind = f.Kind
 		default:
@@ -51,4 +52,20 @@ func Forward(ctx context.Context, target backend.Place, of finding.Master, summa
 		}
 	}
 	return err
+}
+
+// Elsewhere returns DamagedElsewhere if the results of Site.Find show a damaged copy besides a target, or else "".
+func Elsewhere(found []finding.Finding, target backend.Source) finding.Kind {
+	for _, f := range found {
+		if f.Kind == DamagedElsewhere || IsOfCopy(f) && f.Subject != subjectOf(target) {
+			return DamagedElsewhere
+		}
+	}
+	return ""
+}
+
+// ForwardElsewhere replaces the result of Elsewhere that is stored in a target.
+func ForwardElsewhere(ctx context.Context, target backend.Place, epoch int, kind finding.Kind) error {
+	r := report{Kind: kind, Subject: "the master's repository or another target", Epoch: epoch}
+	return r.store(ctx, target, path.Join(findingsDir, "source"+reportExt))
 }

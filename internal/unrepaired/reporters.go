@@ -47,13 +47,15 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 		return false, errors.Join(unread, ctx.Err())
 	}
 	found = withoutEchoes(found, epoch)
-	r := summarize("the target "+target.String(), found)
+	r := summarize(subjectOf(target), found)
 	if r.Epoch = epoch; r.Kind != finding.DamagedObjects && (unread != nil || slices.ContainsFunc(found, IsOfCopy)) {
 		r.Kind = DamagedTarget
 	}
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
 }
+
+func subjectOf(target backend.Source) string { return "the target " + target.String() }
 
 // Ask returns what a target knows of damage now, as far as it can be read. It adds to the report of Collect, which may
 // be some minutes old, and does not replace it.
@@ -72,7 +74,7 @@ func Ask(ctx context.Context, target backend.Source) []finding.Finding {
 // other roles. That would keep itself alive.
 func withoutEchoes(found []finding.Finding, epoch int) []finding.Finding {
 	return slices.DeleteFunc(found, func(f finding.Finding) bool {
-		return IsForwarded(f) || f.Epoch != 0 && f.Epoch != epoch || f.Kind == seeData
+		return IsForwarded(f) || f.Epoch != 0 && f.Epoch != epoch || f.Kind == seeData || f.Kind == DamagedElsewhere
 	})
 }
 

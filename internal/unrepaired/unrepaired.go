@@ -28,6 +28,9 @@ const FailedDrill finding.Kind = "failed-drill"
 // DamagedTarget is the kind for a target that may need the files of the repository for its repair.
 const DamagedTarget finding.Kind = "damaged-target"
 
+// DamagedElsewhere is the kind that tells a target of another copy that may need its files. It ends with its epoch.
+const DamagedElsewhere finding.Kind = "damaged-elsewhere"
+
 // IsOfCopy reports whether a finding is about the files of a repository or a target, and not about the database.
 func IsOfCopy(f finding.Finding) bool {
 	return f.Kind == finding.DamagedRepository || f.Kind == DamagedTarget
@@ -52,7 +55,9 @@ func (s Site) Find(ctx context.Context) ([]finding.Finding, error) {
 		record := finding.Open(ctx, data, nil)
 		all, err = append(all, record.All()...), cmp.Or(err, record.Err())
 	}
-	all = slices.DeleteFunc(all, func(f finding.Finding) bool { return f.Kind == seeData || needsNoOldBackup(f) })
+	all = slices.DeleteFunc(all, func(f finding.Finding) bool {
+		return f.Kind == seeData || needsNoOldBackup(f) || f.Kind == DamagedElsewhere && f.Epoch < master.Epoch
+	})
 	return all, err
 }
 
