@@ -6,15 +6,19 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/repair"
 )
@@ -34,7 +38,7 @@ repair reads it from an older chain, from --from or from a target.
 Without -f, repair replaces the damaged or missing files of the repository by
 those of --from and of the targets, and then verifies the repository. With a
 configuration it repairs Data.fs, and also the repository if that is known to
-be damaged, or if Data.fs needs nothing.
+be damaged, or if Data.fs needs nothing. --from may be a blob directory.
 
 Everything that repair writes is verified by its hash, so it can be killed
 and run again. It lists the damage that it cannot repair, changes nothing
@@ -92,6 +96,9 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		if o.from != "" {
 			r.From, r.Others = sources[1], sources[2:]
 		}
+		if dir := o.db.From.Dir; isBlobDirectory(ctx, dir) {
+			r.From = heal.BlobDirectory(dir)
+		}
 		return repair.Repository(ctx, r)
 	}
 	var res repair.Result
@@ -135,6 +142,13 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		return err
 	}
 	return cmp.Or(err, out.report(res, func(w io.Writer) { printRepair(w, res) }))
+}
+
+func isBlobDirectory(ctx context.Context, dir string) bool {
+	return dir != "" && timeout.Do(ctx, briefly(dir), func() error {
+		_, err := os.Stat(filepath.Join(dir, filestorage.BlobLayoutFile))
+		return err
+	}) == nil && !hasBackups(ctx, backend.Dir(dir))
 }
 
 // withRecoveryKey returns the same repair from an encrypted target, with the key that decrypts everything.

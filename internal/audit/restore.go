@@ -4,15 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"io/fs"
 	"path"
 	"slices"
 
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -53,7 +48,7 @@ func (r *run) healer(from backend.Source) *heal.Run {
 func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 	sources := slices.Collect(r.sources)
 	if isBlob(f) && r.Blobs != "" {
-		sources = append([]backend.Source{liveBlobs(r.Blobs)}, sources...)
+		sources = append([]backend.Source{heal.BlobDirectory(r.Blobs)}, sources...)
 	}
 	check := func(src backend.Source) error { return f.Check(ctx, src) }
 	for _, src := range sources {
@@ -168,28 +163,4 @@ func (s *survey) entriesInDoubt(recorded history.Ref) map[history.Name]bool {
 		return nil
 	}
 	return entries
-}
-
-// liveBlobs is a blob directory of ZODB, with the names that its blobs have in a repository.
-type liveBlobs string
-
-func (l liveBlobs) String() string { return "the blob directory " + string(l) }
-
-// List implements backend.Source.
-func (liveBlobs) List(context.Context, string) ([]fs.DirEntry, error) {
-	return nil, errors.ErrUnsupported
-}
-
-// Open implements backend.Source.
-func (l liveBlobs) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	var oid, tid uint64
-	if _, err := fmt.Sscanf(path.Base(name), "%x.%x", &oid, &tid); err != nil {
-		return nil, err
-	}
-	tree, err := blob.OpenDirectory(string(l))
-	if err != nil {
-		return nil, err
-	}
-	defer tree.Close()
-	return tree.OpenBlob(ctx, blob.ID{OID: filestorage.OID(oid), TID: filestorage.TID(tid)})
 }

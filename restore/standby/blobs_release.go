@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
@@ -55,8 +56,7 @@ func (s *follower) release(ctx context.Context, list iter.Seq2[blob.Blob, error]
 	if ctx.Err() != nil {
 		return nil, false, ctx.Err()
 	} else if why != nil {
-		s.logger.Warn("keeping blobs that the master's pack has removed: the repository may have no good copy",
-			"data", s.data, "blobs", len(needed), "err", why, "next", fault.Run("verify", "-r", s.src).Step())
+		s.reportNeeded(ctx, len(needed), why)
 	}
 	for b := range blob.Without(blob.Each(unmatched), blob.Each(needed)) {
 		if err := tree.Remove(b.ID); err != nil {
@@ -65,6 +65,19 @@ func (s *follower) release(ctx context.Context, list iter.Seq2[blob.Blob, error]
 	}
 	s.logger.Info("removed the blobs that the master's pack has removed", "data", s.data, "blobs", seen-len(needed))
 	return needed, isDone, nil
+}
+
+// reportNeeded warns of the blobs that stay, and records wrong bytes for check. A missing file is left to the audit:
+// a prune may just have removed it.
+func (s *follower) reportNeeded(ctx context.Context, blobs int, why error) {
+	next := fault.Stepf("%s\nif no other copy has the blob, on the standby: %s", fault.Run("verify", "-r", s.src),
+		fault.Run("repair", "-r", s.src, "--from", s.state.Blobs.Directory))
+	s.logger.Warn("keeping blobs that the master's pack has removed: the repository may have no good copy",
+		"data", s.data, "blobs", blobs, "err", why, "next", next)
+	if errors.Is(why, fault.Corrupt) {
+		finding.Open(ctx, "", s.src).Keep(ctx, s.logger, finding.New(finding.DamagedRepository, finding.Thorough,
+			s.src.String(), fault.New(nil, "").Because(why).Remedy("%s", next)))
+	}
 }
 
 // remaining yields the blobs of a list that no earlier turn has removed. It stores an error of the list in failure.

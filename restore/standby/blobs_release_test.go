@@ -18,6 +18,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -92,7 +93,12 @@ func TestAPackedBlobStaysWhileTheRepositoryNeedsIt(t *testing.T) {
 					replaceFile(t, entries[1], []byte("damaged"))
 				}
 				for range 2 {
-					require.Contains(t, s.nextDay(), "zodbrepl verify")
+					require.Regexp(t, "zodbrepl verify.*zodbrepl repair .*--from", s.nextDay())
+					record := finding.Open(t.Context(), "", s.Shipped)
+					if contents[harm] != nil {
+						require.Len(t, record.All(), 1, "check must know")
+					}
+					require.NoError(t, record.Clear(t.Context(), finding.DamagedRepository, finding.Thorough))
 					require.Equal(t, good, restoretest.Read(t, s.blobFile(5001, s.old)))
 					require.NoFileExists(t, s.blobFile(5002, s.old))
 				}
