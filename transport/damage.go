@@ -111,7 +111,7 @@ func (s *shipment) noteEmptied(ctx context.Context) {
 	s.hadBackups = false
 	of := evidence.Of{Repository: s.Repository, Copy: s.target.String()}
 	now, err := clock.Now()
-	if err = cmp.Or(err, of.Forget(ctx)); err == nil && s.AfterBackup {
+	if err = cmp.Or(err, of.Forget(ctx, s.Anew)); err == nil && s.AfterBackup {
 		_, err = of.AddHealing(ctx, evidence.Healing{At: now.UTC(), WasEmpty: true}, now)
 	}
 	if err != nil {

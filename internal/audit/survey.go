@@ -31,7 +31,8 @@ type survey struct {
 	altered          []heal.File            // see checkEnds
 	reaches          map[history.Name]reach // see findVanished
 	vanished         []history.Name
-	lists            []blobs // of all chains
+	postponed        []history.Name // have vanished with the whole copy, which may be a mount point
+	lists            []blobs        // of all chains
 	newest           part
 	disputed         map[blob.ID]bool // see blobs
 }

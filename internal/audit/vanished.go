@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -52,6 +53,10 @@ func (s *survey) findVanished(ctx context.Context) {
 		default:
 			s.reaches[full], s.vanished = was, append(s.vanished, full)
 		}
+	}
+	wasEmpty := func(h evidence.Healing) bool { return h.WasEmpty }
+	if len(s.vanished) > 0 && slices.ContainsFunc(s.memos.Healings(ctx, time.Time{}), wasEmpty) {
+		s.vanished, s.postponed = nil, s.vanished
 	}
 	if !maps.Equal(s.reaches, known) {
 		s.saveReaches(ctx)
@@ -106,6 +111,11 @@ func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (ob
 		if err == nil {
 			entries, err = missingEntries(ctx, c.Place, last, zeros, s.Past.Listing)
 		}
+		if err == nil && len(entries) > 0 {
+			var later []history.Record
+			later, err = s.laterDeltas(ctx, c.Place, last)
+			entries = slices.Insert(entries, 1, later...)
+		}
 		if err != nil {
 			if !heal.IsLost(err) {
 				obstacle = cmp.Or(obstacle, err)
@@ -121,6 +131,26 @@ func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (ob
 		return nil
 	}
 	return cmp.Or(obstacle, errNoCopy)
+}
+
+// laterDeltas returns the missing entries with which another copy continues a chain. No round has seen them.
+func (s *survey) laterDeltas(ctx context.Context, src backend.Source, last history.Ref) (later []history.Record,
+	_ error) {
+	for {
+		next := last.Name.Next()
+		if next.Compare(s.Past.Head.Name) >= 0 || !s.Past.Timeline.Has(next) || s.Past.Listing.Removed(next) {
+			return later, nil
+		}
+		e, err := repository.ReadLog(src).Read(ctx, next)
+		if heal.IsLost(err) || err == nil && (e.Kind != history.Delta || e.Previous == nil || *e.Previous != last) {
+			return later, nil
+		} else if err != nil {
+			return nil, err
+		}
+		if last = e.Ref(); s.size(next.Path()) == absent {
+			later = append(later, e)
+		}
+	}
 }
 
 // missingEntries reads a chain in another copy, from its last entry back, and returns the entries that the listing
