@@ -70,6 +70,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a standby waits for the repair of its target":    600838,
 		"each backup of a packed blob is damaged":         700070,
 		"a source is healed after the copy that needs it": 700112,
+		"the end of a chain loses its entry and its data": 900350,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

@@ -237,11 +237,24 @@ func (r *Run) missingEntry(ctx context.Context, listing history.Listing,
 			return history.Record{}, err
 		}
 		isInChain := slices.ContainsFunc(listing.Entries, func(n history.Name) bool { return n.Next() == ref.Name })
-		if err != nil || other.Number > 0 && !r.hasData(ctx, other) && (!isInChain || other.Kind.Increment()) {
+		if err != nil || other.Number > 0 && !r.hasData(ctx, other) &&
+			(!isInChain || other.Kind.Increment() && !r.hasRemains(ctx, other)) {
 			return history.Record{}, nil
 		}
 	}
 	return r.vouchedEntry(ctx, ref)
+}
+
+// hasRemains reports whether the repository has a file that an entry names, in whatever state.
+func (r *Run) hasRemains(ctx context.Context, entry history.Record) bool {
+	inc, err := repository.IncrementOf(entry)
+	if err != nil {
+		return false
+	}
+	files, _ := r.Place.List(ctx, "") // the loss is reported all the same
+	return slices.ContainsFunc(files, func(f fs.DirEntry) bool {
+		return f.Name() == inc.File || entry.Data.Blobs != nil && f.Name() == entry.Data.Blobs.File
+	})
 }
 
 // hasData reports whether the repository has the increment that an entry names, with its hashes.
