@@ -93,6 +93,7 @@ func (p Product) newSite(t *testing.T) *site {
 		decoded: map[string]*decoded{}, model: newModel()}
 	s.must(err)
 	t.Cleanup(func() { os.RemoveAll(root) })
+	t.Setenv("ZODBREPL_SCRATCH", t.TempDir()) // drill -r would share the default with other test processes
 	s.readSchedule()
 	return s
 }
