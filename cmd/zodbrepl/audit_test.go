@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -326,31 +325,6 @@ func TestRepairAsksEachCopyForTheLostEndOfAChain(t *testing.T) {
 	require.NoError(t, errors.Join(os.Remove("repo"+end), os.Remove("second"+end)))
 	s.run(0, "repair")
 	require.FileExists(t, "repo"+end)
-}
-
-func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
-	for _, refill := range []string{"backup", "ship"} {
-		t.Run(refill, func(t *testing.T) {
-			s := newOffsite(t, "directory")
-			s.configure("targets: ['WRITE']\nkeep-last: 1")
-			for i, line := range []string{"backup", "backup", "backup --full"} {
-				s.upload(filestorage.OID(2+i), "more")
-				s.run(0, line)
-			}
-			want := s.stored("fsz$")
-			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
-			if s.run(0, refill); refill == "backup" {
-				record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
-				require.Len(t, s.stored("fsz$"), 1, "it may be a mount point")
-				require.NotNil(t, record)
-				require.NoError(t, os.Remove(record[1]))
-			}
-			require.Contains(t, s.run(0, "prune -v"), " all ")
-			require.Equal(t, want, s.stored("fsz$"))
-			s.run(0, "verify")
-			s.run(0, "check")
-		})
-	}
 }
 
 func TestABlobDirectoryRepairsATarget(t *testing.T) {

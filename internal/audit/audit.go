@@ -81,6 +81,7 @@ type run struct {
 	now    time.Time
 	// isSuspected: a shipment has met damage, perhaps in a file of the right size.
 	isSuspected bool
+	isSurveyed  bool
 
 	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were
 	// read.
@@ -121,7 +122,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		errors.Is(err, ErrUnused) {
 		return r.Result
 	}
-	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.vanished, r.unlocked)
+	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.reportPostponed(ctx), r.vanished, r.unlocked)
 	crashpoint.At(ctx, "turn taken")
 	rec := &r.record
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {

@@ -109,7 +109,7 @@ func (r *run) needsAny(ctx context.Context, s *survey, e Expiry) (bool, error) {
 	}
 	isOfLog := func(p repository.Problem) bool { return p.File == history.Dir || isEntry(p.File) }
 	if r.vanished != nil || r.obstacle != nil && slices.ContainsFunc(s.problems, isOfLog) {
-		return true, nil // its log does not tell what it needs
+		return true, nil // its log does not show what it needs
 	}
 	for f := range s.stops(ctx, "") {
 		if f.err != nil {

@@ -2,16 +2,21 @@ package audit_test
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/audit"
@@ -28,10 +33,11 @@ func newExpiringSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) prune(ctx context.Context, isRetained bool) (retention.Result, error) {
-	return retention.Prune(ctx, s.Repo, retention.Options{Keep: retention.Keep{Last: 1}, Local: s.Repo,
+func prune(ctx context.Context, s audit.Site, isRetained bool) (retention.Result, error) {
+	return retention.Prune(ctx, s.Repository, retention.Options{Keep: retention.Keep{Last: 1}, Local: s.Repository,
 		Log: s.Log, Veto: func(ctx context.Context, goes func(string) bool, last history.Name) error {
-			return s.Outlive(ctx, s.target, audit.Expiry{From: s.Repo, Goes: goes, Last: last, IsRetained: isRetained})
+			return s.Outlive(ctx, s.Copies[1],
+				audit.Expiry{From: s.Repository, Goes: goes, Last: last, IsRetained: isRetained})
 		}})
 }
 
@@ -39,7 +45,7 @@ func (s *site) prune(ctx context.Context, isRetained bool) (retention.Result, er
 func (s *site) prunes(isRetained bool) bool {
 	s.t.Helper()
 	before := s.files(s.own, needed)
-	res, err := s.prune(s.t.Context(), isRetained)
+	res, err := prune(s.t.Context(), s.Site, isRetained)
 	require.NoError(s.t, err)
 	if res.Chains[0].Removed > 0 {
 		require.Len(s.t, s.files(s.own, `\.fsz$`), 1)
@@ -116,7 +122,7 @@ func TestAPruneThatStopsWhileItHealsHasRemovedNothing(t *testing.T) {
 				stop()
 			}
 		})
-		_, err := s.prune(ctx, false)
+		_, err := prune(ctx, s.Site, false)
 		require.ErrorIs(t, err, context.Canceled, point)
 		require.Equal(t, own, s.files(s.own, needed+"|^pruned"))
 		if point == "file kept" { // the replacement may have been completed
@@ -125,4 +131,30 @@ func TestAPruneThatStopsWhileItHealsHasRemovedNothing(t *testing.T) {
 	}
 	require.True(t, s.prunes(false))
 	require.Equal(t, want, s.files(s.target, needed))
+}
+
+func TestAPruneThatIsKilledWhileItHealsHasRemovedNothing(t *testing.T) {
+	if args := strings.Split(os.Getenv("KILLED_PRUNE"), "\n"); len(args) == 3 {
+		repo, target := backend.Dir(args[0]), audit.Copy{Place: backend.Dir(args[1])}
+		s := audit.Site{Repository: repo, Copies: []audit.Copy{{Place: repo, IsOwn: true}, target}, MayWrite: true,
+			Log: slog.Default()}
+		_, err := prune(crashpoint.With(t.Context(), func(at string) {
+			if at == args[2] {
+				_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+			}
+		}), s, true)
+		t.Fatal("not killed", err)
+	}
+	for _, point := range []string{"file copied", "file kept", "file replaced"} {
+		s := newExpiringSite(t)
+		own, want := s.files(s.own, needed+"|^pruned"), s.files(s.target, needed)
+		s.harm(s.first(s.target, `\.fsz$`), "changed")
+		child := exec.Command(os.Args[0], "-test.run", t.Name())
+		child.Env = append(os.Environ(), fmt.Sprintf("KILLED_PRUNE=%s\n%s\n%s", s.Repo, s.Shipped, point))
+		out, err := child.CombinedOutput()
+		require.EqualError(t, err, "signal: killed", string(out))
+		require.Equal(t, own, s.files(s.own, needed+"|^pruned"))
+		require.True(t, s.prunes(true))
+		require.Equal(t, want, s.files(s.target, needed))
+	}
 }

@@ -39,6 +39,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			r.restored(name)
 		}
 	}
+	r.isSurveyed = true
 	for round := range maxSurveys {
 		var needed []heal.File
 		doubts, healed := len(r.doubts), r.Healed
@@ -74,7 +75,9 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.problem = nil; len(s.problems) > 0 {
 				r.problem = s.problems[0]
 			}
-			r.vanished = r.unrestored(s)
+			if r.vanished = r.unrestored(s); len(s.postponed) > 0 {
+				r.record.Round.AwaitsChains = true
+			}
 			return s, nil
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
+	"zodbrepl/internal/unrepaired"
 )
 
 // reach is how far a chain of the copy went when this host last saw it. A chain that vanishes with its entries leaves
@@ -61,6 +62,30 @@ func (s *survey) findVanished(ctx context.Context) {
 	if !maps.Equal(s.reaches, known) {
 		s.saveReaches(ctx)
 	}
+}
+
+// noteChains remembers the chains between two rounds: one that has just ended could vanish before the next.
+func (r *run) noteChains(ctx context.Context) {
+	if r.isSurveyed || r.Failure != nil {
+		return
+	}
+	lock, err := r.of.Lock(ctx, string(r.depth))
+	if err != nil {
+		return
+	}
+	defer lock.Close()
+	if r.mustBeMounted(ctx) == nil {
+		_, _ = r.survey(ctx, func(*survey, heal.File) {}) // the next round reports what is wrong
+	}
+}
+
+// reportPostponed makes the prunes of all hosts wait for an emptied target, until a whole round has restored it.
+func (r *run) reportPostponed(ctx context.Context) error {
+	awaits := r.record.Round.AwaitsChains
+	if r.IsOwn || !awaits && !r.IsComplete {
+		return nil
+	}
+	return unrepaired.ReportEmptied(ctx, r.Repository, r.Place, r.of.ID(), awaits)
 }
 
 func (s *survey) saveReaches(ctx context.Context) {

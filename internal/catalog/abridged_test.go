@@ -403,3 +403,30 @@ func TestKnownDamageInAnAbridgedChainHoldsBackAPruneOnlyIfItStays(t *testing.T) 
 		require.Equal(t, stays, err == nil, damaged)
 	}
 }
+
+func TestAVetoOfALaterBatchKeepsItAndTheRest(t *testing.T) {
+	v := restoretest.NewVault(t)
+	chains(v, rand.New(rand.NewPCG(1, 1)), 5, 3, false)
+	incs, asked := v.Increments(), 0
+	o := retention.Options{Keep: retention.Keep{Last: 1}, Now: v.Now}
+	o.Veto = func(context.Context, func(string) bool, history.Name) error {
+		if asked++; asked == 2 {
+			return os.ErrNotExist
+		}
+		return nil
+	}
+	defer func(usual int) { catalog.Recent = usual }(catalog.Recent)
+	catalog.Recent = 0
+	res, err := retention.Prune(t.Context(), v.Repo, o)
+	require.NoError(t, err)
+	require.Equal(t, 2, asked)
+	removed, saved := 0, 0
+	for _, c := range res.Chains {
+		if removed += c.Removed; slices.Contains(c.Reasons, "another copy") {
+			saved++
+		}
+	}
+	require.Positive(t, removed)
+	require.Greater(t, saved, 1)
+	require.Len(t, v.Increments(), len(incs)-removed)
+}

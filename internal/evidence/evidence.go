@@ -63,6 +63,8 @@ type Round struct {
 	Cursor    string    `json:"cursor,omitempty"` // the last position that was examined
 	HasFault  bool      `json:"found_fault,omitempty"`
 	IsPartial bool      `json:"is_partial,omitempty"`
+	// AwaitsChains: the copy was emptied, and this round has not restored its older chains.
+	AwaitsChains bool `json:"awaits_chains,omitempty"`
 }
 
 // Healing is a day on which files of a copy were put back.
@@ -105,9 +107,14 @@ func (o Of) File(ext string) string {
 	if o.dir != "" {
 		return o.dir + "/" + ext
 	}
+	return Dir + "/" + o.ID() + "." + ext
+}
+
+// ID stands for this host's audit of the copy in a file name.
+func (o Of) ID() string {
 	host, _ := nodename.Get() // without a name no backup runs
 	id := sha256.Sum256([]byte(host + "\n" + identity(o.Copy)))
-	return fmt.Sprintf("%s/audit-%x.%s", Dir, id[:8], ext)
+	return fmt.Sprintf("audit-%x", id[:8])
 }
 
 // identity is the same for a copy with whichever key, account and lock.

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -53,6 +54,16 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	}
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
+}
+
+// ReportEmptied stores in a repository whether a target still lacks the chains that it had before it was emptied. The
+// target itself has no record of them. id names the writer and the target in a file name.
+func ReportEmptied(ctx context.Context, repo backend.Dir, target backend.Source, id string, lacks bool) error {
+	r := report{Subject: subjectOf(target)}
+	if lacks {
+		r.Kind, r.Epoch = DamagedTarget, hints.Own(ctx, repo).Log.Head.Epoch
+	}
+	return r.store(ctx, repo, path.Join(findingsDir, id+reportExt))
 }
 
 func subjectOf(target backend.Source) string { return "the target " + target.String() }

@@ -28,7 +28,7 @@ const FailedDrill finding.Kind = "failed-drill"
 // DamagedTarget is the kind for a target that may need the files of the repository for its repair.
 const DamagedTarget finding.Kind = "damaged-target"
 
-// DamagedElsewhere is the kind that tells a target of another copy that may need its files. It ends with its epoch.
+// DamagedElsewhere is the kind in a target for another copy that may need its files. It ends with its epoch.
 const DamagedElsewhere finding.Kind = "damaged-elsewhere"
 
 // IsOfCopy reports whether a finding is about the files of a repository or a target, and not about the database.

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/retention"
+)
+
+func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
+	for _, refill := range []string{"backup", "ship"} {
+		t.Run(refill, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			require.NoError(t, os.Mkdir("share", 0o750))
+			s.configure("targets: ['WRITE', share]\nkeep-last: 1")
+			for i, line := range []string{"backup", "backup", "backup --full"} {
+				s.upload(filestorage.OID(2+i), "more")
+				s.run(0, line)
+			}
+			want := s.stored("fsz$")
+			onAnotherHost := func() string {
+				defer t.Setenv("ZODBREPL_CONFIG", os.Getenv("ZODBREPL_CONFIG"))
+				s.run(0, "backup")
+				t.Setenv("ZODBREPL_CONFIG", "")
+				return s.run(0, "prune -v -r share --keep-last 1")
+			}
+			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
+			if s.run(0, refill); refill == "backup" {
+				require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
+				require.Contains(t, s.run(0, "prune -v"), "unrepaired damaged-target")
+				require.Len(t, s.stored("fsz$"), 1, "it may be a mount point")
+
+				reports, _ := filepath.Glob("repo/findings/*.damage") // as if the audit had been killed
+				require.NoError(t, os.Rename(reports[0], "aside"))
+				record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
+				require.NotNil(t, record)
+				require.Contains(t, s.run(0, "status"), record[0])
+				require.NoError(t, errors.Join(os.Rename("aside", reports[0]), os.Remove(record[1])))
+				require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
+				s.run(0, "verify")
+			}
+			require.Equal(t, want, s.stored("fsz$"))
+			require.Contains(t, s.run(0, "prune -v"), " all ")
+			require.Contains(t, onAnotherHost(), " all ")
+			s.run(0, "verify")
+			s.run(0, "check")
+		})
+	}
+}
+
+func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
+	for _, loser := range []string{"repo", "target"} {
+		t.Run(loser, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			s.configure("targets: ['WRITE']\nkeep-last: 1")
+			for i := range filestorage.OID(3) {
+				s.upload(2+i, "more")
+				s.run(0, "backup --full")
+			}
+			dir, prune := s.dir, "prune"
+			if loser == "repo" {
+				dir, prune = "repo", "prune -r WRITE --keep-last 1"
+			}
+			s.run(0, "backup --full")
+			fulls, _ := filepath.Glob(dir + "/*.fsz")
+			lost := fulls[2]
+			files, _ := filepath.Glob(lost[:len(lost)-len("fsz")] + "*")
+			entries, _ := filepath.Glob(dir + "/log/*")
+			for _, name := range append(files, entries[len(entries)-2]) {
+				require.NoError(t, os.Remove(name))
+			}
+			require.Contains(t, s.run(0, prune), "were restored")
+			require.FileExists(t, lost)
+			s.run(0, "verify")
+		})
+	}
+}
+
+// onWrite calls a function for each write.
+type onWrite func()
+
+func (f onWrite) Write(b []byte) (int, error) { f(); return len(b), nil }
+
+func TestTheLimitOfADailyPrunePausesWhileAnotherCopyHeals(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	s.damage("fsz$", func(b []byte) []byte { return b[1:] })
+	own := site.Parse(site.Absolute("repo"))
+	o, warnings := &pruneOptions{origin: own, limit: time.NewTimer(time.Hour)}, 0
+	o.db.Repository = own
+	log := slog.New(slog.NewTextHandler(onWrite(func() {
+		warnings++
+		require.False(t, o.limit.Stop())
+	}), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	veto := o.veto(backend.Dir("repo"), retention.Options{}, log)
+	require.NoError(t, veto(t.Context(), func(string) bool { return true }, history.Name{}))
+	require.Equal(t, 1, warnings)
+	require.True(t, o.limit.Stop())
+}
