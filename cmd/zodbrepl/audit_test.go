@@ -327,6 +327,15 @@ func TestRepairAsksEachCopyForTheLostEndOfAChain(t *testing.T) {
 	require.FileExists(t, "repo"+end)
 }
 
+func TestAFurtherCopyRepairsTheConfiguredRepository(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("")
+	s.run(0, "backup")
+	require.NoError(t, errors.Join(os.CopyFS("spare", os.DirFS(s.blobs)), os.RemoveAll("repo/blobs")))
+	require.Contains(t, s.run(0, "repair --from spare"), "restored blobs/")
+	s.run(0, "verify")
+}
+
 func TestABlobDirectoryRepairsATarget(t *testing.T) {
 	for _, kind := range []string{"directory", "encrypted bucket"} {
 		t.Run(kind, func(t *testing.T) {

@@ -110,7 +110,7 @@ func (v *values) configure() (several []config.Storage, err error) {
 		return nil, err
 	}
 	o := v.options.shared()
-	if o.storage == "" && slices.ContainsFunc([]string{"data", "repository", "from"}, v.isSet) {
+	if o.storage == "" && v.saysWhere() {
 		return nil, v.setWithoutFile()
 	}
 	file := &configFile{path: cmp.Or(o.config, defaultConfig)}
@@ -128,6 +128,13 @@ func (v *values) configure() (several []config.Storage, err error) {
 		return nil, ambiguous(file.path, selected, "\nto recover all of them, create a directory, and give it with -o")
 	}
 	return nil, ambiguous(file.path, selected, "")
+}
+
+// saysWhere reports whether the options name the place to work on. The --from of a repair is only a further source.
+func (v *values) saysWhere() bool {
+	_, isInEnvironment := environmentDatabase()
+	return v.isSet("data") || v.isSet("repository") ||
+		v.isSet("from") && (isInEnvironment || !v.command.use.Has(site.Repairs))
 }
 
 // ambiguous returns the refusal of a command for one database that has found several.

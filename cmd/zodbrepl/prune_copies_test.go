@@ -45,7 +45,7 @@ func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
 				require.NoError(t, os.Rename(reports[0], "aside"))
 				record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
 				require.NotNil(t, record)
-				require.Contains(t, s.run(0, "status"), record[0])
+				require.Regexp(t, regexp.QuoteMeta(record[0])+`\n.*zodbrepl verify`, s.run(0, "status"))
 				require.NoError(t, errors.Join(os.Rename("aside", reports[0]), os.Remove(record[1])))
 				require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
 				s.run(0, "verify")

@@ -104,7 +104,7 @@ func (r *Run) File(ctx context.Context, name string, check func(backend.Source) 
 func WithoutCopy(where, name string) fault.Step {
 	if strings.HasPrefix(name, "blobs/") { // a full backup copies no blob that the repository has
 		return fault.Stepf("copy it again from the master's blob directory: %s\n"+
-			"if a pack has removed it there, give the blob directory of a standby to repair with --from",
+			"if it is gone or damaged there, give the blob directory of a standby to repair with --from",
 			fault.Run("backup", "--deep", "--blobs", "DIR"))
 	}
 	return fault.Stepf("make a new full backup on the master, unless there is a later one: %s\n"+

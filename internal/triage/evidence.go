@@ -13,6 +13,12 @@ func RepeatedDamage(record string) Kind {
 		"then clear this warning: rm %s", fault.Quote(record)))
 }
 
+// Emptied is the kind of a target that a backup has found empty. record is as for RepeatedDamage.
+func Emptied(record string) Kind {
+	return kind(Warning, fault.Stepf("mount its file system, or find out what has emptied it; then clear this "+
+		"warning: rm %s\nthen restore its older backups: %s", fault.Quote(record), fault.Run("verify")))
+}
+
 // Unlocked is the kind of a file whose object lock, as read from the bucket, is missing or about to end.
 var Unlocked = kind(Warning, fault.Text("give the master's shipments the same lock=, and check that they run\n"+
 	"if they have it, remove hints/locks-* from the master's repository: the next shipment then locks all files"))

@@ -110,8 +110,13 @@ func hasLeft(ctx context.Context, src backend.Source, node string) bool {
 }
 
 func (r report) finding(file string) finding.Finding {
-	f := finding.New(r.Kind, finding.Broad, r.Subject, fault.New(nil, "%s has a record of damage, or one that cannot "+
-		"be read: see zodbrepl status there; if that copy is no longer in use, remove %s", r.Subject, file))
+	problem := "has a record of damage, or one that cannot be read: see zodbrepl status there"
+	if r.Kind == DamagedTarget || r.Kind == DamagedElsewhere {
+		problem = "was damaged, incomplete or unreadable at the last look: on the master, see zodbrepl status, and " +
+			"then run verify and ship"
+	}
+	f := finding.New(r.Kind, finding.Broad, r.Subject,
+		fault.New(nil, "%s %s; if that copy is no longer in use, remove %s", r.Subject, problem, file))
 	f.Found, f.Epoch = r.Found, r.Epoch
 	return f
 }

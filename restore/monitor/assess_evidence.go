@@ -21,7 +21,7 @@ func (a *assessment) assessEvidence(c Copy) {
 		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where, "%s has lost backups of the chain %s that no prune "+
 			"has removed, and no other copy has them", c.Where, e.healings[i].Lost)
 	} else if i >= 0 {
-		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where, "%s was empty at %s, and was filled again: it is not "+
+		a.Add(triage.Emptied(e.healingsPath), c.Where, "%s was empty at %s, and was filled again: it is not "+
 			"mounted, or has lost its older backups", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
 	} else if n := len(e.healings); n > 1 {
 		last := e.healings[n-1]

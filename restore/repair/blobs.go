@@ -172,7 +172,8 @@ func (r *dataRepair) restoreBlobs(ctx context.Context, tree *blob.Tree, bad []bl
 	for _, b := range bad {
 		r.res.leave(fault.New(nil, "%s is missing or damaged, and so is its backup", tree.Path(b.ID)).
 			Because(why[b.ID]).
-			Remedy("if a further copy of the repository has the blob, give that with --from"))
+			Remedy("if a further copy of the repository has the blob, give that with --from\n" +
+				"if a standby has it, repair the repository first, with that blob directory as --from and without -f"))
 	}
 	return nil
 }
