@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
@@ -172,6 +173,11 @@ func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry
 		}
 		crashpoint.At(ctx, "begun")
 		at.begin = nil
+	} else if e.Kind == history.Full {
+		own := evidence.Of{Repository: r.Repository, Copy: r.Repository.String()}
+		if err := own.NoteChain(ctx, r.dir.History, at.head); err != nil && ctx.Err() == nil {
+			r.Log.Warn("cannot record a chain for the audit", "repository", r.Repository, "err", err)
+		}
 	}
 	e.Adopted = at.moved || r.Claim && e.Data.Empty()
 	if e.Kind == history.Delta {

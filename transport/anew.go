@@ -60,7 +60,7 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	if err := backend.ProveExclusive(ctx, s.target); err != nil {
 		return err
 	}
-	s.Anew, s.hint.Log, s.before = false, history.Hint{}, history.Ref{}
+	s.Anew, s.isBegunAnew, s.hint.Log, s.before = false, true, history.Hint{}, history.Ref{}
 	s.hint.EarlierBlobs, s.hint.Names, s.namesSent = "", "", false
 	dir, err := s.quarantineDir(ctx)
 	if err != nil {

@@ -1,15 +1,12 @@
 package transport
 
 import (
-	"cmp"
 	"context"
 	"strconv"
 	"time"
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/unrepaired"
 )
@@ -99,26 +96,5 @@ func (s *shipment) collectDamage(ctx context.Context, id string) {
 	if !isDamaged && err == nil && s.hint.Told[forwarded] != "" { // it may have come from this target
 		s.isForwarded = false
 		s.forwardDamage(ctx)
-	}
-}
-
-// noteEmptied reports a target that had backups, and is about to be filled like a new one. If no person has asked for
-// this shipment, check warns until one has looked.
-func (s *shipment) noteEmptied(ctx context.Context) {
-	if !s.hadBackups {
-		return
-	}
-	s.hadBackups = false
-	of := evidence.Of{Repository: s.Repository, Copy: s.target.String()}
-	now, err := clock.Now()
-	if err = cmp.Or(err, of.Forget(ctx, s.Anew)); err == nil && s.AfterBackup {
-		_, err = of.AddHealing(ctx, evidence.Healing{At: now.UTC(), WasEmpty: true}, now)
-	}
-	if err != nil {
-		s.Log.Warn("cannot record that a target is begun anew", "target", s.where, "err", err)
-	}
-	if !s.Anew && !s.All {
-		s.Log.Warn("the target had backups, and is empty now: it gets the newest chain", "target", s.where,
-			"next", "if a file system belongs there, mount it")
 	}
 }

@@ -181,11 +181,16 @@ func (c creation) failed() bool { return len(c.rest) > 0 }
 func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
 	s.created = inBackground(func() creation {
 		for i, r := range batch {
+			if r.Kind == history.Full {
+				s.noteChain(ctx)
+			}
 			there, won, err := s.create(ctx, r)
 			if err != nil || !won {
 				return creation{err, there, batch[i:]}
 			}
-			s.hint.Log = s.hint.Log.After(r)
+			if s.hint.Log = s.hint.Log.After(r); r.Kind == history.Full {
+				s.noteChain(ctx)
+			}
 			if r.Data != nil {
 				s.dat.add(r)
 				s.res.Increments = append(s.res.Increments, r.Data.File)

@@ -63,6 +63,7 @@ type shipment struct {
 
 	isForwarded bool // see forwardDamage
 	hadBackups  bool // see noteEmptied
+	isBegunAnew bool // by this run, which has used up Anew
 }
 
 // ship locks the target against other runs of this host, and remembers what it learned.

@@ -117,6 +117,7 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	if s.before == (history.Ref{}) {
 		s.before = head
 		if v.Origin.Head == history.Same && head != s.sent {
+			s.noteChain(ctx)
 			err = s.recallDat(ctx)
 		}
 	}

@@ -13,8 +13,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
-	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/evidence"
@@ -42,7 +40,6 @@ type auditor struct {
 
 	// endings has the last outcome of the work on each copy: "" is the repository.
 	endings sync.Map
-	gotFull sync.Map // the copies that have got a full backup since their last turn
 }
 
 // ending is how a backup or a shipment has ended.
@@ -68,8 +65,7 @@ func endingOf(err error) ending {
 
 // backedUp notes how a backup has ended. While backups fail, the copies matter most, so they are audited without a
 // shipment, unless this host is not the one to work there now.
-func (a *auditor) backedUp(file string, err error) {
-	a.stored("", file)
+func (a *auditor) backedUp(err error) {
 	o := endingOf(err)
 	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
 	o.isOpen = !slices.ContainsFunc(others, func(kind error) bool { return errors.Is(err, kind) })
@@ -84,22 +80,12 @@ func (a *auditor) backedUp(file string, err error) {
 func (a *auditor) shipped(results []transport.TargetResult, err error) {
 	failures := joined(cmp.Or(joined(err)...))
 	for _, r := range results {
-		a.stored(r.Target, r.Increments...)
 		o := endingOf(nil)
 		if r.Error != "" { // the errors of the targets are joined in their order
 			o, failures = endingOf(failures[0]), failures[1:]
 		}
 		if a.endings.Store(r.Target, o); o.isOpen {
 			a.endings.CompareAndSwap("", endingOf(nil), o)
-		}
-	}
-}
-
-// stored notes the new data files of a copy.
-func (a *auditor) stored(where string, files ...string) {
-	for _, name := range files {
-		if f, ok := repository.ParseFileName(name); ok && f.Kind == history.Full {
-			a.gotFull.Store(where, true)
 		}
 	}
 }
@@ -120,9 +106,7 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 	for i, where := range append([]site.Address{{}}, a.targets...) {
 		known, _ := a.endings.Load(where.String())
 		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || backsUpInto(a.repo)) {
-			occasion := audit.Occasion{Suspicion: o.suspicion, Retries: a.retries}
-			_, occasion.GotFull = a.gotFull.LoadAndDelete(where.String())
-			res := s.Turn(ctx, s.Copies[i], occasion)
+			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
 			hasHealed = hasHealed || res.Healed > 0
 		}
 	}

@@ -233,7 +233,7 @@ func asPromoted(st node.State, c transport.ContinueOptions) transport.ContinueOp
 // increment makes one increment, which the targets can take.
 func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (res incremental.BackupResult,
 	err error) {
-	defer func() { b.audit.backedUp(res.File, err) }()
+	defer func() { b.audit.backedUp(err) }()
 	site := b.site
 	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
 	if err := b.db.RefuseTarget(ctx); err != nil {

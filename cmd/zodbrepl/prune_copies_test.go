@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/evidence"
 )
 
 func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
@@ -64,6 +65,12 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 		t.Run(loser, func(t *testing.T) {
 			s := newOffsite(t, "directory")
 			s.configure("targets: ['WRITE']\nkeep-last: 1")
+			var busy []*backend.Lock
+			for _, where := range []string{site.Absolute("repo"), s.dir} {
+				lock, err := evidence.Of{Repository: "repo", Copy: where}.Lock(t.Context(), string(evidence.Present))
+				require.NoError(t, err)
+				busy = append(busy, lock)
+			}
 			for i := range filestorage.OID(3) {
 				s.upload(2+i, "more")
 				s.run(0, "backup --full")
@@ -73,6 +80,9 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 				dir, prune = "repo", "prune -r WRITE --keep-last 1"
 			}
 			s.run(0, "backup --full")
+			for _, lock := range busy {
+				lock.Close()
+			}
 			fulls, _ := filepath.Glob(dir + "/*.fsz")
 			lost := fulls[2]
 			files, _ := filepath.Glob(lost[:len(lost)-len("fsz")] + "*")
@@ -107,4 +117,18 @@ func TestTheLimitOfADailyPrunePausesWhileAnotherCopyHeals(t *testing.T) {
 	require.NoError(t, veto(t.Context(), func(string) bool { return true }, history.Name{}))
 	require.Equal(t, 1, warnings)
 	require.True(t, o.limit.Stop())
+}
+
+func TestATargetThatIsBegunAnewMissesNoChain(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']")
+	for _, line := range []string{"backup", "backup --full", "backup --full", "prune --keep-last 1"} {
+		s.run(0, line)
+	}
+	s.damage("/log/.*3$", func(b []byte) []byte { return b[1:] })
+	out := s.run(0, "ship --anew")
+	require.Contains(t, out, "is in quarantine")
+	require.NotRegexp(t, "mount it|have vanished", out)
+	s.run(0, "verify")
+	s.run(0, "check")
 }

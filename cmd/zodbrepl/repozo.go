@@ -167,7 +167,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		return err
 	}
 	a := &auditor{repo: r.dir, data: r.file, blobs: r.blobs, to: transport.Options{Log: r.log}}
-	a.backedUp(res.File, nil)
+	a.backedUp(nil)
 	defer a.turn(ctx)
 	switch {
 	case damaged != nil:

@@ -119,7 +119,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	}
 	a := &auditor{repo: repo, targets: o.db.Targets, blobs: hints.LastBlobLook(ctx, repo).Directory, to: to,
 		retries: true}
-	a.backedUp("", nil)
+	a.backedUp(nil)
 	a.shipped(results, err)
 	defer a.turn(ctx)
 	err = cmp.Or(err, out.quietly(results, func(w io.Writer) { printShip(w, results) }))

@@ -81,7 +81,6 @@ type run struct {
 	now    time.Time
 	// isSuspected: a shipment has met damage, perhaps in a file of the right size.
 	isSuspected bool
-	isSurveyed  bool
 
 	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were
 	// read.

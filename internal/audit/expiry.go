@@ -53,7 +53,7 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
 			Remedy("correct that, then on the master: %s", ship)
 	case err != nil:
 		r.Log.Info("a copy was not examined before a prune", "repository", r.Place, "err", err)
-	case slices.ContainsFunc(last.postponed, func(full history.Name) bool { return e.Goes(full.Path()) }):
+	case slices.ContainsFunc(last.postponed, func(was evidence.Reach) bool { return e.Goes(was.Chain.Path()) }):
 		return fault.New(nil, "%s was empty, and has only the newest backups again", r.Place).
 			Remedy("if a file system belongs there, mount it; then let the next audit restore the others: rm %s",
 				fault.Quote(r.of.HealingsPath()))

@@ -40,7 +40,6 @@ type Occasion struct {
 	Suspicion string // identifies a failure that damage in the copy may have caused; each begins one round
 	Retries   bool   // a failed turn is repeated at once
 	IsAsked   bool   // a whole round is wanted now
-	GotFull   bool   // the copy has just got a full backup
 }
 
 // Turn takes the share of the daily round that is due by the clock. If none is, it reads only the record. The first
@@ -48,9 +47,6 @@ type Occasion struct {
 func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	r := s.newRun(ctx, c, evidence.Present)
 	r.isSuspected = o.Suspicion != ""
-	if o.GotFull {
-		defer r.noteChains(ctx)
-	}
 	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion
 	if !isEarly && !r.isDue(o) {
 		return Result{}

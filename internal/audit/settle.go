@@ -39,7 +39,6 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			r.restored(name)
 		}
 	}
-	r.isSurveyed = true
 	for round := range maxSurveys {
 		var needed []heal.File
 		doubts, healed := len(r.doubts), r.Healed

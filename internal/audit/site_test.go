@@ -36,13 +36,18 @@ type site struct {
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{Pair: restoretest.NewPair(t), t: t}
+	s := restoretest.NewPair(t)
 	s.StepBlobs(901)
 	s.StepBlobs(902)
 	s.StepBlobs(903)
 	s.Step(2, restoretest.AsFull, s.BackingUpBlobs)
 	s.StepBlobs(904)
 	s.StepBlobs(1020)
+	return siteOf(t, s)
+}
+
+func siteOf(t *testing.T, p *restoretest.Pair) *site {
+	s := &site{Pair: p, t: t}
 	s.counted = &counted{Place: s.Shipped}
 	s.own, s.target = audit.Copy{Place: s.Repo, Dir: string(s.Repo), IsOwn: true}, audit.Copy{Place: s.counted}
 	s.Site = audit.Site{Repository: s.Repo, Copies: []audit.Copy{s.own, s.target}, MayWrite: true,

@@ -27,12 +27,11 @@ type survey struct {
 	*catalog.Catalog // nil: the log cannot be read
 	memos            memos
 	problems         []repository.Problem
-	troubled         []repository.Stamp     // the chains that have some of them
-	altered          []heal.File            // see checkEnds
-	reaches          map[history.Name]reach // see findVanished
-	vanished         []history.Name
-	postponed        []history.Name // have vanished with the whole copy, which may be a mount point
-	lists            []blobs        // of all chains
+	troubled         []repository.Stamp // the chains that have some of them
+	altered          []heal.File        // see checkEnds
+	vanished         []evidence.Reach   // see findVanished
+	postponed        []evidence.Reach   // have vanished with the whole copy, which may be a mount point
+	lists            []blobs            // of all chains
 	newest           part
 	disputed         map[blob.ID]bool // see blobs
 }
@@ -96,7 +95,9 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Gap, "missing, although this host has published it")})
 	}
-	s.findVanished(ctx)
+	if err := s.findVanished(ctx); err != nil {
+		return nil, err
+	}
 	s.memos.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"slices"
 	"time"
 
@@ -18,65 +17,42 @@ import (
 	"zodbrepl/internal/unrepaired"
 )
 
-// reach is how far a chain of the copy went when this host last saw it. A chain that vanishes with its entries leaves
-// no trace in the copy, which may begin at any full backup.
-type reach struct {
-	Zero, Last history.Ref // Zero begins the epoch of Last: a copy that was begun anew has another
-	Stamp      repository.Stamp
-}
-
-// findVanished compares the chains, by the entries of their full backups, with those of earlier rounds.
-func (s *survey) findVanished(ctx context.Context) {
-	known, listing := map[history.Name]reach{}, s.Past.Listing
-	_ = load(ctx, s.memos.Repository, s.memos.File(evidence.ChainsExt), &known)
-	zeros := map[int]history.Ref{}
+// findVanished compares the chains with those that the copy is known to have had, and notes how far they reach now.
+func (s *survey) findVanished(ctx context.Context) error {
+	known, unread := s.memos.Reaches(ctx)
+	zeros, listing := map[int]history.Ref{}, s.Past.Listing
 	all, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
 	for _, e := range all {
 		zeros[e.Epoch] = e.Ref()
 	}
-	s.reaches = map[history.Name]reach{}
-	for _, chain := range repository.ByChain(s.Past.Increments) {
-		last := chain[len(chain)-1].Entry
-		if !slices.Contains(s.troubled, chain[0].Stamp) && !s.isKilled(chain) && s.size(last.Name.Path()) != absent {
-			s.reaches[last.Data.Chain] = reach{zeros[last.Epoch], last.Ref(), chain[0].Stamp}
-		}
-	}
-	for _, full := range slices.SortedFunc(maps.Keys(known), history.Name.Compare) {
-		was := known[full]
+	var reaches []evidence.Reach
+	for _, was := range known {
 		zero, hasZero := zeros[was.Last.Epoch]
 		isOfOther := hasZero && (zero != was.Zero || !s.Past.Timeline.Has(was.Last.Name))
 		isThere := s.size(was.Last.Path()) != absent
 		switch {
-		case listing.Removed(full), listing.Removed(was.Last.Name):
+		case listing.Removed(was.Chain), listing.Removed(was.Last.Name):
 		case was.Last.Compare(s.Past.Head.Name) > 0, len(s.problems) > 0 && (isThere || isOfOther || !hasZero):
-			s.reaches[full] = was // mendLog or the next shipment comes first
+			reaches = append(reaches, was) // mendLog or the next shipment comes first
 		case isThere, isOfOther:
 		default:
-			s.reaches[full], s.vanished = was, append(s.vanished, full)
+			reaches, s.vanished = append(reaches, was), append(s.vanished, was)
+		}
+	}
+	for _, chain := range repository.ByChain(s.Past.Increments) {
+		last, stamp := chain[len(chain)-1].Entry, chain[0].Stamp
+		is := evidence.Reach{Chain: last.Data.Chain, Last: last.Ref(), Zero: zeros[last.Epoch], Stamp: stamp}
+		isKept := slices.ContainsFunc(reaches, func(was evidence.Reach) bool { return was.Chain == is.Chain })
+		if !isKept && !slices.Contains(s.troubled, stamp) && !s.isKilled(chain) && s.size(is.Last.Path()) != absent {
+			reaches = append(reaches, is)
 		}
 	}
 	wasEmpty := func(h evidence.Healing) bool { return h.WasEmpty }
 	if len(s.vanished) > 0 && slices.ContainsFunc(s.memos.Healings(ctx, time.Time{}), wasEmpty) {
 		s.vanished, s.postponed = nil, s.vanished
 	}
-	if !maps.Equal(s.reaches, known) {
-		s.saveReaches(ctx)
-	}
-}
-
-// noteChains remembers the chains between two rounds: one that has just ended could vanish before the next.
-func (r *run) noteChains(ctx context.Context) {
-	if r.isSurveyed || r.Failure != nil {
-		return
-	}
-	lock, err := r.of.Lock(ctx, string(r.depth))
-	if err != nil {
-		return
-	}
-	defer lock.Close()
-	if r.mustBeMounted(ctx) == nil {
-		_, _ = r.survey(ctx, func(*survey, heal.File) {}) // the next round reports what is wrong
-	}
+	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
+	return unread
 }
 
 // reportPostponed makes the prunes of all hosts wait for an emptied target, until a whole round has restored it.
@@ -88,15 +64,10 @@ func (r *run) reportPostponed(ctx context.Context) error {
 	return unrepaired.ReportEmptied(ctx, r.Repository, r.Place, r.of.ID(), awaits)
 }
 
-func (s *survey) saveReaches(ctx context.Context) {
-	_ = save(ctx, s.memos.Repository, s.memos.File(evidence.ChainsExt), s.reaches)
-}
-
 // restoreChains puts back the entries of the vanished chains; the next survey misses their files. A chain that no copy
 // has is recorded as lost before it is forgotten.
 func (r *run) restoreChains(ctx context.Context, s *survey) {
-	s.vanished = slices.DeleteFunc(s.vanished, func(full history.Name) bool {
-		was := s.reaches[full]
+	s.vanished = slices.DeleteFunc(s.vanished, func(was evidence.Reach) bool {
 		_, err := repository.ReadLog(r.Place).Read(ctx, was.Last.Name) // the listing may be old
 		if errors.Is(err, fs.ErrNotExist) {
 			err = r.restoreChain(ctx, was.Last, s)
@@ -108,8 +79,7 @@ func (r *run) restoreChains(ctx context.Context, s *survey) {
 				"next", findCause)
 			_, err = r.of.AddHealing(ctx, evidence.Healing{At: r.now, Lost: string(was.Stamp)}, r.now)
 			if err == nil {
-				delete(s.reaches, full)
-				s.saveReaches(ctx)
+				err = r.of.ReplaceReaches(ctx, []evidence.Reach{was}, nil)
 			}
 		}
 		r.hinder(err)
@@ -221,6 +191,6 @@ func (r *run) unrestored(s *survey) error {
 		return nil
 	}
 	return fault.New(fault.Gap, "backups of the chain %s have vanished, and were not restored: %s",
-		s.reaches[s.vanished[0]].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries")))).
+		s.vanished[0].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries")))).
 		Remedy("correct that, then on the master: %s", fault.Run("ship"))
 }

@@ -145,20 +145,13 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 	return o.write(ctx, string(d), r)
 }
 
-// Forget removes the evidence of a copy that is empty again. Unless it was begun anew, it still misses its chains.
-func (o Of) Forget(ctx context.Context, isAnew bool) error {
-	names := []string{o.File(string(Present)), o.File(string(Intact)), o.File(EndsExt)}
-	if isAnew {
-		names = append(names, o.File(ChainsExt))
-	}
-	return o.Repository.Remove(ctx, names...)
+// Forget removes the evidence of a copy that is empty again. It still misses its chains.
+func (o Of) Forget(ctx context.Context) error {
+	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(EndsExt))
 }
 
-// The extensions of the files in which the audit keeps the hashes of some entries, and the chains that it has seen.
-const (
-	EndsExt   = "ends"
-	ChainsExt = "chains"
-)
+// EndsExt is the extension of the file in which the audit keeps the hashes of some entries.
+const EndsExt = "ends"
 
 const healedExt = "healed"
 

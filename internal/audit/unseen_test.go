@@ -1,0 +1,178 @@
+package audit_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/audit"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/restore/restoretest"
+	"zodbrepl/transport"
+)
+
+func shipment(repo, target backend.Dir) transport.ShipOptions {
+	return transport.ShipOptions{Repository: repo, Targets: []string{string(target)},
+		Log: slog.New(slog.DiscardHandler)}
+}
+
+func (s *site) ship() {
+	_, err := transport.Ship(s.t.Context(), shipment(s.Repo, s.Shipped))
+	require.NoError(s.t, err)
+}
+
+func (s *site) emptyTarget() {
+	require.NoError(s.t, errors.Join(os.RemoveAll(string(s.Shipped)), os.Mkdir(string(s.Shipped), 0o750)))
+}
+
+// TestKilledChild is the process of site.kills.
+func TestKilledChild(t *testing.T) {
+	args := strings.Split(os.Getenv("KILLED_CHILD"), "\n")
+	if len(args) == 1 {
+		t.Skip("not a child")
+	}
+	var points atomic.Int64
+	ctx := crashpoint.With(context.Background(), func(string) {
+		if strconv.FormatInt(points.Add(1), 10) == args[1] {
+			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+		}
+	})
+	repo, target := backend.Dir(args[2]), backend.Dir(args[3])
+	now, err := time.Parse(time.RFC3339, os.Getenv("ZODBREPL_NOW"))
+	switch args[0] {
+	case "backup":
+		_, err = incremental.Backup(ctx, incremental.BackupOptions{Repository: repo, Data: args[4], Full: true,
+			Now: func() time.Time { return now }})
+	case "ship":
+		_, err = transport.Ship(ctx, shipment(repo, target))
+	case "audit":
+		s := audit.Site{Repository: repo, Copies: []audit.Copy{{Place: repo, IsOwn: true}, {Place: target}},
+			MayWrite: true, Log: slog.Default()}
+		err = s.Turn(ctx, s.Copies[1], audit.Occasion{}).Failure
+	}
+	require.NoError(t, err)
+}
+
+// kills does some work in a process that is killed at its nth crash point, and reports whether it had so many.
+func (s *site) kills(work string, nth int) bool {
+	s.wait(time.Minute)
+	child := exec.Command(os.Args[0], "-test.run", "TestKilledChild")
+	child.Env = append(os.Environ(),
+		fmt.Sprintf("KILLED_CHILD=%s\n%d\n%s\n%s\n%s", work, nth, s.Repo, s.Shipped, s.G.Path()))
+	out, err := child.CombinedOutput()
+	if err != nil || nth == 1 {
+		require.EqualError(s.t, err, "signal: killed", string(out))
+	}
+	return err != nil
+}
+
+// newUnseenSite has a chain of three entries that no round has seen.
+func newUnseenSite(t *testing.T) *site {
+	s := siteOf(t, restoretest.NewPair(t))
+	for range 3 {
+		s.Grow(1)
+		s.Backup()
+	}
+	s.ship()
+	return s
+}
+
+func TestAChainIsMissedWhereverItsWriterWasKilled(t *testing.T) {
+	for i, work := range []string{"backup", "ship"} {
+		for nth, isKilled := 1, true; isKilled; nth++ {
+			s := newUnseenSite(t)
+			if work == "ship" {
+				s.Backup(restoretest.AsFull)
+			}
+			isKilled = s.kills(work, nth)
+			s.Backup(restoretest.AsFull)
+			s.Backup(restoretest.AsFull)
+			s.ship()
+			c := s.Copies[i]
+			good := s.files(c, needed)
+			s.harm(s.first(c, `\.dat$`), "removed")
+			s.vanish(c, 3, 4) // the end of one chain, and all of the next
+			require.NoError(t, s.nextDay(c).Damage)
+			require.Equal(t, good, s.files(c, needed), "%s %d", work, nth)
+		}
+	}
+}
+
+func TestAnEmptiedTargetMissesTheChainThatNoFullHasEnded(t *testing.T) {
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		s := newUnseenSite(t)
+		s.Backup(restoretest.AsFull)
+		isKilled = s.kills("ship", nth)
+		s.Grow(1)
+		s.Backup()
+		s.ship()
+		s.emptyTarget()
+		s.Backup(restoretest.AsFull)
+		s.ship()
+		require.NoError(t, s.nextDay(s.target).Damage)
+		require.Equal(t, s.files(s.own, needed), s.files(s.target, `^log/.*\d$|fsz$`), nth)
+	}
+}
+
+func TestTheOldChainsOfAnEmptiedTargetOutliveAKilledAudit(t *testing.T) {
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		s := newUnseenSite(t)
+		s.emptyTarget()
+		s.Backup(restoretest.AsFull)
+		o := shipment(s.Repo, s.Shipped)
+		o.AfterBackup = true
+		_, err := transport.Ship(t.Context(), o)
+		require.NoError(t, err)
+		s.Step(1)
+		isKilled = s.kills("audit", nth)
+		good := s.files(s.own, needed)
+		_, err = prune(t.Context(), s.Site, false)
+		require.NoError(t, err)
+		require.Equal(t, good, s.files(s.own, needed), nth)
+		s.turn(s.target)
+		require.Len(t, s.files(s.own, `^findings/audit-.*damage$`), 1, "for the prunes of other hosts")
+	}
+}
+
+func TestANewTargetMissesNoChain(t *testing.T) {
+	s := siteOf(t, restoretest.NewPair(t))
+	s.Backup()
+	s.Backup(restoretest.AsFull)
+	s.ship()
+	require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(s.target))
+	require.Len(t, s.files(s.target, `fsz$`), 1)
+}
+
+func TestEachChainOfACopyHasOneRecord(t *testing.T) {
+	s := newUnseenSite(t)
+	s.Backup(restoretest.AsFull)
+	s.ship()
+	const records = `^hints/.*reach-`
+	require.Len(t, s.files(s.own, records), 3)
+	s.turn(s.own)
+	good := s.files(s.own, records)
+	for name := range good {
+		s.harm(filepath.Join(string(s.Repo), name), "changed")
+	}
+	for _, c := range s.Copies {
+		require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(c))
+	}
+	require.Equal(t, good, s.files(s.own, records))
+	require.True(t, s.prunes(true))
+	s.nextDay(s.own)
+	require.Len(t, s.files(s.own, records), 3)
+}
