@@ -176,3 +176,14 @@ func TestEachChainOfACopyHasOneRecord(t *testing.T) {
 	s.nextDay(s.own)
 	require.Len(t, s.files(s.own, records), 3)
 }
+
+func TestAChainIsNotedAlthoughTheStartOfItsEpochIsLost(t *testing.T) {
+	s := newUnseenSite(t)
+	good := s.files(s.own, needed)
+	s.vanish(s.own, 0)
+	s.Backup(restoretest.AsFull)
+	s.ship()
+	s.vanish(s.own, 1, 2, 3)
+	require.NoError(t, s.nextDay(s.own).Damage)
+	require.Subset(t, s.files(s.own, needed), good)
+}

@@ -28,7 +28,7 @@ func (s *survey) findVanished(ctx context.Context) error {
 	var reaches []evidence.Reach
 	for _, was := range known {
 		zero, hasZero := zeros[was.Last.Epoch]
-		isOfOther := hasZero && (zero != was.Zero || !s.Past.Timeline.Has(was.Last.Name))
+		isOfOther := hasZero && (zero != cmp.Or(was.Zero, zero) || !s.Past.Timeline.Has(was.Last.Name))
 		isThere := s.size(was.Last.Path()) != absent
 		switch {
 		case listing.Removed(was.Chain), listing.Removed(was.Last.Name):

@@ -27,7 +27,7 @@ import (
 type Reach struct {
 	Chain history.Name     `json:"full"`
 	Last  history.Ref      `json:"last"`
-	Zero  history.Ref      `json:"epoch_start"` // of Last: a copy that was begun anew has another
+	Zero  history.Ref      `json:"epoch_start"` // of Last, if it was readable: a copy that was begun anew has another
 	Stamp repository.Stamp `json:"stamp"`       // names the chain in messages
 }
 
@@ -88,20 +88,16 @@ func (o Of) ReplaceReaches(ctx context.Context, was, now []Reach) error {
 	return o.Repository.Remove(ctx, outdated...)
 }
 
-// NoteChain records that the copy has the chain that leads to head. It notes nothing from a damaged log, which the
-// audit finds anyway.
+// NoteChain records that the copy has the chain that leads to head.
 func (o Of) NoteChain(ctx context.Context, log *history.Log, head history.Ref) error {
 	last, ok, err := log.NewestIncrement(ctx, head)
-	var zero history.Record
-	if ok {
-		zero, err = log.Read(ctx, last.Zero())
-	}
-	if fault.IsDamage(err) || errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil || !ok {
+	if !ok {
 		return err
 	}
-	r := Reach{last.Data.Chain, last.Ref(), zero.Ref(), repository.StampOf(last.Data.File)}
+	r := Reach{Chain: last.Data.Chain, Last: last.Ref(), Stamp: repository.StampOf(last.Data.File)}
+	if zero, err := log.Read(ctx, last.Zero()); err == nil {
+		r.Zero = zero.Ref()
+	}
 	if full, err := log.Read(ctx, r.Chain); err == nil && full.Data != nil {
 		r.Stamp = repository.StampOf(full.Data.File)
 	}
