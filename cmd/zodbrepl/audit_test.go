@@ -191,6 +191,30 @@ func TestOneChangedDigitInTheNewestEntryIsNoOtherHistory(t *testing.T) {
 	}
 }
 
+func TestTheRepairOfAChangedEntryComesBeforeASplitBrain(t *testing.T) {
+	for _, harmed := range []string{"repo", "share", "other"} {
+		t.Run(harmed, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			require.NoError(t, errors.Join(os.Mkdir("share", 0o750), os.Mkdir("other", 0o750)))
+			s.configure("targets: [share, other]")
+			s.run(0, "backup")
+			s.run(0, "backup --full")
+			s.dir = harmed
+			s.damage("/log/.*0$", func(b []byte) []byte {
+				return bytes.Replace(b, []byte(`"created_at": "2`), []byte(`"created_at": "3`), 1)
+			})
+			s.run(4, "verify -r "+harmed)
+			_, step, _ := strings.Cut(s.run(2, "check"), "next: ")
+			step, _, _ = strings.Cut(step, "\n")
+			_, options, isRepair := strings.Cut(step, "zodbrepl repair")
+			require.True(t, isRepair, step)
+			s.run(0, "repair"+options)
+			s.run(0, "verify")
+			s.run(0, "check")
+		})
+	}
+}
+
 func TestATargetThatWasEmptyAgainIsAWarning(t *testing.T) {
 	s := newOffsite(t, "directory")
 	s.backup()

@@ -56,7 +56,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 }
 
 // putRepairFirst moves the damage of a repository before the problems that may follow from it, or whose steps read it:
-// those of its standbys, and for the node's own repository all.
+// a split brain that it shows, those of its standbys, and for the node's own repository all.
 func (a *assessment) putRepairFirst(problems triage.List) {
 	for n, c := range slices.Backward(a.Copies) {
 		damage := slices.IndexFunc(problems, func(p triage.Problem) bool {
@@ -65,7 +65,7 @@ func (a *assessment) putRepairFirst(problems triage.List) {
 			})
 		})
 		dependent := slices.IndexFunc(problems, func(p triage.Problem) bool {
-			return n == 0 ||
+			return n == 0 || a.isCondition(c) && p.Cause == a.Condition.Message ||
 				slices.ContainsFunc(a.Copies, func(o Copy) bool { return o.Where == p.About && o.follows == c.Where })
 		})
 		for i := damage; dependent >= 0 && i > dependent; i-- {
