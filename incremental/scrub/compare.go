@@ -63,7 +63,7 @@ func newComparison(o Options) (*comparison, error) {
 }
 
 // Compare compares Data.fs with the hashes of a chain, as far as both reach, and locates the differences. If the chain
-// was made of a damaged file, it also compares the records with the chains that have the good ones.
+// was made of a damaged file, it also compares Data.fs with the chains that have the good records.
 //
 // The error matches ErrOther, or is that of reading; damage is in the Report.
 func Compare(ctx context.Context, o Options) (_ *Report, err error) {

@@ -69,9 +69,11 @@ func (c *comparison) mustBeAligned(ctx context.Context) error {
 }
 
 // isConsistent reports whether a transaction has records, and all of them have its tid.
-func isConsistent(t filestorage.Transaction) (ok bool) {
+func isConsistent(t filestorage.Transaction) bool { return hasRecordsOf(t, t.TID) }
+
+func hasRecordsOf(t filestorage.Transaction, tid filestorage.TID) (ok bool) {
 	for r, err := range t.Records() {
-		if ok = err == nil && r.TID == t.TID; !ok {
+		if ok = err == nil && r.TID == tid; !ok {
 			break
 		}
 	}

@@ -69,6 +69,9 @@ func (c *comparison) inherited(ctx context.Context) error {
 	chains, err := c.goodChains(ctx)
 	var m *matcher
 	if err == nil {
+		chains, err = c.unpacked(ctx, chains)
+	}
+	if err == nil {
 		m, err = c.match(ctx, chains)
 	}
 	switch unread, isUnread := errors.AsType[unreadError](err); {
@@ -89,6 +92,36 @@ func (c *comparison) inherited(ctx context.Context) error {
 		r.all[i].Problem = r.Problem
 	}
 	return nil
+}
+
+// unpacked compares the bytes of the chains that no pack has followed, and returns the others. Only that shows all
+// damage in headers. The oldest chain that has a byte decides.
+func (c *comparison) unpacked(ctx context.Context, chains [][]repository.Increment) ([][]repository.Increment, error) {
+	for i, chain := range slices.Backward(chains) {
+		earlier, err := c.bytesOf(ctx, chain, nil) // those of another file must not replace good bytes
+		if errors.Is(err, ErrOther) || err == nil && earlier.End < chain[len(chain)-1].End {
+			return chains[:i+1], nil
+		}
+		if err == nil && earlier.Count > 0 && c.report.good != nil {
+			earlier, err = c.bytesOf(ctx, chain, c.report.good)
+		}
+		if err != nil {
+			return nil, err
+		}
+		var compared []Range
+		for _, inc := range earlier.Increments {
+			compared = append(compared, Range{Start: inc.Start, End: inc.End})
+		}
+		c.report.set(append(without(c.report.all, compared), earlier.all...))
+	}
+	return nil, nil
+}
+
+// bytesOf compares Data.fs with another chain, whole.
+func (c *comparison) bytesOf(ctx context.Context, chain []repository.Increment, good *spool) (*Report, error) {
+	other := *c
+	other.Chain, other.turn, other.report = chain, nil, &Report{good: good}
+	return other.report, other.bytes(ctx)
 }
 
 // without returns what is left of sorted ranges without the others.

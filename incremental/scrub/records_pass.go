@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"encoding/binary"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -21,12 +22,15 @@ type pass struct {
 	tid     filestorage.TID // of the stored transaction; 0: it is skipped
 	own     filestorage.Transaction
 	records map[filestorage.OID]filestorage.Record // of own, if that is the same transaction
-	seen    map[filestorage.OID]int                // how often each is in the two together
-	first   int                                    // of found, the first of this transaction
-	backs   map[filestorage.OID]int64              // its back pointers that the pack has resolved
-	targets []filestorage.Record                   // that should have the data of the stored record
-	offset  int64                                  // in that data
+	seen    map[filestorage.OID]counts
+	first   int                       // of found, the first of this transaction
+	backs   map[filestorage.OID]int64 // its back pointers that the pack has resolved
+	targets []filestorage.Record      // that should have the data of the stored record
+	offset  int64                     // in that data
 }
+
+// counts say how often an object is in a stored transaction, and in that of Data.fs.
+type counts struct{ stored, own int }
 
 func newPass(m *matcher, inc repository.Increment, wanted map[int64][]filestorage.Record) *pass {
 	p := &pass{Checker: filestorage.NewChecker(inc.File, inc.Start), m: m, wanted: wanted, cursor: m.cursor,
@@ -44,13 +48,16 @@ func (p *pass) failure() error { return p.differ.err }
 // begin finds a stored transaction in Data.fs, or else the next one.
 func (p *pass) begin(_ int64, h filestorage.TxnHeader) error {
 	p.tid, p.first, p.records = 0, len(p.found), nil
-	p.seen, p.backs = map[filestorage.OID]int{}, map[filestorage.OID]int64{}
+	p.seen, p.backs = map[filestorage.OID]counts{}, map[filestorage.OID]int64{}
 	if h.TID <= p.m.covered || h.TID > p.m.last {
 		return nil
 	}
 	for ; ; p.cursor = p.own.End() {
 		if p.own, p.differ.err = p.m.headers.TransactionAt(p.cursor); p.differ.err != nil {
 			return p.differ.err
+		}
+		if p.own.TID != h.TID && p.own.HeaderLen() == h.HeaderLen() && hasRecordsOf(p.own, h.TID) {
+			p.own.TID = h.TID // its header is damaged
 		}
 		if p.own.TID >= h.TID {
 			break
@@ -65,9 +72,9 @@ func (p *pass) begin(_ int64, h filestorage.TxnHeader) error {
 			return err
 		}
 		p.records[r.OID] = r
-		p.seen[r.OID]++
+		p.seen[r.OID] = counts{own: p.seen[r.OID].own + 1}
 	}
-	return nil
+	return p.compare(p.own.Pos, encoded(h.TID), h.TID)
 }
 
 func (p *pass) meta(user, description, extension []byte) error {
@@ -81,7 +88,8 @@ func (p *pass) meta(user, description, extension []byte) error {
 func (p *pass) record(r filestorage.Record, _ []byte) error {
 	p.targets, p.offset = p.targets[:0], 0
 	own, kept := p.records[r.OID]
-	switch p.seen[r.OID]++; {
+	n := p.seen[r.OID]
+	switch p.seen[r.OID] = (counts{n.stored + 1, n.own}); {
 	case p.tid == 0:
 	case !kept: // a pack removes a revision only if a newer one remains, or none at all
 		if pos, ok := p.m.index.Get(r.OID); !ok {
@@ -97,8 +105,16 @@ func (p *pass) record(r filestorage.Record, _ []byte) error {
 	case own.DataLen == r.DataLen:
 		p.targets = append(p.targets, own)
 	}
-	return nil
+	if !kept {
+		return nil
+	}
+	return p.compare(own.Pos+idSize, encoded(r.TID), p.tid, r.OID)
 }
+
+// A record begins with its oid and its tid, which a pack copies.
+const idSize = 8
+
+func encoded(tid filestorage.TID) []byte { return binary.BigEndian.AppendUint64(nil, uint64(tid)) }
 
 // source is record for a pass that looks for the data to which back pointers lead.
 func (p *pass) source(r filestorage.Record, _ []byte) error {
@@ -141,13 +157,31 @@ func (p *pass) compare(pos int64, good []byte, tid filestorage.TID, oid ...files
 // end drops what was found for an object with several records in the transaction: it is not known which of them a pack
 // has kept.
 func (p *pass) end(int64) error {
-	isRepeated := func(oid filestorage.OID) bool { return p.seen[oid] > 2 }
+	isRepeated := func(oid filestorage.OID) bool { return p.seen[oid].stored+p.seen[oid].own > 2 }
 	own := slices.DeleteFunc(p.found[p.first:], func(r Range) bool { return slices.ContainsFunc(r.OIDs, isRepeated) })
 	p.found = p.found[:p.first+len(own)]
+	p.findRenamed()
 	for oid, back := range p.backs {
 		if !isRepeated(oid) {
 			p.undone[back] = append(p.undone[back], p.records[oid])
 		}
 	}
 	return nil
+}
+
+// findRenamed adds the records that stand in the place of another object's: a pack adds none. The pack has chosen and
+// linked the revisions by that wrong oid, so the good bytes do not mend it.
+func (p *pass) findRenamed() {
+	lacksOne := false
+	for _, n := range p.seen {
+		lacksOne = lacksOne || n.own < n.stored
+	}
+	for oid, n := range p.seen {
+		if pos := p.records[oid].Pos; lacksOne && n.own > n.stored {
+			renamed := Range{Start: pos, End: pos + idSize,
+				Problem: "the record was backed up with another oid; only a recovery restores it"}
+			renamed.Add(p.tid, oid)
+			p.found = append(p.found, renamed)
+		}
+	}
 }
