@@ -71,6 +71,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"each backup of a packed blob is damaged":         700070,
 		"a source is healed after the copy that needs it": 700112,
 		"the end of a chain loses its entry and its data": 900350,
+		"a retained full backup has a damaged header":     1100854,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

@@ -154,7 +154,7 @@ func (s *site) newClaim(where, name string) claim {
 	want := db.bytes()
 	if !ok && s.isDisturbed && strings.Contains(text, "contains damage") { // no good bytes were to be had
 		db, want, ok = s.db, s.files[s.master+live+"Data.fs"].Content, true
-		s.states[in.EndHash] = db
+		s.states[in.EndHash], s.damagedFulls = db, append(s.damagedFulls, in.File)
 	}
 	if !ok || in.Start < in.Position && need(in.File) != want[in.Start:] {
 		s.fail("truth: the new entry %s has bytes that were never committed", where+name)

@@ -77,6 +77,8 @@ var (
 	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
 	// The operator cannot follow this step: prune takes the age of a file from the real clock.
 	orphans = regexp.MustCompile(`warning: no blob list refers to .*\n`)
+	// That stays true until the chain expires.
+	madeOfDamage = regexp.MustCompile(`warning: (\S+) was made of a damaged Data.fs: .*\n`)
 )
 
 func (s *site) scheduled(host string, args ...string) {
@@ -90,6 +92,11 @@ func (s *site) scheduled(host string, args ...string) {
 	s.awaitsAllClear = s.awaitsAllClear || standbyWarning.MatchString(printed)
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")
+	}
+	for _, warning := range madeOfDamage.FindAllStringSubmatch(printed, -1) {
+		if slices.Contains(s.damagedFulls, warning[1]) {
+			printed = strings.Replace(printed, warning[0], "", 1)
+		}
 	}
 	if !s.isDisturbed && (code != 0 || printed != "") {
 		s.t.Error(s.shorten("silence: without harm, " + args[0] + " fails or prints: " + printed))

@@ -79,9 +79,10 @@ type site struct {
 
 	longer          string // the target with keepLonger
 	master, standby string
-	down            string // the target or the standby that has an outage
-	hasOrphans      bool   // a list or an entry was harmed, so a prune may have left blobs behind
-	isDisturbed     bool   // since the last time that all was well
+	down            string   // the target or the standby that has an outage
+	damagedFulls    []string // that have bytes of a harmed Data.fs
+	hasOrphans      bool     // a list or an entry was harmed, so a prune may have left blobs behind
+	isDisturbed     bool     // since the last time that all was well
 	awaitsAllClear  bool
 }
 
