@@ -41,6 +41,7 @@ type comparison struct {
 	isPacked     bool   // a pack explains how the file differs from a chain that is not broken
 	mayRepeat    bool   // the file is only presumed intact: another attempt can compare it
 	keepsEarlier bool   // a full backup would store damage, of which the chain earlier has the good records
+	isMadeUp     bool   // see compareEarlier
 	// guard is the chain with which a full backup is compared while it is stored; nil: that is not needed.
 	guard []repository.Increment
 }
@@ -85,6 +86,9 @@ func (r *run) compare(ctx context.Context, seen observation, isSuspect bool) (c 
 	isSuspect = isSuspect || m.isInherited() && (r.Full || r.isDue(at) || seen.broken != "" || !wasAltered)
 	c, err = r.compareBytes(ctx, seen, seen.source, isSuspect)
 	c.marks, c.wasAltered, c.isPartial = m, wasAltered, m.isPartial || at.isUnread
+	if err == nil {
+		err = r.compareEarlier(ctx, seen, &c)
+	}
 	defer r.recordAltered(ctx, c.report)
 	if err != nil {
 		return c, err
@@ -190,6 +194,11 @@ func (c *comparison) mend(report *scrub.Report) {
 // chain returns the increments of the newest chain. If entries are missing, it returns the reason.
 func (r *run) chain(ctx context.Context, seen observation) (chain []repository.Increment, missing string, err error) {
 	chain, missing, err = repository.ChainTo(ctx, r.dir.History, *seen.tip.last)
+	if chain == nil && seen.broken != "" && r.Targets != nil { // so no delta continues it
+		if chain = r.chainInTargets(ctx, *seen.tip.last); chain != nil {
+			return chain, "", nil
+		}
+	}
 	if err != nil && (r.Full || seen.broken != "") && ctx.Err() == nil { // a new chain does not need them
 		return nil, err.Error(), nil
 	}
@@ -286,7 +295,7 @@ func (r *run) comparePacked(ctx context.Context, seen observation, c comparison)
 		c.report = scrub.Unlocated(r.Data, r.Repository,
 			fault.New(nil, "%s, and the good records cannot be read", before).Because(err))
 	default:
-		r.warnUncompared(&c, err)
+		r.recordUncompared(ctx, &c, err)
 	}
 	r.recordAltered(ctx, c.report)
 	return c, nil
@@ -309,12 +318,6 @@ func (r *run) compareOld(ctx context.Context, chain []repository.Increment) (com
 		r.Log.Info("Data.fs.old cannot be compared with the backup", "data", name, "err", err)
 	}
 	return false, nil
-}
-
-func (r *run) warnUncompared(c *comparison, err error) {
-	c.likeness, c.mayRepeat, c.isPartial = continuity.Unlike, false, true
-	r.Log.Warn("Data.fs cannot be compared with its earlier backups, so damage in it would go unnoticed", "data",
-		r.Data, "err", err)
 }
 
 // errDiffers ends a full backup that has found a difference on the way.

@@ -1,6 +1,7 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -67,6 +68,10 @@ func (r *run) isDue(at *tip) bool {
 func (r *run) mustKeepHistory(ctx context.Context, seen observation, p plan) (plan, error) {
 	at := seen.tip
 	if at.last == nil {
+		if at.isUnread && !r.Replaced {
+			p.earlier = cmp.Or(r.dir.Hint.Magic.Chain, p.earlier)
+			r.recordUncompared(ctx, &p.comparison, errors.New("its newest entry cannot be read"))
+		}
 		return p, nil
 	}
 	if r.Replaced {
@@ -91,7 +96,7 @@ func (r *run) mustKeepHistory(ctx context.Context, seen observation, p plan) (pl
 	case p.likeness == continuity.Presumed:
 		var missing string
 		if p.guard, missing, err = r.chain(ctx, seen); missing != "" {
-			r.warnUncompared(&p.comparison, errors.New(missing))
+			r.recordUncompared(ctx, &p.comparison, errors.New(missing))
 		}
 	}
 	return p, err

@@ -126,6 +126,9 @@ func (r *run) recordDamage(ctx context.Context, done outcome, err error) {
 	if err == nil && done.header == nil && isFull {
 		r.dir.Found(ctx, finding.DamagedChain, finding.Broad, r.Repository.String(), nil)
 	}
+	if err == nil && (done.isMadeUp || r.Replaced) {
+		r.dir.Found(ctx, finding.UncomparedData, finding.Broad, r.Repository.String(), nil)
+	}
 	isGuarded := isFull && (done.likeness == continuity.Presumed || r.Replaced)
 	if err == nil && (done.likeness == continuity.Intact || isGuarded) {
 		r.dir.Found(ctx, finding.AlteredData, finding.Broad, r.live, nil)

@@ -43,6 +43,10 @@ const AbandonedTransactions Kind = "abandoned-transactions"
 // a person clears it: after a pack the database looks sound, with an older content or without the object.
 const MisnamedBlob Kind = "misnamed-blob"
 
+// UncomparedData is the kind for a full backup that could not be compared with the chain before it. It is stored in
+// the repository, and its subject is the first entry of that chain.
+const UncomparedData Kind = "uncompared-data"
+
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
 func (k Kind) IsOfData() bool {
 	return k == DamagedData || k == IncompleteEnd || k == UnorderedTIDs || k == AlteredData || k == DamagedObjects ||

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -24,6 +25,8 @@ type Options struct {
 	Sources []backend.Source
 	// OnlyChain takes the chain for good, also if it is known to have damage.
 	OnlyChain bool
+	// Earlier is a chain to compare with as if this one was known to have damage; zero: none.
+	Earlier history.Name
 	// Scratch is a directory for the good bytes of the damaged ranges; "": they are not kept.
 	Scratch  string
 	Jobs     int              // pieces at once; 0: one for each core
@@ -75,10 +78,17 @@ func Compare(ctx context.Context, o Options) (_ *Report, err error) {
 	if err := c.bytes(ctx); err != nil {
 		return nil, err
 	}
-	if _, damaged := c.Chain[0].GoodChain(); damaged && !o.OnlyChain {
+	if _, damaged := c.goodChain(); damaged && !o.OnlyChain {
 		err = c.inherited(ctx)
 	}
 	return c.report, err
+}
+
+func (c *comparison) goodChain() (good history.Name, isDamaged bool) {
+	if c.Earlier != (history.Name{}) {
+		return c.Earlier, true
+	}
+	return c.Chain[0].GoodChain()
 }
 
 func (c *comparison) closeOn(err *error) {

@@ -37,13 +37,14 @@ func CompareRecords(ctx context.Context, o Options) (_ *Report, err error) {
 
 // goodChains returns the chains before that of the comparison, from the oldest one that has good records of it.
 func (c *comparison) goodChains(ctx context.Context) ([][]repository.Increment, error) {
-	good, isDamaged := c.Chain[0].GoodChain()
+	good, isDamaged := c.goodChain()
 	if !isDamaged {
 		return nil, nil
 	}
 	if good.Number == 0 {
 		return nil, unreadError{fault.New(fault.Gap, "the log has no earlier chain")}
 	}
+	var partial [][]repository.Increment
 	for _, src := range c.Sources {
 		chains, _, _ := Chains(ctx, src) // another source may have them
 		chains = slices.DeleteFunc(chains, func(chain []repository.Increment) bool {
@@ -51,12 +52,25 @@ func (c *comparison) goodChains(ctx context.Context) ([][]repository.Increment, 
 			return e == nil || e.Lineage != c.Chain[0].Entry.Lineage || e.Name.Compare(good) < 0 ||
 				e.Name.Compare(c.Chain[0].Entry.Name) >= 0
 		})
+		if len(chains) == 0 || chains[0][0].Entry.Name != good {
+			continue
+		}
+		isWhole := true
 		for i, chain := range chains {
+			last := chain[len(chain)-1]
+			isWhole = isWhole && gapIn(chain, nil) == nil && (last.Entry != nil || last.MD5 == "")
 			chains[i] = slices.DeleteFunc(chain, func(inc repository.Increment) bool { return inc.Entry == nil })
 		}
-		if len(chains) > 0 && chains[0][0].Entry.Name == good {
+		if isWhole {
 			return chains, nil
+		} else if partial == nil {
+			partial = chains
 		}
+	}
+	if partial != nil {
+		c.report.Problem = fmt.Sprintf("its backup, the chain %s, was made of a damaged file, and entries with the "+
+			"good records are missing", c.report.Chain)
+		return partial, nil
 	}
 	return nil, cmp.Or(ctx.Err(), error(unreadError{fault.New(fault.Gap, "%s does not have the chain %s",
 		c.Sources[0], good)}))
@@ -184,7 +198,7 @@ func (c *comparison) match(ctx context.Context, chains [][]repository.Increment)
 			return nil, err
 		}
 	}
-	if _, isInherited := c.Chain[0].GoodChain(); m.removed.Len() == 0 || len(m.ranges) == 0 && !isInherited {
+	if _, isInherited := c.goodChain(); m.removed.Len() == 0 || len(m.ranges) == 0 && !isInherited {
 		return m, nil
 	}
 	return m, m.findRemoved(ctx)

@@ -93,6 +93,7 @@ var recorded = map[string]Kind{
 	"damaged-repository":     cleared(Critical, verify.With("--quick"), verify, verify),
 	"damaged-blobs":          cleared(Critical, verifyBlobs.With("--quick"), verifyBlobs.With("--quick"), verifyBlobs),
 	"misnamed-blob":          {Level: Critical},
+	"uncompared-data":        {Level: Warning},
 	"damaged-chain":          {Level: Critical},
 	"unsaved-blobs":          {Level: Critical},
 	"blobs-left-out":         {Level: Warning},

@@ -1,0 +1,108 @@
+package incremental
+
+import (
+	"context"
+	"path"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/scrub"
+	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/fault"
+)
+
+// A damaged chain must not keep Data.fs from a full backup. But the hashes of that backup vouch for any damage in
+// Data.fs, of which only the earlier chain has the good bytes. So a finding retains that chain until it is compared.
+
+// chainInTargets returns the chain that ends with last from the log of a target, or nil. Its hashes are enough to
+// compare a file that was not packed.
+func (r *run) chainInTargets(ctx context.Context, last repository.Increment) (chain []repository.Increment) {
+	for _, target := range r.Targets() {
+		if chain == nil {
+			chain = chainIn(ctx, target, last)
+		}
+		target.Close()
+		r.Moved()
+	}
+	return chain
+}
+
+// chainIn reads many entries at once, since a chain may have thousands.
+func chainIn(ctx context.Context, src backend.Source, last repository.Increment) (chain []repository.Increment) {
+	log, next := repository.ReadLog(src), last.Entry.Ref()
+	listing, _ := log.Listing(ctx) // the shipment reports a target that cannot be read
+	slices.Reverse(listing.Entries)
+	for e := range log.Entries(ctx, listing.Entries) {
+		if e.Name.Compare(next.Name) > 0 { // later, or left out by a promotion
+			continue
+		}
+		if e.Err != nil || e.Record.Ref() != next || e.Record.Previous == nil {
+			break
+		}
+		if inc, err := repository.IncrementOf(e.Record); err == nil {
+			chain = append(chain, inc)
+		}
+		if next = *e.Record.Previous; e.Record.Kind == history.Full {
+			slices.Reverse(chain)
+			return chain
+		}
+	}
+	return nil
+}
+
+// recordUncompared comes before such a full backup is stored. An earlier finding stays: its chain is older.
+func (r *run) recordUncompared(ctx context.Context, c *comparison, cause error) {
+	c.likeness, c.mayRepeat, c.isPartial = continuity.Unlike, false, true
+	r.Log.Warn("Data.fs cannot be compared with its earlier backups, so damage in it would go unnoticed", "data",
+		r.Data, "err", cause)
+	// No repair brings a chain that this repository never had, or mends one that was made of a damaged header.
+	log, _ := r.dir.History.Listing(ctx)
+	if log.Removed(c.earlier) || r.dir.Knows(finding.DamagedChain) || r.dir.Knows(finding.UncomparedData) {
+		return
+	}
+	err := fault.New(nil, "a full backup of %s was not compared with the chain %s, so damage may be unnoticed: %s",
+		r.live, c.earlier, fault.Line(cause)).
+		Remedy("when that chain is whole again, compare them on the master: %s\n"+
+			"if no copy has its files, accept Data.fs as it is: %s", fault.Run("backup", "--deep"),
+			fault.Run("backup", "--replaced"))
+	r.dir.Found(ctx, finding.UncomparedData, finding.Broad, r.Repository.Path(c.earlier.Path()), err)
+}
+
+// compareEarlier makes up for the comparison, if Data.fs has just proved equal to the newest chain. After damage that
+// chain must end, since it has the damage too.
+func (r *run) compareEarlier(ctx context.Context, seen observation, c *comparison) error {
+	if c.likeness != continuity.Intact || r.Replaced {
+		return nil
+	}
+	known, _ := r.dir.Findings.Get(finding.UncomparedData)
+	earlier, err := history.ParseName(path.Base(known.Subject))
+	if err != nil {
+		return nil // there is no such finding
+	}
+	chain, missing, err := r.chain(ctx, seen)
+	if err != nil || missing != "" {
+		return err
+	}
+	if c.isMadeUp = earlier == chain[0].Entry.Name; c.isMadeUp { // that full backup was never published
+		return nil
+	}
+	o := r.scrubOptions(c.File, c.Name(), chain)
+	o.Earlier = earlier
+	report, err := scrub.Compare(ctx, o)
+	if err != nil {
+		return r.dir.Unreadable(c.File, err)
+	}
+	if c.isMadeUp = report.Count > 0 || report.Problem == ""; !c.isMadeUp {
+		r.Log.Warn("Data.fs still cannot be compared with an earlier chain", "data", r.Data, "chain", earlier,
+			"next", fault.NextStep(known.Err()))
+	}
+	if report.Count == 0 {
+		return report.Close()
+	}
+	c.mend(report)
+	c.earlier, c.noDelta = earlier, "the chain has damage, which an earlier one does not have"
+	return nil
+}
