@@ -3,11 +3,15 @@ package incremental
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 )
 
 func TestNoCrashLeavesAnUncomparedFullBackupWithoutItsFinding(t *testing.T) {
@@ -27,4 +31,32 @@ func TestNoCrashLeavesAnUncomparedFullBackupWithoutItsFinding(t *testing.T) {
 		w.backup(func(o *BackupOptions) { o.Deep = true })
 		require.Empty(t, finding.Open(t.Context(), "", w.repo).All(), nth)
 	}
+}
+
+func TestAFullBackupAfterAnUnreadableEntryIsComparedLater(t *testing.T) {
+	w := newWorld(t)
+	w.grow(1)
+	first := w.backup()
+	w.append(history.Offered, func(e *history.Entry) {
+		e.Offer = &history.Offer{Successor: uuid.NewString(), SuccessorHost: "bms2", Acceptance: uuid.NewString(),
+			Target: "/mnt/zodb"}
+	})
+	w.append(history.Withdrawn, func(*history.Entry) {})
+	w.backup()
+	sight := repository.ReadLog(w.repo).Sight(t.Context(), history.Line{}, history.Hint{})
+	reverse := func() { // also the data, or it would get a new entry
+		for _, name := range []string{first.Entry.Path(), first.File} {
+			b, err := os.ReadFile(w.repo.Path(name))
+			require.NoError(t, err)
+			slices.Reverse(b)
+			require.NoError(t, os.WriteFile(w.repo.Path(name), b, 0o640))
+		}
+	}
+	reverse()
+	w.backup(full, func(o *BackupOptions) { o.Node.ID, o.Node.Line = sight.Epochs[0].Node, sight.Line() })
+	_, isOwed := finding.Open(t.Context(), "", w.repo).Get(finding.UncomparedData)
+	require.True(t, isOwed)
+	reverse()
+	w.backup(func(o *BackupOptions) { o.Deep = true })
+	require.Empty(t, finding.Open(t.Context(), "", w.repo).All())
 }
