@@ -24,6 +24,7 @@ type sweeper struct {
 
 	mu       sync.Mutex
 	written  map[history.Name]filestorage.TID // the last transaction of each journal of this run
+	foreign  history.Name                     // the newest journal that is known to be of an earlier run
 	isListed bool                             // the target has no other journal to remove
 	isDenied bool                             // this account may not delete: a prune elsewhere does
 }
@@ -45,7 +46,7 @@ func (w *sweeper) disown(of history.Name) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.written, of)
-	w.isListed = false
+	w.foreign, w.isListed = of, false
 }
 
 // ask asks for a sweep, and does not wait. Only the sender calls it.
@@ -107,7 +108,7 @@ func (w *sweeper) remove(ctx context.Context, shipped history.Name) error {
 		}
 	}
 	wasListed, isDenied := w.isListed, w.isDenied
-	w.isListed = true
+	w.isListed = shipped.Compare(w.foreign) > 0
 	w.mu.Unlock()
 	switch {
 	case isDenied:
