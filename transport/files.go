@@ -302,11 +302,12 @@ func (s *shipment) namedBy(ctx context.Context, file string) (r history.Record, 
 	if err != nil {
 		return r, false, err
 	}
+	next := s.hint.Log.Head
 	for _, name := range slices.Backward(listing.Entries) {
 		if !timeline.Has(name) {
 			continue
 		}
-		if r, err = s.own.Read(ctx, name); errors.Is(err, fs.ErrNotExist) {
+		if r, err = s.own.Read(ctx, name); err != nil || r.Ref() != next { // it may have closed the epoch earlier
 			r, err = s.log.Read(ctx, name)
 		}
 		if err != nil {
@@ -314,6 +315,9 @@ func (s *shipment) namedBy(ctx context.Context, file string) (r history.Record, 
 		}
 		if r.Data != nil && (r.Data.File == file || r.Data.Blobs != nil && r.Data.Blobs.File == file) {
 			return r, true, nil
+		}
+		if r.Previous != nil {
+			next = *r.Previous
 		}
 	}
 	return r, false, nil

@@ -226,8 +226,13 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 	own = agreed.Same
 	switch {
 	case at != repository.Boundary{}: // the end of an increment; the last common commit may be behind it
+		held, lerr := r.increment(ctx, slices.Index(r.chain, at.Entry.Name))
+		if lerr != nil {
+			return 0, lerr
+		}
 		last, lerr := r.lastCommit(ctx, at.Boundary, own)
-		res.Way, res.Common, res.Applied = Deltas, at, &node.Applied{Boundary: at, Stamp: r.state.Applied.Stamp}
+		res.Way, res.Common = Deltas, at
+		res.Applied = &node.Applied{Boundary: at, Stamp: max(held.Stamp, r.state.Applied.Stamp)}
 		if err = lerr; last.Position > at.Position {
 			res.Common = repository.Boundary{Boundary: last}
 		}
