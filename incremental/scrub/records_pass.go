@@ -18,15 +18,21 @@ type pass struct {
 	cursor         int64
 	found, matched []Range
 	undone         map[int64][]filestorage.Record
+	before         mark // after the last whole transaction
 
 	tid     filestorage.TID // of the stored transaction; 0: it is skipped
 	own     filestorage.Transaction
 	records map[filestorage.OID]filestorage.Record // of own, if that is the same transaction
 	seen    map[filestorage.OID]counts
-	first   int                       // of found, the first of this transaction
 	backs   map[filestorage.OID]int64 // its back pointers that the pack has resolved
 	targets []filestorage.Record      // that should have the data of the stored record
 	offset  int64                     // in that data
+}
+
+// mark is the cursor of a pass, and the lengths of its lists.
+type mark struct {
+	cursor         int64
+	found, matched int
 }
 
 // counts say how often an object is in a stored transaction, and in that of Data.fs.
@@ -35,8 +41,8 @@ type counts struct{ stored, own int }
 func newPass(m *matcher, inc repository.Increment, wanted map[int64][]filestorage.Record) *pass {
 	p := &pass{Checker: filestorage.NewChecker(inc.File, inc.Start), m: m, wanted: wanted, cursor: m.cursor,
 		differ: differ{data: &buffered{Reader: m.Data}, good: m.report.good},
-		undone: map[int64][]filestorage.Record{}}
-	p.NoHeads, p.OnData = true, p.data
+		undone: map[int64][]filestorage.Record{}, before: mark{cursor: m.cursor}}
+	p.NoHeads, p.OnData, p.OnDamage = true, p.data, p.damage
 	if p.OnRecord = p.source; wanted == nil {
 		p.OnTransaction, p.OnMeta, p.OnRecord, p.OnEnd = p.begin, p.meta, p.record, p.end
 	}
@@ -45,11 +51,23 @@ func newPass(m *matcher, inc repository.Increment, wanted map[int64][]filestorag
 
 func (p *pass) failure() error { return p.differ.err }
 
+// skip leaves the rest of the stored transaction uncompared.
+func (p *pass) skip() {
+	p.tid, p.records = 0, nil
+	p.seen, p.backs = map[filestorage.OID]counts{}, map[filestorage.OID]int64{}
+}
+
+// damage drops what was found for a transaction that was backed up with a damaged header: its bytes are no good ones.
+func (p *pass) damage(*filestorage.CorruptError) error {
+	if p.skip(); p.wanted == nil {
+		p.cursor, p.found, p.matched = p.before.cursor, p.found[:p.before.found], p.matched[:p.before.matched]
+	}
+	return nil
+}
+
 // begin finds a stored transaction in Data.fs, or else the next one.
 func (p *pass) begin(_ int64, h filestorage.TxnHeader) error {
-	p.tid, p.first, p.records = 0, len(p.found), nil
-	p.seen, p.backs = map[filestorage.OID]counts{}, map[filestorage.OID]int64{}
-	if h.TID <= p.m.covered || h.TID > p.m.last {
+	if p.skip(); h.TID <= p.m.covered || h.TID > p.m.last {
 		return nil
 	}
 	for ; ; p.cursor = p.own.End() {
@@ -158,9 +176,11 @@ func (p *pass) compare(pos int64, good []byte, tid filestorage.TID, oid ...files
 // has kept.
 func (p *pass) end(int64) error {
 	isRepeated := func(oid filestorage.OID) bool { return p.seen[oid].stored+p.seen[oid].own > 2 }
-	own := slices.DeleteFunc(p.found[p.first:], func(r Range) bool { return slices.ContainsFunc(r.OIDs, isRepeated) })
-	p.found = p.found[:p.first+len(own)]
+	first := p.before.found
+	own := slices.DeleteFunc(p.found[first:], func(r Range) bool { return slices.ContainsFunc(r.OIDs, isRepeated) })
+	p.found = p.found[:first+len(own)]
 	p.findRenamed()
+	p.before = mark{p.cursor, len(p.found), len(p.matched)}
 	for oid, back := range p.backs {
 		if !isRepeated(oid) {
 			p.undone[back] = append(p.undone[back], p.records[oid])

@@ -310,3 +310,28 @@ func TestADamagedTidLeavesOutNoTransactionSilently(t *testing.T) {
 		})
 	}
 }
+
+func TestAStoredHeaderHidesNoOtherDamageFromTheNextFullBackup(t *testing.T) {
+	for offset := range int64(filestorage.TxnHeaderSize + filestorage.DataHeaderSize) {
+		for i, text := range []string{"", "before", "after"} {
+			if !restoretest.Sampled(int(offset), 3, i) {
+				continue
+			}
+			t.Run(fmt.Sprint(offset, text), func(t *testing.T) {
+				s := newSpoiledSite(t, offset, backedUp)
+				if s.Backup().Damage == nil {
+					return // any tid and oid is valid
+				}
+				restoretest.Overwrite(t, s.G.Path(), 0, s.good)
+				var kind error
+				if text != "" {
+					kind = fault.Corrupt
+					restoretest.Overwrite(t, s.G.Path(), int64(bytes.Index(s.good, []byte(text))), []byte("X"))
+				}
+				require.ErrorIs(t, s.Backup(restoretest.AsFull).Damage, kind)
+				require.Equal(t, kind == nil, len(finding.Open(t.Context(), s.G.Path(), s.Repo).All()) == 0)
+				s.requireAt(s.Repo, 0, s.good, nil)
+			})
+		}
+	}
+}
