@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/blobcopy"
@@ -52,6 +53,26 @@ type run struct {
 	path  string // see ResolveData
 	dir   *locked.Dir
 	blobs *blobcopy.Copier
+
+	opened []backend.Place // see targets
+}
+
+// targets returns the other copies. None is connected to before it is read.
+func (r *run) targets() (all []backend.Source) {
+	if r.opened == nil && r.Targets != nil {
+		r.opened = r.Targets()
+	}
+	for _, target := range r.opened {
+		all = append(all, target)
+	}
+	return all
+}
+
+func (r *run) close() {
+	for _, target := range r.opened {
+		target.Close()
+	}
+	r.dir.Close()
 }
 
 // backupLocked is one attempt of Backup, under the lock of the repository. Unless somebody else has changed that, it
@@ -62,7 +83,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	if err != nil {
 		return BackupResult{}, err
 	}
-	defer r.dir.Close()
+	defer r.close()
 
 	seen, err := r.observe(ctx)
 	defer func() { seen.file.Close() }() // conclude uses it also after an error

@@ -157,7 +157,7 @@ func (t *tidying) adoptDamage(ctx context.Context, inc repository.Increment, d *
 	if different >= 0 || !isBoundary || !salvage.IsDamage(own, t.Data) {
 		return inc.CorruptError(t.Repository.String(), damage)
 	}
-	marks, err := t.readMarks(ctx, t.last)
+	marks, err := t.readMarks(ctx, t.dir.History, t.last)
 	if err == nil {
 		t.header, err = t.acceptDamage(ctx, t.src, d, marks.earlier, own)
 	}

@@ -56,18 +56,18 @@ type marks struct {
 func (m marks) isInherited() bool { return m.inherited != history.Name{} }
 
 // readMarks returns the marks of the chain that ends with last, which may be nil.
-func (r *run) readMarks(ctx context.Context, last *repository.Increment) (m marks, err error) {
+func (r *run) readMarks(ctx context.Context, log *history.Log, last *repository.Increment) (m marks, err error) {
 	if last == nil {
 		return marks{earlier: history.Name{Epoch: 1}}, nil // the begin of the log stands for all earlier chains
 	}
 	if known := r.dir.Hint.Magic; known.Chain == last.Entry.Data.Chain {
 		m.inherited = known.Good
-	} else if full, ok, err := r.dir.History.FullOf(ctx, *last.Entry); ok {
+	} else if full, ok, err := log.FullOf(ctx, *last.Entry); ok {
 		if good, isDamaged := full.Data.GoodChain(); isDamaged {
 			m.inherited = good
 		}
 	} else if m.isPartial = err != nil; err != nil && !r.mayIgnore(err) { // else compareMagic finds the chain broken
-		return m, err
+		return marks{earlier: last.Entry.Data.Chain}, err
 	}
 	m.earlier = cmp.Or(m.inherited, last.Entry.Data.Chain)
 	return m, nil
@@ -77,17 +77,21 @@ func (r *run) readMarks(ctx context.Context, last *repository.Increment) (m mark
 // anything is stored.
 func (r *run) compare(ctx context.Context, seen observation, isSuspect bool) (c comparison, err error) {
 	at := seen.tip
-	m, err := r.readMarks(ctx, at.last)
+	m, err := r.readMarks(ctx, r.dir.History, at.last)
 	if err != nil {
 		return c, err
 	}
 	wasAltered := r.dir.Knows(finding.AlteredData)
 	// The hashes of such a chain vouch for its damage. If no finding says that it is still there, it was repaired.
 	isSuspect = isSuspect || m.isInherited() && (r.Full || r.isDue(at) || seen.broken != "" || !wasAltered)
-	c, err = r.compareBytes(ctx, seen, seen.source, isSuspect)
+	applied := r.findApplied(ctx, at)
+	c, err = r.compareBytes(ctx, seen, seen.source, isSuspect || applied != nil)
 	c.marks, c.wasAltered, c.isPartial = m, wasAltered, m.isPartial || at.isUnread
 	if err == nil {
 		err = r.compareEarlier(ctx, seen, &c)
+	}
+	if err == nil {
+		err = r.compareApplied(ctx, seen, applied, &c)
 	}
 	defer r.recordAltered(ctx, c.report)
 	if err != nil {
@@ -194,7 +198,7 @@ func (c *comparison) mend(report *scrub.Report) {
 // chain returns the increments of the newest chain. If entries are missing, it returns the reason.
 func (r *run) chain(ctx context.Context, seen observation) (chain []repository.Increment, missing string, err error) {
 	chain, missing, err = repository.ChainTo(ctx, r.dir.History, *seen.tip.last)
-	if chain == nil && seen.broken != "" && r.Targets != nil { // so no delta continues it
+	if chain == nil && seen.broken != "" { // so no delta continues it
 		if chain = r.chainInTargets(ctx, *seen.tip.last); chain != nil {
 			return chain, "", nil
 		}
@@ -206,8 +210,8 @@ func (r *run) chain(ctx context.Context, seen observation) (chain []repository.I
 }
 
 func (r *run) scrubOptions(data filestorage.Reader, name string, chain []repository.Increment) scrub.Options {
-	return scrub.Options{Data: data, Name: name, Chain: chain, Sources: []backend.Source{r.Repository},
-		Scratch: string(r.Repository), Jobs: r.Jobs,
+	return scrub.Options{Data: data, Name: name, Chain: chain, Scratch: string(r.Repository), Jobs: r.Jobs,
+		Sources:  append([]backend.Source{r.Repository}, r.targets()...),
 		Progress: func(done, total int64) { r.Moved(); r.Progress(done, total) }}
 }
 

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/salvage"
@@ -68,8 +69,16 @@ func (r *run) isDue(at *tip) bool {
 func (r *run) mustKeepHistory(ctx context.Context, seen observation, p plan) (plan, error) {
 	at := seen.tip
 	if at.last == nil {
-		if at.isUnread && !r.Replaced {
+		if at.isUnread {
 			p.earlier = cmp.Or(r.dir.Hint.Magic.Chain, p.earlier)
+		}
+		switch {
+		case r.Replaced:
+		case p.wasAltered && p.likeness == continuity.Unlike:
+			p.likeness, p.keepsEarlier = continuity.Altered, true
+			p.report = scrub.Unlocated(r.live, r.Repository,
+				errors.New("it differed from a backup that this repository cannot give"))
+		case at.isUnread:
 			r.recordUncompared(ctx, &p.comparison, errors.New("its newest entry cannot be read"))
 		}
 		return p, nil

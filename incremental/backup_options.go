@@ -55,8 +55,8 @@ type BackupOptions struct {
 	Heal func(context.Context)
 	// Veto is asked, with the lock of the repository, before KillOld removes anything. nil: there is none.
 	Veto retention.Veto
-	// Targets opens the other copies. A full backup reads their entries and blob lists if the repository does not
-	// have its own, so that it takes no damaged bytes in place of good ones. nil: none.
+	// Targets opens the other copies. A backup reads their entries, increments and blob lists if the repository does
+	// not have its own, so that it takes no damaged bytes in place of good ones. nil: none.
 	Targets func() []backend.Place
 
 	Version  string           // of the program, for the entry

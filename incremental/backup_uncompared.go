@@ -17,14 +17,15 @@ import (
 // A damaged chain must not keep Data.fs from a full backup. But the hashes of that backup vouch for any damage in
 // Data.fs, of which only the earlier chain has the good bytes. So a finding retains that chain until it is compared.
 
+const chainHasDamage = "the chain has damage, which an earlier one does not have"
+
 // chainInTargets returns the chain that ends with last from the log of a target, or nil. Its hashes are enough to
 // compare a file that was not packed.
 func (r *run) chainInTargets(ctx context.Context, last repository.Increment) (chain []repository.Increment) {
-	for _, target := range r.Targets() {
+	for _, target := range r.targets() {
 		if chain == nil {
 			chain = chainIn(ctx, target, last)
 		}
-		target.Close()
 		r.Moved()
 	}
 	return chain
@@ -58,14 +59,13 @@ func (r *run) recordUncompared(ctx context.Context, c *comparison, cause error) 
 	c.likeness, c.mayRepeat, c.isPartial = continuity.Unlike, false, true
 	r.Log.Warn("Data.fs cannot be compared with its earlier backups, so damage in it would go unnoticed", "data",
 		r.Data, "err", cause)
-	// No repair brings a chain that this repository never had, or mends one that was made of a damaged header.
-	log, _ := r.dir.History.Listing(ctx)
-	if log.Removed(c.earlier) || r.dir.Knows(finding.DamagedChain) || r.dir.Knows(finding.UncomparedData) {
+	if r.dir.Knows(finding.UncomparedData) {
 		return
 	}
 	err := fault.New(nil, "a full backup of %s was not compared with the chain %s, so damage may be unnoticed: %s",
 		r.live, c.earlier, fault.Line(cause)).
-		Remedy("when that chain is whole again, compare them on the master: %s\n"+
+		Remedy("when the repository or a target has that chain whole, compare them on the master: %s\n"+
+			"if only an encrypted target has it, give that command recovery.key\n"+
 			"if no copy has its files, accept Data.fs as it is: %s", fault.Run("backup", "--deep"),
 			fault.Run("backup", "--replaced"))
 	r.dir.Found(ctx, finding.UncomparedData, finding.Broad, r.Repository.Path(c.earlier.Path()), err)
@@ -103,6 +103,6 @@ func (r *run) compareEarlier(ctx context.Context, seen observation, c *compariso
 		return report.Close()
 	}
 	c.mend(report)
-	c.earlier, c.noDelta = earlier, "the chain has damage, which an earlier one does not have"
+	c.earlier, c.noDelta = earlier, chainHasDamage
 	return nil
 }

@@ -58,7 +58,7 @@ func TestAFileThatCannotBeReadDoesNotCountAsEmpty(t *testing.T) {
 	t.Run("the entry that may mark the chain as damaged", func(t *testing.T) {
 		r, at := begin(t)
 		r.dir.History = repository.ReadLog(forbidding{w.repo, incs[0].Entry.Name.Path()})
-		_, err := r.readMarks(t.Context(), at.last)
+		_, err := r.readMarks(t.Context(), r.dir.History, at.last)
 		require.ErrorIs(t, err, fs.ErrPermission)
 	})
 	t.Run("the newest entry, without which a full backup is compared with nothing", func(t *testing.T) {

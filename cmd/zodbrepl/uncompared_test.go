@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/fixtures"
 )
 
 // uncomparedSite makes a full backup while an entry is lost. It returns the good Data.fs, and what restores the entry.
@@ -88,13 +89,129 @@ func TestANewRepositoryComparesWithTheLogOfATarget(t *testing.T) {
 					s.run(2, "check -r b/repo --target WRITE "+node)
 					s.run(0, "repair -r b/repo --from READ -f "+data)
 					require.Equal(t, good, s.read(data))
-					backup += " --replaced"
 				}
 				require.NotContains(t, s.run(0, backup), "cannot be compared")
 				s.run(0, "check -r b/repo --target WRITE "+node)
 			})
 		}
 	}
+}
+
+func TestANewRepositoryComparesAPackedFileWithTheRecordsOfATarget(t *testing.T) {
+	for _, key := range []string{"READ", "WRITE"} {
+		for _, code := range []int{0, 4} {
+			t.Run(fmt.Sprint(key, code), func(t *testing.T) {
+				s := newOffsite(t, "encrypted directory")
+				s.backup()
+				s.upload(2, "more")
+				s.backup()
+				g, err := fixtures.Open(s.data, fixtures.Options{NoSync: true})
+				require.NoError(t, err)
+				require.NoError(t, g.Pack(g.LastTID()))
+				require.NoError(t, g.Close())
+				require.NoError(t, os.RemoveAll(s.data+".old"))
+				good := s.read(s.data)
+				if code != 0 {
+					require.NoError(t, os.WriteFile(s.data, misspelt(good), 0o640))
+				}
+				backup, check := "backup -r b/repo A --ship ", "check -r b/repo --target WRITE A"
+				if key == "WRITE" {
+					require.Contains(t, s.run(0, backup+key), "cannot be compared")
+					backup = "backup -r b/repo A --deep --ship "
+					require.Contains(t, s.run(0, backup+key), "recovery.key")
+					s.run(1, check)
+				}
+				if s.run(code, backup+"READ"); code != 0 {
+					s.run(2, check)
+					s.run(0, "repair -r b/repo -f a/Data.fs")
+				}
+				s.run(0, check)
+				s.run(0, "recover -r READ -o out/Data.fs --blobs out/blobs")
+				require.Equal(t, good, s.read("out/Data.fs"))
+				require.Equal(t, good, s.read(s.data))
+			})
+		}
+	}
+}
+
+// None of these repositories gets the entries before the promotion.
+func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
+	for name, promote := range map[string]func(s *offsite, harm func(data string)) (options string){
+		"while the target was down": func(s *offsite, harm func(string)) string {
+			require.NoError(s.t, os.Rename(s.dir, s.dir+".down"))
+			s.run(0, "promote B --from READ")
+			harm("b/Data.fs")
+			require.NoError(s.t, os.Rename(s.dir+".down", s.dir))
+			return "B -r b/repo"
+		},
+		"and backed up while it was down": func(s *offsite, harm func(string)) string {
+			require.NoError(s.t, os.Rename(s.dir, s.dir+".down"))
+			s.run(0, "promote B --from READ")
+			harm("b/Data.fs")
+			s.run(0, "backup B -r b/repo")
+			s.run(1, "backup B -r b/repo --ship WRITE")
+			require.NoError(s.t, os.Rename(s.dir+".down", s.dir))
+			return "B -r b/repo"
+		},
+		"ahead of the target": func(s *offsite, harm func(string)) string {
+			s.upload(3, "ahead")
+			s.run(0, "backup A -r repo")
+			s.run(0, "promote B --from repo")
+			harm("b/Data.fs")
+			s.run(0, "backup B -r b/repo --ship WRITE")
+			return "B -r b/repo"
+		},
+		"for the second time": func(s *offsite, harm func(string)) string {
+			s.run(0, "promote B --from READ")
+			s.run(0, "backup B -r b/repo --ship WRITE")
+			s.run(0, "rejoin A --from READ")
+			s.run(0, "watch --once A --from READ")
+			s.run(0, "promote A --from READ")
+			harm("a/Data.fs")
+			return "A -r repo"
+		},
+	} {
+		for _, isDamaged := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, isDamaged), func(t *testing.T) {
+				s := newOffsite(t, "encrypted directory")
+				s.backup()
+				s.upload(2, "more")
+				s.backup()
+				s.run(0, "watch --once B --from READ")
+				var data string
+				var good []byte
+				options := promote(s, func(path string) {
+					if data, good = path, s.read(path); isDamaged {
+						require.NoError(t, os.WriteFile(data, misspelt(good), 0o640))
+					}
+				})
+				if isDamaged {
+					s.run(4, "backup --ship WRITE "+options)
+					s.run(2, "check --target WRITE "+options)
+					s.run(0, "repair --from READ "+options)
+					require.Equal(t, good, s.read(data))
+				}
+				require.NotContains(t, s.run(0, "backup --ship WRITE "+options), "compared")
+				require.NotContains(t, s.run(0, "backup -v --ship WRITE "+options), "comparing")
+				s.run(0, "check --target WRITE "+options)
+				s.run(0, "recover -r READ -o out/Data.fs --blobs out/blobs")
+				require.Equal(t, good, s.read("out/Data.fs"))
+			})
+		}
+	}
+}
+
+func TestAnEmptyRepositoryDoesNotVouchForKnownDamage(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.run(0, "backup A -r repo")
+	require.NoError(t, os.WriteFile(s.data, misspelt(s.read(s.data)), 0o640))
+	s.run(4, "verify A -r repo")
+	s.run(4, "backup A -r b/repo")
+	s.run(4, "verify A -r b/repo")
+	s.run(2, "check A -r b/repo")
+	s.run(0, "repair A -r repo")
+	s.run(0, "backup A -r b/repo --replaced")
+	s.run(0, "check A -r b/repo")
 }
 
 func misspelt(data []byte) []byte {

@@ -46,6 +46,7 @@ type comparison struct {
 	size   int64
 	file   *filestorage.File // whatever its magic is
 	intact bool              // a transaction is known to be
+	down   []error           // for each source, why it cannot be reached; it is not waited for again
 }
 
 func newComparison(o Options) (*comparison, error) {
@@ -61,7 +62,7 @@ func newComparison(o Options) (*comparison, error) {
 	if o.Scratch != "" {
 		r.good = &spool{dir: o.Scratch}
 	}
-	return &comparison{Options: o, report: r, size: size,
+	return &comparison{Options: o, report: r, size: size, down: make([]error, len(o.Sources)),
 		file: filestorage.NewPart(Tolerant(o.Data), o.Name, filestorage.MagicSize)}, nil
 }
 
@@ -182,7 +183,10 @@ type reading interface {
 // read passes an increment to a new reading for each source, until one has given it whole.
 func (c *comparison) read(ctx context.Context, inc repository.Increment, begin func() reading) error {
 	var first error
-	for _, src := range c.Sources {
+	for i, src := range c.Sources {
+		if first = cmp.Or(first, c.down[i]); c.down[i] != nil {
+			continue
+		}
 		r, done := begin(), int64(0)
 		err := inc.Copy(ctx, src, writerFunc(func(p []byte) (int, error) {
 			done += int64(len(p))
@@ -198,7 +202,9 @@ func (c *comparison) read(ctx context.Context, inc repository.Increment, begin f
 		if errors.As(err, new(*filestorage.CorruptError)) || errors.Is(err, filestorage.ErrNotFileStorage) {
 			err = inc.CorruptError(src.String(), fault.New(nil, "%s", err)) // not to be taken for one of Data.fs
 		}
-		first = cmp.Or(first, err)
+		if first = cmp.Or(first, err); errors.Is(err, fault.Unreachable) {
+			c.down[i] = err
+		}
 	}
 	return unreadError{first}
 }

@@ -11,7 +11,8 @@
 // Promises:
 //
 //   - It takes no lock, and changes neither Data.fs nor a repository.
-//   - Stored data is read only for an increment whose hash differs, and for a chain that is known to have damage.
+//   - Stored data is read only for an increment whose hash differs, for a chain that is known to have damage, and
+//     for Options.Earlier.
 //   - A byte counts as good only if it is from an increment that was verified to its end.
 //   - A file that was packed, rolled back or replaced is never reported as damaged: see ErrOther.
 package scrub
