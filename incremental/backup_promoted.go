@@ -1,7 +1,10 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"slices"
 
 	"zodbrepl/incremental/finding"
@@ -17,9 +20,12 @@ import (
 
 // applied is the end of that chain in the log of a target.
 type applied struct {
-	log  *history.Log
-	last repository.Increment
+	log           *history.Log
+	last          repository.Increment
+	isProvisional bool // a target that is down may have more
 }
+
+var errExpired = errors.New("it has expired in a target")
 
 // findApplied returns what Data.fs must be compared with, or nil.
 func (r *run) findApplied(ctx context.Context, at *tip) *applied {
@@ -37,7 +43,8 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 		return nil
 	}
 	var best *applied
-	isFinal := true // every target has the promotion, and so all that it will ever get of the time before
+	var expired error
+	isFinal := true // every target has answered
 	for _, target := range r.targets() {
 		log := repository.ReadLog(target)
 		found, err := appliedAt(ctx, log, *zero.Previous)
@@ -45,20 +52,27 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 			return found
 		}
 		if err == nil {
-			found, err = appliedInPart(ctx, log, zero)
+			found, err = r.appliedInPart(ctx, log, zero)
+		}
+		if errors.Is(err, errExpired) {
+			expired, err = err, nil
 		}
 		isFinal = isFinal && err == nil // the shipment reports the error
 		if found != nil && (best == nil || found.last.Entry.Name.Compare(best.last.Entry.Name) > 0) {
 			best = found
 		}
 	}
-	if !isFinal {
-		return nil
+	if isFinal && expired != nil {
+		r.recordUncompared(ctx, &comparison{marks: marks{earlier: zero.Previous.Name}}, expired)
 	}
-	if best == nil {
+	if best != nil && (isFinal || at.last == nil) {
+		best.isProvisional = !isFinal
+		return best
+	}
+	if isFinal {
 		*due = 0
 	}
-	return best
+	return nil
 }
 
 // appliedAt returns the newest increment up to an entry, or nil.
@@ -71,18 +85,27 @@ func appliedAt(ctx context.Context, log *history.Log, entry history.Ref) (*appli
 	if err != nil {
 		return nil, err
 	}
-	return &applied{log, last}, nil
+	return &applied{log: log, last: last}, nil
 }
 
-// appliedInPart is appliedAt for a target that lagged. It fails until the target has the promotion.
-func appliedInPart(ctx context.Context, log *history.Log, zero history.Record) (*applied, error) {
-	if there, err := log.Read(ctx, zero.Name); err != nil || there.Ref() != zero.Ref() {
+// appliedInPart is appliedAt for a target that lagged. It fails for one without that epoch or the promotion, which
+// may be an empty mount point.
+func (r *run) appliedInPart(ctx context.Context, log *history.Log, zero history.Record) (*applied, error) {
+	listing, err := log.Listing(ctx)
+	if err != nil || listing.Removed(zero.Previous.Name) {
+		return nil, cmp.Or(err, errExpired)
+	}
+	begin, err := log.Read(ctx, zero.Previous.Zero())
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = log.Read(ctx, zero.Name)
 		return nil, err
 	}
-	listing, err := log.Listing(ctx)
-	n, _ := slices.BinarySearchFunc(listing.Entries, zero.Previous.Name, history.Name.Compare)
-	if err != nil || n == 0 || listing.Entries[n-1].Epoch != zero.Previous.Epoch {
+	if err != nil || r.Zeros.Find(begin.Ref()) == nil {
 		return nil, err
+	}
+	n, _ := slices.BinarySearchFunc(listing.Entries, zero.Previous.Name, history.Name.Compare)
+	if n == 0 {
+		return nil, nil
 	}
 	last, err := log.Read(ctx, listing.Entries[n-1])
 	if err != nil {
@@ -112,6 +135,8 @@ func (r *run) compareApplied(ctx context.Context, seen observation, with *applie
 	}
 	c.isMadeUp = c.isMadeUp && found.likeness != continuity.Unlike
 	c.gone, c.keepsEarlier, c.isPartial = found.gone, found.keepsEarlier, c.isPartial || found.isPartial
-	r.dir.Hint.UncomparedEpoch = 0
+	if !with.isProvisional {
+		r.dir.Hint.UncomparedEpoch = 0
+	}
 	return err
 }

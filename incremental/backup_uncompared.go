@@ -65,7 +65,7 @@ func (r *run) recordUncompared(ctx context.Context, c *comparison, cause error) 
 	err := fault.New(nil, "a full backup of %s was not compared with the chain %s, so damage may be unnoticed: %s",
 		r.live, c.earlier, fault.Line(cause)).
 		Remedy("when the repository or a target has that chain whole, compare them on the master: %s\n"+
-			"if only an encrypted target has it, give that command recovery.key\n"+
+			"if only an encrypted target has it, replace writer.key with recovery.key for that run\n"+
 			"if no copy has its files, accept Data.fs as it is: %s", fault.Run("backup", "--deep"),
 			fault.Run("backup", "--replaced"))
 	r.dir.Found(ctx, finding.UncomparedData, finding.Broad, r.Repository.Path(c.earlier.Path()), err)

@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -59,4 +61,24 @@ func TestAFullBackupAfterAnUnreadableEntryIsComparedLater(t *testing.T) {
 	reverse()
 	w.backup(func(o *BackupOptions) { o.Deep = true })
 	require.Empty(t, finding.Open(t.Context(), "", w.repo).All())
+}
+
+func TestNoCrashMakesAPromotedHostForgetItsComparison(t *testing.T) {
+	for nth, died := 1, true; died; nth++ {
+		old := newWorld(t)
+		old.grow(2)
+		old.backup()
+		w, promoted := old.promote(incrementsOf(t, old.repo)[0])
+		w.repo = backend.Dir(t.TempDir())
+		data, err := os.ReadFile(w.data)
+		require.NoError(t, err)
+		data[filestorage.MagicSize+filestorage.TxnHeaderSize] ^= 1
+		require.NoError(t, os.WriteFile(w.data, data, 0o640))
+		isBack := func(o *BackupOptions) { o.Targets = func() []backend.Place { return []backend.Place{old.repo} } }
+		died = w.dieAtNth(nth, promoted)
+		died = w.dieAtNth(nth, promoted, isBack) || died
+		res, err := w.tryIn(t.Context(), promoted, isBack, func(o *BackupOptions) { o.Deep = true })
+		require.NoError(t, err)
+		require.ErrorContains(t, res.Damage, "differs from its backup", nth)
+	}
 }

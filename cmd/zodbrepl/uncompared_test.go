@@ -158,7 +158,6 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 			s.run(0, "backup A -r repo")
 			s.run(0, "promote B --from repo")
 			harm("b/Data.fs")
-			s.run(0, "backup B -r b/repo --ship WRITE")
 			return "B -r b/repo"
 		},
 		"for the second time": func(s *offsite, harm func(string)) string {
@@ -212,6 +211,26 @@ func TestAnEmptyRepositoryDoesNotVouchForKnownDamage(t *testing.T) {
 	s.run(0, "repair A -r repo")
 	s.run(0, "backup A -r b/repo --replaced")
 	s.run(0, "check A -r b/repo")
+}
+
+func TestAChainThatExpiresBeforeAPromotedHostHasComparedItIsAFinding(t *testing.T) {
+	for target, code := range map[string]int{"WRITE": 1, "out": 0} { // the second never had it
+		t.Run(target, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			s.backup()
+			s.upload(2, "more")
+			s.backup()
+			s.run(0, "watch --once B --from READ")
+			s.run(0, "promote B --from READ")
+			s.run(0, "backup B -r b/repo")
+			s.run(0, "ship -r b/repo --to "+target)
+			s.run(0, "prune --keep-last 1 -r "+target)
+			s.run(0, "backup B -r b/repo --ship "+target)
+			s.run(code, "check B -r b/repo")
+			s.run(0, "backup B -r b/repo --replaced --ship "+target)
+			s.run(0, "check B -r b/repo")
+		})
+	}
 }
 
 func misspelt(data []byte) []byte {
