@@ -79,6 +79,32 @@ func TestOnlyAnIncrementThatDiffersIsRead(t *testing.T) {
 	require.EqualValues(t, 1, src.opened.Load())
 }
 
+// unreachable has no answer for a stored increment.
+type unreachable struct{ backend.Source }
+
+func (u unreachable) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if strings.Contains(name, "fs") {
+		return nil, fault.New(fault.Unreachable, "timed out")
+	}
+	return u.Source.Open(ctx, name)
+}
+
+func TestASourceThatIsDownIsWaitedForOnce(t *testing.T) {
+	p := backedUp(t)
+	good, end := restoretest.Read(t, p.G.Path()), p.Newest().Position
+	for _, at := range []int64{end / 6, end / 2, end / 6 * 5} {
+		restoretest.Overwrite(t, p.G.Path(), at, []byte{^good[at]})
+	}
+	down, up := watched{unreachable{p.Repo}, new(atomic.Int64)}, watched{p.Repo, new(atomic.Int64)}
+	res, err := scrub.File(t.Context(), scrub.FileOptions{Path: p.G.Path(),
+		Options: scrub.Options{Sources: []backend.Source{down, up}, Scratch: t.TempDir()}})
+	require.NoError(t, err)
+	defer res.Close()
+	require.Equal(t, good, mendedBytes(t, res, p.G.Size()))
+	require.EqualValues(t, 3, up.opened.Load())
+	require.EqualValues(t, 1, down.opened.Load())
+}
+
 func TestARangeHasItsTransactionAndItsObject(t *testing.T) {
 	p := restoretest.NewPair(t)
 	p.Grow(3)
