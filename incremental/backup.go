@@ -54,16 +54,27 @@ type run struct {
 	dir   *locked.Dir
 	blobs *blobcopy.Copier
 
-	opened []backend.Place // see targets
+	opened []backend.Place  // see openCopies
+	copies []backend.Source // see targets
+
+	isComparisonOwed bool // the finding of recordWaiting stays
 }
 
-// targets returns the other copies. None is connected to before it is read.
-func (r *run) targets() (all []backend.Source) {
-	if r.opened == nil && r.Targets != nil {
-		r.opened = r.Targets()
+// targets returns the copies that stand in for the repository: the Targets, after the copy that findApplied has
+// chosen.
+func (r *run) targets() []backend.Source {
+	if r.copies == nil {
+		r.copies = r.openCopies(r.Targets)
 	}
-	for _, target := range r.opened {
-		all = append(all, target)
+	return r.copies
+}
+
+// openCopies keeps them open until the run ends. None is connected to before it is read.
+func (r *run) openCopies(open func() []backend.Place) (all []backend.Source) {
+	if open != nil {
+		for _, place := range open() {
+			r.opened, all = append(r.opened, place), append(all, place)
+		}
 	}
 	return all
 }

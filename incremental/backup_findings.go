@@ -126,8 +126,12 @@ func (r *run) recordDamage(ctx context.Context, done outcome, err error) {
 	if err == nil && done.header == nil && isFull {
 		r.dir.Found(ctx, finding.DamagedChain, finding.Broad, r.Repository.String(), nil)
 	}
-	if err == nil && (done.isMadeUp || r.Replaced) {
+	switch {
+	case err != nil || r.isComparisonOwed:
+	case done.isMadeUp || r.Replaced:
 		r.dir.Found(ctx, finding.UncomparedData, finding.Broad, r.Repository.String(), nil)
+	default:
+		r.dir.Found(ctx, finding.UncomparedData, finding.Recent, r.live, nil)
 	}
 	isGuarded := isFull && (done.likeness == continuity.Presumed || r.Replaced)
 	if err == nil && (done.likeness == continuity.Intact || isGuarded) {

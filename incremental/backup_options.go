@@ -58,6 +58,9 @@ type BackupOptions struct {
 	// Targets opens the other copies. A backup reads their entries, increments and blob lists if the repository does
 	// not have its own, so that it takes no damaged bytes in place of good ones. nil: none.
 	Targets func() []backend.Place
+	// OtherCopies opens the copies that the run does not ship to, such as the repository that a promoted node has
+	// followed. They are read only for the chain that it has applied, and may be gone for good. nil: none.
+	OtherCopies func() []backend.Place
 
 	Version  string           // of the program, for the entry
 	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
@@ -108,7 +111,7 @@ func newRun(ctx context.Context, o BackupOptions) (r *run, err error) {
 		r.Version += "+run." + r.dir.Run
 	}
 	r.dir.KeepsLists = r.Blobs.Directory != ""
-	r.blobs = &blobcopy.Copier{Targets: o.Targets,
+	r.blobs = &blobcopy.Copier{Targets: r.targets,
 		Options: blobcopy.Options(r.Blobs), Dir: r.dir, Data: r.Data, Live: r.live,
 		Moved: r.Moved, Reopen: func(ctx context.Context) (*filestorage.File, io.Closer, error) {
 			src, err := r.open(ctx, r.live)

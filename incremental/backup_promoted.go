@@ -4,75 +4,146 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
+	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/fault"
 )
 
 // The repository of a promoted host may have no entry of the chain that it applied as a standby. Its first full backup
-// would then vouch for any damage of that time, so Data.fs is compared with the chain in a target. The targets may
-// have gone down with the old master. Then the hint keeps the comparison due, from before that backup is stored until
-// a run that has made it succeeds.
+// would then vouch for any damage of that time, so Data.fs is compared with the chain in another copy. Those may have
+// gone down with the old master. Then the hint keeps the comparison due, from before that backup is stored until a run
+// that has made it succeeds. While it waits for a target, a finding of the depth Recent retains the chain there.
 
-// applied is the end of that chain in the log of a target.
+// applied is the end of that chain in the log of another copy.
 type applied struct {
+	source        backend.Source
 	log           *history.Log
 	last          repository.Increment
+	isWhole       bool // it reaches the promotion
 	isProvisional bool // a target that is down may have more
 }
 
-var errExpired = errors.New("it has expired in a target")
+// answers are what the other copies have of that chain.
+type answers struct {
+	best    *applied
+	expired error
+	down    error // of the first copy that could not be read
+	isEmpty bool  // a copy is new, or an empty mount point
+}
+
+func (a answers) isFinal() bool { return a.down == nil && !a.isEmpty }
+
+var (
+	errExpired = errors.New("it has expired in a target")
+	errEmpty   = errors.New("the copy has neither that epoch nor the promotion")
+)
+
+// toldAsked is the key in the hint for the day on which no copy that answered had the chain, and for these copies.
+const toldAsked = "asked-for-applied"
 
 // findApplied returns what Data.fs must be compared with, or nil.
 func (r *run) findApplied(ctx context.Context, at *tip) *applied {
-	due := &r.dir.Hint.UncomparedEpoch
-	if at.last == nil && !at.isUnread && at.head.Epoch > 1 && *due != at.head.Epoch {
-		*due = at.head.Epoch
+	hint := &r.dir.Hint
+	_, isWaiting := r.uncompared(finding.Recent)
+	isFirst := at.last == nil && !at.isUnread && at.head.Epoch > 1
+	if (isFirst || isWaiting) && hint.UncomparedEpoch != at.head.Epoch {
+		hint.UncomparedEpoch = at.head.Epoch
 		r.dir.Remember(ctx)
 	}
-	if *due != at.head.Epoch || r.Replaced {
-		*due = 0
+	if hint.UncomparedEpoch != at.head.Epoch || r.Replaced {
+		r.endApplied()
 		return nil
 	}
 	zero, err := r.dir.History.Read(ctx, at.head.Zero())
-	if err != nil || zero.Previous == nil || len(r.targets()) == 0 {
+	if err != nil || zero.Previous == nil {
+		r.isComparisonOwed = isWaiting
 		return nil
 	}
-	var best *applied
-	var expired error
-	isFinal := true // every target has answered
-	for _, target := range r.targets() {
-		log := repository.ReadLog(target)
-		found, err := appliedAt(ctx, log, *zero.Previous)
-		if r.Moved(); found != nil {
-			return found
-		}
-		if err == nil {
-			found, err = r.appliedInPart(ctx, log, zero)
-		}
-		if errors.Is(err, errExpired) {
-			expired, err = err, nil
-		}
-		isFinal = isFinal && err == nil // the shipment reports the error
-		if found != nil && (best == nil || found.last.Entry.Name.Compare(best.last.Entry.Name) > 0) {
-			best = found
-		}
+	// A copy that is gone for good must not cost each run its timeout.
+	others := r.openCopies(r.OtherCopies)
+	asked := fmt.Sprint(at.head.Epoch, r.now.UTC().Truncate(24*time.Hour).Unix(), r.targets(), others)
+	if hint.Told[toldAsked] == asked && !isWaiting && !r.Deep {
+		return nil
 	}
-	if isFinal && expired != nil {
-		r.recordUncompared(ctx, &comparison{marks: marks{earlier: zero.Previous.Name}}, expired)
+	hint.SetReason(toldAsked, "")
+	got := r.askForApplied(ctx, r.targets(), zero, answers{})
+	ofTargets := got
+	if got = r.askForApplied(ctx, others, zero, got); got.best != nil && got.best.isWhole {
+		ofTargets, got.expired = answers{}, nil
 	}
-	if best != nil && (isFinal || at.last == nil) {
-		best.isProvisional = !isFinal
+	if ofTargets.down != nil {
+		r.recordWaiting(ctx, ofTargets.down)
+	} else if ofTargets.isFinal() && got.expired != nil {
+		r.recordUncompared(ctx, &comparison{marks: marks{earlier: zero.Previous.Name}}, got.expired)
+	}
+	switch best := got.best; {
+	case best != nil && (ofTargets.isFinal() || at.last == nil):
+		best.isProvisional, r.isComparisonOwed = !ofTargets.isFinal(), true
+		r.copies = append([]backend.Source{best.source}, slices.DeleteFunc(r.copies, func(s backend.Source) bool {
+			return s.String() == best.source.String()
+		})...)
 		return best
-	}
-	if isFinal {
-		*due = 0
+	case !ofTargets.isFinal():
+	case got.expired != nil || got.isFinal() && len(r.targets()) > 0:
+		r.endApplied()
+	default:
+		hint.SetReason(toldAsked, asked)
 	}
 	return nil
+}
+
+// endApplied ends the comparison in the hint. The end of its finding follows when the run has succeeded.
+func (r *run) endApplied() {
+	r.dir.Hint.UncomparedEpoch, r.isComparisonOwed = 0, false
+	r.dir.Hint.SetReason(toldAsked, "")
+}
+
+// recordWaiting retains the chain while a target is down. The shipment reports the outage.
+func (r *run) recordWaiting(ctx context.Context, down error) {
+	if _, isKnown := r.uncompared(finding.Recent); !isKnown {
+		r.dir.Found(ctx, finding.UncomparedData, finding.Recent, r.live, fault.New(nil, "since its promotion, %s has "+
+			"not been compared with the old master's backups, so damage may be unnoticed: %s", r.live, fault.Line(down)).
+			Remedy("when that target is back, the next backup compares them\n"+
+				"if the target is lost: remove it from the targets"))
+	}
+	r.isComparisonOwed = true
+}
+
+// askForApplied adds the answers of copies, until one has the whole chain.
+func (r *run) askForApplied(ctx context.Context, copies []backend.Source, zero history.Record, got answers) answers {
+	for _, source := range copies {
+		if got.best != nil && got.best.isWhole {
+			break
+		}
+		log := repository.ReadLog(source)
+		found, err := appliedAt(ctx, log, *zero.Previous)
+		if r.Moved(); found != nil {
+			found.isWhole = true
+		} else if err == nil {
+			found, err = r.appliedInPart(ctx, log, zero)
+		}
+		switch {
+		case errors.Is(err, errExpired):
+			got.expired = err
+		case errors.Is(err, errEmpty):
+			got.isEmpty = true
+		default:
+			got.down = cmp.Or(got.down, err)
+		}
+		if found != nil && (found.isWhole || got.best == nil ||
+			found.last.Entry.Name.Compare(got.best.last.Entry.Name) > 0) {
+			found.source, got.best = source, found
+		}
+	}
+	return got
 }
 
 // appliedAt returns the newest increment up to an entry, or nil.
@@ -88,8 +159,7 @@ func appliedAt(ctx context.Context, log *history.Log, entry history.Ref) (*appli
 	return &applied{log: log, last: last}, nil
 }
 
-// appliedInPart is appliedAt for a target that lagged. It fails for one without that epoch or the promotion, which
-// may be an empty mount point.
+// appliedInPart is appliedAt for a target that lagged.
 func (r *run) appliedInPart(ctx context.Context, log *history.Log, zero history.Record) (*applied, error) {
 	listing, err := log.Listing(ctx)
 	if err != nil || listing.Removed(zero.Previous.Name) {
@@ -97,7 +167,9 @@ func (r *run) appliedInPart(ctx context.Context, log *history.Log, zero history.
 	}
 	begin, err := log.Read(ctx, zero.Previous.Zero())
 	if errors.Is(err, fs.ErrNotExist) {
-		_, err = log.Read(ctx, zero.Name)
+		if _, err = log.Read(ctx, zero.Name); errors.Is(err, fs.ErrNotExist) {
+			err = errEmpty
+		}
 		return nil, err
 	}
 	if err != nil || r.Zeros.Find(begin.Ref()) == nil {
@@ -136,7 +208,7 @@ func (r *run) compareApplied(ctx context.Context, seen observation, with *applie
 	c.isMadeUp = c.isMadeUp && found.likeness != continuity.Unlike
 	c.gone, c.keepsEarlier, c.isPartial = found.gone, found.keepsEarlier, c.isPartial || found.isPartial
 	if !with.isProvisional {
-		r.dir.Hint.UncomparedEpoch = 0
+		r.endApplied()
 	}
 	return err
 }

@@ -54,12 +54,22 @@ func chainIn(ctx context.Context, src backend.Source, last repository.Increment)
 	return nil
 }
 
+// uncompared returns the finding of a depth: Broad is that of recordUncompared, and Recent that of recordWaiting.
+func (r *run) uncompared(depth finding.Depth) (finding.Finding, bool) {
+	for _, f := range r.dir.Findings.All() {
+		if f.Kind == finding.UncomparedData && f.Depth == depth {
+			return f, true
+		}
+	}
+	return finding.Finding{}, false
+}
+
 // recordUncompared comes before such a full backup is stored. An earlier finding stays: its chain is older.
 func (r *run) recordUncompared(ctx context.Context, c *comparison, cause error) {
 	c.likeness, c.mayRepeat, c.isPartial = continuity.Unlike, false, true
 	r.Log.Warn("Data.fs cannot be compared with its earlier backups, so damage in it would go unnoticed", "data",
 		r.Data, "err", cause)
-	if r.dir.Knows(finding.UncomparedData) {
+	if _, isKnown := r.uncompared(finding.Broad); isKnown {
 		return
 	}
 	err := fault.New(nil, "a full backup of %s was not compared with the chain %s, so damage may be unnoticed: %s",
@@ -77,7 +87,7 @@ func (r *run) compareEarlier(ctx context.Context, seen observation, c *compariso
 	if c.likeness != continuity.Intact || r.Replaced {
 		return nil
 	}
-	known, _ := r.dir.Findings.Get(finding.UncomparedData)
+	known, _ := r.uncompared(finding.Broad)
 	earlier, err := history.ParseName(path.Base(known.Subject))
 	if err != nil {
 		return nil // there is no such finding

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -217,9 +218,25 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	if b.to.MayBegin = true; len(o.targets) > 0 {
 		b.base.Heal = b.audit.heal
 	}
+	b.base.OtherCopies = b.openOtherCopies
 	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
 		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState})
 	return b, node.RequireAddresses(ctx, o.requireAddress)
+}
+
+// openOtherCopies is incremental.BackupOptions.OtherCopies.
+func (b *backup) openOtherCopies() (copies []backend.Place) {
+	to := b.to
+	to.Timeout, to.MayBegin = shortPatience, false
+	for _, where := range b.db.OtherCopies(shortPatience) {
+		if slices.ContainsFunc(b.db.Targets, where.Is) {
+			continue
+		}
+		if place, err := transport.OpenWith(where.String(), to); err == nil { // check reports the others
+			copies = append(copies, place)
+		}
+	}
+	return copies
 }
 
 // asPromoted adds what the state of a promoted node knows.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -216,21 +217,104 @@ func TestAnEmptyRepositoryDoesNotVouchForKnownDamage(t *testing.T) {
 func TestAChainThatExpiresBeforeAPromotedHostHasComparedItIsAFinding(t *testing.T) {
 	for target, code := range map[string]int{"WRITE": 1, "out": 0} { // the second never had it
 		t.Run(target, func(t *testing.T) {
-			s := newOffsite(t, "directory")
-			s.backup()
-			s.upload(2, "more")
-			s.backup()
-			s.run(0, "watch --once B --from READ")
-			s.run(0, "promote B --from READ")
+			s, good, back := promotedBlind(t)
+			require.NoError(t, os.WriteFile("b/Data.fs", good, 0o640))
 			s.run(0, "backup B -r b/repo")
+			if target == "WRITE" {
+				back()
+			}
 			s.run(0, "ship -r b/repo --to "+target)
 			s.run(0, "prune --keep-last 1 -r "+target)
 			s.run(0, "backup B -r b/repo --ship "+target)
-			s.run(code, "check B -r b/repo")
+			s.run(code, "check B -r b/repo --from b/repo")
 			s.run(0, "backup B -r b/repo --replaced --ship "+target)
-			s.run(0, "check B -r b/repo")
+			s.run(0, "check B -r b/repo --from b/repo")
 		})
 	}
+}
+
+// promotedBlind has a promoted host with a damaged Data.fs, whose only other copy is down. It returns the good bytes,
+// and what ends the outage.
+func promotedBlind(t *testing.T) (s *offsite, good []byte, back func()) {
+	s = newOffsite(t, "directory")
+	s.backup()
+	s.upload(2, "more")
+	s.backup()
+	s.run(0, "watch --once B --from READ")
+	require.NoError(t, os.Rename(s.dir, s.dir+".down"))
+	s.run(0, "promote B --from READ")
+	good = s.read("b/Data.fs")
+	require.NoError(t, os.WriteFile("b/Data.fs", misspelt(good), 0o640))
+	return s, good, func() { require.NoError(t, os.Rename(s.dir+".down", s.dir)) }
+}
+
+func TestAComparisonThatWaitsForATargetRetainsItsChain(t *testing.T) {
+	s, good, back := promotedBlind(t)
+	s.run(0, "backup B -r b/repo")
+	s.run(1, "backup B -r b/repo --ship WRITE")
+	require.Contains(t, s.run(0, "status B -r b/repo"), "not been compared")
+	require.NoError(t, os.RemoveAll("b/repo/hints"))
+	back()
+	s.run(0, "ship -r b/repo --to WRITE")
+	require.Contains(t, s.run(0, "prune -v --keep-last 1 -r WRITE"), "unrepaired")
+	s.run(4, "backup B -r b/repo --ship WRITE")
+	s.run(0, "repair B -r b/repo --from READ")
+	require.Equal(t, good, s.read("b/Data.fs"))
+	s.run(0, "backup B -r b/repo --ship WRITE")
+	s.run(0, "check B -r b/repo")
+}
+
+func TestAComparisonStopsWaitingForATargetThatIsGivenUp(t *testing.T) {
+	for _, options := range []string{"", "--replaced", "--ship out"} {
+		t.Run(options, func(t *testing.T) {
+			s, _, _ := promotedBlind(t)
+			s.run(0, "backup B -r b/repo")
+			s.run(1, "backup B -r b/repo --ship WRITE")
+			require.Contains(t, s.run(0, "status B -r b/repo"), "not been compared")
+			s.run(0, "backup B -r b/repo "+options)
+			require.NotContains(t, s.run(0, "status B -r b/repo"), "compared")
+		})
+	}
+}
+
+func TestAPromotedHostWithoutTargetsComparesWithTheRepositoryThatItFollowed(t *testing.T) {
+	const backup = "backup B -r b/repo"
+	t.Run("at once", func(t *testing.T) {
+		s, _, back := promotedBlind(t)
+		back()
+		s.run(4, backup)
+		s.run(2, "check B -r b/repo")
+	})
+	t.Run("a day after its outage", func(t *testing.T) {
+		s, good, back := promotedBlind(t)
+		now := time.Now()
+		t.Setenv("ZODBREPL_NOW", now.Format(time.RFC3339))
+		require.NotContains(t, s.run(0, backup), "compared")
+		s.run(0, "check B -r b/repo --from b/repo") // that host may be gone for good
+		back()
+		s.run(0, backup) // not every run waits for it
+		t.Setenv("ZODBREPL_NOW", now.Add(24*time.Hour).Format(time.RFC3339))
+		s.run(4, backup)
+		s.run(0, "repair B -r b/repo")
+		require.Equal(t, good, s.read("b/Data.fs"))
+	})
+}
+
+func TestAComparisonWithATargetThatLagsIsRepeatedWhenAnotherIsBack(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.run(0, "backup A -r repo --ship out")
+	s.upload(2, "more")
+	s.backup()
+	s.run(0, "watch --once B --from READ")
+	require.NoError(t, os.Rename(s.dir, s.dir+".down"))
+	s.run(0, "promote B --from READ")
+	data := s.read("b/Data.fs")
+	data[bytes.LastIndex(data, []byte("Blob"))] ^= 1
+	require.NoError(t, os.WriteFile("b/Data.fs", data, 0o640))
+	const backup = "backup B -r b/repo --ship out --ship WRITE"
+	require.Contains(t, s.run(1, backup+" -v"), "comparing Data.fs")
+	require.NoError(t, os.Rename(s.dir+".down", s.dir))
+	require.Contains(t, s.run(4, backup), "differs from its backup")
 }
 
 func misspelt(data []byte) []byte {

@@ -49,7 +49,7 @@ type Copier struct {
 	Data    string // Data.fs, for messages
 	Live    string // its absolute path
 	Moved   func()
-	Targets func() []backend.Place // see incremental.BackupOptions
+	Targets func() []backend.Source // see incremental.BackupOptions
 	// Reopen opens the file that has that path now: a pack may have replaced the one that is backed up.
 	Reopen func(context.Context) (*filestorage.File, io.Closer, error)
 
@@ -144,12 +144,8 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 		return res, err
 	}
 	known = slices.Insert(known, 0, repository.Blobs(ctx, c.Repository, job.Journal))
-	if !isWhole && c.Targets != nil {
-		targets := c.Targets()
-		for _, target := range targets {
-			defer target.Close()
-		}
-		known = append(known, c.listedIn(ctx, targets))
+	if !isWhole {
+		known = append(known, c.listedIn(ctx, c.Targets()))
 	}
 	want := described(blob.Merge(append(known, before)...))
 	var lost, different atomic.Int64

@@ -44,7 +44,7 @@ func (c *Copier) listedUpTo(ctx context.Context, src backend.Source, log *histor
 }
 
 // listedIn returns the stored blobs of the newest chains of the targets, up to the first that has all its lists.
-func (c *Copier) listedIn(ctx context.Context, targets []backend.Place) iter.Seq2[blob.Blob, error] {
+func (c *Copier) listedIn(ctx context.Context, targets []backend.Source) iter.Seq2[blob.Blob, error] {
 	var lists []iter.Seq2[blob.Blob, error]
 	for _, target := range targets {
 		log := repository.ReadLog(target)
