@@ -2,6 +2,7 @@ package sshtest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -36,7 +37,7 @@ type Options struct {
 	UserCA      ssh.PublicKey    // accepts certificates for the user that it signed
 	Forward     bool             // clients may use it as a jump host
 	MaxSessions int              // on one connection; 0: no limit
-	Strict      bool             // a session too many ends the connection, as with ProFTPD
+	Software    string           // in its version line; default: that of an OpenSSH
 
 	Shell func(command string, io io.ReadWriter) // runs a command with its input and output; nil: commands are refused
 }
@@ -225,7 +226,7 @@ func (s *Server) config() *ssh.ServerConfig {
 	c := &ssh.ServerConfig{
 		MaxAuthTries:      6, // OpenSSH's default
 		PublicKeyCallback: certs.Authenticate,
-		ServerVersion:     "SSH-2.0-sshtest",
+		ServerVersion:     "SSH-2.0-" + cmp.Or(s.Software, "OpenSSH_sshtest"),
 	}
 	for i, k := range s.HostKeys {
 		if i == 0 && s.HostCert != nil {
@@ -254,8 +255,6 @@ func (s *Server) serve(line *line) {
 			sessions++
 		}
 		switch {
-		case s.MaxSessions > 0 && sessions > s.MaxSessions && s.Strict:
-			line.Close()
 		case s.MaxSessions > 0 && sessions > s.MaxSessions:
 			c.Reject(ssh.ResourceShortage, "too many sessions")
 		case c.ChannelType() == "session":

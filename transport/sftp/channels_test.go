@@ -2,7 +2,6 @@ package sftp_test
 
 import (
 	"bytes"
-	"context"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -12,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/sshtest"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/transport/sftp"
@@ -39,6 +37,7 @@ func TestALargeFileWhereARoundTripTakesLong(t *testing.T) {
 		{"cut in the middle", sshtest.Options{}, 0, true, 2 * channels},
 		{"to a server that allows one session", sshtest.Options{MaxSessions: 1}, 0, false, 1},
 		{"to a server that allows two", sshtest.Options{MaxSessions: 2}, 0, false, 2},
+		{"to ProFTPD", sshtest.Options{Software: "mod_sftp"}, 0, false, 1},
 		{"with a limit of its own", sshtest.Options{}, 64 << 20, false, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -70,25 +69,10 @@ func TestALargeFileWhereARoundTripTakesLong(t *testing.T) {
 	}
 }
 
-func TestAServerThatEndsTheConnectionAtAChannelTooManyGetsFewer(t *testing.T) {
-	from, blobs := smallBlobs(t, 40)
-	for _, allowed := range []int{1, 4} {
-		s := start(t, sshtest.Options{MaxSessions: allowed, Strict: true, OneAtATime: true})
-		s.SetRule(func(r sshtest.Request) sshtest.Verdict {
-			if r.Op == "open" && len(s.Users()) == 1 {
-				return sshtest.Drop // so the blobs wait for more channels, however the goroutines are scheduled
-			}
-			return sshtest.Pass
-		})
-		ctx, cancel := context.WithCancel(t.Context())
-		go func() {
-			for len(s.Users()) <= 4 && clock.Sleep(ctx, time.Millisecond) == nil {
-			}
-			cancel()
-		}()
-		err := creator(t, s, 0).PutBlobs(ctx, blob.Each(blobs), from, nil)
-		cancel()
-		require.NoError(t, err, "%d connections", len(s.Users()))
-		arrived(t, s, blobs)
-	}
+func TestAnotherServerThanOpenSSHGetsOneChannel(t *testing.T) {
+	from, blobs := smallBlobs(t, 100)
+	s := start(t, sshtest.Options{Software: "mod_sftp", OneAtATime: true})
+	require.NoError(t, creator(t, s, 0).PutBlobs(t.Context(), blob.Each(blobs), from, nil))
+	arrived(t, s, blobs)
+	require.Equal(t, 1, connections(s))
 }

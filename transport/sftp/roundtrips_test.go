@@ -44,6 +44,8 @@ func (c *farAway) OpenSubsystem(string) (io.Reader, io.WriteCloser, error) {
 	return client, client, nil
 }
 
+func (c *farAway) ServerVersion() string { return "SSH-2.0-OpenSSH_test" }
+
 func (c *farAway) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -115,7 +115,7 @@ func notStarted(h ssh.Host, cause error) error {
 
 func newSession(conn ssh.Conn, o ssh.Options) *session {
 	s := &session{timing: o.Timing, conn: conn, places: newPlaces(), log: o.Log,
-		slots:  slots{limit: new(channelLimit), taken: 1, single: o.Command != ""},
+		slots:  slots{limit: channelLimit(conn), taken: 1},
 		spares: spares{free: make(chan spare, spareFiles)},
 		in:     streams.NewLimiter(o.LimitRate), out: streams.NewLimiter(o.LimitRate)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())

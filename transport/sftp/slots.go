@@ -3,58 +3,37 @@ package sftp
 import (
 	"errors"
 	"io"
+	"strings"
 	"sync"
-	"time"
+
+	"zodbrepl/transport/ssh"
 )
 
-// OpenSSH refuses a channel too many, but ProFTPD ends the connection, and no server tells its limit. So a session
-// stays within the default of both. When its connection ends while it opens a channel, the next one takes half as
-// many. That may have been the network, so the lower limit expires.
-const (
-	defaultChannels = 10
-	lowerLimitLasts = time.Hour
-)
+// openSSHChannels is the default limit of OpenSSH, which refuses a channel too many.
+const openSSHChannels = 10
 
-// channelLimit is how many channels each session of a target may have.
-type channelLimit struct {
-	sync.Mutex
-	lower int
-	until time.Time
-}
-
-func (l *channelLimit) get() int {
-	l.Lock()
-	defer l.Unlock()
-	if time.Now().Before(l.until) {
-		return l.lower
+// channelLimit returns how many channels a session may have. Only OpenSSH gets several. ProFTPD has one buffer for the
+// requests of all channels, so it completes a long write with the bytes of another request, and then waits for ever.
+// Its version line is free text, so a list of the servers to avoid would miss it.
+func channelLimit(conn ssh.Conn) int {
+	server, ok := conn.(interface{ ServerVersion() string }) // an ssh command has one channel
+	if ok && strings.Contains(server.ServerVersion(), "-OpenSSH") {
+		return openSSHChannels
 	}
-	return defaultChannels
-}
-
-// reduce reports whether the limit was higher than n.
-func (l *channelLimit) reduce(n int) bool {
-	l.Lock()
-	defer l.Unlock()
-	if time.Now().Before(l.until) && l.lower <= n {
-		return false
-	}
-	l.lower, l.until = n, time.Now().Add(lowerLimitLasts)
-	return true
+	return 1
 }
 
 // slots count the channels of a session, its own included.
 type slots struct {
 	sync.Mutex
-	limit  *channelLimit
-	single bool // an ssh command carries the connection, which has one channel
-	taken  int
+	limit, taken int
 }
 
 // take reserves a slot, and reports whether there was one.
 func (s *slots) take() bool {
 	s.Lock()
 	defer s.Unlock()
-	if s.single || s.taken >= s.limit.get() {
+	if s.taken >= s.limit {
 		return false
 	}
 	s.taken++
@@ -68,13 +47,11 @@ func (s *slots) leave() {
 	s.taken--
 }
 
-func (s *slots) count() int {
+func (s *slots) exhausted() bool {
 	s.Lock()
 	defer s.Unlock()
-	return s.taken
+	return s.taken >= s.limit
 }
-
-func (s *slots) exhausted() bool { return s.count() >= s.limit.get() }
 
 var errNoChannel = errors.New("the connection may have no more channels")
 
@@ -85,12 +62,8 @@ func (s *session) further(open func(string) (io.Reader, io.WriteCloser, error), 
 		return nil, nil, errNoChannel
 	}
 	r, w, err := open(what)
-	switch {
-	case err == nil:
-	case s.conn.Alive() == nil: // refused
+	if err != nil {
 		s.slots.leave()
-	case s.slots.limit.reduce(s.slots.count() / 2):
-		s.log.Info("the connection ended when a further channel was opened; the next one uses fewer channels")
 	}
 	return r, w, err
 }

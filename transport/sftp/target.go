@@ -38,8 +38,6 @@ type Target struct {
 	undurable      atomic.Bool // the server could not make a file durable
 	namesUndurable atomic.Bool // or the names in a directory
 
-	channels channelLimit
-
 	puts sync.Map // name -> os.FileInfo: of a finished Put, for Publish and Replace
 }
 
@@ -97,7 +95,6 @@ func (t *Target) session(ctx context.Context) (*session, error) {
 	}
 	var err error
 	if t.live, err = openSession(ctx, t.remote.host(), t.options); err == nil {
-		t.live.slots.limit = &t.channels
 		t.known.Store(true)
 	}
 	again := errors.As(err, new(*endedAtStart)) && !t.ended // when it happens twice, a person is needed

@@ -118,6 +118,9 @@ func (l *link) open(request func(*ssh.Session) error) (io.Reader, io.WriteCloser
 	return r, w, nil
 }
 
+// ServerVersion returns the line with which the server has identified itself.
+func (l *link) ServerVersion() string { return string(l.client.ServerVersion()) }
+
 // Explain implements Conn.
 func (l *link) Explain(_ context.Context, cause error) error { return cause }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,7 +26,13 @@ func start(t *testing.T, cmd *exec.Cmd) *running {
 	r := &running{Cmd: cmd}
 	cmd.Stdout, cmd.Stderr = &r.out, &r.errs
 	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { cmd.Process.Kill() })
+	t.Cleanup(func() {
+		if t.Failed() && cmd.ProcessState == nil {
+			cmd.Process.Signal(syscall.SIGQUIT) // it prints its goroutines
+			t.Logf("%s:\n%s", cmd, r.wait().stderr)
+		}
+		cmd.Process.Kill()
+	})
 	return r
 }
 

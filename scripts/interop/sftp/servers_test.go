@@ -108,6 +108,8 @@ type site struct {
 	blobs string
 	g     *fixtures.Grower
 	last  filestorage.OID
+
+	padding []byte // of each blob
 }
 
 func newSite(t *testing.T, h *sshtest.Home) *site {
@@ -130,7 +132,7 @@ func (s *site) commitBlobs(n int) {
 		txn.Store(s.last, []byte("\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."))
 		path := filepath.Join(s.blobs, filestorage.Bushy.Path(s.last, txn.TID()))
 		require.NoError(s.t, os.MkdirAll(filepath.Dir(path), 0o755))
-		require.NoError(s.t, os.WriteFile(path, []byte(path), 0o444))
+		require.NoError(s.t, os.WriteFile(path, append([]byte(path), s.padding...), 0o444))
 	}
 	require.NoError(s.t, txn.Vote())
 	_, err := txn.Finish()
@@ -141,16 +143,19 @@ func (s *site) backupArgs(more ...string) []string {
 	return append([]string{"backup", "-f", s.data, "--blobs", s.blobs, "-r", s.repo}, more...)
 }
 
-func TestShippingToProFTPDWithFewChannels(t *testing.T) {
-	for _, c := range []struct{ channels, ended int }{{10, 0}, {4, 1}, {1, 3}} {
-		t.Run(fmt.Sprint(c.channels), func(t *testing.T) {
-			s := startProFTPD(t, fmt.Sprint("SFTPMaxChannels ", c.channels))
+// ProFTPD completes a request that spans SSH packets with the next packet of any channel.
+func TestProFTPDGetsEachRequestWhole(t *testing.T) {
+	for name, line := range map[string]string{"by default": "", "under another name": `ServerIdent on "files"`,
+		"with one channel": "SFTPMaxChannels 1"} {
+		t.Run(name, func(t *testing.T) {
+			s := startProFTPD(t, line)
 			m := newSite(t, s.home)
+			m.padding = testkit.Noise(60 << 10)
 			m.commitBlobs(400)
 			good(t, s.home, m.backupArgs()...)
-			r := try(t, s.home, "ship", "-r", m.repo, "--to", s.url())
+			r := try(t, s.home, "ship", "-v", "-r", m.repo, "--to", s.url())
 			require.Zero(t, r.code, r.stderr)
-			require.LessOrEqual(t, s.ended(), c.ended)
+			require.NotContains(t, r.stderr, "the connection failed")
 			require.Contains(t, r.stderr, "none for directories", "ProFTPD does not open a directory as a file")
 			m.same(s.dir)
 		})
