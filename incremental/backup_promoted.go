@@ -109,8 +109,9 @@ func (r *run) endApplied() {
 // recordWaiting retains the chain while a target is down. The shipment reports the outage.
 func (r *run) recordWaiting(ctx context.Context, down error) {
 	if _, isKnown := r.uncompared(finding.Recent); !isKnown {
-		r.dir.Found(ctx, finding.UncomparedData, finding.Recent, r.live, fault.New(nil, "since its promotion, %s has "+
-			"not been compared with the old master's backups, so damage may be unnoticed: %s", r.live, fault.Line(down)).
+		r.dir.Found(ctx, finding.UncomparedData, finding.Recent, r.live, fault.New(nil, "since its promotion, %s "+
+			"has not been compared with the old master's backups, so damage may be unnoticed: %s", r.live,
+			fault.Line(down)).
 			Remedy("when that target is back, the next backup compares them\n"+
 				"if the target is lost: remove it from the targets"))
 	}

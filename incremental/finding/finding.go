@@ -44,8 +44,8 @@ const AbandonedTransactions Kind = "abandoned-transactions"
 const MisnamedBlob Kind = "misnamed-blob"
 
 // UncomparedData is the kind for a full backup that could not be compared with the chain before it. It is stored in
-// the repository, and its subject is the first entry of that chain. With the depth Recent, the comparison only waits for
-// a target, and the subject is Data.fs.
+// the repository, and its subject is the first entry of that chain. With the depth Recent, the comparison only waits
+// for a target, and the subject is Data.fs.
 const UncomparedData Kind = "uncompared-data"
 
 // IsOfData reports whether a kind is about Data.fs alone. Such findings are stored beside that file.
