@@ -72,6 +72,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a source is healed after the copy that needs it": 700112,
 		"the end of a chain loses its entry and its data": 900350,
 		"a retained full backup has a damaged header":     1100854,
+		"only the second copy has a pruned epoch's start": 1300118,
 	} {
 		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
 	}

@@ -55,7 +55,8 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		return res, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
-	var unread error // of the first copy, while none was read
+	var unread error  // of the first copy, while none was read
+	var stopped error // damage that has ended the repair from the last copy that was read
 	own, isRead := backend.Source(o.Place), false
 	for i, from := range append([]backend.Source{o.From}, o.Others...) {
 		if o.From = from; from == nil {
@@ -75,13 +76,19 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			Spool: string(o.Local), Recorded: recorded, DryRun: o.DryRun, Jobs: o.Jobs,
 			Progress: o.Progress, Restored: res.restored, Left: res.leave})}
 		for _, step := range []func(context.Context) error{r.Entries, r.files, r.Names} {
-			if err := step(ctx); err != nil {
-				return Result{}, err
+			if stopped = step(ctx); stopped != nil {
+				break
 			}
 		}
-		if own, isRead = r.View(), true; res.left == 0 && (i == len(o.Others) || !hasLostEnds(ctx, own)) {
+		if own, isRead = r.View(), true; heal.IsLost(stopped) { // the next copy may have that file
+			continue
+		}
+		if stopped != nil || res.left == 0 && (i == len(o.Others) || !hasLostEnds(ctx, own)) {
 			break
 		}
+	}
+	if stopped != nil {
+		return Result{}, stopped
 	}
 	if !isRead {
 		return Result{}, fault.New(nil, "cannot read the copy from which to repair %s", o.Place).Because(unread).
