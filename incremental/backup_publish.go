@@ -174,7 +174,7 @@ func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry
 		crashpoint.At(ctx, "begun")
 		at.begin = nil
 	} else if e.Kind == history.Full {
-		own := evidence.Of{Repository: r.Repository, Copy: r.Repository.String()}
+		own := evidence.OfOwn(r.Repository)
 		if err := own.NoteChain(ctx, r.dir.History, at.head); err != nil && ctx.Err() == nil {
 			r.Log.Warn("cannot record a chain for the audit", "repository", r.Repository, "err", err)
 		}

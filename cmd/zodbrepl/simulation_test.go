@@ -73,7 +73,12 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"the end of a chain loses its entry and its data": 900350,
 		"a retained full backup has a damaged header":     1100854,
 		"only the second copy has a pruned epoch's start": 1300118,
+		"the repository's copy of an old epoch changes":   1300845,
 	} {
-		t.Run(name, func(t *testing.T) { simulatedProduct(t).History(t, seed) })
+		t.Run(name, func(t *testing.T) {
+			p := simulatedProduct(t)
+			p.Uneven = seed == 1300845 // the others were drawn with one retention for all copies
+			p.History(t, seed)
+		})
 	}
 }

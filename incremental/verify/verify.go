@@ -21,6 +21,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
 )
@@ -144,6 +145,10 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	v.outside(ctx, stored)
 	v.problems(stored.LostEnds(ctx))
+	if o.Local != "" {
+		_, altered := evidence.OfOwn(o.Local).Ends(ctx).Compare(ctx, repo.Log(), past)
+		v.problems(altered)
+	}
 	journals, err := repository.JournalProblems(ctx, src, past.Head)
 	if err != nil {
 		return res, err

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/crashpoint"
@@ -27,6 +28,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/readtest"
 	"zodbrepl/internal/testkit"
+	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -212,23 +214,54 @@ func TestATurnThatDiesIsRepeated(t *testing.T) {
 	}
 }
 
+// alterEnd prunes the second of three chains from an audited copy, and changes the last entry of the first one. It
+// returns the files as they were before the change.
+func (s *site) alterEnd(c audit.Copy) map[string]string {
+	t, dir := s.t, backend.Dir(c.Place.String())
+	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
+	s.nextDay(c)
+	require.NoError(t, dir.Create(t.Context(), "pruned/00001-0000000004_00001-0000000006", nil))
+	stamps := slices.Sorted(maps.Keys(s.files(c, `fsz$`)))[3:6]
+	for name := range s.files(c, `^log/.*[456]$|^(`+stamps[0][:19]+"|"+stamps[1][:19]+"|"+stamps[2][:19]+")") {
+		s.harm(dir.Path(name), "removed")
+	}
+	good := s.files(c, needed)
+	e, err := repository.ReadLog(dir).Read(t.Context(), history.Name{Epoch: 1, Number: 3})
+	require.NoError(t, err)
+	e.Created = e.Created.Add(time.Second)
+	b, err := e.Encode()
+	require.NoError(t, errors.Join(err, backend.WriteFile(t.Context(), dir, e.Name.Path(), b)))
+	return good
+}
+
 func TestAChangedEntryThatNoOtherVouchesForIsNoticed(t *testing.T) {
 	s := newSite(t)
-	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
-	s.nextDay(s.target)
-	require.NoError(t, s.Shipped.Create(t.Context(), "pruned/00001-0000000004_00001-0000000006", nil))
-	stamps := slices.Sorted(maps.Keys(s.files(s.target, `fsz$`)))[3:6]
-	for name := range s.files(s.target, `^log/.*[456]$|^(`+stamps[0][:19]+"|"+stamps[1][:19]+"|"+stamps[2][:19]+")") {
-		s.harm(s.Shipped.Path(name), "removed")
-	}
-	good := s.files(s.target, needed)
-	e, err := repository.ReadLog(s.Shipped).Read(t.Context(), history.Name{Epoch: 1, Number: 3})
-	require.NoError(t, err)
-	e.Data.EndHash[0]++
-	b, err := e.Encode()
-	require.NoError(t, errors.Join(err, backend.WriteFile(t.Context(), s.Shipped, e.Name.Path(), b)))
+	good := s.alterEnd(s.target)
 	require.Equal(t, 1, s.Read(t.Context(), s.target, audit.Budget{}).Healed)
 	require.Equal(t, good, s.files(s.target, needed))
+}
+
+func TestAVerificationOfTheRepositoryNoticesThatEntryToo(t *testing.T) {
+	s := newSite(t)
+	good := s.alterEnd(s.own)
+	var faulty []string
+	o := verify.Options{Local: s.Repo, Record: true, Faulty: func(name string) { faulty = append(faulty, name) }}
+	_, err := verify.Repository(t.Context(), s.Repo, o)
+	require.ErrorContains(t, err, "has changed since an earlier audit")
+	require.Len(t, s.findings(s.own), 1)
+	require.Equal(t, 1, s.Heal(t.Context(), s.own, faulty).Healed)
+	require.Equal(t, good, s.files(s.own, needed))
+	_, err = verify.Repository(t.Context(), s.Repo, o)
+	require.NoError(t, err)
+	require.Empty(t, s.findings(s.own))
+}
+
+func TestARepairOfTheRepositoryPutsThatEntryBack(t *testing.T) {
+	s := newSite(t)
+	good := s.alterEnd(s.own)
+	_, err := repair.Repository(t.Context(), repair.RepositoryOptions{Place: s.Repo, Local: s.Repo, From: s.Shipped})
+	require.NoError(t, err)
+	require.Equal(t, good, s.files(s.own, needed))
 }
 
 func TestShipmentsDuringEverySurveyAreNoDamage(t *testing.T) {

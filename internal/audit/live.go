@@ -201,7 +201,7 @@ func (l Live) needs(ctx context.Context, src backend.Source, head history.Ref) (
 	if last, err = upTo(head); err != nil {
 		return last, nil, err
 	}
-	_ = load(ctx, l.Records.Repository, file, &known)
+	_ = evidence.Load(ctx, l.Records.Repository, file, &known)
 	inc, now := last, added{Last: last.Entry.Ref()}
 	for inc.Kind != history.Full {
 		before := *inc.Entry.Previous
@@ -221,7 +221,7 @@ func (l Live) needs(ctx context.Context, src backend.Source, head history.Ref) (
 	}
 	slices.SortFunc(now.Blobs, func(a, b blob.Blob) int { return a.Compare(b.ID) })
 	if now.Full = inc.Entry.Ref(); now.Last != known.Last {
-		_ = save(ctx, l.Records.Repository, file, now)
+		_ = evidence.Save(ctx, l.Records.Repository, file, now)
 	}
 	return last, blob.Merge(blob.InStore(repository.Blobs(ctx, src, inc)), blob.Each(now.Blobs)), nil
 }

@@ -132,7 +132,7 @@ func (b sizedBlob) name() string {
 
 func (r *run) turn(ctx context.Context) (err error) {
 	rec, file, inv := &r.record, r.of.File("inventory"), new(inventory)
-	isNew := r.now.Sub(rec.Round.Began) >= Period || load(ctx, r.Repository, file, inv) != nil ||
+	isNew := r.now.Sub(rec.Round.Began) >= Period || evidence.Load(ctx, r.Repository, file, inv) != nil ||
 		!inv.Began.Equal(rec.Round.Began)
 	if isNew {
 		rec.Round = evidence.Round{}
@@ -149,7 +149,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	}
 	rec.Round.Began, rec.Round.Cursor = inv.Began, strconv.Itoa(to)
 	if r.IsComplete = to == blobDirs; !r.IsComplete && isNew {
-		return save(ctx, r.Repository, file, inv)
+		return evidence.Save(ctx, r.Repository, file, inv)
 	} else if !r.IsComplete {
 		return nil
 	}

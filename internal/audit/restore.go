@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 )
@@ -84,9 +85,9 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	for src := range r.sources {
 		h := r.healer(src)
 		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
-		h.IsAltered = r.alteredIn(ctx, src)
 		var err error
 		if len(entries) > 0 {
+			h.IsAltered = evidence.Of{Repository: r.Repository, Copy: src.String()}.Ends(ctx).IsAltered
 			err = h.Entries(ctx)
 		}
 		h.Restored = func(name string) {

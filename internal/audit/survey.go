@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -105,6 +106,21 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	}
 	s.problems = append(s.problems, names...)
 	return s, cmp.Or(err, s.unread())
+}
+
+// checkEnds compares the ends of the old chains with those of earlier rounds.
+func (s *survey) checkEnds(ctx context.Context) {
+	known := s.memos.Ends(ctx)
+	ends, altered := known.Compare(ctx, s.Repo.Log(), s.Past)
+	for _, p := range altered {
+		s.altered = append(s.altered, heal.File{Name: p.File, Size: -1, SHA256: known[p.File].Entry})
+	}
+	if s.problems = append(s.problems, altered...); len(s.problems) > 0 {
+		maps.Copy(ends, known) // a damaged entry must not replace what is known, nor make it forgotten
+	}
+	if !maps.Equal(ends, known) {
+		_ = s.memos.SaveEnds(ctx, ends)
+	}
 }
 
 // unread returns the first of the problems that shows no damage.

@@ -88,6 +88,9 @@ type Of struct {
 	dir        string      // in Repository; "": Dir
 }
 
+// OfOwn names the records about the master's repository itself.
+func OfOwn(repo backend.Dir) Of { return Of{Repository: repo, Copy: repo.String()} }
+
 // OfStandby names the records about the files of the standby with that Data.fs.
 func OfStandby(data string) Of {
 	return Of{Repository: backend.Dir(filepath.Dir(data)), dir: filepath.Base(data) + ".zodbrepl-audit"}
@@ -147,11 +150,8 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 
 // Forget removes the evidence of a copy that is empty again. It still misses its chains.
 func (o Of) Forget(ctx context.Context) error {
-	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(EndsExt))
+	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
 }
-
-// EndsExt is the extension of the file in which the audit keeps the hashes of some entries.
-const EndsExt = "ends"
 
 const healedExt = "healed"
 

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
@@ -282,6 +283,11 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 	damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.view, name); return err })
 	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
 		return own, nil
+	}
+	if damage == nil && r.Local != "" && !r.Unattended { // the audit restores these itself
+		if known := evidence.OfOwn(r.Local).Ends(ctx); known.IsAltered(own.Entry) {
+			return r.vouchedEntry(ctx, history.Ref{Name: name, SHA256: known[name.Path()].Entry})
+		}
 	}
 	other, err := readEntry(ctx, r.From, name)
 	for _, err := range []error{damage, err} {

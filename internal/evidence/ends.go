@@ -1,0 +1,85 @@
+package evidence
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+const endsExt = "ends"
+
+// Ends are the last entries of the old chains of a copy and the first ones of its epochs, by their paths, as this host
+// first saw them. Once the chain after one is pruned, no entry has its hash any more, and a changed digit would leave
+// it valid.
+type Ends map[string]End
+
+// End is one of them.
+type End struct {
+	Entry, Data history.Hash
+	Created     int64
+}
+
+func endOf(e *history.Entry, sum history.Hash) End {
+	id := []byte(e.Lineage)
+	if e.Data != nil {
+		id = fmt.Append(nil, e.Data.File, e.Data.StoredSHA256)
+	} else if e.Promotion != nil {
+		id = []byte(e.Promotion.ID)
+	}
+	return End{sum, history.HashOf(id), e.Created.UnixNano()}
+}
+
+// alters reports whether e is a damaged form of was. An entry of the same name is that of another history unless it
+// has the same data or id, or the same time.
+func (e End) alters(was End) bool {
+	return was != End{} && e != was && (was.Data == e.Data || was.Created == e.Created)
+}
+
+// Ends returns those that SaveEnds has recorded.
+func (o Of) Ends(ctx context.Context) Ends {
+	known := Ends{}
+	_ = Load(ctx, o.Repository, o.File(endsExt), &known)
+	return known
+}
+
+// SaveEnds replaces them.
+func (o Of) SaveEnds(ctx context.Context, ends Ends) error {
+	return Save(ctx, o.Repository, o.File(endsExt), ends)
+}
+
+// IsAltered reports whether an entry has changed since this host saw it.
+func (known Ends) IsAltered(e *history.Entry) bool {
+	return endOf(e, e.Ref().SHA256).alters(known[e.Name.Path()])
+}
+
+// Compare returns the ends that a copy has now, and those that have changed. These stay as they were known.
+func (known Ends) Compare(ctx context.Context, log *history.Log, past *repository.Past) (ends Ends,
+	altered []repository.Problem) {
+	seen, ends := map[history.Name]End{}, Ends{}
+	chains := repository.ByChain(past.Increments)
+	for _, chain := range chains[:max(len(chains)-1, 0)] {
+		e := chain[len(chain)-1].Entry
+		seen[e.Name] = endOf(e.Entry, e.SHA256)
+	}
+	zeros, _ := log.Zeros(ctx, past.Head) // past has the problems
+	for _, e := range zeros {
+		if !e.IsMigrated() { // it has no time
+			seen[e.Name] = endOf(e, e.Ref().SHA256)
+		}
+	}
+	for _, e := range slices.SortedFunc(maps.Keys(seen), history.Name.Compare) {
+		name, is := e.Path(), seen[e]
+		_, isVouched := slices.BinarySearchFunc(past.Listing.Entries, e.Next(), history.Name.Compare)
+		if was := known[name]; is.alters(was) && !isVouched {
+			is, altered = was, append(altered, repository.Problem{File: name,
+				Err: fault.New(fault.Corrupt, "the entry has changed since an earlier audit")})
+		}
+		ends[name] = is
+	}
+	return ends, altered
+}
