@@ -1,6 +1,8 @@
 package incremental
 
 import (
+	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +16,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 )
 
 func TestNoCrashLeavesAnUncomparedFullBackupWithoutItsFinding(t *testing.T) {
@@ -63,6 +66,10 @@ func TestAFullBackupAfterAnUnreadableEntryIsComparedLater(t *testing.T) {
 	require.Empty(t, finding.Open(t.Context(), "", w.repo).All())
 }
 
+type downTarget struct{ backend.Place }
+
+func (downTarget) Open(context.Context, string) (io.ReadCloser, error) { return nil, fault.Unreachable }
+
 func TestNoCrashMakesAPromotedHostForgetItsComparison(t *testing.T) {
 	for nth, died := 1, true; died; nth++ {
 		old := newWorld(t)
@@ -74,8 +81,14 @@ func TestNoCrashMakesAPromotedHostForgetItsComparison(t *testing.T) {
 		require.NoError(t, err)
 		data[filestorage.MagicSize+filestorage.TxnHeaderSize] ^= 1
 		require.NoError(t, os.WriteFile(w.data, data, 0o640))
-		isBack := func(o *BackupOptions) { o.Targets = func() []backend.Place { return []backend.Place{old.repo} } }
-		died = w.dieAtNth(nth, promoted)
+		with := func(target backend.Place) func(*BackupOptions) {
+			return func(o *BackupOptions) { o.Targets = func() []backend.Place { return []backend.Place{target} } }
+		}
+		isDown, isBack := with(downTarget{old.repo}), with(old.repo)
+		died = w.dieAtNth(nth, promoted, isDown)
+		_, isRetained := finding.Open(t.Context(), "", w.repo).Get(finding.UncomparedData)
+		fulls, _ := filepath.Glob(w.repo.Path("*.fs*"))
+		require.True(t, isRetained || died && len(fulls) == 0, nth)
 		died = w.dieAtNth(nth, promoted, isBack) || died
 		res, err := w.tryIn(t.Context(), promoted, isBack, func(o *BackupOptions) { o.Deep = true })
 		require.NoError(t, err)
