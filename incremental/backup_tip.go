@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"syscall"
 
 	"zodbrepl/filestorage"
@@ -97,7 +98,14 @@ func (r *run) recollect(ctx context.Context, at *tip) {
 	if own > 0 && at.node.Turns[own-1].Zero != line.Turns[n-1].Zero {
 		return
 	}
-	if zero, err := r.dir.History.Read(ctx, line.At.Zero()); err == nil && zero.Ref() == line.Turns[n-1].Zero {
+	zero, err := r.dir.History.Read(ctx, line.At.Zero())
+	isSame := err == nil && zero.Ref() == line.Turns[n-1].Zero
+	if errors.Is(err, fs.ErrNotExist) { // then the id of the writer shows it
+		writer := epochs[len(epochs)-1].Node
+		isSame = slices.ContainsFunc(r.dir.History.Sight(ctx, history.Line{}, history.Hint{}).Epochs,
+			func(e history.Epoch) bool { return e.Head.Epoch == line.At.Epoch && e.Node == writer && writer != "" })
+	}
+	if isSame {
 		at.node.Line = line
 	}
 }
