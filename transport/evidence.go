@@ -25,6 +25,12 @@ func (s *shipment) noteChain(ctx context.Context) {
 	}
 }
 
+// noteLostEnd tells the audit how far the target has reached, before the hint forgets it. Only the audit replaces a
+// damaged file that keeps this run from sending the end again; without the record, the error says what to do.
+func (s *shipment) noteLostEnd(ctx context.Context) {
+	_ = s.evidence().NoteChain(ctx, repository.ReadLog(s.Repository), s.sent)
+}
+
 // noteEmptied reports a target that had backups, and is about to be filled like a new one. If no person has asked for
 // this shipment, check warns until one has looked.
 func (s *shipment) noteEmptied(ctx context.Context) {

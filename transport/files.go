@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/steady"
 )
 
@@ -241,8 +242,9 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	if s.checkQuarantine() != nil { // it may be the only copy of a stale master's transactions
-		return fault.New(errUnsendable, "%s in the target is a file of another host or history, and cannot be "+
-			"renamed there (%v)", f.name, other).Keeping("the file in the target is unchanged").
+		return fault.New(errors.Join(errUnsendable, layers.ErrNameTaken), "%s in the target is a file of another "+
+			"host or history, and cannot be renamed there (%v)", f.name, other).
+			Keeping("the file in the target is unchanged").
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	if s.isStaleList(ctx, f.name) {
@@ -256,8 +258,9 @@ func (s *shipment) makeRoom(ctx context.Context, f *file, other error) error {
 	}
 	if time.Since(h.Seen) < publishing {
 		// other is no cause: its kind would decide the exit code.
-		return fault.New(fault.Busy, "another host is publishing %s in the target, or its entry was never written or "+
-			"is lost (%v)", f.name, other).Keeping("the file in the target is unchanged").
+		return fault.New(errors.Join(fault.Busy, layers.ErrNameTaken), "another host is publishing %s in the target, "+
+			"or its entry was never written or is lost (%v)", f.name, other).
+			Keeping("the file in the target is unchanged").
 			Remedy("wait for a later shipment: it quarantines the file if no entry refers to it after 10 minutes")
 	}
 	if err := s.quarantine(ctx, f, other); err != nil {

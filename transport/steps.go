@@ -105,8 +105,11 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	}
 	s.hint.Log = s.there.Hint()
 	head := s.hint.Log.Head
-	if head.Compare(s.sent.Name) < 0 {
-		s.sent = history.Ref{} // the target has lost what it had
+	if head.Compare(s.sent.Name) < 0 { // the target has lost what it had
+		if head.Epoch == s.sent.Epoch {
+			s.noteLostEnd(ctx)
+		}
+		s.sent = history.Ref{}
 	}
 	if len(s.there.Epochs) == 0 {
 		return history.Judge(history.Ship, v), nil

@@ -50,7 +50,8 @@ type ending struct {
 
 // mayBeDamage includes a divergence: that is how an entry with one changed digit looks.
 func mayBeDamage(err error) bool {
-	return fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) || errors.Is(err, fault.Diverged)
+	return fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) || errors.Is(err, fault.Diverged) ||
+		errors.Is(err, layers.ErrNameTaken)
 }
 
 func endingOf(err error) ending {

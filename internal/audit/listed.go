@@ -101,6 +101,15 @@ func (l *listed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return l.Source.Open(ctx, name)
 }
 
+// isUnlikeOwn reports whether the listing shows a file that cannot be read, or has another size in the repository.
+func (l *listed) isUnlikeOwn(name string) bool {
+	if size := l.size(name); size == unusable || l.own == "" {
+		return size == unusable
+	}
+	here, err := os.Lstat(l.own.Path(name))
+	return err == nil && here.Size() != l.size(name)
+}
+
 func isEntry(name string) bool { return strings.HasPrefix(name, history.Dir+"/") }
 
 // size returns that of an entry or of a file in the directory itself: see sizeIn.

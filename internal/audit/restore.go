@@ -70,6 +70,13 @@ func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 // mendLog puts back entries, names and .dat files.
 func (r *run) mendLog(ctx context.Context, s *survey) {
 	recorded := s.recorded
+	if !r.IsOwn { // a shipment forgets the lost end of a target
+		known, _ := r.of.Reaches(ctx) // the survey reports that
+		if n := len(known) - 1; n >= 0 && known[n].Last.Compare(recorded.Name) > 0 &&
+			s.size(known[n].Last.Path()) == absent {
+			recorded = known[n].Last
+		}
+	}
 	for _, f := range s.altered {
 		if s.doubts[f.Name] && heal.IsLost(f.Check(ctx, r.Place)) {
 			if err := r.restore(ctx, f); err == nil {
@@ -154,7 +161,7 @@ func (s *survey) entriesInDoubt(recorded history.Ref) map[history.Name]bool {
 		if err != nil {
 			continue
 		}
-		isDoubted := len(s.doubts) > 0 && s.doubts[name.Path()]
+		isDoubted := len(s.doubts) > 0 && s.doubts[name.Path()] || s.Catalog == nil && s.isUnlikeOwn(name.Path())
 		if isDoubted || name != before.Next() {
 			entries[before], entries[name], entries[name.Next()], entries[name.Next().Next()] = true, true, true, true
 		}

@@ -21,6 +21,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/layers"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport"
 )
@@ -186,4 +187,17 @@ func TestAChainIsNotedAlthoughTheStartOfItsEpochIsLost(t *testing.T) {
 	s.vanish(s.own, 1, 2, 3)
 	require.NoError(t, s.nextDay(s.own).Damage)
 	require.Subset(t, s.files(s.own, needed), good)
+}
+
+func TestTheLostEndOfATargetComesBackPastADamagedFile(t *testing.T) {
+	s := newUnseenSite(t)
+	good := s.files(s.target, needed)
+	s.harm(s.Shipped.Path("log/00001-0000000002"), "removed")
+	s.harm(s.Shipped.Path("log/00001-0000000003"), "removed")
+	s.harm(s.first(s.target, `deltafsz$`), "cut")
+	_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+	require.ErrorIs(t, err, layers.ErrNameTaken)
+	require.Equal(t, 2, s.turn(s.target).Healed, "the rest is left to the shipment")
+	s.ship()
+	require.Equal(t, good, s.files(s.target, needed))
 }

@@ -31,7 +31,7 @@ func (r *Run) Entries(ctx context.Context) error {
 			err = r.beforeGap(ctx, hole)
 		}
 	}
-	if err == nil && len(listing.Entries) > 0 && r.Local != "" {
+	if err == nil && len(listing.Entries) > 0 {
 		err = r.lostEnd(ctx, listing)
 	}
 	return cmp.Or(err, r.unread)
@@ -129,7 +129,8 @@ func (r *Run) isAltered(e *history.Entry) bool { return r.IsAltered != nil && r.
 const lagging = 100
 
 // lostEnd restores the entries after the last one, if this host has recorded that it published them. It adds no
-// others, since only history.Judge decides whose history continues there.
+// others, since only history.Judge decides whose history continues there. Their files may be lost too: the entries
+// then have the hashes for their repair. A target gets its end from a shipment, unless a damaged file is in the way.
 func (r *Run) lostEnd(ctx context.Context, listing history.Listing) error {
 	var lost []history.Record
 	at, last := r.Recorded, listing.Entries[len(listing.Entries)-1]
@@ -137,10 +138,12 @@ func (r *Run) lostEnd(ctx context.Context, listing history.Listing) error {
 		e, err := readEntry(ctx, r.From, at.Name)
 		if err != nil && !IsLost(err) {
 			return err
-		} else if err != nil || e.Ref() != at || !e.Kind.Increment() || !e.Data.Empty() && !r.hasData(ctx, e) {
-			r.Left(fault.New(nil, "%s is missing, although this host has published it",
-				fault.Path(r.Place, at.Path())).
-				Remedy("%s\notherwise, for the other ways to continue: %s", fault.FurtherCopy, fault.Run("backup")))
+		} else if err != nil || e.Ref() != at || !e.Kind.Increment() {
+			if r.Local != "" {
+				r.Left(fault.New(nil, "%s is missing, although this host has published it",
+					fault.Path(r.Place, at.Path())).Remedy("%s\notherwise, for the other ways to continue: %s",
+					fault.FurtherCopy, fault.Run("backup")))
+			}
 			return nil
 		}
 		if lost, at = append(lost, e), *e.Previous; e.Kind == history.Full {
@@ -151,6 +154,11 @@ func (r *Run) lostEnd(ctx context.Context, listing history.Listing) error {
 	}
 	if lost == nil {
 		return nil
+	}
+	if r.Local == "" {
+		if lost = lost[len(lost)-1:]; at.Name != last || !r.hasDamagedFile(ctx, lost[0]) {
+			return nil
+		}
 	}
 	if e, err := readEntry(ctx, r.view, last); err != nil || e.Lineage != lost[0].Lineage ||
 		at.Name == last && e.Ref() != at {
@@ -255,6 +263,22 @@ func (r *Run) hasRemains(ctx context.Context, entry history.Record) bool {
 	files, _ := r.Place.List(ctx, "") // the loss is reported all the same
 	return slices.ContainsFunc(files, func(f fs.DirEntry) bool {
 		return f.Name() == inc.File || entry.Data.Blobs != nil && f.Name() == entry.Data.Blobs.File
+	})
+}
+
+// hasDamagedFile reports whether the repository has a file that an entry names, but not with its hash.
+func (r *Run) hasDamagedFile(ctx context.Context, entry history.Record) bool {
+	inc, err := repository.IncrementOf(entry)
+	if err != nil {
+		return false
+	}
+	files := []File{DataOf(inc)}
+	if list := entry.Data.Blobs; list != nil {
+		files = append(files, File{Name: list.File, Size: -1, SHA256: list.SHA256})
+	}
+	return slices.ContainsFunc(files, func(f File) bool {
+		damage := r.confirmed(func() error { return f.Check(ctx, r.Place) })
+		return IsLost(damage) && !errors.Is(damage, fault.Gap)
 	})
 }
 

@@ -56,5 +56,9 @@ var ErrFrozen = errors.New("the file is in a storage class that needs a restore"
 // IsFrozen reports whether a listing shows such a class. The file can be read all the same while it is restored.
 func IsFrozen(fi fs.FileInfo) bool { return fi.Sys() == any(ErrFrozen) }
 
+// ErrNameTaken is a kind of the error for a file that a shipment finds with other bytes, and without an entry. It may
+// be another host's, or a damaged one whose entry is lost.
+var ErrNameTaken = errors.New("a file without an entry has the name")
+
 // ErrNoChecksum is a kind of the error for an encrypted full backup that writer.key cannot verify.
 var ErrNoChecksum = errors.New("the checksum of the file is lost")
