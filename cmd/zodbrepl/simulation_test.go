@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"runtime/debug"
 	"testing"
 
@@ -16,6 +17,8 @@ import (
 
 var (
 	siteYears = flag.Uint64("site.years", 0, "how many years of a site to simulate, with the seeds from TEST_SEED on")
+	sitePairs = flag.String("site.pairs", "/(last-delta|first-entry)/.*/last-entry/removed|/delta/frozen/entry/",
+		"a regular expression for the pairs of harms to try; the default has those that hide each other")
 	siteTrace = flag.Bool("site.trace", false, "log the trace of a simulated site also if it keeps its promises")
 )
 
@@ -33,6 +36,10 @@ func simulatedProduct(t *testing.T) sitetest.Product {
 }
 
 func TestASiteSurvivesEachHarm(t *testing.T) { simulatedProduct(t).Table(t) }
+
+func TestASiteSurvivesTwoHarmsToACopy(t *testing.T) {
+	simulatedProduct(t).Pairs(t, regexp.MustCompile(*sitePairs).MatchString)
+}
 
 func TestASiteSurvivesAnyYear(t *testing.T) {
 	p, first := simulatedProduct(t), testkit.Seed(t)
@@ -74,6 +81,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a retained full backup has a damaged header":     1100854,
 		"only the second copy has a pruned epoch's start": 1300118,
 		"the repository's copy of an old epoch changes":   1300845,
+		"the newest entry is lost and its delta changed":  1400662,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,16 +14,42 @@ import (
 // Table has a subtest COPY/FILE/HARM for each single harm. The copy "all" stands for the repository and both targets
 // at once, and "plain" leaves the file in the bucket alone.
 func (p Product) Table(t *testing.T) {
+	p.play(t, func(rows []row) [][]row { return slices.Collect(slices.Chunk(rows, 1)) })
+}
+
+// stopsBucket matches the harms that look like a forgery: nothing heals in that target until a person has seen them.
+var stopsBucket = regexp.MustCompile(`^bucket/(pruned|key-marker)/`)
+
+// Pairs has a subtest COPY/FILE/HARM/FILE/HARM for each two harms to different files of one repository or target, if
+// the name is wanted.
+func (p Product) Pairs(t *testing.T, isWanted func(name string) bool) {
+	p.play(t, func(rows []row) (pairs [][]row) {
+		rows = slices.DeleteFunc(rows, func(r row) bool {
+			return len(r.paths) > 1 || strings.Contains(r.paths[0], live) || stopsBucket.MatchString(r.name)
+		})
+		for i, a := range rows {
+			for _, b := range rows[i+1:] {
+				if pair := []row{a, b}; a.copy() == b.copy() && a.paths[0] != b.paths[0] && isWanted(nameOf(pair)) {
+					pairs = append(pairs, pair)
+				}
+			}
+		}
+		return pairs
+	})
+}
+
+// play tries each selection of rows on the same site.
+func (p Product) play(t *testing.T, selections func([]row) [][]row) {
 	s, saved := p.prepare(t)
-	for _, r := range s.rows() {
+	for _, rows := range selections(s.rows()) {
 		parent := t
-		t.Run(r.name, func(t *testing.T) {
+		t.Run(nameOf(rows), func(t *testing.T) {
 			if !s.canRestore(saved) {
 				s, saved = p.prepare(parent)
 			}
 			s.simulate(t, saved.at, func() {
 				s.restore(saved)
-				s.try(r)
+				s.try(rows)
 			})
 		})
 	}
@@ -53,6 +80,16 @@ type row struct {
 	name  string
 	paths []string
 	harm  harm
+}
+
+func (r row) copy() string { return r.name[:strings.Index(r.name, "/")] }
+
+func nameOf(rows []row) string {
+	name := rows[0].name
+	for _, r := range rows[1:] {
+		name += strings.TrimPrefix(r.name, r.copy())
+	}
+	return name
 }
 
 func (s *site) rows() (rows []row) {
@@ -128,11 +165,13 @@ func (s *site) find(pattern string) (need, bool) {
 	return need{}, false
 }
 
-func (s *site) try(r row) {
+func (s *site) try(rows []row) {
 	var injuries []injury
-	for _, pattern := range r.paths {
-		n, _ := s.find(pattern)
-		injuries = append(injuries, s.injure(n, r.harm, 0.9)) // after the header of an encrypted file
+	for _, r := range rows {
+		for _, pattern := range r.paths {
+			n, _ := s.find(pattern)
+			injuries = append(injuries, s.injure(n, r.harm, 0.9)) // after the header of an encrypted file
+		}
 	}
 	first := injuries[0]
 	if s.down = ""; !testing.Short() {
