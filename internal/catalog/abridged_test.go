@@ -47,16 +47,17 @@ func withRecent[T any](recent int, ask func() T) T {
 // chains backs up a history with blobs and packs, and returns its tids. With repozo, that has continued one chain, and
 // has begun one of its own after another.
 func chains(v *restoretest.Vault, rng *rand.Rand, count, deltas int, repozo bool) (tids []filestorage.TID) {
-	blobs := v.T.TempDir()
+	blobs, backedUp := v.T.TempDir(), filestorage.TID(0)
 	for chain := range count {
 		for i := range 1 + deltas {
 			v.Clock = v.Clock.Add(time.Duration(1+rng.IntN(12)) * time.Hour)
 			tids = append(tids, restoretest.CommitBlobs(v.T, v.G, blobs, filestorage.OID(1+rng.IntN(3))))
 			if i == 0 && len(tids) > 4 && rng.IntN(2) == 0 {
-				require.NoError(v.T, v.G.Pack(tids[len(tids)-2]))
+				require.NoError(v.T, v.G.Pack(backedUp)) // a later pack could leave nothing in common
 				require.NoError(v.T, os.RemoveAll(v.G.Path()+".old")) // it would give the chain before another delta
 			}
 			v.Backup(func(o *incremental.BackupOptions) { o.Full, o.Blobs.Directory = i == 0, blobs })
+			backedUp = tids[len(tids)-1]
 		}
 		if !repozo || chain > 1 {
 			continue
