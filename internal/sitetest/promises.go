@@ -46,6 +46,9 @@ func (s *site) settle(injuries ...injury) {
 		s.pass(day)
 		s.followSteps()
 	}
+	if slices.ContainsFunc(injuries, func(i injury) bool { return i.where == s.standby+live }) {
+		s.pass(time.Minute) // one of the skipped backups would learn that the standby is whole again
+	}
 	s.requireWhole()
 	s.isDisturbed = false
 }
