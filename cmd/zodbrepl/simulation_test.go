@@ -82,10 +82,12 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"only the second copy has a pruned epoch's start": 1300118,
 		"the repository's copy of an old epoch changes":   1300845,
 		"the newest entry is lost and its delta changed":  1400662,
+		"Data.fs is lost before a promotion is shipped":   1500575,
+		"the lineage of the first entry changes":          1500940,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)
-			p.Uneven = seed == 1300845 // the others were drawn with one retention for all copies
+			p.Uneven = seed >= 1300845 && seed%2 == 1 // the others were drawn with one retention for all copies
 			p.History(t, seed)
 		})
 	}

@@ -110,6 +110,9 @@ func (s Status) InOrder() bool {
 	return slices.Contains([]string{"", "none", string(node.Promoted)}, s.Condition.Name)
 }
 
+// hasFailed reports whether the condition is more than a warning, which any failure may replace.
+func (s Status) hasFailed() bool { return !s.InOrder() && s.Condition.Name != conditionUndelivered }
+
 func (a *assessment) assessCondition() {
 	switch c := a.condition(); {
 	case a.InOrder():

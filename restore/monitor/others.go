@@ -3,6 +3,7 @@ package monitor
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -89,7 +90,7 @@ func (s *Status) explain(ctx context.Context, src backend.Source, log *history.L
 		}
 		c := conditionOf(err)
 		if v.Rule == history.Unreadable {
-			if fault.IsDamage(v.Err) {
+			if fault.IsDamage(v.Err) || errors.Is(v.Err, fault.Diverged) { // one changed digit makes another lineage
 				c.step = cmp.Or(fault.InRepository(v.Err, src.String()), fault.FromCopy(src.String()))
 			}
 			next = fault.Stepf("%s\nif that repository is lost, give the repository that this host backs up to "+

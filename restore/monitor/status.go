@@ -187,7 +187,7 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		s.LastTime = s.LastTID.Time()
 	}
 	if st.Role == node.Promoted {
-		if err = s.readMaster(ctx, f, o, st); err == nil && unreadable != nil && s.InOrder() {
+		if err = s.readMaster(ctx, f, o, st); err == nil && unreadable != nil && !s.hasFailed() {
 			s.set(newCondition(node.ConditionFailed, fault.Line(unreadable), fault.Stepf(
 				"%s%sif its disk is not mounted, mount it", ifDamaged(unreadable), ifLost(o, unreadable))))
 		}
