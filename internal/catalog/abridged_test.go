@@ -53,7 +53,7 @@ func chains(v *restoretest.Vault, rng *rand.Rand, count, deltas int, repozo bool
 			v.Clock = v.Clock.Add(time.Duration(1+rng.IntN(12)) * time.Hour)
 			tids = append(tids, restoretest.CommitBlobs(v.T, v.G, blobs, filestorage.OID(1+rng.IntN(3))))
 			if i == 0 && len(tids) > 4 && rng.IntN(2) == 0 {
-				require.NoError(v.T, v.G.Pack(backedUp)) // a later pack could leave nothing in common
+				require.NoError(v.T, v.G.Pack(backedUp))              // a later pack could leave nothing in common
 				require.NoError(v.T, os.RemoveAll(v.G.Path()+".old")) // it would give the chain before another delta
 			}
 			v.Backup(func(o *incremental.BackupOptions) { o.Full, o.Blobs.Directory = i == 0, blobs })
