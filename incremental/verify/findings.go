@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/internal/evidence"
 )
 
 // found has the first damage that a verification has found in each of its subjects.
@@ -21,6 +22,8 @@ type found struct {
 	compared    bool  // the blob directory was
 	// incomplete is true if a part of the repository has a fault or could not be read.
 	incomplete bool
+
+	changes, noted evidence.Changes // of entries: those that were found, and those that the repository knew of
 }
 
 // openFindings reads the record of findings before the verification begins. It returns nil if none is kept.
@@ -44,6 +47,11 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	depth := finding.Thorough
 	if v.Quick {
 		depth = finding.Broad
+	}
+	if v.Local != "" && len(v.found.changes) > 0 {
+		if err := v.found.changes.Replace(ctx, v.Local, v.found.noted); err != nil {
+			v.Log.Warn("cannot record which entries have changed, so other hosts do not see that", "err", err)
+		}
 	}
 	if v.found.repository != nil || v.readAllSince(record, finding.DamagedRepository) {
 		record.Settle(ctx, v.Log, finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)

@@ -145,9 +145,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	v.outside(ctx, stored)
 	v.problems(stored.LostEnds(ctx))
-	if o.Local != "" {
-		_, altered := evidence.OfOwn(o.Local).Ends(ctx).Compare(ctx, repo.Log(), past)
-		v.problems(altered)
+	if err := v.compareEnds(ctx); err != nil {
+		return res, err
 	}
 	journals, err := repository.JournalProblems(ctx, src, past.Head)
 	if err != nil {
@@ -264,6 +263,19 @@ func (v *verifier) outside(ctx context.Context, part *catalog.Catalog) {
 	for family, file := range part.Repo.Families() {
 		v.families[family] = max(v.families[family], file)
 	}
+}
+
+// compareEnds checks the entries whose hash no other one has, as far as this host or the repository knows it.
+func (v *verifier) compareEnds(ctx context.Context) (err error) {
+	known, f := evidence.Ends{}, &v.found
+	if v.Local != "" {
+		known = evidence.OfOwn(v.Local).Ends(ctx)
+	}
+	if f.noted, err = evidence.ReadChanges(ctx, v.repo.Source()); err == nil {
+		_, f.changes = known.With(f.noted).Compare(ctx, v.repo.Log(), v.past)
+		v.problems(f.changes.Problems())
+	}
+	return err
 }
 
 // arranged returns the catalog, which knows the newest chain. It may read increments, so it is made on first use.

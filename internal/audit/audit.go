@@ -93,6 +93,8 @@ type run struct {
 	vanished   error // see unrestored; the round goes on
 	firstFile  string
 	unreadable sync.Map // the copies that are not asked again
+
+	changes, noted evidence.Changes // of the last survey
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {

@@ -72,10 +72,29 @@ func (r *run) damage() error {
 	return backend.Damaged(where, fault.New(kind, "%s", text).Remedy("%s", next))
 }
 
-// recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves. A
-// deeper finding of another command may be about something that no hash shows, or that this key cannot read.
+// recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves.
 func (r *run) recordFindings(ctx context.Context) error {
 	r.Damage = r.damage()
+	return cmp.Or(r.noteChanges(ctx), r.settleFindings(ctx))
+}
+
+// noteChanges keeps the note about changed entries for as long as the log has any problem.
+func (r *run) noteChanges(ctx context.Context) error {
+	if len(r.changes) == 0 {
+		if r.problem == nil {
+			_ = r.changes.Replace(ctx, r.Place, r.noted) // one that stays fits no entry
+		}
+		return nil
+	}
+	if err := r.changes.Replace(ctx, r.Place, r.noted); err != nil {
+		return fault.New(nil, "%s; and that cannot be recorded", r.changes.Problems()[0]).Because(err)
+	}
+	return nil
+}
+
+// settleFindings clears no deeper finding of another command: it may be about something that no hash shows, or that
+// this key cannot read.
+func (r *run) settleFindings(ctx context.Context) error {
 	round := &r.record.Round
 	if round.HasFault = round.HasFault || r.Damage != nil; r.Damage == nil && (round.HasFault || !r.IsComplete) {
 		return nil

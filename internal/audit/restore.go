@@ -77,7 +77,8 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 			recorded = known[n].Last
 		}
 	}
-	for _, f := range s.altered {
+	for _, c := range s.changes {
+		f := heal.File{Name: c.Path(), Size: -1, SHA256: c.SHA256}
 		if s.doubts[f.Name] && heal.IsLost(f.Check(ctx, r.Place)) {
 			if err := r.restore(ctx, f); err == nil {
 				r.restored(f.Name)
@@ -94,8 +95,10 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
 		var err error
 		if len(entries) > 0 {
-			h.IsAltered = evidence.Of{Repository: r.Repository, Copy: src.String()}.Ends(ctx).IsAltered
-			err = h.Entries(ctx)
+			of := evidence.Of{Repository: r.Repository, Copy: src.String()}
+			if h.EndsOfFrom, err = of.Ends(ctx).WithNoted(ctx, src); err == nil || heal.IsLost(err) {
+				err = h.Entries(ctx)
+			}
 		}
 		h.Restored = func(name string) {
 			if s.doubts[name] { // one that is only missing may be on its way

@@ -29,7 +29,7 @@ type survey struct {
 	memos            memos
 	problems         []repository.Problem
 	troubled         []repository.Stamp // the chains that have some of them
-	altered          []heal.File        // see checkEnds
+	changes, noted   evidence.Changes   // see checkEnds
 	vanished         []evidence.Reach   // see findVanished
 	postponed        []evidence.Reach   // have vanished with the whole copy, which may be a mount point
 	lists            []blobs            // of all chains
@@ -54,6 +54,12 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		newest: part{full: blob.Each(nil)}, disputed: r.disputed}
 	if s.listed, err = r.list(ctx); err != nil {
 		return nil, err
+	}
+	if s.noted, err = evidence.ReadChanges(ctx, r.Place); err != nil && !heal.IsLost(err) { // it is written again
+		return nil, err
+	}
+	for _, c := range s.noted { // the master's repository must not stand in for these
+		s.doubts[c.Path()] = true
 	}
 	switch c, err := catalog.Open(ctx, s.listed); {
 	case heal.IsLost(err), errors.Is(err, fault.Diverged):
@@ -88,7 +94,8 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest = p
 		}
 	}
-	if s.checkEnds(ctx); s.isAltered {
+	s.checkEnds(ctx)
+	if r.changes, r.noted = s.changes, s.noted; s.isAltered {
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
 	}
@@ -108,17 +115,15 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	return s, cmp.Or(err, s.unread())
 }
 
-// checkEnds compares the ends of the old chains with those of earlier rounds.
+// checkEnds compares the ends of the old chains with those of earlier rounds, also of other hosts.
 func (s *survey) checkEnds(ctx context.Context) {
-	known := s.memos.Ends(ctx)
-	ends, altered := known.Compare(ctx, s.Repo.Log(), s.Past)
-	for _, p := range altered {
-		s.altered = append(s.altered, heal.File{Name: p.File, Size: -1, SHA256: known[p.File].Entry})
-	}
-	if s.problems = append(s.problems, altered...); len(s.problems) > 0 {
+	saved := s.memos.Ends(ctx)
+	known := saved.With(s.noted)
+	ends, changes := known.Compare(ctx, s.Repo.Log(), s.Past)
+	if s.changes, s.problems = changes, append(s.problems, changes.Problems()...); len(s.problems) > 0 {
 		maps.Copy(ends, known) // a damaged entry must not replace what is known, nor make it forgotten
 	}
-	if !maps.Equal(ends, known) {
+	if !maps.Equal(ends, saved) {
 		_ = s.memos.SaveEnds(ctx, ends)
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/fault"
 )
 
 const endsExt = "ends"
@@ -22,6 +21,7 @@ type Ends map[string]End
 type End struct {
 	Entry, Data history.Hash
 	Created     int64
+	Changed     history.Hash // of its damaged form, if only Changes tell of the entry
 }
 
 func endOf(e *history.Entry, sum history.Hash) End {
@@ -31,13 +31,14 @@ func endOf(e *history.Entry, sum history.Hash) End {
 	} else if e.Promotion != nil {
 		id = []byte(e.Promotion.ID)
 	}
-	return End{sum, history.HashOf(id), e.Created.UnixNano()}
+	return End{Entry: sum, Data: history.HashOf(id), Created: e.Created.UnixNano()}
 }
 
 // alters reports whether e is a damaged form of was. An entry of the same name is that of another history unless it
 // has the same data or id, or the same time.
 func (e End) alters(was End) bool {
-	return was != End{} && e != was && (was.Data == e.Data || was.Created == e.Created)
+	return was != End{} && e.Entry != was.Entry &&
+		(was.Data == e.Data || was.Created == e.Created || was.Changed == e.Entry)
 }
 
 // Ends returns those that SaveEnds has recorded.
@@ -58,8 +59,7 @@ func (known Ends) IsAltered(e *history.Entry) bool {
 }
 
 // Compare returns the ends that a copy has now, and those that have changed. These stay as they were known.
-func (known Ends) Compare(ctx context.Context, log *history.Log, past *repository.Past) (ends Ends,
-	altered []repository.Problem) {
+func (known Ends) Compare(ctx context.Context, log *history.Log, past *repository.Past) (ends Ends, changes Changes) {
 	seen, ends := map[history.Name]End{}, Ends{}
 	chains := repository.ByChain(past.Increments)
 	for _, chain := range chains[:max(len(chains)-1, 0)] {
@@ -76,10 +76,9 @@ func (known Ends) Compare(ctx context.Context, log *history.Log, past *repositor
 		name, is := e.Path(), seen[e]
 		_, isVouched := slices.BinarySearchFunc(past.Listing.Entries, e.Next(), history.Name.Compare)
 		if was := known[name]; is.alters(was) && !isVouched {
-			is, altered = was, append(altered, repository.Problem{File: name,
-				Err: fault.New(fault.Corrupt, "the entry has changed since an earlier audit")})
+			is, changes = was, append(changes, Change{history.Ref{Name: e, SHA256: was.Entry}, is.Entry})
 		}
 		ends[name] = is
 	}
-	return ends, altered
+	return ends, changes
 }

@@ -12,7 +12,6 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
@@ -67,7 +66,7 @@ func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 	}
 	for _, zero := range zeros {
 		if !slices.ContainsFunc(names, func(n history.Name) bool { return n.Epoch == zero.Epoch }) ||
-			r.isAltered(zero) {
+			r.EndsOfFrom.IsAltered(zero) {
 			continue
 		}
 		var own history.Record
@@ -111,7 +110,7 @@ func (r *Run) isRefuted(ctx context.Context, e history.Record) (is bool) {
 	if e.Name == r.Recorded.Name {
 		return e.Ref() != r.Recorded
 	}
-	is = r.isAltered(e.Entry)
+	is = r.EndsOfFrom.IsAltered(e.Entry)
 	for _, src := range []backend.Source{r.view, r.From} {
 		var next history.Record
 		if r.confirmed(func() (err error) { next, err = readEntry(ctx, src, e.Next()); return err }) == nil {
@@ -122,8 +121,6 @@ func (r *Run) isRefuted(ctx context.Context, e history.Record) (is bool) {
 	}
 	return is
 }
-
-func (r *Run) isAltered(e *history.Entry) bool { return r.IsAltered != nil && r.IsAltered(e) }
 
 // lagging is by how many entries From may lag for zeros.
 const lagging = 100
@@ -308,10 +305,8 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
 		return own, nil
 	}
-	if damage == nil && r.Local != "" && !r.Unattended { // the audit restores these itself
-		if known := evidence.OfOwn(r.Local).Ends(ctx); known.IsAltered(own.Entry) {
-			return r.vouchedEntry(ctx, history.Ref{Name: name, SHA256: known[name.Path()].Entry})
-		}
+	if damage == nil && r.Ends.IsAltered(own.Entry) {
+		return r.vouchedEntry(ctx, history.Ref{Name: name, SHA256: r.Ends[name.Path()].Entry})
 	}
 	other, err := readEntry(ctx, r.From, name)
 	for _, err := range []error{damage, err} {

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
 )
@@ -33,14 +34,14 @@ type Options struct {
 	Unattended bool
 	// Examines selects the entries; nil: all. One is vouched for only if the entry after it is selected too.
 	Examines func(history.Name) bool
+	// Ends and EndsOfFrom show which entries of the two have had other bytes; nil: none.
+	Ends, EndsOfFrom evidence.Ends
 
-	// IsAltered reports whether an entry of From is known to have had other bytes; nil: none is.
-	IsAltered func(*history.Entry) bool
-	DryRun    bool
-	Jobs      int              // pieces at once; 0: one for each core
-	Progress  backend.Progress // nil: none
-	Restored  func(name string)
-	Left      func(error) // gets the damage that From cannot mend
+	DryRun   bool
+	Jobs     int              // pieces at once; 0: one for each core
+	Progress backend.Progress // nil: none
+	Restored func(name string)
+	Left     func(error) // gets the damage that From cannot mend
 }
 
 // Run heals a repository from one other copy. It is for one goroutine.

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 )
@@ -55,6 +56,13 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		return res, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
+	var ends evidence.Ends
+	if o.Local != "" {
+		ends = evidence.OfOwn(o.Local).Ends(ctx)
+	}
+	if ends, err = ends.WithNoted(ctx, o.Place); err != nil {
+		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
+	}
 	var unread error  // of the first copy, while none was read
 	var stopped error // damage that has ended the repair from the last copy that was read
 	own, isRead := backend.Source(o.Place), false
@@ -63,7 +71,11 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			continue
 		}
 		_, err := o.From.List(ctx, "")
-		if err = cmp.Or(backend.RequireUnsealed(o.From), err); err != nil {
+		var endsOfFrom evidence.Ends
+		if err = cmp.Or(backend.RequireUnsealed(o.From), err); err == nil {
+			endsOfFrom, err = endsOfFrom.WithNoted(ctx, from)
+		}
+		if err != nil {
 			if unread = cmp.Or(unread, err); i == 0 {
 				break
 			}
@@ -73,8 +85,8 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		res.Problems, res.left = nil, 0
 		recorded := cmp.Or(hints.Own(ctx, o.Place).Log.Head, hints.OfTarget(ctx, from, o.Place.String()).Log.Head)
 		r := &repositoryRepair{o, heal.New(own, heal.Options{Place: o.Place, From: from, Local: o.Local,
-			Spool: string(o.Local), Recorded: recorded, DryRun: o.DryRun, Jobs: o.Jobs,
-			Progress: o.Progress, Restored: res.restored, Left: res.leave})}
+			Spool: string(o.Local), Recorded: recorded, Ends: ends, EndsOfFrom: endsOfFrom, DryRun: o.DryRun,
+			Jobs: o.Jobs, Progress: o.Progress, Restored: res.restored, Left: res.leave})}
 		for _, step := range []func(context.Context) error{r.Entries, r.files, r.Names} {
 			if stopped = step(ctx); stopped != nil {
 				break

@@ -57,8 +57,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/codec incremental/hints incremental/history incremental/repository"},
 	{"internal/layers", "incremental/backend"},
-	{"internal/evidence", "incremental/backend incremental/history incremental/repository internal/clock " +
-		"internal/crashpoint internal/dirlimit internal/durable internal/fault internal/nodename"},
+	{"internal/evidence", "incremental/backend incremental/finding incremental/history incremental/repository " +
+		"internal/clock internal/crashpoint internal/dirlimit internal/durable internal/fault internal/nodename"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
 	{"internal/sitetest", "internal/s3test"}, // its model shares no code with the product

@@ -1,0 +1,102 @@
+package audit_test
+
+import (
+	"context"
+	"io"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/audit"
+	"zodbrepl/restore/repair"
+)
+
+const changedEntries = "findings/entries.changed"
+
+// newSiteWithChangedEnd has a copy with a changed entry, which its audit has found without another copy to ask.
+func newSiteWithChangedEnd(t *testing.T, isOwn bool) (s *site, dir, other backend.Dir, good map[string]string) {
+	s = newSite(t)
+	c, dir, other := s.target, s.Shipped, s.Repo
+	if isOwn {
+		c, dir, other = s.own, s.Repo, s.Shipped
+	}
+	good, s.Copies = s.alterEnd(c), []audit.Copy{c}
+	require.ErrorContains(t, s.Read(t.Context(), c, audit.Budget{}).Damage, "has changed since an earlier audit")
+	return s, dir, other, good
+}
+
+func TestAChangedEntryIsDamageOnEveryHost(t *testing.T) {
+	for _, isOwn := range []bool{false, true} {
+		s, dir, other, good := newSiteWithChangedEnd(t, isOwn)
+		ctx, c := t.Context(), s.Copies[0]
+		require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
+		for _, local := range []backend.Dir{"", dir} {
+			_, err := verify.Repository(ctx, dir, verify.Options{Local: local, Record: true})
+			require.ErrorContains(t, err, "has changed since an earlier audit")
+		}
+		require.ErrorContains(t, s.nextDay(c).Damage, "has changed since an earlier audit")
+		require.NotEmpty(t, s.findings(c))
+
+		require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
+		_, err := repair.Repository(ctx, repair.RepositoryOptions{Place: dir, From: other})
+		require.NoError(t, err)
+		require.Equal(t, good, s.files(c, needed))
+		require.Empty(t, s.findings(c))
+		require.NoError(t, s.nextDay(c).Damage)
+		require.NoFileExists(t, dir.Path(changedEntries))
+	}
+}
+
+func TestAVerificationNotesAChangedEntryForOtherHosts(t *testing.T) {
+	s := newSite(t)
+	s.alterEnd(s.own)
+	for _, local := range []backend.Dir{s.Repo, ""} {
+		_, err := verify.Repository(t.Context(), s.Repo, verify.Options{Local: local, Record: true})
+		require.ErrorContains(t, err, "has changed since an earlier audit")
+	}
+}
+
+func TestARepairDoesNotCopyAChangedEntry(t *testing.T) {
+	s, dir, other, _ := newSiteWithChangedEnd(t, false)
+	const entry = "log/00001-0000000003"
+	for name := range s.files(s.own, `^log/.*[456]$`) {
+		s.harm(other.Path(name), "removed")
+	}
+	require.NoError(t, other.Create(t.Context(), "pruned/00001-0000000004_00001-0000000006", nil))
+	require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
+	s.harm(other.Path(entry), "cut")
+	cut := s.files(s.own, "^"+entry)
+	_, err := repair.Repository(t.Context(), repair.RepositoryOptions{Place: other, From: dir})
+	require.Error(t, err)
+	require.Equal(t, cut, s.files(s.own, "^"+entry))
+}
+
+func TestANoteThatCannotBeReadClearsNothing(t *testing.T) {
+	s, dir, _, _ := newSiteWithChangedEnd(t, false)
+	note := s.files(s.target, changedEntries)
+	s.harm(dir.Path(changedEntries), "cut")
+	_, err := verify.Repository(t.Context(), dir, verify.Options{Record: true})
+	require.ErrorContains(t, err, "entries.changed is damaged")
+	s.Read(t.Context(), s.target, audit.Budget{})
+	require.Equal(t, note, s.files(s.target, changedEntries), "the audit writes it again")
+
+	_, err = verify.Repository(t.Context(), badNote{dir}, verify.Options{Record: true})
+	require.ErrorIs(t, err, syscall.EIO)
+	require.NotEmpty(t, s.findings(s.target))
+
+	_, err = verify.Repository(t.Context(), badNote{s.Repo}, verify.Options{Record: true})
+	require.NoError(t, err, "there is no finding that it could uphold")
+}
+
+type badNote struct{ backend.Place }
+
+func (b badNote) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if name == changedEntries {
+		return nil, syscall.EIO
+	}
+	return b.Place.Open(ctx, name)
+}

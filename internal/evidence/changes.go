@@ -1,0 +1,111 @@
+package evidence
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+const (
+	changesFile   = "findings/entries.changed"
+	changesFormat = 1
+	maxChanges    = 4 << 20 // bytes
+)
+
+// Changes are the Ends that were found changed. They are noted in the copy itself, before its finding: a host without
+// the earlier hashes would take the entries for good, and clear it.
+type Changes []Change
+
+// Change is an entry with the hash that it had, and that with which it was found.
+type Change struct {
+	history.Ref
+	Found history.Hash `json:"found_sha256"`
+}
+
+type changesDocument struct {
+	Format  int     `json:"format"`
+	Entries Changes `json:"entries"`
+}
+
+// ReadChanges returns those that are noted in a copy. A note that is damaged or cannot be read is an error if there is
+// a finding that it may uphold.
+func ReadChanges(ctx context.Context, src backend.Source) (Changes, error) {
+	noted, err := readChanges(ctx, src)
+	if err == nil || errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
+		return noted, err
+	}
+	if _, isKnown := finding.Open(ctx, "", src).Get(finding.DamagedRepository); !isKnown {
+		return nil, nil
+	}
+	return nil, fault.New(nil, "cannot read which entries of %s have changed", src).Because(err).
+		Remedy("%s", fault.UnlessLater(err, fault.Stepf("verify the site on the master, which writes the note again; "+
+			"if that finds no changed entry, remove %s",
+			fault.Path(src, changesFile))))
+}
+
+func readChanges(ctx context.Context, src backend.Source) (Changes, error) {
+	b, err := backend.ReadSmall(ctx, src, changesFile, maxChanges)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var doc changesDocument
+	if err = json.Unmarshal(b, &doc); doc.Format > changesFormat {
+		return nil, fault.Later(nil, fault.Path(src, changesFile)+": a note", doc.Format, changesFormat)
+	} else if err != nil || len(doc.Entries) == 0 {
+		return nil, fault.New(fault.Corrupt, "%s is damaged", fault.Path(src, changesFile))
+	}
+	return doc.Entries, nil
+}
+
+// Replace makes these the noted ones of a copy, atomically.
+func (c Changes) Replace(ctx context.Context, p backend.Place, noted Changes) error {
+	switch ctx = context.WithoutCancel(ctx); {
+	case slices.Equal(c, noted):
+		return nil
+	case len(c) == 0:
+		return p.Remove(ctx, changesFile)
+	}
+	b, err := json.MarshalIndent(changesDocument{changesFormat, c}, "", "  ")
+	if err != nil {
+		return err
+	}
+	return backend.WriteFile(ctx, p, changesFile, append(b, '\n'))
+}
+
+// Problems returns one for each.
+func (c Changes) Problems() (all []repository.Problem) {
+	for _, change := range c {
+		all = append(all, repository.Problem{File: change.Path(),
+			Err: fault.New(fault.Corrupt, "the entry has changed since an earlier audit")})
+	}
+	return all
+}
+
+// With adds the entries that this host has not seen before they changed.
+func (known Ends) With(noted Changes) Ends {
+	all := Ends{}
+	maps.Copy(all, known)
+	for _, c := range noted {
+		if was, ok := all[c.Path()]; !ok || was.Entry == c.Found {
+			all[c.Path()] = End{Entry: c.SHA256, Changed: c.Found}
+		}
+	}
+	return all
+}
+
+// WithNoted is With for the changes that are noted in a copy.
+func (known Ends) WithNoted(ctx context.Context, src backend.Source) (Ends, error) {
+	noted, err := ReadChanges(ctx, src)
+	return known.With(noted), err
+}
