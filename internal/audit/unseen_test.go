@@ -19,6 +19,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/layers"
@@ -189,15 +190,38 @@ func TestAChainIsNotedAlthoughTheStartOfItsEpochIsLost(t *testing.T) {
 	require.Subset(t, s.files(s.own, needed), good)
 }
 
-func TestTheLostEndOfATargetComesBackPastADamagedFile(t *testing.T) {
-	s := newUnseenSite(t)
-	good := s.files(s.target, needed)
+// newSiteWithBlockedEnd has a target without its last two entries, and with a short delta in the way of a shipment.
+func newSiteWithBlockedEnd(t *testing.T) (s *site, good map[string]string) {
+	s = newUnseenSite(t)
+	good = s.files(s.target, needed)
 	s.harm(s.Shipped.Path("log/00001-0000000002"), "removed")
 	s.harm(s.Shipped.Path("log/00001-0000000003"), "removed")
 	s.harm(s.first(s.target, `deltafsz$`), "cut")
 	_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
 	require.ErrorIs(t, err, layers.ErrNameTaken)
+	return s, good
+}
+
+func TestTheLostEndOfATargetComesBackPastADamagedFile(t *testing.T) {
+	s, good := newSiteWithBlockedEnd(t)
 	require.Equal(t, 2, s.turn(s.target).Healed, "the rest is left to the shipment")
 	s.ship()
 	require.Equal(t, good, s.files(s.target, needed))
+}
+
+func TestALostEndComesBackWhereverItsHealingWasKilled(t *testing.T) {
+	hadBareEntry := false
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		s, good := newSiteWithBlockedEnd(t)
+		isKilled = s.kills("audit", nth)
+		_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{})
+		isBare := len(s.files(s.target, `^log/.*2$`)) == 1 && err != nil
+		hadBareEntry = hadBareEntry || isBare
+		_, _ = transport.Ship(t.Context(), shipment(s.Repo, s.Shipped)) // the schedule goes on
+		s.wait(time.Minute)
+		require.NoError(t, s.turn(s.target).Damage, nth)
+		s.ship()
+		require.Equal(t, good, s.files(s.target, needed), nth)
+	}
+	require.True(t, hadBareEntry, "no kill fell between the entry and its data")
 }
