@@ -48,8 +48,9 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 	if v.Quick {
 		depth = finding.Broad
 	}
-	if v.Local != "" && len(v.found.changes) > 0 {
-		if err := v.found.changes.Replace(ctx, v.Local, v.found.noted); err != nil {
+	if noted := v.found.noted; v.Local != "" {
+		added := slices.DeleteFunc(v.found.changes, func(c evidence.Change) bool { return slices.Contains(noted, c) })
+		if err := slices.Concat(noted, added).Replace(ctx, v.Local, noted); err != nil {
 			v.Log.Warn("cannot record which entries have changed, so other hosts do not see that", "err", err)
 		}
 	}

@@ -91,10 +91,9 @@ type run struct {
 	obstacle   error // the first one to healing
 	unlocked   error // why the locks are not known to hold; the round goes on
 	vanished   error // see unrestored; the round goes on
+	unnoted    error // see noteChanges
 	firstFile  string
 	unreadable sync.Map // the copies that are not asked again
-
-	changes, noted evidence.Changes // of the last survey
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {

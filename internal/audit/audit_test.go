@@ -226,12 +226,18 @@ func (s *site) alterEnd(c audit.Copy) map[string]string {
 		s.harm(dir.Path(name), "removed")
 	}
 	good := s.files(c, needed)
-	e, err := repository.ReadLog(dir).Read(t.Context(), history.Name{Epoch: 1, Number: 3})
+	s.alter(c, 3)
+	return good
+}
+
+// alter changes an entry, and leaves it valid.
+func (s *site) alter(c audit.Copy, number int64) {
+	t, dir := s.t, backend.Dir(c.Place.String())
+	e, err := repository.ReadLog(dir).Read(t.Context(), history.Name{Epoch: 1, Number: number})
 	require.NoError(t, err)
 	e.Created = e.Created.Add(time.Second)
 	b, err := e.Encode()
 	require.NoError(t, errors.Join(err, backend.WriteFile(t.Context(), dir, e.Name.Path(), b)))
-	return good
 }
 
 func TestAChangedEntryThatNoOtherVouchesForIsNoticed(t *testing.T) {

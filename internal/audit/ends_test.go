@@ -100,3 +100,59 @@ func (b badNote) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	}
 	return b.Place.Open(ctx, name)
 }
+
+func TestNoVerificationClearsWhatOnlyTheAuditCanSee(t *testing.T) {
+	for name, harm := range map[string]struct {
+		copy          int
+		changed, lost []int
+	}{
+		"the newest entry":             {changed: []int{7}},
+		"the newest chain":             {lost: []int{4, 5, 6, 7}},
+		"an old chain":                 {lost: []int{1, 2, 3}},
+		"an old chain of a target":     {copy: 1, lost: []int{1, 2, 3}},
+		"the newest entry of a target": {copy: 1, changed: []int{7}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			c, dir := s.Copies[harm.copy], backend.Dir(s.Copies[harm.copy].Place.String())
+			s.Grow(1)
+			s.Backup(s.BackingUpBlobs)
+			s.ship()
+			s.nextDay(c)
+			good := s.files(c, needed)
+			s.vanish(c, harm.lost...)
+			for _, n := range harm.changed {
+				s.alter(c, int64(n))
+			}
+			s.MayWrite = false
+			require.Error(t, s.Turn(t.Context(), c, audit.Occasion{IsAsked: true}).Damage)
+			var faulty []string
+			o := verify.Options{Record: true, Faulty: func(name string) { faulty = append(faulty, name) }}
+			_, err := verify.Repository(t.Context(), dir, o)
+			require.ErrorContains(t, err, "lost or changed")
+			require.NotEmpty(t, s.findings(c))
+
+			s.MayWrite = true
+			require.NoError(t, s.Heal(t.Context(), c, faulty).Failure)
+			require.Equal(t, good, s.files(c, needed))
+			require.NoFileExists(t, dir.Path(changedEntries))
+			_, err = verify.Repository(t.Context(), dir, o)
+			require.NoError(t, err)
+			require.Empty(t, s.findings(c))
+		})
+	}
+}
+
+func TestALossThatNoCopyCanMendEndsItsNote(t *testing.T) {
+	s := newSite(t)
+	s.nextDay(s.own)
+	s.vanish(s.own, 1, 2, 3)
+	s.vanish(s.target, 1, 2, 3)
+	s.MayWrite = false
+	require.Error(t, s.Turn(t.Context(), s.own, audit.Occasion{IsAsked: true}).Damage)
+	s.MayWrite = true
+	require.NoError(t, s.Heal(t.Context(), s.own, nil).Failure)
+	require.Contains(t, s.warnings.String(), "backups have vanished")
+	_, err := verify.Repository(t.Context(), s.Repo, verify.Options{Record: true})
+	require.NoError(t, err)
+}

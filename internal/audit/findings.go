@@ -75,19 +75,21 @@ func (r *run) damage() error {
 // recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves.
 func (r *run) recordFindings(ctx context.Context) error {
 	r.Damage = r.damage()
-	return cmp.Or(r.noteChanges(ctx), r.settleFindings(ctx))
+	return cmp.Or(r.unnoted, r.settleFindings(ctx))
 }
 
-// noteChanges keeps the note about changed entries for as long as the log has any problem.
-func (r *run) noteChanges(ctx context.Context) error {
-	if len(r.changes) == 0 {
-		if r.problem == nil {
-			_ = r.changes.Replace(ctx, r.Place, r.noted) // one that stays fits no entry
-		}
+// noteChanges tells other commands what only this host's records show. The note stays while the log has any problem.
+func (r *run) noteChanges(ctx context.Context, s *survey) error {
+	changes := slices.Concat(s.changes, s.unlike)
+	for _, was := range s.vanished {
+		changes = append(changes, evidence.Change{Ref: was.Last})
+	}
+	if len(changes) == 0 && len(s.problems) > 0 {
 		return nil
 	}
-	if err := r.changes.Replace(ctx, r.Place, r.noted); err != nil {
-		return fault.New(nil, "%s; and that cannot be recorded", r.changes.Problems()[0]).Because(err)
+	if err := changes.Replace(ctx, r.Place, s.noted); err != nil && len(changes) > 0 {
+		return fault.New(nil, "%s is lost or changed, and that cannot be recorded",
+			fault.Path(r.Place, changes[0].Path())).Because(err)
 	}
 	return nil
 }

@@ -29,9 +29,9 @@ type listed struct {
 	doubts map[string]bool
 	// hasOtherEnd: the last entry is not known to be one of the master's repository.
 	hasOtherEnd bool
-	// recorded is the last entry that this host has published there. isAltered: it has another hash now.
-	recorded  history.Ref
-	isAltered bool
+	// recorded is the last entry that this host has published there. altered is its hash now, if that is another.
+	recorded history.Ref
+	altered  history.Hash
 }
 
 func (r *run) list(ctx context.Context) (l *listed, err error) {
@@ -57,7 +57,9 @@ func (r *run) list(ctx context.Context) (l *listed, err error) {
 		isUnexpected := damage == nil && name == l.recorded.Name && there.Ref() != l.recorded
 		switch here, err := repository.ReadLog(r.Repository).Read(ctx, name); {
 		case r.IsOwn, err == nil && heal.AreTwins(here, there):
-			l.isAltered = isUnexpected
+			if isUnexpected {
+				l.altered = there.SHA256
+			}
 		case err != nil || damage == nil && here.Ref() != there.Ref():
 			l.hasOtherEnd = damage != nil || !r.closesForOwn(ctx, there)
 		case damage == nil && !r.isSuspected:

@@ -77,6 +77,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.vanished = r.unrestored(s); len(s.postponed) > 0 {
 				r.record.Round.AwaitsChains = true
 			}
+			r.unnoted = r.noteChanges(ctx, s)
 			return s, nil
 		}
 	}

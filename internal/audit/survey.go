@@ -30,6 +30,7 @@ type survey struct {
 	problems         []repository.Problem
 	troubled         []repository.Stamp // the chains that have some of them
 	changes, noted   evidence.Changes   // see checkEnds
+	unlike           evidence.Changes   // the entry that this host has published last, if it is not there as it was
 	vanished         []evidence.Reach   // see findVanished
 	postponed        []evidence.Reach   // have vanished with the whole copy, which may be a mount point
 	lists            []blobs            // of all chains
@@ -94,12 +95,13 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest = p
 		}
 	}
-	s.checkEnds(ctx)
-	if r.changes, r.noted = s.changes, s.noted; s.isAltered {
+	if s.checkEnds(ctx); s.altered != (history.Hash{}) {
+		s.unlike = evidence.Changes{{Ref: s.recorded, Found: s.altered}}
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
 	}
 	if last := s.Past.Listing.Entries[len(s.Past.Listing.Entries)-1]; r.IsOwn && last.Compare(s.recorded.Name) < 0 {
+		s.unlike = evidence.Changes{{Ref: s.recorded}}
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Gap, "missing, although this host has published it")})
 	}

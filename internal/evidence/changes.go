@@ -21,14 +21,14 @@ const (
 	maxChanges    = 4 << 20 // bytes
 )
 
-// Changes are the Ends that were found changed. They are noted in the copy itself, before its finding: a host without
-// the earlier hashes would take the entries for good, and clear it.
+// Changes are the changed and lost entries of a copy that only a host's memory shows. They are noted in the copy
+// itself, before its finding: a command without that memory would find nothing, and clear it.
 type Changes []Change
 
-// Change is an entry with the hash that it had, and that with which it was found.
+// Change is an entry with the hash that it had, and that with which it was found; zero: it is missing.
 type Change struct {
 	history.Ref
-	Found history.Hash `json:"found_sha256"`
+	Found history.Hash `json:"found_sha256,omitzero"`
 }
 
 type changesDocument struct {
@@ -43,13 +43,17 @@ func ReadChanges(ctx context.Context, src backend.Source) (Changes, error) {
 	if err == nil || errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
 		return noted, err
 	}
-	if _, isKnown := finding.Open(ctx, "", src).Get(finding.DamagedRepository); !isKnown {
+	if !hasFinding(ctx, src) {
 		return nil, nil
 	}
 	return nil, fault.New(nil, "cannot read which entries of %s have changed", src).Because(err).
-		Remedy("%s", fault.UnlessLater(err, fault.Stepf("verify the site on the master, which writes the note again; "+
-			"if that finds no changed entry, remove %s",
-			fault.Path(src, changesFile))))
+		Remedy("%s", fault.UnlessLater(err, fault.Stepf("remove %s, then on the master, with its configuration: %s",
+			fault.Path(src, changesFile), fault.Run("verify"))))
+}
+
+func hasFinding(ctx context.Context, src backend.Source) bool {
+	_, has := finding.Open(ctx, "", src).Get(finding.DamagedRepository)
+	return has
 }
 
 func readChanges(ctx context.Context, src backend.Source) (Changes, error) {
@@ -62,19 +66,16 @@ func readChanges(ctx context.Context, src backend.Source) (Changes, error) {
 	var doc changesDocument
 	if err = json.Unmarshal(b, &doc); doc.Format > changesFormat {
 		return nil, fault.Later(nil, fault.Path(src, changesFile)+": a note", doc.Format, changesFormat)
-	} else if err != nil || len(doc.Entries) == 0 {
+	} else if err != nil || doc.Format != changesFormat {
 		return nil, fault.New(fault.Corrupt, "%s is damaged", fault.Path(src, changesFile))
 	}
 	return doc.Entries, nil
 }
 
-// Replace makes these the noted ones of a copy, atomically.
+// Replace makes these the noted ones of a copy, atomically. An account that may not delete leaves an empty note.
 func (c Changes) Replace(ctx context.Context, p backend.Place, noted Changes) error {
-	switch ctx = context.WithoutCancel(ctx); {
-	case slices.Equal(c, noted):
+	if ctx = context.WithoutCancel(ctx); slices.Equal(c, noted) || len(c) == 0 && p.Remove(ctx, changesFile) == nil {
 		return nil
-	case len(c) == 0:
-		return p.Remove(ctx, changesFile)
 	}
 	b, err := json.MarshalIndent(changesDocument{changesFormat, c}, "", "  ")
 	if err != nil {
@@ -92,12 +93,36 @@ func (c Changes) Problems() (all []repository.Problem) {
 	return all
 }
 
+// Unsettled returns a problem for each noted entry that is still as it was found, unless the finding was accepted. It
+// leaves out those that the caller has seen itself.
+func (c Changes) Unsettled(ctx context.Context, src backend.Source, listing history.Listing,
+	seen Changes) (all []repository.Problem) {
+	if len(c) == 0 || !hasFinding(ctx, src) {
+		return nil
+	}
+	for _, change := range c {
+		if listing.Removed(change.Name) || slices.Contains(seen, change) {
+			continue
+		}
+		switch e, err := repository.ReadLog(src).Read(ctx, change.Name); {
+		case errors.Is(err, fs.ErrNotExist), err == nil && e.SHA256 == change.Found:
+			all = append(all, repository.Problem{File: change.Path(),
+				Err: fault.New(fault.Corrupt, "the master's audit has found this entry lost or changed").
+					Remedy("on the master, with its configuration: %s\nif that host is gone, accept it: remove %s",
+						fault.Run("verify"), fault.Path(src, changesFile))})
+		case err != nil:
+			all = append(all, repository.Problem{File: change.Path(), Err: err})
+		}
+	}
+	return all
+}
+
 // With adds the entries that this host has not seen before they changed.
 func (known Ends) With(noted Changes) Ends {
 	all := Ends{}
 	maps.Copy(all, known)
 	for _, c := range noted {
-		if was, ok := all[c.Path()]; !ok || was.Entry == c.Found {
+		if was, ok := all[c.Path()]; c.Found != (history.Hash{}) && (!ok || was.Entry == c.Found) {
 			all[c.Path()] = End{Entry: c.SHA256, Changed: c.Found}
 		}
 	}
