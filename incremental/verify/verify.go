@@ -273,7 +273,7 @@ func (v *verifier) compareEnds(ctx context.Context) (err error) {
 	}
 	if f.noted, err = evidence.ReadChanges(ctx, v.repo.Source()); err == nil {
 		_, f.changes = known.With(f.noted).Compare(ctx, v.repo.Log(), v.past)
-		v.problems(f.changes.Problems())
+		v.problems(f.changes.Problems(v.repo.Source()))
 		v.problems(f.noted.Unsettled(ctx, v.repo.Source(), v.past.Listing, f.changes))
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/audit"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/repair"
 )
 
@@ -129,7 +130,7 @@ func TestNoVerificationClearsWhatOnlyTheAuditCanSee(t *testing.T) {
 			var faulty []string
 			o := verify.Options{Record: true, Faulty: func(name string) { faulty = append(faulty, name) }}
 			_, err := verify.Repository(t.Context(), dir, o)
-			require.ErrorContains(t, err, "lost or changed")
+			require.True(t, fault.IsDamage(err), err)
 			require.NotEmpty(t, s.findings(c))
 
 			s.MayWrite = true

@@ -122,7 +122,7 @@ func (s *survey) checkEnds(ctx context.Context) {
 	saved := s.memos.Ends(ctx)
 	known := saved.With(s.noted)
 	ends, changes := known.Compare(ctx, s.Repo.Log(), s.Past)
-	if s.changes, s.problems = changes, append(s.problems, changes.Problems()...); len(s.problems) > 0 {
+	if s.changes, s.problems = changes, append(s.problems, changes.Problems(s.listed)...); len(s.problems) > 0 {
 		maps.Copy(ends, known) // a damaged entry must not replace what is known, nor make it forgotten
 	}
 	if !maps.Equal(ends, saved) {

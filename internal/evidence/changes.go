@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"slices"
@@ -84,11 +85,20 @@ func (c Changes) Replace(ctx context.Context, p backend.Place, noted Changes) er
 	return backend.WriteFile(ctx, p, changesFile, append(b, '\n'))
 }
 
+func (c Change) problem(in fmt.Stringer) repository.Problem {
+	err := fault.New(fault.Corrupt, "the entry has changed since an earlier audit").
+		Remedy("%s", fault.FromCopy(in.String()))
+	if c.Found == (history.Hash{}) {
+		err = fault.New(fault.Gap, "missing, although the master knows that it was there").
+			Remedy("on the master, this restores it from another copy, or says why not: %s", fault.Run("backup", "-v"))
+	}
+	return repository.Problem{File: c.Path(), Err: err}
+}
+
 // Problems returns one for each.
-func (c Changes) Problems() (all []repository.Problem) {
+func (c Changes) Problems(in fmt.Stringer) (all []repository.Problem) {
 	for _, change := range c {
-		all = append(all, repository.Problem{File: change.Path(),
-			Err: fault.New(fault.Corrupt, "the entry has changed since an earlier audit")})
+		all = append(all, change.problem(in))
 	}
 	return all
 }
@@ -105,11 +115,10 @@ func (c Changes) Unsettled(ctx context.Context, src backend.Source, listing hist
 			continue
 		}
 		switch e, err := repository.ReadLog(src).Read(ctx, change.Name); {
-		case errors.Is(err, fs.ErrNotExist), err == nil && e.SHA256 == change.Found:
-			all = append(all, repository.Problem{File: change.Path(),
-				Err: fault.New(fault.Corrupt, "the master's audit has found this entry lost or changed").
-					Remedy("on the master, with its configuration: %s\nif that host is gone, accept it: remove %s",
-						fault.Run("verify"), fault.Path(src, changesFile))})
+		case errors.Is(err, fs.ErrNotExist):
+			all = append(all, Change{Ref: change.Ref}.problem(src))
+		case err == nil && e.SHA256 == change.Found:
+			all = append(all, change.problem(src))
 		case err != nil:
 			all = append(all, repository.Problem{File: change.Path(), Err: err})
 		}
