@@ -293,6 +293,27 @@ func TestAPruneProvesAChainThatAppearsMeanwhile(t *testing.T) {
 	require.Len(t, moments(t, w.repo), 3)
 }
 
+func TestAPruneProvesTheFullBackupThatTakesOverFromAnExpiredChain(t *testing.T) {
+	for damaged, isNeeded := range []bool{false, false, true, false} {
+		w := newWorld(t)
+		var fulls []string
+		for range 5 {
+			w.grow(1)
+			fulls = append(fulls, w.backup(full).File)
+		}
+		flip(t, w.repo.Path(fulls[damaged]))
+		_, err := w.keepLast(3)
+		if isNeeded {
+			require.ErrorIs(t, err, fault.Corrupt)
+			require.ErrorContains(t, err, fulls[damaged])
+			require.Len(t, moments(t, w.repo), 5)
+			_, err = w.keepLast(3, func(o *retention.Options) { o.IgnoreDamage = true })
+		}
+		require.NoError(t, err, damaged)
+		require.Len(t, moments(t, w.repo), 3)
+	}
+}
+
 // fullDisk has no room for names until a hint has gone, and none for bytes until an increment has.
 type fullDisk struct {
 	backend.Dir

@@ -36,9 +36,9 @@ after the last retained recovery point. Blobs that only the removed
 increments refer to are removed with them.
 
 The newest chain is always kept, and is verified (by stored hashes) before
-anything is removed. Increments that a standby has not applied yet are kept,
-too, and chains that are being read. --dry-run shows the chains to be
-removed, and why the others are kept.
+anything is removed, as is the full backup after an expired chain. Increments
+that a standby has not applied yet are kept, too, and chains that are being
+read. --dry-run shows the chains to be removed, and why the others are kept.
 
 While a finding or a failed drill shows that the database is damaged, expired
 chains are kept, because they may have the last good copy. Repair the damage,

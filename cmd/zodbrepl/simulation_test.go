@@ -84,6 +84,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"the newest entry is lost and its delta changed":  1400662,
 		"Data.fs is lost before a promotion is shipped":   1500575,
 		"the lineage of the first entry changes":          1500940,
+		"all copies lose the full after an expired chain": 1800946,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -143,9 +143,7 @@ func (p *prune) proveRetained(ctx context.Context) error {
 	}
 	found, err := verify.Chains(ctx, p.repo, retained, verify.Options{Jobs: p.Jobs, Progress: p.Progress})
 	if found != nil {
-		return fault.New(nil, "a retained chain is damaged, and the expired chains may be the last good backups").
-			Because(found).
-			Remedy("for the damaged files and their repair: %s\n"+giveUp, fault.Run("verify", "-r", src))
+		return p.damagedRetained(found)
 	}
 	return err
 }

@@ -78,10 +78,10 @@ type PrunedChain struct {
 }
 
 // Prune removes the chains of which no moment is to be kept. A delta never loses its full. The newest chain stays, and
-// it is verified before anything goes. What is removed is named in pruned/ first, so it is no gap, and the next run
-// continues where one died.
+// it is verified before anything goes, as is the full backup that stays after an expired chain. What is removed is
+// named in pruned/ first, so it is no gap, and the next run continues where one died.
 //
-// The error is fault.Corrupt or fault.Gap when the newest chain has a fault, or when the log cannot be read whole.
+// The error is fault.Corrupt or fault.Gap when one of those has a fault, or when the log cannot be read whole.
 // Nothing is removed then, as the older chains may be the last that are good.
 func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err error) {
 	started := time.Now()
@@ -176,7 +176,8 @@ func (p *prune) confirmedPlan(ctx context.Context) error {
 			return err
 		}
 		planned := p.removal.extent()
-		isProven := slices.Equal(p.proven, p.newest()) && (p.provenRetained || !p.doubtsRetained())
+		isProven := slices.Equal(p.proven, p.newest()) && (p.provenRetained || !p.doubtsRetained()) &&
+			len(p.unprovenHeirs()) == 0
 		isAsked := p.Veto == nil || p.IgnoreDamage || asked.confirms(planned)
 		if isProven && isAsked && before.confirms(planned) {
 			return nil
@@ -204,7 +205,10 @@ func (p *prune) prove(ctx context.Context) error {
 	if p.proven, p.provenRetained = p.newest(), p.doubtsRetained(); err == nil && p.provenRetained {
 		err = p.proveRetained(ctx)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return p.proveHeirs(ctx)
 }
 
 // lock takes the lock of the repository if it is on this host.
@@ -282,6 +286,7 @@ type prune struct {
 	skims    bool                      // no increment is read
 
 	proven   []repository.Stamp // the newest chains, once they are verified
+	heirs    []repository.Stamp // see proveHeirs
 	digests  map[ends]digest    // of abridged chains
 	abridged []abridged         // the oldest first
 	batch    []repository.Stamp // the old chains that this round holds whole
