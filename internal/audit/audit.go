@@ -87,18 +87,21 @@ type run struct {
 	doubts     map[string]bool
 	verdicts   map[string]error
 	disputed   map[blob.ID]bool
-	problem    error // of the log or a chain, as the last survey has it
-	obstacle   error // the first one to healing
-	unlocked   error // why the locks are not known to hold; the round goes on
-	vanished   error // see unrestored; the round goes on
-	unnoted    error // see noteChanges
+	problem    error          // of the log or a chain, as the last survey has it
+	obstacle   error          // the first one to healing
+	unlocked   error          // why the locks are not known to hold; the round goes on
+	vanished   error          // see unrestored; the round goes on
+	unnoted    error          // see noteChanges
+	written    map[string]int // how often each file was restored
+	progress   int            // grows with each of those that may help
 	firstFile  string
 	unreadable sync.Map // the copies that are not asked again
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {
 	r := &run{Site: s, Copy: c, depth: d, of: evidence.Of{Repository: s.Repository, Copy: c.Place.String()},
-		doubts: map[string]bool{}, verdicts: map[string]error{}, disputed: map[blob.ID]bool{}}
+		doubts: map[string]bool{}, verdicts: map[string]error{}, disputed: map[blob.ID]bool{},
+		written: map[string]int{}}
 	r.now, _ = clock.Now() // the command has failed without it
 	r.now, r.record = r.now.UTC().Truncate(time.Second), r.of.Read(ctx, d)
 	return r

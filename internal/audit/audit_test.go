@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -346,4 +348,28 @@ func TestAHealedCopyWakesOnlyADamagedOne(t *testing.T) {
 	s.Site.Blobs = ""
 	require.Equal(t, 1, s.turn(s.own).Healed)
 	require.Zero(t, s.turn(s.target))
+}
+
+// unreadable fails each read of one file, also after it was replaced.
+type unreadable struct {
+	backend.Place
+	name string
+}
+
+func (u unreadable) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if name == u.name {
+		return nil, syscall.EIO
+	}
+	return u.Place.Open(ctx, name)
+}
+
+func TestAFileThatStaysUnreadableIsNotReplacedOverAndOver(t *testing.T) {
+	s := newSite(t)
+	const entry = "log/00001-0000000005"
+	c := audit.Copy{Place: unreadable{s.Repo, entry}, Dir: string(s.Repo), IsOwn: true}
+	res := s.Turn(t.Context(), c, audit.Occasion{})
+	require.NoError(t, res.Failure)
+	require.ErrorContains(t, res.Damage, entry)
+	require.Equal(t, 1, res.Healed)
+	require.NotEmpty(t, s.findings(c))
 }

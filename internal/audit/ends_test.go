@@ -1,8 +1,6 @@
 package audit_test
 
 import (
-	"context"
-	"io"
 	"os"
 	"syscall"
 	"testing"
@@ -85,21 +83,12 @@ func TestANoteThatCannotBeReadClearsNothing(t *testing.T) {
 	s.Read(t.Context(), s.target, audit.Budget{})
 	require.Equal(t, note, s.files(s.target, changedEntries), "the audit writes it again")
 
-	_, err = verify.Repository(t.Context(), badNote{dir}, verify.Options{Record: true})
+	_, err = verify.Repository(t.Context(), unreadable{dir, changedEntries}, verify.Options{Record: true})
 	require.ErrorIs(t, err, syscall.EIO)
 	require.NotEmpty(t, s.findings(s.target))
 
-	_, err = verify.Repository(t.Context(), badNote{s.Repo}, verify.Options{Record: true})
+	_, err = verify.Repository(t.Context(), unreadable{s.Repo, changedEntries}, verify.Options{Record: true})
 	require.NoError(t, err, "there is no finding that it could uphold")
-}
-
-type badNote struct{ backend.Place }
-
-func (b badNote) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	if name == changedEntries {
-		return nil, syscall.EIO
-	}
-	return b.Place.Open(ctx, name)
 }
 
 func TestNoVerificationClearsWhatOnlyTheAuditCanSee(t *testing.T) {

@@ -41,7 +41,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 	}
 	for round := range maxSurveys {
 		var needed []heal.File
-		doubts, healed := len(r.doubts), r.Healed
+		doubts, progress := len(r.doubts), r.progress
 		take := func(s *survey, f heal.File) {
 			if _, isJudged := r.verdicts[f.Name]; s.doubts[f.Name] && !isJudged && !isEntry(f.Name) {
 				needed = append(needed, f)
@@ -70,7 +70,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 				return nil, err
 			}
 		}
-		if len(r.doubts) == doubts && r.Healed == healed {
+		if len(r.doubts) == doubts && r.progress == progress {
 			if r.problem = nil; len(s.problems) > 0 {
 				r.problem = s.problems[0]
 			}
@@ -113,9 +113,9 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 	}
 	defer lock.Close()
 	mayWrite := r.MayWrite && !s.hasOtherEnd
-	if before := r.Healed; !mayWrite {
+	if before := r.progress; !mayWrite {
 		r.hinder(fault.New(nil, "this host has not written its newest entry"))
-	} else if r.mendLog(ctx, s); r.Healed > before {
+	} else if r.mendLog(ctx, s); r.progress > before {
 		clear(r.verdicts)
 		return ctx.Err()
 	}
@@ -181,8 +181,12 @@ func (r *run) hasBareStore(ctx context.Context, s *survey) bool {
 	return balance < 0
 }
 
+// restored counts a file. A .dat may be written twice, as its entries come back. A file that needs more stays damaged.
 func (r *run) restored(name string) {
-	r.Healed, r.firstFile = r.Healed+1, cmp.Or(r.firstFile, name)
+	if r.written[name]++; r.written[name] <= 2 {
+		r.progress++
+	}
+	r.Healed, r.firstFile = len(r.written), cmp.Or(r.firstFile, name)
 }
 
 // hinder notes why something may not have been put back.
