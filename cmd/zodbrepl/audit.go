@@ -70,7 +70,7 @@ func (a *auditor) backedUp(err error) {
 	o := endingOf(err)
 	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
 	o.isOpen = !slices.ContainsFunc(others, func(kind error) bool { return errors.Is(err, kind) })
-	if a.endings.Store("", o); err != nil && o.isOpen && backsUpInto(a.repo) {
+	if a.endings.Store("", o); err != nil && o.isOpen && audit.BacksUpInto(a.repo) {
 		for _, target := range a.targets {
 			a.endings.LoadOrStore(target.String(), endingOf(nil))
 		}
@@ -106,7 +106,7 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 	s.Blobs, s.MayWrite = a.blobs, true
 	for i, where := range append([]site.Address{{}}, a.targets...) {
 		known, _ := a.endings.Load(where.String())
-		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || backsUpInto(a.repo)) {
+		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || audit.BacksUpInto(a.repo)) {
 			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
 			hasHealed = hasHealed || res.Healed > 0
 		}
@@ -116,7 +116,7 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 		dir := site.Absolute(a.blobs)
 		live := audit.Live{Data: a.data, Blobs: dir, Records: evidence.Of{Repository: a.repo, Copy: dir},
 			IsBeside: a.isLive, Log: s.Log}
-		if backsUpInto(a.repo) && live.IsDue(ctx) {
+		if audit.BacksUpInto(a.repo) && live.IsDue(ctx) {
 			live.Turn(ctx, a.repo, hints.Own(ctx, a.repo).Log.Head)
 		}
 	}
@@ -129,7 +129,7 @@ func (a *auditor) heal(ctx context.Context) {
 	defer cancel()
 	s := openSite(a.repo, a.targets, a.to)
 	defer s.Close()
-	if s.Blobs, s.MayWrite = a.blobs, true; backsUpInto(a.repo) {
+	if s.Blobs, s.MayWrite = a.blobs, true; audit.BacksUpInto(a.repo) {
 		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
 	}
 }
@@ -139,11 +139,6 @@ func auditBeside(ctx context.Context, turn func(context.Context)) (stop func()) 
 	ctx, cancel := context.WithCancel(ctx)
 	wait := clock.Every(auditEvery, func() { turn(ctx) })
 	return func() { cancel(); wait() }
-}
-
-func backsUpInto(repo backend.Dir) bool {
-	_, ok := hints.Backups.LastSuccess(repo)
-	return ok
 }
 
 // openSite returns a repository and its targets, in this order. None is connected to before it is needed.

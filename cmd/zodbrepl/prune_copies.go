@@ -72,7 +72,7 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 		if v.own = cmp.Or(o.origin, whole.Repository, v.pruned); len(v.targets) == 0 {
 			v.targets = whole.Targets
 		}
-		if repo := backend.Dir(v.own.Local()); repo == "" || v.own != o.origin && !backsUpInto(repo) {
+		if repo := backend.Dir(v.own.Local()); repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {
 			return nil
 		}
 		if data := cmp.Or(p.Data, whole.Data); data != "" {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"runtime/debug"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -39,6 +40,12 @@ func TestASiteSurvivesEachHarm(t *testing.T) { simulatedProduct(t).Table(t) }
 
 func TestASiteSurvivesTwoHarmsToACopy(t *testing.T) {
 	simulatedProduct(t).Pairs(t, regexp.MustCompile(*sitePairs).MatchString)
+}
+
+func TestASiteSurvivesAHarmWithoutItsRecords(t *testing.T) {
+	simulatedProduct(t).Forgetful(t, func(name string) bool {
+		return !testing.Short() || strings.Contains(name, "entry/redated")
+	})
 }
 
 func TestASiteSurvivesAnyYear(t *testing.T) {

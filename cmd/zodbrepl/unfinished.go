@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/audit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 )
@@ -67,7 +68,8 @@ func (e examination) begin(ctx context.Context, c *common) (end func()) {
 		return unlock
 	}
 	withdraw := e.record(ctx, func() (func(), error) {
-		if dir := backend.Dir(c.db.Repository.Local()); dir != "" && backsUpInto(dir) || !hasBackups(ctx, e.repo) {
+		dir := backend.Dir(c.db.Repository.Local())
+		if dir != "" && audit.BacksUpInto(dir) || !hasBackups(ctx, e.repo) {
 			return nil, errors.ErrUnsupported
 		}
 		return finding.Open(ctx, "", e.repo).Announce(ctx, e.kind, e.depth, e.subject)
@@ -80,7 +82,7 @@ func (e examination) begin(ctx context.Context, c *common) (end func()) {
 func (e examination) lock(ctx context.Context, c *common) (end func()) {
 	return e.record(ctx, func() (func(), error) {
 		if repo := backend.Dir(c.db.Repository.Local()); e.repo != nil && repo != "" &&
-			(backsUpInto(repo) || e.kind == finding.UnfinishedDrill && hasBackups(ctx, repo)) {
+			(audit.BacksUpInto(repo) || e.kind == finding.UnfinishedDrill && hasBackups(ctx, repo)) {
 			return finding.Open(ctx, "", repo).Begin(ctx, e.kind, e.depth, e.subject)
 		} else if site.Absolute(e.data) == site.Absolute(c.db.Configured.Data) && isDataFile(ctx, e.data) {
 			return finding.Open(ctx, e.data, nil).Begin(ctx, e.kind, e.depth, e.subject)

@@ -117,6 +117,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	verbose := o.verbose || isTerminal(out.stdout)
 	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.close()
+	whole.CompareEntries(ctx, whole.targets()...)
 	own := o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
 	for tries := 0; tries < 3 && whole.heals(ctx, own); tries++ { // an entry hides its list, and a list its blobs
 		o.data, o.maxTime = "", 0 // only a whole round clears the finding

@@ -98,7 +98,7 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 			targets = nil
 		}
 		s.Site = openSite(repo, targets, to)
-		s.MayWrite = backsUpInto(repo)
+		s.MayWrite = audit.BacksUpInto(repo)
 	}
 	if s.Blobs = o.db.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
 		s.Blobs = st.Blobs.Directory
@@ -111,6 +111,8 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 	}
 	return s, nil
 }
+
+func (s *siteCheck) targets() []audit.Copy { return s.Copies[min(1, len(s.Copies)):] }
 
 // heals puts back what the repository has lost, and reports whether it has changed.
 func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
@@ -131,7 +133,7 @@ func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocum
 		doc.Copies, doc.Partial = append(doc.Copies, copyCheck{Copy: "all", Kind: "target"}.orFault(s.unknown)), true
 	}
 	s.vouchForStandby(ctx, doc.Copies)
-	for _, c := range s.Copies[min(1, len(s.Copies)):] {
+	for _, c := range s.targets() {
 		res := s.readTarget(ctx, c)
 		if ctx.Err() != nil {
 			return ctx.Err()

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/diff"
@@ -116,6 +117,7 @@ func fileFormats() []fileFormat {
 		{Kind: "overwritten-bytes", Writes: repair.OverwrittenFormat},
 		both("bucket", s3.Format),
 		both("encrypted-target", encrypted.Format),
+		both("faulty-entries", evidence.ChangesFormat),
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -48,6 +49,12 @@ type Copy struct {
 	Dir   string // its directory on this host, encrypted or not; "": it is on another one
 	IsOwn bool   // it is Site.Repository
 	Err   error  // why it cannot be opened: Place then only gives its name
+}
+
+// BacksUpInto reports whether a repository is known to be this host's own, and not a copy that another one fills.
+func BacksUpInto(repo backend.Dir) bool {
+	_, ok := hints.Backups.LastSuccess(repo)
+	return ok
 }
 
 // Close closes all copies.

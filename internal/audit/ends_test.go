@@ -4,6 +4,7 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -14,7 +15,7 @@ import (
 	"zodbrepl/restore/repair"
 )
 
-const changedEntries = "findings/entries.changed"
+const changedEntries = "findings/entries.faulty"
 
 // newSiteWithChangedEnd has a copy with a changed entry, which its audit has found without another copy to ask.
 func newSiteWithChangedEnd(t *testing.T, isOwn bool) (s *site, dir, other backend.Dir, good map[string]string) {
@@ -79,7 +80,7 @@ func TestANoteThatCannotBeReadClearsNothing(t *testing.T) {
 	note := s.files(s.target, changedEntries)
 	s.harm(dir.Path(changedEntries), "cut")
 	_, err := verify.Repository(t.Context(), dir, verify.Options{Record: true})
-	require.ErrorContains(t, err, "entries.changed is damaged")
+	require.ErrorContains(t, err, "entries.faulty is damaged")
 	s.Read(t.Context(), s.target, audit.Budget{})
 	require.Equal(t, note, s.files(s.target, changedEntries), "the audit writes it again")
 
@@ -145,4 +146,51 @@ func TestALossThatNoCopyCanMendEndsItsNote(t *testing.T) {
 	require.Contains(t, s.warnings.String(), "backups have vanished")
 	_, err := verify.Repository(t.Context(), s.Repo, verify.Options{Record: true})
 	require.NoError(t, err)
+}
+
+func TestAnotherHostTakesOverTheLossesOfANote(t *testing.T) {
+	for name, loss := range map[string]struct {
+		copy int
+		lost []int
+	}{
+		"the newest chain":         {0, []int{4, 5, 6}},
+		"an old chain":             {0, []int{1, 2, 3}},
+		"an old chain of a target": {1, []int{1, 2, 3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			c := s.Copies[loss.copy]
+			s.nextDay(c)
+			good := s.files(c, needed)
+			s.vanish(c, loss.lost...)
+			s.MayWrite = false
+			for range 2 {
+				require.Error(t, s.Turn(t.Context(), c, audit.Occasion{IsAsked: true}).Damage)
+				require.NotEmpty(t, s.findings(c))
+				require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
+			}
+			s.MayWrite = true
+			require.NoError(t, s.nextDay(c).Damage)
+			require.Equal(t, good, s.files(c, needed))
+			s.nextDay(c)
+			require.Empty(t, s.findings(c))
+		})
+	}
+}
+
+func TestAKilledAuditClearsNothingThatItsNoteUpholds(t *testing.T) {
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		s := newSite(t)
+		s.nextDay(s.target)
+		good := s.files(s.target, needed)
+		s.vanish(s.target, 1, 2, 3)
+		s.wait(24 * time.Hour)
+		isKilled = s.kills("look", nth)
+		hasFinding := len(s.findings(s.target)) > 0
+		require.True(t, isKilled || hasFinding)
+		_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{Record: true})
+		require.Equal(t, hasFinding, err != nil, "%d: %v", nth, err)
+		require.NoError(t, s.Turn(t.Context(), s.target, audit.Occasion{Retries: true}).Failure)
+		require.Equal(t, good, s.files(s.target, needed), nth)
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
@@ -75,6 +76,7 @@ func (r *run) damage() error {
 // recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves.
 func (r *run) recordFindings(ctx context.Context) error {
 	r.Damage = r.damage()
+	crashpoint.At(ctx, "entries noted")
 	return cmp.Or(r.unnoted, r.settleFindings(ctx))
 }
 
@@ -82,7 +84,7 @@ func (r *run) recordFindings(ctx context.Context) error {
 func (r *run) noteChanges(ctx context.Context, s *survey) error {
 	changes := slices.Concat(s.changes, s.unlike)
 	for _, was := range s.vanished {
-		changes = append(changes, evidence.Change{Ref: was.Last})
+		changes = append(changes, was.Vanished())
 	}
 	if len(changes) == 0 && len(s.problems) > 0 {
 		return nil

@@ -36,6 +36,9 @@ type listed struct {
 
 func (r *run) list(ctx context.Context) (l *listed, err error) {
 	l = &listed{Source: r.Place, dirs: map[string][]fs.DirEntry{}, doubts: maps.Clone(r.doubts)}
+	if err := hints.ForgetLogs(ctx, r.Repository, r.of.Ends(ctx).Damaged()); err != nil {
+		return nil, err
+	}
 	l.recorded = hints.Own(ctx, r.Repository).Log.Head
 	if !r.IsOwn {
 		l.recorded = hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head

@@ -51,6 +51,9 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	if !isEarly && !r.isDue(o) {
 		return Result{}
 	}
+	if r.isSuspected && !c.IsOwn && s.CompareEntries(ctx, c) && BacksUpInto(s.Repository) { // the source comes first
+		s.Turn(ctx, Copy{Place: s.Repository, Dir: string(s.Repository), IsOwn: true}, Occasion{IsAsked: true})
+	}
 	known := r.record.Failure
 	res := r.do(ctx, func(ctx context.Context) error {
 		switch rec := &r.record; {

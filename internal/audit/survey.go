@@ -95,17 +95,17 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest = p
 		}
 	}
-	if s.checkEnds(ctx); s.altered != (history.Hash{}) {
-		s.unlike = evidence.Changes{{Ref: s.recorded, Found: s.altered}}
+	s.checkEnds(ctx)
+	unlike := evidence.Change{Ref: s.recorded, Found: s.altered}
+	if s.altered != (history.Hash{}) && !slices.Contains(s.changes, unlike) {
+		s.unlike = evidence.Changes{unlike}
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
 	}
-	if last := s.Past.Listing.Entries[len(s.Past.Listing.Entries)-1]; r.IsOwn && last.Compare(s.recorded.Name) < 0 {
-		s.unlike = evidence.Changes{{Ref: s.recorded}}
-		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
-			Err: fault.New(fault.Gap, "missing, although this host has published it")})
+	if r.IsOwn {
+		s.findLostEnd()
 	}
-	if err := s.findVanished(ctx); err != nil {
+	if err := s.findVanished(ctx, r.now); err != nil {
 		return nil, err
 	}
 	s.memos.sweep(ctx)
@@ -115,6 +115,21 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	}
 	s.problems = append(s.problems, names...)
 	return s, cmp.Or(err, s.unread())
+}
+
+// findLostEnd compares the end of the repository's log with what this host has published, or another has missed there.
+// A backup that continues the log gives up the latter.
+func (s *survey) findLostEnd() {
+	for _, c := range s.noted {
+		if c.After != (history.Ref{}) && c.After == s.Past.Head && c.Compare(s.recorded.Name) > 0 {
+			s.recorded = c.Ref
+		}
+	}
+	if last := s.Past.Listing.Entries[len(s.Past.Listing.Entries)-1]; last.Compare(s.recorded.Name) < 0 {
+		s.unlike = evidence.Changes{{Ref: s.recorded, After: s.Past.Head}}
+		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
+			Err: fault.New(fault.Gap, "missing, although this host has published it")})
+	}
 }
 
 // checkEnds compares the ends of the old chains with those of earlier rounds, also of other hosts.

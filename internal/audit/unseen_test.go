@@ -61,10 +61,12 @@ func TestKilledChild(t *testing.T) {
 			Now: func() time.Time { return now }})
 	case "ship":
 		_, err = transport.Ship(ctx, shipment(repo, target))
-	case "audit":
+	case "audit", "look":
 		s := audit.Site{Repository: repo, Copies: []audit.Copy{{Place: repo, IsOwn: true}, {Place: target}},
-			MayWrite: true, Log: slog.Default()}
-		err = s.Turn(ctx, s.Copies[1], audit.Occasion{}).Failure
+			MayWrite: args[0] == "audit", Log: slog.Default()}
+		if res := s.Turn(ctx, s.Copies[1], audit.Occasion{}); s.MayWrite {
+			err = res.Failure
+		}
 	}
 	require.NoError(t, err)
 }

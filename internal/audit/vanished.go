@@ -18,7 +18,7 @@ import (
 )
 
 // findVanished compares the chains with those that the copy is known to have had, and notes how far they reach now.
-func (s *survey) findVanished(ctx context.Context) error {
+func (s *survey) findVanished(ctx context.Context, now time.Time) error {
 	known, unread := s.memos.Reaches(ctx)
 	zeros, listing := map[int]history.Ref{}, s.Past.Listing
 	all, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
@@ -26,7 +26,7 @@ func (s *survey) findVanished(ctx context.Context) error {
 		zeros[e.Epoch] = e.Ref()
 	}
 	var reaches []evidence.Reach
-	for _, was := range known {
+	for _, was := range slices.Concat(known, s.inherited(ctx, known, now)) {
 		zero, hasZero := zeros[was.Last.Epoch]
 		isOfOther := hasZero && (zero != cmp.Or(was.Zero, zero) || !s.Past.Timeline.Has(was.Last.Name))
 		isThere := s.size(was.Last.Path()) != absent
@@ -53,6 +53,14 @@ func (s *survey) findVanished(ctx context.Context) error {
 	}
 	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
 	return unread
+}
+
+// inherited returns the vanished chains of which only the copy's note tells, unless this run has given them up.
+func (s *survey) inherited(ctx context.Context, known []evidence.Reach, now time.Time) []evidence.Reach {
+	return slices.DeleteFunc(s.noted.Vanished(), func(was evidence.Reach) bool {
+		isGivenUp := func(h evidence.Healing) bool { return h.Lost == string(was.Stamp) && h.At.Equal(now) }
+		return slices.Contains(known, was) || slices.ContainsFunc(s.memos.Healings(ctx, now), isGivenUp)
+	})
 }
 
 // reportPostponed makes the prunes of all hosts wait for an emptied target, until a whole round has restored it.

@@ -17,9 +17,11 @@ import (
 )
 
 const (
-	changesFile   = "findings/entries.changed"
-	changesFormat = 1
-	maxChanges    = 4 << 20 // bytes
+	// ChangesFormat is that of the note.
+	ChangesFormat = 1
+
+	changesFile = "findings/entries.faulty"
+	maxChanges  = 4 << 20 // bytes
 )
 
 // Changes are the changed and lost entries of a copy that only a host's memory shows. They are noted in the copy
@@ -30,6 +32,26 @@ type Changes []Change
 type Change struct {
 	history.Ref
 	Found history.Hash `json:"found_sha256,omitzero"`
+	// Of a missing entry, another host learns the Reach that it ends, or after which entry the log broke off.
+	Chain history.Name     `json:"full,omitzero"`
+	Zero  history.Ref      `json:"epoch_start,omitzero"`
+	Stamp repository.Stamp `json:"stamp,omitzero"`
+	After history.Ref      `json:"log_end,omitzero"`
+}
+
+// Vanished returns the change for a chain that the copy has lost.
+func (r Reach) Vanished() Change {
+	return Change{Ref: r.Last, Chain: r.Chain, Zero: r.Zero, Stamp: r.Stamp}
+}
+
+// Vanished returns the chains that the copy has lost.
+func (c Changes) Vanished() (all []Reach) {
+	for _, lost := range c {
+		if lost.Stamp != "" {
+			all = append(all, Reach{lost.Chain, lost.Ref, lost.Zero, lost.Stamp})
+		}
+	}
+	return all
 }
 
 type changesDocument struct {
@@ -65,9 +87,9 @@ func readChanges(ctx context.Context, src backend.Source) (Changes, error) {
 		return nil, err
 	}
 	var doc changesDocument
-	if err = json.Unmarshal(b, &doc); doc.Format > changesFormat {
-		return nil, fault.Later(nil, fault.Path(src, changesFile)+": a note", doc.Format, changesFormat)
-	} else if err != nil || doc.Format != changesFormat {
+	if err = json.Unmarshal(b, &doc); doc.Format > ChangesFormat {
+		return nil, fault.Later(nil, fault.Path(src, changesFile)+": a note", doc.Format, ChangesFormat)
+	} else if err != nil || doc.Format != ChangesFormat {
 		return nil, fault.New(fault.Corrupt, "%s is damaged", fault.Path(src, changesFile))
 	}
 	return doc.Entries, nil
@@ -78,7 +100,7 @@ func (c Changes) Replace(ctx context.Context, p backend.Place, noted Changes) er
 	if ctx = context.WithoutCancel(ctx); slices.Equal(c, noted) || len(c) == 0 && p.Remove(ctx, changesFile) == nil {
 		return nil
 	}
-	b, err := json.MarshalIndent(changesDocument{changesFormat, c}, "", "  ")
+	b, err := json.MarshalIndent(changesDocument{ChangesFormat, c}, "", "  ")
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 
 	"zodbrepl/incremental/history"
@@ -21,7 +22,7 @@ type Ends map[string]End
 type End struct {
 	Entry, Data history.Hash
 	Created     int64
-	Changed     history.Hash // of its damaged form, if only Changes tell of the entry
+	Changed     history.Hash // of its damaged form, if Changes or the other copies tell of it
 }
 
 func endOf(e *history.Entry, sum history.Hash) End {
@@ -58,6 +59,24 @@ func (known Ends) IsAltered(e *history.Entry) bool {
 	return endOf(e, e.Ref().SHA256).alters(known[e.Name.Path()])
 }
 
+// Preferring returns the ends with the knowledge that one form of an entry is good, and another damaged.
+func (known Ends) Preferring(good, bad history.Record) Ends {
+	end := endOf(good.Entry, good.SHA256)
+	end.Changed = bad.SHA256
+	known[good.Name.Path()] = end
+	return known
+}
+
+// Damaged returns the known damaged forms.
+func (known Ends) Damaged() (all []history.Ref) {
+	for file, end := range known {
+		if name, err := history.ParseName(path.Base(file)); err == nil && end.Changed != (history.Hash{}) {
+			all = append(all, history.Ref{Name: name, SHA256: end.Changed})
+		}
+	}
+	return all
+}
+
 // Compare returns the ends that a copy has now, and those that have changed. These stay as they were known.
 func (known Ends) Compare(ctx context.Context, log *history.Log, past *repository.Past) (ends Ends, changes Changes) {
 	seen, ends := map[history.Name]End{}, Ends{}
@@ -72,11 +91,18 @@ func (known Ends) Compare(ctx context.Context, log *history.Log, past *repositor
 			seen[e.Name] = endOf(e, e.Ref().SHA256)
 		}
 	}
+	for _, damaged := range known.Damaged() {
+		if e, err := log.Read(ctx, damaged.Name); err == nil && !past.Listing.Removed(e.Name) {
+			seen[e.Name] = endOf(e.Entry, e.SHA256)
+		}
+	}
 	for _, e := range slices.SortedFunc(maps.Keys(seen), history.Name.Compare) {
 		name, is := e.Path(), seen[e]
 		_, isVouched := slices.BinarySearchFunc(past.Listing.Entries, e.Next(), history.Name.Compare)
 		if was := known[name]; is.alters(was) && !isVouched {
-			is, changes = was, append(changes, Change{history.Ref{Name: e, SHA256: was.Entry}, is.Entry})
+			is, changes = was, append(changes, Change{Ref: history.Ref{Name: e, SHA256: was.Entry}, Found: is.Entry})
+		} else if is.Entry == was.Entry {
+			is.Changed = was.Changed
 		}
 		ends[name] = is
 	}

@@ -3,6 +3,7 @@ package sitetest
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +21,16 @@ const (
 	// These leave nothing that shows what the file was. Only the table has them.
 	emptied     harm = "emptied"
 	overwritten harm = "overwritten"
+
+	// These change one digit of an entry, which stays valid. Only the table has them.
+	redated  harm = "redated"
+	rehashed harm = "rehashed"
 )
+
+var digitOf = map[harm]*regexp.Regexp{
+	redated:  regexp.MustCompile(`"created_at": *"[^"]*:\d\d[.Z]`),
+	rehashed: regexp.MustCompile(`(?s)"content".*?"sha256": *"[a-f]*\d.`),
+}
 
 // harmsOf returns the harms that a file can suffer.
 func (s *site) harmsOf(n need) []harm {
@@ -55,6 +65,9 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 	case changed:
 		bits := [...]byte{0xff, 1}[at%2] // one bit may leave an entry valid
 		f.Content = f.Content[:at] + string([]byte{f.Content[at] ^ bits}) + f.Content[at+1:]
+	case redated, rehashed:
+		at = digitOf[h].FindStringIndex(f.Content)[1] - 2
+		f.Content = f.Content[:at] + string(f.Content[at]^1) + f.Content[at+1:]
 	case emptied:
 		f.Content = ""
 	case overwritten:
@@ -85,7 +98,7 @@ func (i injury) noticed() examination {
 	switch {
 	case i.harm == changed && i.isSealed() && !strings.HasSuffix(i.name, ".fsz"):
 		return byKeyHolder
-	case i.harm == changed, i.harm == overwritten:
+	case i.harm == changed, i.harm == overwritten, digitOf[i.harm] != nil:
 		return byVerify
 	}
 	return byAudit

@@ -59,7 +59,7 @@ var (
 	// A command has options, paths, URLs, placeholders and numbers. Any other word is prose.
 	command = regexp.MustCompile(`\b(zodbrepl [a-z-]+|rm|mv)( ('[^']*'|main\b|(s3:|[-/A-Z\d])[^\s,;:)]*))*`)
 	// inapplicable matches an alternative that only shows something, or whose condition never holds here.
-	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has`)
+	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has|is a copy of`)
 	// sequel matches a line that is no alternative, but follows each of them.
 	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
 	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)

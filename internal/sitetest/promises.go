@@ -28,8 +28,8 @@ func (s *site) settle(injuries ...injury) {
 			s.pass(time.Minute)
 		}
 		for _, n := range s.harmed(s.copies()...) {
-			if slices.ContainsFunc(due, func(i injury) bool { return i.path() == n.path() }) {
-				s.judge(n, e)
+			if at := slices.IndexFunc(due, func(i injury) bool { return i.path() == n.path() }); at >= 0 {
+				s.judge(n, due[at].harm, e)
 			}
 		}
 	}
@@ -54,7 +54,7 @@ func (s *site) settle(injuries ...injury) {
 }
 
 // judge is for a file that is still harmed after its examination.
-func (s *site) judge(n need, e examination) {
+func (s *site) judge(n need, suffered harm, e examination) {
 	host := s.master
 	if n.where == s.standby+live {
 		host = s.standby
@@ -64,6 +64,11 @@ func (s *site) judge(n need, e examination) {
 	}
 	// A master that has lost transactions may write nowhere.
 	if isLive(n.where) || e == byKeyHolder || len(s.files[s.master+live+"Data.fs"].Content) < len(s.db.bytes()) {
+		return
+	}
+	// Without hints, only a backup that succeeds shows whose repository it is, and it reuses the name of a lost entry.
+	if s.hasForgotten && n.where == s.master+repository &&
+		(s.files[n.where+"hints/backup.done"].info == nil || suffered == removed && s.harmOf(n) != removed) {
 		return
 	}
 	if slices.ContainsFunc(s.harmed(n.where), func(o need) bool {

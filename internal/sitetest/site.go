@@ -81,6 +81,7 @@ type site struct {
 	master, standby string
 	down            string   // the target or the standby that has an outage
 	damagedFulls    []string // that have bytes of a harmed Data.fs
+	hasForgotten    bool     // the master has lost its hints
 	hasOrphans      bool     // a list or an entry was harmed, so a prune may have left blobs behind
 	isDisturbed     bool     // since the last time that all was well
 	awaitsAllClear  bool

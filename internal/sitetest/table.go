@@ -38,6 +38,24 @@ func (p Product) Pairs(t *testing.T, isWanted func(name string) bool) {
 	})
 }
 
+// needsRecords matches the harms after which only the records tell that the chain was there, or that the host was the
+// master.
+var needsRecords = regexp.MustCompile(`/old-chain/|^master/Data.fs/(removed|overwritten)`)
+
+// Forgetful has a subtest COPY/FILE/HARM/hints/removed for each single harm that comes together with the loss of the
+// master's records, if the name is wanted.
+func (p Product) Forgetful(t *testing.T, isWanted func(name string) bool) {
+	p.play(t, func(rows []row) (pairs [][]row) {
+		for _, r := range rows {
+			pair := []row{r, {name: r.copy() + "/hints/removed"}}
+			if !needsRecords.MatchString(r.name) && isWanted(nameOf(pair)) {
+				pairs = append(pairs, pair)
+			}
+		}
+		return pairs
+	})
+}
+
 // play tries each selection of rows on the same site.
 func (p Product) play(t *testing.T, selections func([]row) [][]row) {
 	s, saved := p.prepare(t)
@@ -117,6 +135,11 @@ func (s *site) rows() (rows []row) {
 				if kind[0] == "Data.fs" {
 					harms = append(harms, emptied, overwritten)
 				}
+				for _, h := range []harm{redated, rehashed} {
+					if strings.HasSuffix(kind[0], "entry") && digitOf[h].MatchString(s.files[n.path()].Content) {
+						harms = append(harms, h)
+					}
+				}
 				for _, h := range harms {
 					rows = append(rows, row{path.Join(names[i], kind[0], string(h)), []string{where + kind[1]}, h})
 				}
@@ -168,6 +191,11 @@ func (s *site) find(pattern string) (need, bool) {
 func (s *site) try(rows []row) {
 	var injuries []injury
 	for _, r := range rows {
+		if strings.HasSuffix(r.name, "/hints/removed") {
+			s.note("HARM: the master's hints/ is removed")
+			s.remove(s.master + repository + "hints")
+			s.hasForgotten = true
+		}
 		for _, pattern := range r.paths {
 			n, _ := s.find(pattern)
 			injuries = append(injuries, s.injure(n, r.harm, 0.9)) // after the header of an encrypted file
@@ -219,6 +247,6 @@ func (s *site) restore(saved snapshot) {
 		}
 	}
 	s.model, s.isDisturbed, s.awaitsAllClear = saved.model.clone(), false, false
-	s.hasOrphans = false
+	s.hasOrphans, s.hasForgotten = false, false
 	s.scan()
 }
