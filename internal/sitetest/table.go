@@ -202,7 +202,7 @@ func (s *site) try(rows []row) {
 		}
 	}
 	first := injuries[0]
-	if s.down = ""; !testing.Short() {
+	if s.down = ""; !testing.Short() || s.hasForgotten {
 		s.pass(time.Minute)
 	} else if len(injuries) == 1 && (first.where == bucket || first.where == s.master+repository) {
 		s.down = s.standby // it reads neither
