@@ -30,6 +30,7 @@ const healLimit = 5 * time.Minute
 
 // auditor takes the turns of the audit that follow backups and shipments. They never change the result of those.
 type auditor struct {
+	db      site.Database
 	repo    backend.Dir
 	targets []site.Address
 	blobs   string
@@ -101,7 +102,7 @@ func joined(err error) []error {
 
 // turn audits the repository first, since the others are healed from it. It reports whether it has healed any.
 func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
-	s := openSite(a.repo, a.targets, a.to)
+	s := openSite(a.db, a.repo, a.targets, a.to)
 	defer s.Close()
 	s.Blobs, s.MayWrite = a.blobs, true
 	for i, where := range append([]site.Address{{}}, a.targets...) {
@@ -127,7 +128,7 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 func (a *auditor) heal(ctx context.Context) {
 	ctx, cancel := clock.Within(ctx, healLimit)
 	defer cancel()
-	s := openSite(a.repo, a.targets, a.to)
+	s := openSite(a.db, a.repo, a.targets, a.to)
 	defer s.Close()
 	if s.Blobs, s.MayWrite = a.blobs, true; audit.BacksUpInto(a.repo) {
 		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
@@ -142,15 +143,33 @@ func auditBeside(ctx context.Context, turn func(context.Context)) (stop func()) 
 }
 
 // openSite returns a repository and its targets, in this order. None is connected to before it is needed.
-func openSite(repo backend.Dir, targets []site.Address, to transport.Options) audit.Site {
+func openSite(db site.Database, repo backend.Dir, targets []site.Address, to transport.Options) audit.Site {
 	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{{Place: repo, Dir: string(repo), IsOwn: true}}}
-	to.MayBegin = false
 	for _, where := range targets {
-		c := audit.Copy{Dir: where.Dir}
-		if c.Place, c.Err = transport.OpenWith(where.String(), to); c.Err != nil { // its key cannot be read
-			c.Place, _ = transport.OpenWith(where.WithoutKey().String(), to) // the commands have checked its name
-		}
-		s.Copies = append(s.Copies, c)
+		s.Copies = append(s.Copies, openCopy(where, to))
 	}
+	s.Others = &audit.Others{Open: func() (copies []audit.Copy) {
+		ctx := context.Background()
+		others, areRemembered := db.OtherTargets(ctx, repo, targets)
+		for _, where := range others {
+			c := openCopy(where, to)
+			if areRemembered {
+				c.Hint = hints.FileOfTarget(ctx, repo, where.String())
+			}
+			if c.Place != nil {
+				copies = append(copies, c)
+			}
+		}
+		return copies
+	}}
 	return s
+}
+
+func openCopy(where site.Address, to transport.Options) audit.Copy {
+	c := audit.Copy{Dir: where.Dir}
+	to.MayBegin = false
+	if c.Place, c.Err = transport.OpenWith(where.String(), to); c.Err != nil { // its key cannot be read
+		c.Place, _ = transport.OpenWith(where.WithoutKey().String(), to) // the commands have checked its name
+	}
+	return c
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -371,4 +373,60 @@ func TestABlobDirectoryRepairsATarget(t *testing.T) {
 			s.run(0, "verify -r READ")
 		})
 	}
+}
+
+// shipApart leaves two chains, by separate jobs without a configuration, and returns the files of the repository.
+func (s *offsite) shipApart() (files []string) {
+	for _, how := range []string{"", " --full"} {
+		s.upload(2, "more"+how)
+		s.run(0, "backup A -r repo"+how)
+		s.run(0, "ship -r repo --to WRITE")
+	}
+	files, _ = filepath.Glob("repo/*.fsz")
+	s.later(24 * time.Hour)
+	return append(files, strings.TrimSuffix(files[0], "fsz")+"blobs", strings.TrimSuffix(files[0], "fsz")+"dat",
+		"repo/log/00001-0000000001")
+}
+
+func TestABackupHealsFromATargetThatAnotherJobFills(t *testing.T) {
+	for name, lost := range map[string][]int{"a file": {0}, "an entry": {4}, "a chain": {0, 2, 3, 4}} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			files := s.shipApart()
+			for _, i := range lost {
+				require.NoError(t, os.Remove(files[i]))
+			}
+			require.Contains(t, s.run(0, "backup A -r repo"), "files were restored")
+			for _, i := range lost {
+				require.FileExists(t, files[i])
+			}
+			require.Empty(t, s.run(0, "verify -r repo"))
+		})
+	}
+}
+
+func TestAShipmentHealsFromATargetThatTheBackupCannotRead(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	list := s.shipApart()[2]
+	require.NoError(t, errors.Join(os.Remove(list), os.Rename("keys", "hidden")))
+	require.Regexp(t, "a copy is damaged.*it was not restored: .*writer.key", s.run(0, "backup A -r repo"))
+	require.NoError(t, os.Rename("hidden", "keys"))
+	require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "files were restored")
+	require.FileExists(t, list)
+}
+
+func TestAFormerTargetHoldsUpOnlyTheLossOfAChain(t *testing.T) {
+	s := newOffsite(t, "directory")
+	files := s.shipApart()
+	require.NoError(t, os.RemoveAll(s.dir))
+	require.Empty(t, s.run(0, "backup A -r repo"))
+	for _, i := range []int{0, 2, 3, 4} {
+		require.NoError(t, os.Remove(files[i]))
+	}
+	s.later(48 * time.Hour)
+	s.run(0, "backup A -r repo")
+	step := regexp.MustCompile(`no longer used: rm (\S+)`).FindStringSubmatch(s.run(2, "check --data a/Data.fs -r repo"))
+	require.NoError(t, os.Remove(step[1]))
+	s.later(50 * time.Hour)
+	require.Contains(t, s.run(0, "backup A -r repo"), "no other copy has them")
 }

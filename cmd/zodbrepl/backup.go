@@ -213,7 +213,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	if b.to, err = o.connect(log); err != nil {
 		return nil, err
 	}
-	b.audit = &auditor{repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
+	b.audit = &auditor{db: o.db, repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
 		data: o.data, isLive: o.live, retries: out.isShown() && !o.live}
 	if b.to.MayBegin = true; len(o.targets) > 0 {
 		b.base.Heal = b.audit.heal

@@ -20,8 +20,9 @@ import (
 
 // survivors are the copies of a master's site, of which one is being pruned.
 type survivors struct {
+	db      site.Database
 	own     site.Address
-	targets []site.Address // nil: those to which this host has shipped
+	targets []site.Address // of this job
 	to      transport.Options
 
 	pruned site.Address
@@ -32,14 +33,13 @@ type survivors struct {
 // veto is a retention.Veto.
 func (v survivors) veto(ctx context.Context, goes func(string) bool, last history.Name) error {
 	repo := backend.Dir(v.own.Local())
-	if v.targets == nil {
-		v.targets = site.ShippedFrom(ctx, repo)
-	}
+	others, _ := v.db.OtherTargets(ctx, repo, v.targets)
+	v.targets = slices.Concat(v.targets, others)
 	all := append([]site.Address{v.own}, v.targets...)
 	if !slices.ContainsFunc(all, v.pruned.LeadsTo) {
 		return nil
 	}
-	s := openSite(repo, v.targets, v.to)
+	s := openSite(v.db, repo, v.targets, v.to)
 	defer s.Close()
 	s.MayWrite = true
 	for i, c := range s.Copies {
@@ -68,12 +68,14 @@ func answers(ctx context.Context, c audit.Copy) bool {
 func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog.Logger) retention.Veto {
 	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
 		whole := o.db.Whole()
-		v := survivors{targets: o.targets, pruned: o.db.Repository, place: place}
-		if v.own = cmp.Or(o.origin, whole.Repository, v.pruned); len(v.targets) == 0 {
-			v.targets = whole.Targets
-		}
-		if repo := backend.Dir(v.own.Local()); repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {
+		v := survivors{db: o.db, targets: o.targets, pruned: o.db.Repository, place: place}
+		v.own = cmp.Or(o.origin, whole.Repository, v.pruned)
+		repo := backend.Dir(v.own.Local())
+		if repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {
 			return nil
+		}
+		if others, areRemembered := o.db.OtherTargets(ctx, repo, v.targets); !areRemembered { // these have no policy
+			v.targets = slices.Concat(v.targets, others)
 		}
 		if data := cmp.Or(p.Data, whole.Data); data != "" {
 			if st, _, _ := node.ReadState(data); st.Role == node.Standby {

@@ -132,3 +132,15 @@ func TestATargetThatIsBegunAnewMissesNoChain(t *testing.T) {
 	s.run(0, "verify")
 	s.run(0, "check")
 }
+
+func TestAPruneAfterABackupHealsTheTargetOfAnotherJob(t *testing.T) {
+	s := newOffsite(t, "directory")
+	require.NoError(t, os.Mkdir("share", 0o750))
+	s.run(0, "backup A -r repo --ship share")
+	s.run(0, "ship -r repo --to WRITE")
+	s.damage("fsz$", flipLast)
+	s.upload(2, "more")
+	t.Setenv("ZODBREPL_KEEP_LAST", "1")
+	require.Contains(t, s.run(0, "backup A -r repo --ship share --full --prune"), "were restored")
+	s.run(0, "verify -r WRITE")
+}

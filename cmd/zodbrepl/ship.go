@@ -117,8 +117,8 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if results == nil {
 		return nil, err
 	}
-	a := &auditor{repo: repo, targets: o.db.Targets, blobs: hints.LastBlobLook(ctx, repo).Directory, to: to,
-		retries: true}
+	a := &auditor{db: o.db, repo: repo, targets: o.db.Targets, blobs: hints.LastBlobLook(ctx, repo).Directory,
+		to: to, retries: true}
 	a.backedUp(nil)
 	a.shipped(results, err)
 	defer a.turn(ctx)

@@ -97,7 +97,7 @@ func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
 		if s.unknown = cmp.Or(unknown, err, checkTargets(targets)); s.unknown != nil {
 			targets = nil
 		}
-		s.Site = openSite(repo, targets, to)
+		s.Site = openSite(o.db, repo, targets, to)
 		s.MayWrite = audit.BacksUpInto(repo)
 	}
 	if s.Blobs = o.db.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {

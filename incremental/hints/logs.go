@@ -3,11 +3,9 @@ package hints
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 )
 
@@ -33,11 +31,10 @@ func ForgetLogs(ctx context.Context, repo backend.Dir, damaged []history.Ref) er
 		return err
 	}
 	defer lock.Close()
-	files, err := repo.List(ctx, layout.HintsDir)
-	for _, f := range files {
-		if h := Read(ctx, repo, f.Name()); err == nil && isWrong(h) && !strings.Contains(f.Name(), ".") {
+	for _, name := range named(ctx, repo, "") {
+		if h := Read(ctx, repo, name); err == nil && isWrong(h) {
 			h.Log = history.Hint{}
-			err = Write(ctx, repo, f.Name(), h)
+			err = Write(ctx, repo, name, h)
 		}
 	}
 	return err

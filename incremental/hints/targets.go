@@ -30,15 +30,32 @@ func OfTarget(ctx context.Context, repo backend.Source, name string) Hint {
 	return Hint{}
 }
 
+// FileOfTarget returns the path of the hint about one of the Targets, "" for any other name.
+func FileOfTarget(ctx context.Context, repo backend.Dir, name string) string {
+	for _, file := range named(ctx, repo, TargetPrefix) {
+		if Read(ctx, repo, file).Exclusive == name {
+			return repo.Path(layout.HintsDir + "/" + file)
+		}
+	}
+	return ""
+}
+
 func ofTargets(ctx context.Context, repo backend.Source) []Hint {
 	return slices.DeleteFunc(withPrefix(ctx, repo, TargetPrefix), func(h Hint) bool { return h.Exclusive == "" })
 }
 
 func withPrefix(ctx context.Context, repo backend.Source, prefix string) (all []Hint) {
+	for _, name := range named(ctx, repo, prefix) {
+		all = append(all, Read(ctx, repo, name))
+	}
+	return all
+}
+
+func named(ctx context.Context, repo backend.Source, prefix string) (all []string) {
 	entries, _ := repo.List(ctx, layout.HintsDir) // hints may be missing at any time
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), prefix) && !strings.Contains(e.Name(), ".") { // no temporary file
-			all = append(all, Read(ctx, repo, e.Name()))
+			all = append(all, e.Name())
 		}
 	}
 	return all

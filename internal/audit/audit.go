@@ -19,7 +19,9 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -38,6 +40,7 @@ import (
 type Site struct {
 	Repository backend.Dir // the master's own, which has the records
 	Copies     []Copy      // that may have a lost file, in the order in which they are asked
+	Others     *Others     // are asked after them; nil: none
 	Blobs      string      // the live blob directory, which is asked too; "": none
 	MayWrite   bool        // this host backs up or ships into the copy
 	Log        *slog.Logger
@@ -49,6 +52,7 @@ type Copy struct {
 	Dir   string // its directory on this host, encrypted or not; "": it is on another one
 	IsOwn bool   // it is Site.Repository
 	Err   error  // why it cannot be opened: Place then only gives its name
+	Hint  string // the file by which alone this host knows of it; "": the settings or the command name it
 }
 
 // BacksUpInto reports whether a repository is known to be this host's own, and not a copy that another one fills.
@@ -59,7 +63,7 @@ func BacksUpInto(repo backend.Dir) bool {
 
 // Close closes all copies.
 func (s Site) Close() {
-	for _, c := range s.Copies {
+	for _, c := range slices.Concat(s.Copies, s.Others.opened()) {
 		c.Place.Close()
 	}
 }
@@ -88,6 +92,7 @@ type run struct {
 	now    time.Time
 	// isSuspected: a shipment has met damage, perhaps in a file of the right size.
 	isSuspected bool
+	isRetry     bool // see Occasion.Retries
 
 	// doubts are the files that are read from the copy itself, and perhaps replaced. verdicts has those that were
 	// read.
@@ -98,11 +103,13 @@ type run struct {
 	obstacle   error          // the first one to healing
 	unlocked   error          // why the locks are not known to hold; the round goes on
 	vanished   error          // see unrestored; the round goes on
+	formerHint string         // of the donor that has kept a vanished chain from being given up
 	unnoted    error          // see noteChanges
 	written    map[string]int // how often each file was restored
 	progress   int            // grows with each of those that may help
 	firstFile  string
-	unreadable sync.Map // the copies that are not asked again
+	unreadable sync.Map              // the copies that are not asked again
+	unasked    atomic.Pointer[error] // see handOver
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {
@@ -132,7 +139,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		errors.Is(err, ErrUnused) {
 		return r.Result
 	}
-	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.reportPostponed(ctx), r.vanished, r.unlocked)
+	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.reportPostponed(ctx), r.vanished, r.unlocked, r.handOver())
 	crashpoint.At(ctx, "turn taken")
 	rec := &r.record
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {

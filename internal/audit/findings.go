@@ -61,7 +61,7 @@ func (r *run) damage() error {
 	switch {
 	case r.obstacle != nil:
 		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
-	case count == 0 && len(r.Copies) < 2:
+	case count == 0 && r.isAlone():
 		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))
 	case count > 0 && !errors.Is(cause, layers.ErrFrozen):
 		text, next = text+"; no other copy has it", heal.WithoutCopy(where, first)

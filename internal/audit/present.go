@@ -46,7 +46,7 @@ type Occasion struct {
 // turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
 func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	r := s.newRun(ctx, c, evidence.Present)
-	r.isSuspected = o.Suspicion != ""
+	r.isSuspected, r.isRetry = o.Suspicion != "", o.Retries
 	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion
 	if !isEarly && !r.isDue(o) {
 		return Result{}

@@ -12,29 +12,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/evidence"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 )
 
 var errNoCopy = errors.New("no other copy has the file")
-
-// sources yields the other copies that have not failed.
-func (r *run) sources(yield func(backend.Source) bool) {
-	for _, c := range r.Copies {
-		where := c.Place.String()
-		_, hasFailed := r.unreadable.Load(where)
-		if c.Err == nil && where != r.Place.String() && !hasFailed && !yield(c.Place) {
-			return
-		}
-	}
-}
-
-// failed notes the error of a copy, so that one which is down costs only one timeout.
-func (r *run) failed(src backend.Source, err error) {
-	if errors.Is(err, fault.Unreachable) {
-		r.unreadable.Store(src.String(), true)
-	}
-}
 
 func (r *run) healer(from backend.Source) *heal.Run {
 	o := heal.Options{Place: r.Place, From: from, Spool: string(r.Repository), Unattended: true,
@@ -47,7 +28,7 @@ func (r *run) healer(from backend.Source) *heal.Run {
 
 // restore puts a lost file back, and reads it again. Several goroutines may call it at once.
 func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
-	sources := slices.Collect(r.sources)
+	sources := r.sources(false)
 	if isBlob(f) && r.Blobs != "" {
 		sources = append([]backend.Source{heal.BlobDirectory(r.Blobs)}, sources...)
 	}
@@ -63,6 +44,9 @@ func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 			return check(r.Place)
 		}
 		obstacle = cmp.Or(obstacle, err)
+	}
+	for _, c := range r.donors(false) {
+		obstacle = cmp.Or(obstacle, c.Err)
 	}
 	return cmp.Or(obstacle, errNoCopy)
 }
@@ -90,7 +74,8 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	r.restoreChains(ctx, s)
 	entries := s.entriesInDoubt(recorded)
 	_, noNames := r.Repository.List(ctx, "names")
-	for src := range r.sources {
+	isSound := len(s.problems) == 0 && s.Past.Head.Compare(recorded.Name) >= 0
+	for _, src := range r.sources(isSound) {
 		h := r.healer(src)
 		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
 		var err error

@@ -200,7 +200,7 @@ func (r *run) hinder(err error) {
 	}
 	next := fault.Stepf("restore it from another copy: %s", repair)
 	switch advice := fault.Advice(err); {
-	case len(r.Copies) < 2:
+	case r.isAlone():
 		next = advice
 	case errors.Is(err, backend.ErrSealed):
 	case errors.Is(err, fs.ErrPermission):

@@ -67,7 +67,7 @@ type form struct {
 // cannot both give way are a divergence, which shipments report.
 func (r *run) elect(ctx context.Context, here, there history.Record) (isOwnDamaged bool) {
 	own, other := &form{Record: here}, &form{Record: there}
-	for _, src := range append(slices.Collect(r.sources), r.Place) {
+	for _, src := range append(r.sources(false), r.Place) {
 		e, err := repository.ReadLog(src).Read(ctx, here.Name)
 		next, noNext := repository.ReadLog(src).Read(ctx, here.Next())
 		for _, f := range []*form{own, other} {

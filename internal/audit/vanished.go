@@ -101,10 +101,7 @@ func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (ob
 	if err != nil {
 		return err
 	}
-	for _, c := range r.Copies {
-		if c.Place.String() == r.Place.String() {
-			continue
-		}
+	for _, c := range r.donors(false) {
 		entries, err := []history.Record(nil), c.Err
 		if err == nil {
 			if _, err = c.Place.List(ctx, history.Dir); heal.IsLost(err) {
@@ -120,8 +117,8 @@ func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (ob
 			entries = slices.Insert(entries, 1, later...)
 		}
 		if err != nil {
-			if !heal.IsLost(err) {
-				obstacle = cmp.Or(obstacle, err)
+			if !heal.IsLost(err) && obstacle == nil {
+				obstacle, r.formerHint = err, c.Hint
 			}
 			continue
 		}
@@ -198,7 +195,10 @@ func (r *run) unrestored(s *survey) error {
 	if len(s.vanished) == 0 {
 		return nil
 	}
+	next := fault.Stepf("correct that, then on the master: %s", fault.Run("ship"))
+	if r.formerHint != "" {
+		next = fault.Stepf("%s\nif that target is no longer used: rm %s", next, fault.Quote(r.formerHint))
+	}
 	return fault.New(fault.Gap, "backups of the chain %s have vanished, and were not restored: %s",
-		s.vanished[0].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries")))).
-		Remedy("correct that, then on the master: %s", fault.Run("ship"))
+		s.vanished[0].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries")))).Remedy("%s", next)
 }

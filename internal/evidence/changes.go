@@ -111,8 +111,12 @@ func (c Change) problem(in fmt.Stringer) repository.Problem {
 	err := fault.New(fault.Corrupt, "the entry has changed since an earlier audit").
 		Remedy("%s", fault.FromCopy(in.String()))
 	if c.Found == (history.Hash{}) {
+		audit := fault.Run("backup", "-v")
+		if c.Stamp != "" { // a chain waits only for a target
+			audit = fault.Run("ship")
+		}
 		err = fault.New(fault.Gap, "missing, although the master knows that it was there").
-			Remedy("on the master, this restores it from another copy, or says why not: %s", fault.Run("backup", "-v"))
+			Remedy("on the master, this restores it from another copy, or says why not: %s", audit)
 	}
 	return repository.Problem{File: c.Path(), Err: err}
 }
@@ -138,7 +142,7 @@ func (c Changes) Unsettled(ctx context.Context, src backend.Source, listing hist
 		}
 		switch e, err := repository.ReadLog(src).Read(ctx, change.Name); {
 		case errors.Is(err, fs.ErrNotExist):
-			all = append(all, Change{Ref: change.Ref}.problem(src))
+			all = append(all, Change{Ref: change.Ref, Stamp: change.Stamp}.problem(src))
 		case err == nil && e.SHA256 == change.Found:
 			all = append(all, change.problem(src))
 		case err != nil:

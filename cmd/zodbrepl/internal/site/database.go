@@ -210,6 +210,17 @@ func ShippedFrom(ctx context.Context, repo backend.Dir) []Address {
 	return ParseAll(hints.Targets(ctx, repo))
 }
 
+// OtherTargets returns the targets of a repository besides some: those of the database, or if it has none, those to
+// which this host has shipped.
+func (d Database) OtherTargets(ctx context.Context, repo backend.Dir, besides []Address) (others []Address,
+	areRemembered bool) {
+	if others = slices.Clone(d.Whole().Targets); len(others) == 0 {
+		others, areRemembered = ShippedFrom(ctx, repo), true
+	}
+	return slices.DeleteFunc(others, func(a Address) bool { return slices.ContainsFunc(besides, a.LeadsTo) }),
+		areRemembered
+}
+
 // OtherCopies returns the copies besides the repository of the command: the own repository, the targets, and the
 // repository that this node follows or has followed. Without a configuration, the targets are those that this host
 // has shipped to, if the repository responds within the limit.
