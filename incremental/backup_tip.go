@@ -100,7 +100,7 @@ func (r *run) recollect(ctx context.Context, at *tip) {
 	}
 	zero, err := r.dir.History.Read(ctx, line.At.Zero())
 	isSame := err == nil && zero.Ref() == line.Turns[n-1].Zero
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !isSame { // it is lost or changed, so the id of the writer shows it
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !isSame { // then the id of the writer shows it
 		writer := epochs[len(epochs)-1].Node
 		isSame = slices.ContainsFunc(r.dir.History.Sight(ctx, history.Line{}, history.Hint{}).Epochs,
 			func(e history.Epoch) bool { return e.Head.Epoch == line.At.Epoch && e.Node == writer && writer != "" })

@@ -425,7 +425,8 @@ func TestAFormerTargetHoldsUpOnlyTheLossOfAChain(t *testing.T) {
 	}
 	s.later(48 * time.Hour)
 	s.run(0, "backup A -r repo")
-	step := regexp.MustCompile(`no longer used: rm (\S+)`).FindStringSubmatch(s.run(2, "check --data a/Data.fs -r repo"))
+	said := s.run(2, "check --data a/Data.fs -r repo")
+	step := regexp.MustCompile(`no longer used: rm (\S+)`).FindStringSubmatch(said)
 	require.NoError(t, os.Remove(step[1]))
 	s.later(50 * time.Hour)
 	require.Contains(t, s.run(0, "backup A -r repo"), "no other copy has them")

@@ -18,7 +18,8 @@ import (
 
 var (
 	siteYears = flag.Uint64("site.years", 0, "how many years of a site to simulate, with the seeds from TEST_SEED on")
-	sitePairs = flag.String("site.pairs", "/(last-delta|first-entry)/.*/last-entry/removed|/delta/frozen/entry/",
+	sitePairs = flag.String("site.pairs",
+		"/((last-delta|first-entry)/.*|entry/redated)/last-entry/removed|/delta/frozen/entry/",
 		"a regular expression for the pairs of harms to try; the default has those that hide each other")
 	siteTrace = flag.Bool("site.trace", false, "log the trace of a simulated site also if it keeps its promises")
 )

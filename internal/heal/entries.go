@@ -157,8 +157,15 @@ func (r *Run) lostEnd(ctx context.Context, listing history.Listing) error {
 			return nil
 		}
 	}
-	if e, err := readEntry(ctx, r.view, last); err != nil || e.Lineage != lost[0].Lineage ||
-		at.Name == last && e.Ref() != at {
+	e, err := readEntry(ctx, r.view, last)
+	if err == nil && at.Name == last && e.Ref() != at { // the lost ones vouch for it, and may show a changed digit
+		if other, unread := readEntry(ctx, r.From, last); unread == nil && other.Ref() == at && AreTwins(e, other) {
+			if e, err = r.vouchedEntry(ctx, at); e.Entry == nil {
+				return err
+			}
+		}
+	}
+	if err != nil || e.Lineage != lost[0].Lineage || at.Name == last && e.Ref() != at {
 		return ctx.Err() // listedEntries has reported an error
 	}
 	for _, e := range slices.Backward(lost) {
