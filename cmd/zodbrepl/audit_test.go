@@ -431,3 +431,23 @@ func TestAFormerTargetHoldsUpOnlyTheLossOfAChain(t *testing.T) {
 	s.later(50 * time.Hour)
 	require.Contains(t, s.run(0, "backup A -r repo"), "no other copy has them")
 }
+
+func TestRepozoHealsItsNewestChainBeforeItGivesUp(t *testing.T) {
+	for _, line := range []string{"repozo --backup -z --quick", "repozo --backup -z"} {
+		for _, isRemoved := range []bool{false, true} {
+			t.Run(line, func(t *testing.T) {
+				s := newOffsite(t, "directory")
+				s.shipApart()
+				const newest = "repo/log/00001-0000000002"
+				good := s.read(newest)
+				require.NoError(t, os.Remove(newest))
+				if !isRemoved {
+					require.NoError(t, os.WriteFile(newest, half(good), 0o640))
+				}
+				require.NotContains(t, s.run(0, line+" -f a/Data.fs --blobs a/blobs -r repo"), "full backup")
+				require.Equal(t, good, s.read(newest))
+				s.run(0, "ship -r repo --to WRITE")
+			})
+		}
+	}
+}

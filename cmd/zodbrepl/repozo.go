@@ -147,15 +147,26 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	if r.gzip {
 		o.Codec = "gzip"
 	}
+	a := &auditor{repo: r.dir, data: r.file, blobs: r.blobs, to: transport.Options{Log: r.log}}
+	heals := func(err error) bool { // a full in the place of a lost entry would diverge from the targets
+		a.backedUp(err)
+		return mayBeDamage(err) && len(site.ShippedFrom(ctx, r.dir)) > 0 && a.turn(ctx)
+	}
 	damaged := error(nil)
 	if !r.full && !r.quick {
 		// Without -Q, the real repozo reads the repository too, and makes a full if it differs from Data.fs.
-		if damaged = r.newestChainIsGood(ctx); damaged != nil && !newFullHelps(damaged) {
+		if damaged = r.newestChainIsGood(ctx); heals(damaged) {
+			damaged = r.newestChainIsGood(ctx)
+		}
+		if damaged != nil && !newFullHelps(damaged) {
 			return damaged
 		}
 		o.Full = damaged != nil
 	}
 	res, err := node.Backup(ctx, o)
+	if heals(err) {
+		res, err = node.Backup(ctx, o)
+	}
 	if err != nil && !o.Full && newFullHelps(err) && !r.isAboutData(err) {
 		// A cron line cannot ask for a full. Without a full there would be no backup any more.
 		damaged, o.Full = err, true
@@ -166,7 +177,6 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a := &auditor{repo: r.dir, data: r.file, blobs: r.blobs, to: transport.Options{Log: r.log}}
 	a.backedUp(nil)
 	defer a.turn(ctx)
 	switch {
