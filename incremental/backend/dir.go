@@ -50,7 +50,7 @@ func (d Dir) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	for others := 0; err == nil && others <= MaxNames; {
 		var some []fs.DirEntry
 		some, err = f.dir.ReadDir(4096)
-		listing.Add(some)
+		listing.Add(dirlimit.Slim(listing.Dir, some))
 		for _, e := range some {
 			if !dirlimit.IsOfHistory(e.Name()) {
 				others++

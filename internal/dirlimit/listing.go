@@ -180,3 +180,25 @@ func (f *packedFile) Name() string {
 func (f *packedFile) IsDir() bool                { return false }
 func (f *packedFile) Type() fs.FileMode          { return 0 }
 func (f *packedFile) Info() (fs.FileInfo, error) { return os.Lstat(f.dir + "/" + f.Name()) }
+
+// namedFile is an entry of a local directory. It takes half of what one of package os does.
+type namedFile struct {
+	name string
+	dir  *string
+	mode fs.FileMode
+}
+
+// Slim replaces entries of a local directory by ones that take less memory, unless a Listing packs them anyway.
+func Slim(dir string, entries []fs.DirEntry) []fs.DirEntry {
+	for i, e := range entries {
+		if !IsOfHistory(e.Name()) {
+			entries[i] = &namedFile{e.Name(), &dir, e.Type()}
+		}
+	}
+	return entries
+}
+
+func (f *namedFile) Name() string               { return f.name }
+func (f *namedFile) IsDir() bool                { return f.mode.IsDir() }
+func (f *namedFile) Type() fs.FileMode          { return f.mode }
+func (f *namedFile) Info() (fs.FileInfo, error) { return os.Lstat(*f.dir + "/" + f.name) }
