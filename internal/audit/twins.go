@@ -77,7 +77,8 @@ func (r *run) elect(ctx context.Context, here, there history.Record) (isOwnDamag
 			f.isVouched = f.isVouched || noNext == nil && *next.Previous == f.Ref()
 		}
 	}
-	if !reflect.DeepEqual(here.Data, there.Data) || !reflect.DeepEqual(here.Previous, there.Previous) {
+	isAboutContent := !reflect.DeepEqual(here.Data, there.Data) || !reflect.DeepEqual(here.Previous, there.Previous)
+	if isAboutContent {
 		own.isSound, other.isSound = r.fits(ctx, here), r.fits(ctx, there)
 	}
 	switch {
@@ -94,7 +95,9 @@ func (r *run) elect(ctx context.Context, here, there history.Record) (isOwnDamag
 	if isOwnDamaged {
 		good, bad = other, own
 	}
-	if bad.isVouched || ctx.Err() != nil {
+	// A recovery depends on fields that fits does not check, and the master may have continued a damaged entry.
+	isGuess := isAboutContent && !isOwnDamaged && own.isSound == other.isSound && len(own.holders) <= len(other.holders)
+	if bad.isVouched || isGuess || ctx.Err() != nil {
 		return false
 	}
 	for _, src := range slices.Concat(good.holders, bad.holders) {

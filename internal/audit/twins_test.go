@@ -108,3 +108,15 @@ func TestATwinThatDoesNotFitItsDataReplacesNoOther(t *testing.T) {
 	s.Read(t.Context(), s.target, audit.Budget{})
 	require.Equal(t, good, s.files(s.target, needed))
 }
+
+func TestATieAboutTheContentReplacesNothing(t *testing.T) {
+	s := newSite(t)
+	s.ship()
+	good, b := s.files(s.target, needed), restoretest.Read(t, s.Repo.Path(newestEntry))
+	b[regexp.MustCompile(`"md5": *"[a-f]*\d`).FindIndex(b)[1]-1] ^= 1
+	require.NoError(t, backend.WriteFile(t.Context(), s.Repo, newestEntry, b))
+	s.forget()
+	s.CompareEntries(t.Context(), s.target)
+	s.Read(t.Context(), s.target, audit.Budget{})
+	require.Equal(t, good, s.files(s.target, needed))
+}
