@@ -96,7 +96,8 @@ func (r *run) elect(ctx context.Context, here, there history.Record) (isOwnDamag
 		good, bad = other, own
 	}
 	// A recovery depends on fields that fits does not check, and the master may have continued a damaged entry.
-	isGuess := isAboutContent && !isOwnDamaged && own.isSound == other.isSound && len(own.holders) <= len(other.holders)
+	isGuess := isAboutContent && !isOwnDamaged && own.isSound == other.isSound &&
+		len(own.holders) <= len(other.holders)
 	if bad.isVouched || isGuess || ctx.Err() != nil {
 		return false
 	}
