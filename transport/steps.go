@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/origin"
@@ -153,6 +154,9 @@ func (s *shipment) successor(ctx context.Context, d history.Verdict, own history
 func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err error) {
 	if s.Anew && isOther(v) {
 		return false, s.beginAnew(ctx)
+	}
+	if err := evidence.ChangeBehind(ctx, s.target, v); err != nil {
+		return true, fault.New(nil, "").Because(err).Keeping("nothing was written there")
 	}
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/evidence"
@@ -132,6 +133,26 @@ func (a *auditor) heal(ctx context.Context) {
 	defer s.Close()
 	if s.Blobs, s.MayWrite = a.blobs, true; audit.BacksUpInto(a.repo) {
 		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
+	}
+}
+
+// prepare heals the entries of a repository that has lost its hints. Nothing else shows a changed digit in the newest
+// one, and a backup would continue it for good.
+func (a *auditor) prepare(ctx context.Context) {
+	if len(a.targets) == 0 || hints.Own(ctx, a.repo).Log.Head != (history.Ref{}) {
+		return
+	}
+	if entries, _ := a.repo.List(ctx, history.Dir); len(entries) == 0 {
+		return
+	}
+	ctx, cancel := clock.Within(ctx, healLimit)
+	defer cancel()
+	to := a.to
+	to.Timeout = shortPatience
+	s := openSite(a.db, a.repo, a.targets, to)
+	defer s.Close()
+	if s.MayWrite = true; s.CompareEntries(ctx, s.Copies[1:]...) {
+		s.Heal(ctx, s.Copies[0], nil)
 	}
 }
 

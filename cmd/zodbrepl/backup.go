@@ -256,6 +256,7 @@ func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (re
 	if err := b.db.RefuseTarget(ctx); err != nil {
 		return incremental.BackupResult{}, err
 	}
+	b.audit.prepare(ctx)
 	o, err = transport.Prepare(ctx, site, o)
 	if err != nil {
 		return incremental.BackupResult{}, keeping(err, "nothing was backed up")

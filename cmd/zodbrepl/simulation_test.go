@@ -19,7 +19,7 @@ import (
 var (
 	siteYears = flag.Uint64("site.years", 0, "how many years of a site to simulate, with the seeds from TEST_SEED on")
 	sitePairs = flag.String("site.pairs",
-		"/((last-delta|first-entry)/.*|entry/redated)/last-entry/removed|/delta/frozen/entry/",
+		"/((last-delta|first-entry)/.*|entry/~created_at)/last-entry/removed|/delta/frozen/entry/",
 		"a regular expression for the pairs of harms to try; the default has those that hide each other")
 	siteTrace = flag.Bool("site.trace", false, "log the trace of a simulated site also if it keeps its promises")
 )
@@ -45,8 +45,19 @@ func TestASiteSurvivesTwoHarmsToACopy(t *testing.T) {
 
 func TestASiteSurvivesAHarmWithoutItsRecords(t *testing.T) {
 	simulatedProduct(t).Forgetful(t, func(name string) bool {
-		return !testing.Short() || strings.Contains(name, "entry/redated")
+		return !testing.Short() || strings.Contains(name, "entry/~created_at")
 	})
+}
+
+func TestASiteSurvivesEachChangedDigit(t *testing.T) {
+	quick := regexp.MustCompile(`last-entry/~(content.last_tid|created_at)/hints/removed/commit`)
+	for _, name := range []string{"two copies", "two copies packed", "three copies packed"}[:testkit.Size(1, 3)] {
+		t.Run(name, func(t *testing.T) {
+			p := simulatedProduct(t)
+			p.Small, p.Packed = strings.HasPrefix(name, "two"), strings.HasSuffix(name, "packed")
+			p.Digits(t, func(name string) bool { return !testing.Short() || quick.MatchString(name) })
+		})
+	}
 }
 
 func TestASiteSurvivesAnyYear(t *testing.T) {

@@ -7,22 +7,20 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/crashpoint"
 )
 
-// HaveSeen reports whether a hint about any log has that entry as the first or last one of an epoch.
-func HaveSeen(ctx context.Context, repo backend.Dir, entry history.Ref) bool {
-	return slices.ContainsFunc(withPrefix(ctx, repo, ""), func(h Hint) bool { return h.hasSeen(entry) })
-}
-
-func (h Hint) hasSeen(entries ...history.Ref) bool {
+// HasSeen reports whether the log had one of these entries as the first or last one of an epoch.
+func (h Hint) HasSeen(entries ...history.Ref) bool {
 	return slices.ContainsFunc(h.Log.Epochs, func(e history.Epoch) bool {
 		return slices.Contains(entries, e.Zero) || slices.Contains(entries, e.Head)
 	})
 }
 
-// ForgetLogs removes from the hints the logs that were seen with one of these damaged entries.
+// ForgetLogs removes from the hints the logs that were seen with one of these damaged entries. A crash leaves
+// some of them for the next call.
 func ForgetLogs(ctx context.Context, repo backend.Dir, damaged []history.Ref) error {
-	isWrong := func(h Hint) bool { return h.hasSeen(damaged...) }
+	isWrong := func(h Hint) bool { return h.HasSeen(damaged...) }
 	if len(damaged) == 0 || !slices.ContainsFunc(withPrefix(ctx, repo, ""), isWrong) {
 		return nil
 	}
@@ -35,6 +33,7 @@ func ForgetLogs(ctx context.Context, repo backend.Dir, damaged []history.Ref) er
 		if h := Read(ctx, repo, name); err == nil && isWrong(h) {
 			h.Log = history.Hint{}
 			err = Write(ctx, repo, name, h)
+			crashpoint.At(ctx, "log forgotten")
 		}
 	}
 	return err

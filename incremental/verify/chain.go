@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/heal"
 	"zodbrepl/internal/streams"
 )
 
@@ -87,25 +87,11 @@ func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 	}
 	r.check, r.tail = filestorage.NewChecker(r.File, r.Start), tails.Get()
 	r.tail.Reset()
-	damage := salvage.Continue(r.check)
-	out := io.MultiWriter(r.check, r.tail)
+	out := io.Writer(r.tail)
 	if v.Progress != nil {
 		out = io.MultiWriter(out, v)
 	}
-	if r.err = r.Verify(ctx, v.repo.Source(), out, jobs); r.err == nil {
-		r.err = r.check.Close()
-	}
-	var corrupt *filestorage.CorruptError
-	switch {
-	case errors.As(r.err, &corrupt), errors.Is(r.err, filestorage.ErrNotFileStorage):
-		r.err = r.CorruptError(v.repo.Source().String(), r.err)
-	case r.err == nil && damage.Err != nil:
-		r.header = damage.Err
-	case r.err == nil:
-		if err := r.Describes(r.check); err != nil {
-			r.err = r.CorruptError(v.repo.Source().String(), err)
-		}
-	}
+	r.header, r.err = heal.Examine(ctx, v.repo.Source(), r.Increment, r.check, out, jobs)
 }
 
 // Write adds len(b) to the progress of all increments. It never fails.

@@ -102,6 +102,7 @@ type run struct {
 	problem    error          // of the log or a chain, as the last survey has it
 	obstacle   error          // the first one to healing
 	unlocked   error          // why the locks are not known to hold; the round goes on
+	uncompared error          // see compareEntries; the round goes on
 	vanished   error          // see unrestored; the round goes on
 	formerHint string         // of the donor that has kept a vanished chain from being given up
 	unnoted    error          // see noteChanges
@@ -139,7 +140,8 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		errors.Is(err, ErrUnused) {
 		return r.Result
 	}
-	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.reportPostponed(ctx), r.vanished, r.unlocked, r.handOver())
+	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.reportPostponed(ctx), r.vanished, r.unlocked, r.uncompared,
+		r.handOver())
 	crashpoint.At(ctx, "turn taken")
 	rec := &r.record
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {

@@ -35,6 +35,7 @@ func (s Site) Read(ctx context.Context, c Copy, b Budget) Result {
 			*round = evidence.Round{Began: r.now}
 		}
 		round.IsPartial = round.IsPartial || r.isSealed()
+		_, r.uncompared = r.compareEntries(ctx)
 		return r.read(ctx, b)
 	})
 }
@@ -132,9 +133,14 @@ func (r *run) read(ctx context.Context, b Budget) error {
 
 // checkEach reads the files that have no verdict, and doubts the lost ones. It ends at one that cannot be read.
 func (r *run) checkEach(ctx context.Context, files iter.Seq[stop], passed func(stop)) error {
+	decoders := make(chan struct{}, decodersAtOnce)
 	check := func(ctx context.Context, f stop) error {
 		if _, isJudged := r.verdicts[f.Name]; f.err != nil || isJudged {
 			return f.err
+		}
+		if f.IsDecoded() {
+			decoders <- struct{}{}
+			defer func() { <-decoders }()
 		}
 		return f.Check(ctx, r.Place)
 	}

@@ -63,7 +63,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	}
 	for _, c := range s.changes {
 		f := heal.File{Name: c.Path(), Size: -1, SHA256: c.SHA256}
-		if s.doubts[f.Name] && heal.IsLost(f.Check(ctx, r.Place)) {
+		if s.doubts[f.Name] && c.Guess == "" && heal.IsLost(f.Check(ctx, r.Place)) {
 			if err := r.restore(ctx, f); err == nil {
 				r.restored(f.Name)
 			} else if err != errNoCopy {
@@ -80,6 +80,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
 		var err error
 		if len(entries) > 0 {
+			h.Ends = r.of.Ends(ctx).With(s.noted).Certain()
 			of := evidence.Of{Repository: r.Repository, Copy: src.String()}
 			if h.EndsOfFrom, err = of.Ends(ctx).WithNoted(ctx, src); err == nil || heal.IsLost(err) {
 				err = h.Entries(ctx)

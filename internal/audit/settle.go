@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	filesAtOnce = 16
+	filesAtOnce    = 16
+	decodersAtOnce = 4
 	// maxSurveys is enough for a damaged entry that hides a vanished chain, a list and its blobs. Each needs two.
 	maxSurveys = 14
 )

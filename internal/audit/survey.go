@@ -225,12 +225,29 @@ func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part
 			s.memos.write(ctx, last, p)
 		}
 	}
+	if end := incs[len(incs)-1]; !s.isVouched(ctx, end) {
+		for i, f := range p.Files {
+			if f.Name == end.File {
+				p.Files[i] = f.WithEntry(end)
+			}
+		}
+	}
 	p.full = blob.Each(nil)
 	if s.addList(&p, first, repository.CheckBlobs(ctx, s.listed, first)) {
 		p.full = blob.InStore(repository.Blobs(ctx, s.listed, first))
 	}
 	p.position = fmt.Sprintf("0%08x%016x", ^uint32(first.Entry.Epoch), ^uint64(first.Entry.Number))
 	return p.sorted(), cmp.Or(ctx.Err(), s.unread())
+}
+
+// isVouched reports whether the next entry has the hash of that of an increment, or the repository has the same one,
+// which its verification compares with the transactions.
+func (s *survey) isVouched(ctx context.Context, inc repository.Increment) bool {
+	if s.size(inc.Entry.Next().Path()) != absent {
+		return true
+	}
+	own, err := repository.ReadLog(s.memos.Repository).Read(ctx, inc.Entry.Name)
+	return err == nil && own.SHA256 == inc.Entry.SHA256
 }
 
 // increments returns their needs, without the blob list of the first one.

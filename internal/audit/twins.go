@@ -1,8 +1,9 @@
 package audit
 
 import (
+	"bytes"
+	"cmp"
 	"context"
-	"io"
 	"reflect"
 	"slices"
 
@@ -10,127 +11,193 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 )
 
-// CompareEntries looks for entries that targets and the repository have with a changed digit. Where no next entry has
-// the hash, only this host's records show that, and they may have been lost and made again from the damaged form.
+// CompareEntries looks for entries that a target and another copy have with a changed digit: see heal.AreTwins. This
+// host's records may have been lost, and made again from the damaged form. It only corrects them, so the next
+// examination of a copy finds its damage. It reports whether the repository has any.
 //
-// It only corrects those records, so the next examination of a copy finds its damage. It reports whether the
-// repository has any. A copy that cannot be read is left to its own examination.
+// Read compares its copy again, and reports if that fails.
 func (s Site) CompareEntries(ctx context.Context, targets ...Copy) (isOwnDamaged bool) {
 	for _, c := range targets {
-		r := s.newRun(ctx, c, evidence.Intact)
-		if r.mustBeMounted(ctx) != nil {
-			continue
-		}
-		for _, name := range unvouched(ctx, s.Repository, c.Place) {
-			here, err := repository.ReadLog(s.Repository).Read(ctx, name)
-			if err != nil || here.Kind.Closes() || here.IsMigrated() { // each log makes these itself
-				continue
-			}
-			if there, err := repository.ReadLog(c.Place).Read(ctx, name); err == nil && heal.AreTwins(here, there) {
-				isOwnDamaged = r.elect(ctx, here, there) || isOwnDamaged
-			}
-		}
+		is, _ := s.newRun(ctx, c, evidence.Intact).compareEntries(ctx)
+		isOwnDamaged = isOwnDamaged || is
 	}
 	return isOwnDamaged
 }
 
-// unvouched returns the entries of both logs whose next one is missing in either.
-func unvouched(ctx context.Context, a, b backend.Source) (names []history.Name) {
-	one, _ := repository.ReadLog(a).Listing(ctx)
-	other, _ := repository.ReadLog(b).Listing(ctx)
-	both := slices.DeleteFunc(one.Entries, func(n history.Name) bool {
-		_, has := slices.BinarySearchFunc(other.Entries, n, history.Name.Compare)
-		return !has
-	})
-	for i, name := range both {
-		if i+1 == len(both) || both[i+1] != name.Next() {
-			names = append(names, name)
+// compareEntries leaves a lost file, and a target that cannot be read, to the examination of that copy.
+func (r *run) compareEntries(ctx context.Context) (isOwnDamaged bool, failure error) {
+	if r.IsOwn || r.Err != nil {
+		return false, r.Err
+	}
+	note := func(err error) {
+		if err != nil && failure == nil && !heal.IsLost(err) {
+			failure = fault.New(nil, "the entries of %s cannot be compared with other copies", r.Place).Because(err)
 		}
 	}
-	return names
+	own, err := repository.ReadLog(r.Repository).Listing(ctx)
+	note(err)
+	listing, err := repository.ReadLog(r.Place).Listing(ctx)
+	note(err)
+	for _, name := range listing.Entries {
+		if has(listing, name.Next()) && (has(own, name.Next()) || !has(own, name)) || listing.Removed(name) {
+			continue
+		}
+		there, err := repository.ReadLog(r.Place).Read(ctx, name)
+		if note(err); err != nil || there.Kind.Closes() { // each log makes that itself
+			continue
+		}
+		for _, src := range r.sources(true) {
+			other, err := repository.ReadLog(src).Read(ctx, name)
+			if r.failed(src, err); r.isRepository(src) {
+				note(err)
+			}
+			if err != nil {
+				continue
+			}
+			if heal.AreTwins(other, there) && !(other.IsMigrated() && there.IsMigrated()) { // and those
+				damaged, err := r.elect(ctx, &form{Record: other}, &form{Record: there})
+				note(err)
+				isOwnDamaged = isOwnDamaged || slices.ContainsFunc(damaged, r.isRepository)
+			}
+			break
+		}
+	}
+	return isOwnDamaged, failure
 }
+
+func has(l history.Listing, name history.Name) bool {
+	_, ok := slices.BinarySearchFunc(l.Entries, name, history.Name.Compare)
+	return ok
+}
+
+func (r *run) isRepository(src backend.Source) bool { return src.String() == r.Repository.String() }
 
 // form is one of two twins, with what speaks for it.
 type form struct {
 	history.Record
-	isSound   bool // it fits the files that it names
-	isVouched bool // some copy has continued it
-	holders   []backend.Source
+	holders []backend.Source
+	fits    bool
+	// isContinued shows nothing, since a master without records continues what it finds. But it cannot be replaced.
+	isContinued bool
 }
 
-// elect records which twin is damaged, and reports whether it is that of the repository. Evidence counts before the
-// number of copies, and that before the records; if nothing tells, the master continues its own. Two forms that
-// cannot both give way are a divergence, which shipments report.
-func (r *run) elect(ctx context.Context, here, there history.Record) (isOwnDamaged bool) {
-	own, other := &form{Record: here}, &form{Record: there}
-	for _, src := range append(r.sources(false), r.Place) {
-		e, err := repository.ReadLog(src).Read(ctx, here.Name)
-		next, noNext := repository.ReadLog(src).Read(ctx, here.Next())
-		for _, f := range []*form{own, other} {
+// elect records which twin is damaged, and returns the copies that have it. If nothing shows that, or the damaged one
+// cannot give way, it records a guess, which only a person's repair carries out. Two forms of which neither can give
+// way are a divergence, which shipments report.
+//
+// A crash leaves the records of some copies as they were, and the next comparison elects again.
+func (r *run) elect(ctx context.Context, good, bad *form) (damaged []backend.Source, _ error) {
+	copies := append(r.sources(false), r.Place)
+	for _, src := range copies {
+		e, err := repository.ReadLog(src).Read(ctx, good.Name)
+		next, noNext := repository.ReadLog(src).Read(ctx, good.Next())
+		if failure := cmp.Or(unlessLost(err), unlessLost(noNext)); failure != nil &&
+			(r.isRepository(src) || src.String() == r.Place.String()) {
+			return nil, failure
+		}
+		r.failed(src, err)
+		for _, f := range []*form{good, bad} {
 			if err == nil && e.Ref() == f.Ref() {
 				f.holders = append(f.holders, src)
 			}
-			f.isVouched = f.isVouched || noNext == nil && *next.Previous == f.Ref()
+			f.isContinued = f.isContinued || noNext == nil && *next.Previous == f.Ref()
 		}
 	}
-	isAboutContent := !reflect.DeepEqual(here.Data, there.Data) || !reflect.DeepEqual(here.Previous, there.Previous)
-	if isAboutContent {
-		own.isSound, other.isSound = r.fits(ctx, here), r.fits(ctx, there)
+	if err := fit(ctx, good, bad); err != nil {
+		return nil, err
 	}
-	switch {
-	case own.isSound != other.isSound:
-		isOwnDamaged = other.isSound
-	case own.isVouched != other.isVouched:
-		isOwnDamaged = other.isVouched
-	case len(own.holders) != len(other.holders):
-		isOwnDamaged = len(other.holders) > len(own.holders)
-	default:
-		isOwnDamaged = r.isRemembered(ctx, here, there)
+	order := slices.Compare(r.evidenceFor(ctx, good, bad), r.evidenceFor(ctx, bad, good))
+	if order < 0 {
+		good, bad = bad, good
 	}
-	good, bad := own, other
-	if isOwnDamaged {
-		good, bad = other, own
+	isGuess := order == 0 || bad.isContinued
+	if bad.isContinued {
+		good, bad = bad, good
 	}
-	// A recovery depends on fields that fits does not check, and the master may have continued a damaged entry.
-	isGuess := isAboutContent && !isOwnDamaged && own.isSound == other.isSound &&
-		len(own.holders) <= len(other.holders)
-	if bad.isVouched || isGuess || ctx.Err() != nil {
-		return false
+	if bad.isContinued || bad.fits && !good.fits || ctx.Err() != nil {
+		return nil, ctx.Err()
 	}
 	for _, src := range slices.Concat(good.holders, bad.holders) {
 		of := evidence.Of{Repository: r.Repository, Copy: src.String()}
-		_ = of.SaveEnds(ctx, of.Ends(ctx).Preferring(good.Record, bad.Record))
+		if err := of.SaveEnds(ctx, of.Ends(ctx).Preferring(good.Record, bad.Record, isGuess)); err != nil {
+			return nil, err
+		}
+		crashpoint.At(ctx, "twin elected")
 	}
-	return isOwnDamaged
+	return bad.holders, nil
 }
 
-// isRemembered reports whether this host or a standby knows the target's form as the earlier one.
-func (r *run) isRemembered(ctx context.Context, here, there history.Record) bool {
-	if hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head == here.Ref() { // a standby may have come too late
-		return false
+func unlessLost(err error) error {
+	if heal.IsLost(err) {
+		return nil
 	}
-	ends, _ := evidence.OfOwn(r.Repository).Ends(ctx).WithNoted(ctx, r.Repository)
-	standbys, _, _ := repository.ReadStandbyStatuses(ctx, r.Place)
-	return ends.IsAltered(here.Entry) || hints.HaveSeen(ctx, r.Repository, there.Ref()) ||
-		slices.ContainsFunc(standbys, func(s repository.StandbyStatus) bool { return s.Entry == there.Ref() })
+	return err
 }
 
-// fits reports whether an entry fits the one before it and its files, as the repository has them.
-func (r *run) fits(ctx context.Context, e history.Record) bool {
-	if e.Previous != nil {
-		if before, err := repository.ReadLog(r.Repository).Read(ctx, e.Previous.Name); err == nil &&
-			before.Ref() != *e.Previous {
-			return false
+// fit compares twins that differ about the content with the first copy whose files fit either.
+func fit(ctx context.Context, a, b *form) error {
+	if reflect.DeepEqual(a.Data, b.Data) && reflect.DeepEqual(a.Previous, b.Previous) {
+		return nil
+	}
+	for _, src := range slices.Concat(a.holders, b.holders) {
+		if backend.AbilitiesOf(src).Has(backend.IsSealed) || a.fits || b.fits {
+			continue
+		}
+		for _, f := range []*form{a, b} {
+			err := heal.Fits(ctx, src, f.Record)
+			if f.fits = err == nil; unlessLost(err) != nil {
+				return err
+			}
 		}
 	}
-	if e.Data == nil {
-		return true
+	return nil
+}
+
+// evidenceFor returns what speaks for a form, the strongest first.
+func (r *run) evidenceFor(ctx context.Context, f, rival *form) []int {
+	count := func(is bool) int { return map[bool]int{true: 1}[is] }
+	standbys, _, _ := repository.ReadStandbyStatuses(ctx, r.Place)
+	isApplied := slices.ContainsFunc(standbys, func(s repository.StandbyStatus) bool { return s.Entry == f.Ref() })
+	return []int{count(f.fits), len(f.holders), count(r.isEarlier(ctx, f, rival)), count(isUsual(ctx, f, rival)),
+		count(isApplied)}
+}
+
+// isEarlier reports whether a form was shipped as it is, or was seen where the rival is now.
+func (r *run) isEarlier(ctx context.Context, f, rival *form) bool {
+	wasShipped := func(src backend.Source) bool {
+		return hints.OfTarget(ctx, r.Repository, src.String()).Log.Head == f.Ref()
 	}
-	inc, err := repository.IncrementOf(e)
-	return err == nil && repository.CheckBlobs(ctx, r.Repository, inc) == nil &&
-		inc.Verify(ctx, r.Repository, io.Discard, 0) == nil
+	cannotChange := func(src backend.Source) bool { return backend.AbilitiesOf(src).Has(backend.IsEncrypted) }
+	wasSeen := func(src backend.Source) bool {
+		ends, _ := evidence.Of{Repository: r.Repository, Copy: src.String()}.Ends(ctx).WithNoted(ctx, src)
+		return ends.Certain()[f.Name.Path()].Entry == f.SHA256 ||
+			r.isRepository(src) && hints.Own(ctx, r.Repository).HasSeen(f.Ref())
+	}
+	return slices.ContainsFunc(slices.Concat(f.holders, rival.holders), wasShipped) ||
+		slices.ContainsFunc(f.holders, cannotChange) || slices.ContainsFunc(rival.holders, wasSeen)
+}
+
+// isUsual reports whether the entries beside a form have the values in which it differs, such as the name of the host.
+func isUsual(ctx context.Context, f, rival *form) bool {
+	if len(f.holders) == 0 {
+		return false
+	}
+	var beside []byte
+	listing, _ := repository.ReadLog(f.holders[0]).Listing(ctx)
+	if i := slices.Index(listing.Entries, f.Name); i >= 0 {
+		for _, name := range listing.Entries[max(i-1, 0):min(i+2, len(listing.Entries))] {
+			if e, err := repository.ReadLog(f.holders[0]).Read(ctx, name); err == nil && name != f.Name {
+				beside = append(beside, e.Bytes...)
+			}
+		}
+	}
+	return !slices.ContainsFunc(evidence.Differences(f.Record, rival.Record), func(member string) bool {
+		return !bytes.Contains(beside, []byte(member))
+	})
 }

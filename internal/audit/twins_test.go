@@ -1,17 +1,26 @@
 package audit_test
 
 import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/audit"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"
+	"zodbrepl/transport"
 )
 
 const newestEntry = "log/00001-0000000006"
@@ -37,22 +46,32 @@ func (s *site) follow() {
 	require.NoError(s.t, err)
 }
 
-// rehash changes a digit in the hash of the data of the newest entry.
-func (s *site) rehash(c audit.Copy) {
+// flip changes the last digit of a value in an entry.
+func (s *site) flip(c audit.Copy, entry, member string) {
 	dir := backend.Dir(c.Place.String())
-	b := restoretest.Read(s.t, dir.Path(newestEntry))
-	b[regexp.MustCompile(`"stored_sha256": *"[a-f]*\d`).FindIndex(b)[1]-1] ^= 1
-	require.NoError(s.t, backend.WriteFile(s.t.Context(), dir, newestEntry, b))
+	b := restoretest.Read(s.t, dir.Path(entry))
+	b[regexp.MustCompile(`"` + member + `": .*\d`).FindIndex(b)[1]-1] ^= 1
+	require.NoError(s.t, backend.WriteFile(s.t.Context(), dir, entry, b))
+}
+
+func (s *site) rehash(c audit.Copy) { s.flip(c, newestEntry, "stored_sha256") }
+
+// settle does what verify does.
+func (s *site) settle() {
+	s.t.Helper()
+	s.CompareEntries(s.t.Context(), s.Copies[1:]...)
+	for _, c := range s.Copies {
+		res := s.Read(s.t.Context(), c, audit.Budget{})
+		require.NoError(s.t, errors.Join(res.Failure, res.Damage))
+	}
 }
 
 func TestTwinsAreSettledWithoutRecords(t *testing.T) {
 	for name, harm := range map[string]func(s *site) (isOwn bool){
-		"a tie goes to the repository": func(s *site) bool { s.alter(s.target, 6); return false },
 		"two copies outvote it":        func(s *site) bool { s.addTarget(); s.alter(s.own, 6); return true },
 		"a standby outvotes it":        func(s *site) bool { s.follow(); s.alter(s.own, 6); return true },
 		"the data outvotes it":         func(s *site) bool { s.rehash(s.own); return true },
 		"the data outvotes two copies": func(s *site) bool { s.rehash(s.target); s.addTarget(); return false },
-		"the end of an old chain":      func(s *site) bool { s.alterEnd(s.target); return false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
@@ -61,10 +80,8 @@ func TestTwinsAreSettledWithoutRecords(t *testing.T) {
 			isOwn := harm(s)
 			s.forget()
 			require.Equal(t, isOwn, s.CompareEntries(t.Context(), s.Copies[1:]...))
+			s.settle()
 			for _, c := range s.Copies {
-				res := s.Read(t.Context(), c, audit.Budget{})
-				require.NoError(t, res.Failure)
-				require.NoError(t, res.Damage)
 				require.Subset(t, good, s.files(c, `^log/.*[36]$`))
 			}
 			s.Step(1, s.BackingUpBlobs)
@@ -109,14 +126,103 @@ func TestATwinThatDoesNotFitItsDataReplacesNoOther(t *testing.T) {
 	require.Equal(t, good, s.files(s.target, needed))
 }
 
-func TestATieAboutTheContentReplacesNothing(t *testing.T) {
+// newTie has a changed time in the newest entry of the repository, and nothing that shows it.
+func newTie(t *testing.T) (s *site, good map[string]string) {
+	s = newSite(t)
+	s.ship()
+	good = s.files(s.target, needed)
+	s.alter(s.own, 6)
+	s.forget()
+	require.ErrorContains(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, "either may be damaged")
+	return s, good
+}
+
+func TestOnlyARepairEndsATie(t *testing.T) {
+	s, good := newTie(t)
+	ctx := t.Context()
+	_, err := verify.Repository(ctx, s.Shipped, verify.Options{Record: true})
+	require.ErrorContains(t, err, "either may be damaged")
+	_, err = transport.Ship(ctx, shipment(s.Repo, s.Shipped))
+	require.ErrorContains(t, err, "either may be damaged")
+	require.Error(t, s.nextDay(s.target).Damage)
+	require.NotEmpty(t, s.findings(s.target))
+	require.Equal(t, good, s.files(s.target, needed))
+
+	_, err = repair.Repository(ctx, repair.RepositoryOptions{Place: s.Shipped, From: s.Repo})
+	require.NoError(t, err)
+	s.ship()
+	s.settle()
+	require.Empty(t, s.findings(s.target))
+	require.Equal(t, s.files(s.own, needed), s.files(s.target, needed))
+}
+
+func TestAFurtherCopyOverturnsAGuess(t *testing.T) {
+	s, good := newTie(t)
+	s.addTarget()
+	s.settle()
+	for _, c := range s.Copies {
+		require.Equal(t, good, s.files(c, needed))
+	}
+	require.Empty(t, s.findings(s.target))
+}
+
+const oldEnd = "log/00001-0000000003"
+
+// newSiteWithLoneEnd has a target with an old chain that the repository has pruned, and without the chain after it.
+func newSiteWithLoneEnd(t *testing.T) *site {
+	s := newSite(t)
+	s.alterEnd(s.target)
+	require.NoError(t, backend.WriteFile(t.Context(), s.Shipped, oldEnd, restoretest.Read(t, s.Repo.Path(oldEnd))))
+	s.vanish(s.own, 1, 2, 3)
+	require.NoError(t, s.Repo.Create(t.Context(), "pruned/00001-0000000001_00001-0000000003", nil))
+	return s
+}
+
+func TestAnEntryThatOnlyOneTargetHasIsComparedWithItsTransactions(t *testing.T) {
+	for _, member := range []string{"first_tid", "last_tid", "packed_to", "transaction_count", "raw_tree_sha256"} {
+		s := newSiteWithLoneEnd(t)
+		s.flip(s.target, oldEnd, member)
+		s.forget()
+		require.Error(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, member)
+	}
+}
+
+func TestTwoTargetsSettleAnEntryThatTheRepositoryHasPruned(t *testing.T) {
+	for _, member := range []string{"last_tid", "md5", "end_hash", "chain_blob_bytes", "node"} {
+		s := newSiteWithLoneEnd(t)
+		good := s.files(s.addTarget(), needed)
+		s.flip(s.target, oldEnd, member)
+		s.forget()
+		s.settle()
+		require.Equal(t, good, s.files(s.target, needed), member)
+	}
+}
+
+type forbidden struct{ backend.Place }
+
+func (forbidden) Open(context.Context, string) (io.ReadCloser, error) { return nil, fs.ErrPermission }
+
+func TestEntriesThatCannotBeComparedFailTheVerification(t *testing.T) {
 	s := newSite(t)
 	s.ship()
-	good, b := s.files(s.target, needed), restoretest.Read(t, s.Repo.Path(newestEntry))
-	b[regexp.MustCompile(`"md5": *"[a-f]*\d`).FindIndex(b)[1]-1] ^= 1
-	require.NoError(t, backend.WriteFile(t.Context(), s.Repo, newestEntry, b))
-	s.forget()
-	s.CompareEntries(t.Context(), s.target)
-	s.Read(t.Context(), s.target, audit.Budget{})
-	require.Equal(t, good, s.files(s.target, needed))
+	s.Copies[0].Place = forbidden{s.Repo}
+	require.ErrorIs(t, s.Read(t.Context(), s.target, audit.Budget{}).Failure, fs.ErrPermission)
+	require.NotEmpty(t, s.record(s.target, evidence.Intact).Failure)
+}
+
+func TestAKilledVoteReplacesNoGoodEntry(t *testing.T) {
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		s := newSite(t)
+		s.ship()
+		good := s.files(s.target, needed)
+		s.flip(s.own, newestEntry, "inode")
+		s.forget()
+		isKilled = s.kills("verify", nth)
+		for _, c := range slices.Backward(s.Copies) { // a backup may come before the next verification
+			s.Turn(t.Context(), c, audit.Occasion{IsAsked: true})
+			require.Equal(t, good, s.files(s.target, needed), nth)
+		}
+		s.settle()
+		require.Equal(t, good, s.files(s.own, needed), nth)
+	}
 }

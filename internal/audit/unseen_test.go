@@ -61,6 +61,11 @@ func TestKilledChild(t *testing.T) {
 			Now: func() time.Time { return now }})
 	case "ship":
 		_, err = transport.Ship(ctx, shipment(repo, target))
+	case "verify":
+		own, other := audit.Copy{Place: repo, IsOwn: true}, audit.Copy{Place: target}
+		s := audit.Site{Repository: repo, Copies: []audit.Copy{own, other}, MayWrite: true, Log: slog.Default()}
+		s.CompareEntries(ctx, other)
+		err = errors.Join(s.Read(ctx, own, audit.Budget{}).Failure, s.Read(ctx, other, audit.Budget{}).Failure)
 	case "audit", "look":
 		s := audit.Site{Repository: repo, Copies: []audit.Copy{{Place: repo, IsOwn: true}, {Place: target}},
 			MayWrite: args[0] == "audit", Log: slog.Default()}

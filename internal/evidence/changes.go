@@ -32,6 +32,8 @@ type Changes []Change
 type Change struct {
 	history.Ref
 	Found history.Hash `json:"found_sha256,omitzero"`
+	// Guess says how the two forms differ, if it is not certain that Found is the damaged one. Only repair replaces it.
+	Guess string `json:"undecided,omitempty"`
 	// Of a missing entry, another host learns the Reach that it ends, or after which entry the log broke off.
 	Chain history.Name     `json:"full,omitzero"`
 	Zero  history.Ref      `json:"epoch_start,omitzero"`
@@ -110,6 +112,11 @@ func (c Changes) Replace(ctx context.Context, p backend.Place, noted Changes) er
 func (c Change) problem(in fmt.Stringer) repository.Problem {
 	err := fault.New(fault.Corrupt, "the entry has changed since an earlier audit").
 		Remedy("%s", fault.FromCopy(in.String()))
+	if c.Guess != "" {
+		err = fault.New(fault.Corrupt, "%s, and either may be damaged", c.Guess).
+			Remedy("on the master, replace it by that of the other copy, which the log can continue: %s",
+				fault.Run("repair", "-r", in.String()))
+	}
 	if c.Found == (history.Hash{}) {
 		audit := fault.Run("backup", "-v")
 		if c.Stamp != "" { // a chain waits only for a target
@@ -152,13 +159,32 @@ func (c Changes) Unsettled(ctx context.Context, src backend.Source, listing hist
 	return all
 }
 
+// ChangeBehind returns the noted damage of a copy for which a verdict takes it for another history; otherwise nil.
+func ChangeBehind(ctx context.Context, src backend.Source, v history.Verdict) error {
+	if !errors.Is(v.Error(), fault.Diverged) {
+		return nil
+	}
+	noted, _ := readChanges(ctx, src) // the verdict stands
+	for _, c := range noted {
+		if c.Name != v.Entry.Name {
+			continue
+		}
+		if e, err := repository.ReadLog(src).Read(ctx, c.Name); err == nil && e.SHA256 == c.Found {
+			return c.problem(src)
+		}
+	}
+	return nil
+}
+
 // With adds the entries that this host has not seen before they changed.
 func (known Ends) With(noted Changes) Ends {
 	all := Ends{}
 	maps.Copy(all, known)
 	for _, c := range noted {
-		if was, ok := all[c.Path()]; c.Found != (history.Hash{}) && (!ok || was.Entry == c.Found) {
-			all[c.Path()] = End{Entry: c.SHA256, Changed: c.Found}
+		was, ok := all[c.Path()]
+		isRevised := c.Guess != "" && was.Changed == c.SHA256
+		if c.Found != (history.Hash{}) && (!ok || was.Entry == c.Found && !isRevised) {
+			all[c.Path()] = End{Entry: c.SHA256, Changed: c.Found, Guess: c.Guess}
 		}
 	}
 	return all

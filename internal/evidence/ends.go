@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -23,6 +24,7 @@ type End struct {
 	Entry, Data history.Hash
 	Created     int64
 	Changed     history.Hash // of its damaged form, if Changes or the other copies tell of it
+	Guess       string       `json:",omitempty"` // see Change
 }
 
 func endOf(e *history.Entry, sum history.Hash) End {
@@ -60,11 +62,32 @@ func (known Ends) IsAltered(e *history.Entry) bool {
 }
 
 // Preferring returns the ends with the knowledge that one form of an entry is good, and another damaged.
-func (known Ends) Preferring(good, bad history.Record) Ends {
+func (known Ends) Preferring(good, bad history.Record, isGuess bool) Ends {
 	end := endOf(good.Entry, good.SHA256)
-	end.Changed = bad.SHA256
+	if end.Changed = bad.SHA256; isGuess {
+		end.Guess = fmt.Sprintf("it has %s where another copy has %s", strings.Join(Differences(bad, good), ", "),
+			strings.Join(Differences(good, bad), ", "))
+	}
 	known[good.Name.Path()] = end
 	return known
+}
+
+// Differences returns the members of an entry, as they are written, that its twin has with other values.
+func Differences(e, twin history.Record) (members []string) {
+	others := strings.Split(string(twin.Bytes), "\n")
+	for i, line := range strings.Split(string(e.Bytes), "\n") {
+		if i >= len(others) || line != others[i] {
+			members = append(members, strings.Trim(line, " ,"))
+		}
+	}
+	return members
+}
+
+// Certain returns those that are no guesses.
+func (known Ends) Certain() Ends {
+	certain := maps.Clone(known)
+	maps.DeleteFunc(certain, func(_ string, e End) bool { return e.Guess != "" })
+	return certain
 }
 
 // Damaged returns the known damaged forms.
@@ -87,7 +110,7 @@ func (known Ends) Compare(ctx context.Context, log *history.Log, past *repositor
 	}
 	zeros, _ := log.Zeros(ctx, past.Head) // past has the problems
 	for _, e := range zeros {
-		if !e.IsMigrated() { // it has no time
+		if _, isKnown := known[e.Name.Path()]; isKnown || !e.IsMigrated() { // it has no time
 			seen[e.Name] = endOf(e, e.Ref().SHA256)
 		}
 	}
@@ -100,9 +123,11 @@ func (known Ends) Compare(ctx context.Context, log *history.Log, past *repositor
 		name, is := e.Path(), seen[e]
 		_, isVouched := slices.BinarySearchFunc(past.Listing.Entries, e.Next(), history.Name.Compare)
 		if was := known[name]; is.alters(was) && !isVouched {
-			is, changes = was, append(changes, Change{Ref: history.Ref{Name: e, SHA256: was.Entry}, Found: is.Entry})
+			changes = append(changes,
+				Change{Ref: history.Ref{Name: e, SHA256: was.Entry}, Found: is.Entry, Guess: was.Guess})
+			is = was
 		} else if is.Entry == was.Entry {
-			is.Changed = was.Changed
+			is.Changed, is.Guess = was.Changed, was.Guess
 		}
 		ends[name] = is
 	}

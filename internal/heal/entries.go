@@ -37,11 +37,15 @@ func (r *Run) Entries(ctx context.Context) error {
 }
 
 // zeros repairs the entries that begin the epochs. They stay when the entries with their hashes are pruned. So those
-// of From count if both logs have one later entry in common, and a valid one gives way only to the hash in a hint.
+// of From count if both logs have one later entry in common, and a valid one gives way only to a recorded hash.
 func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 	var zeros history.Zeros
+	witnesses := []backend.Source{r.Place, r.From}
+	if r.Unattended { // the hints of From may have been made from a changed entry
+		witnesses = witnesses[:1]
+	}
 	isKnown := func(ref history.Ref) bool {
-		return slices.ContainsFunc([]backend.Source{r.Place, r.From}, func(src backend.Source) bool {
+		return r.Ends[ref.Path()].Entry == ref.SHA256 || slices.ContainsFunc(witnesses, func(src backend.Source) bool {
 			return slices.ContainsFunc(history.Sight{Epochs: hints.Own(ctx, src).Log.Epochs}.Line().Turns,
 				func(t history.Turn) bool { return t.Zero == ref })
 		})
@@ -327,8 +331,10 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 		return own, nil
 	case err == nil && other.Ref() == r.Recorded:
 		return other, r.write(ctx, name.Path(), other.Bytes)
-	case damage == nil && r.isSound(ctx, own):
-		if r.isSound(ctx, other) && r.hasData(ctx, other) { // not another history: both name this data
+	case damage == nil && !r.fits(ctx, other):
+		return own, nil
+	case damage == nil && r.fits(ctx, own):
+		if r.hasData(ctx, other) { // not another history: both name this data
 			r.Left(fault.New(fault.Corrupt, "%s differs in the two copies, and nothing shows which is damaged",
 				name.Path()).Remedy("repair on the master, which has recorded the hash of this entry"))
 		}
@@ -343,24 +349,6 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 	return own, nil
 }
 
-// isSound reports whether an entry fits the one before it, and the data that it names.
-func (r *Run) isSound(ctx context.Context, entry history.Record) bool {
-	if entry.Number > 0 {
-		if before, err := readEntry(ctx, r.Place, entry.Previous.Name); err == nil && before.Ref() != *entry.Previous {
-			return false
-		}
-	}
-	return entry.Data == nil || entry.Data.Empty() || r.hasData(ctx, entry)
-}
-
-// AreTwins reports whether two valid entries differ in a few bytes. Two runs never write such a pair for different
-// commits, since their hashes differ: so one is damaged, and neither shows another history.
-func AreTwins(a, b history.Record) bool {
-	differing := 0
-	for i := range min(len(a.Bytes), len(b.Bytes)) {
-		if a.Bytes[i] != b.Bytes[i] {
-			differing++
-		}
-	}
-	return len(a.Bytes) == len(b.Bytes) && 0 < differing && differing <= 4
+func (r *Run) fits(ctx context.Context, entry history.Record) bool {
+	return r.confirmed(func() error { return Fits(ctx, r.Place, entry) }) == nil
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
@@ -23,7 +24,17 @@ type File struct {
 	SHA256 history.Hash
 
 	unlogged *repository.Increment // only a .dat describes it, by its raw bytes
+	examined *repository.Increment // see WithEntry
 }
+
+// WithEntry returns a data file whose check also decodes it, and compares its transactions with its entry.
+func (f File) WithEntry(inc repository.Increment) File {
+	f.examined = &inc
+	return f
+}
+
+// IsDecoded reports whether the check decodes the file, which takes some MiB.
+func (f File) IsDecoded() bool { return f.examined != nil || f.unlogged != nil }
 
 // DataOf returns the data file of an increment.
 func DataOf(inc repository.Increment) File {
@@ -59,6 +70,10 @@ func (f File) Check(ctx context.Context, src backend.Source) error {
 func (f File) read(ctx context.Context, src backend.Source) error {
 	if f.unlogged != nil {
 		return f.unlogged.Copy(ctx, src, io.Discard, 0)
+	}
+	if inc := f.examined; inc != nil {
+		_, err := Examine(ctx, src, *inc, filestorage.NewChecker(inc.File, inc.Start), io.Discard, 1)
+		return err
 	}
 	stored, err := src.Open(ctx, f.Name)
 	if err != nil {

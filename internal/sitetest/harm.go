@@ -22,14 +22,31 @@ const (
 	emptied     harm = "emptied"
 	overwritten harm = "overwritten"
 
-	// These change one digit of an entry, which stays valid. Only the table has them.
-	redated  harm = "redated"
-	rehashed harm = "rehashed"
+	// These are two of the harms that digits returns.
+	redated  harm = "~created_at"
+	rehashed harm = "~content.blobs.sha256"
 )
 
-var digitOf = map[harm]*regexp.Regexp{
-	redated:  regexp.MustCompile(`"created_at": *"[^"]*:\d\d[.Z]`),
-	rehashed: regexp.MustCompile(`(?s)"content".*?"sha256": *"[a-f]*\d.`),
+func (h harm) isDigit() bool { return h[0] == '~' }
+
+// unconfirmed are the values of which two copies without records may not show which is right.
+const unconfirmed = "(created_at|reason|inode)"
+
+var isTie = regexp.MustCompile(unconfirmed + "$")
+
+var member = regexp.MustCompile(`(?m)^( +)"(\w+)": (?:.*(\d)|.*([a-z]))?`)
+
+// digits returns a harm for each value in an entry, with the place of the digit or letter that it changes. Most leave
+// the entry valid.
+func digits(entry string) map[harm]int {
+	all, names := map[harm]int{}, []string{}
+	for _, m := range member.FindAllStringSubmatchIndex(entry, -1) {
+		names = append(names[:min(len(names), (m[3]-m[2])/2-1)], entry[m[4]:m[5]])
+		if at := max(m[6], m[8]); at > 0 {
+			all[harm("~"+strings.Join(names, "."))] = at
+		}
+	}
+	return all
 }
 
 // harmsOf returns the harms that a file can suffer.
@@ -59,15 +76,16 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 	was := s.files[n.path()]
 	f, at := was, int(fraction*float64(len(was.Content)))
 	s.note("HARM: %s is %s (byte %d of %d)", n.path(), h, at, len(f.Content))
+	if h.isDigit() {
+		at = digits(f.Content)[h]
+		f.Content = f.Content[:at] + string(f.Content[at]^1) + f.Content[at+1:]
+	}
 	switch h {
 	case cutShort:
 		f.Content = f.Content[:at]
 	case changed:
 		bits := [...]byte{0xff, 1}[at%2] // one bit may leave an entry valid
 		f.Content = f.Content[:at] + string([]byte{f.Content[at] ^ bits}) + f.Content[at+1:]
-	case redated, rehashed:
-		at = digitOf[h].FindStringIndex(f.Content)[1] - 2
-		f.Content = f.Content[:at] + string(f.Content[at]^1) + f.Content[at+1:]
 	case emptied:
 		f.Content = ""
 	case overwritten:
@@ -98,7 +116,7 @@ func (i injury) noticed() examination {
 	switch {
 	case i.harm == changed && i.isSealed() && !strings.HasSuffix(i.name, ".fsz"):
 		return byKeyHolder
-	case i.harm == changed, i.harm == overwritten, digitOf[i.harm] != nil:
+	case i.harm == changed, i.harm == overwritten, i.harm.isDigit():
 		return byVerify
 	}
 	return byAudit

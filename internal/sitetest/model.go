@@ -183,6 +183,17 @@ func (s *site) notePruned(where, first, last string) {
 	})
 }
 
+// accept takes the repository's form of an entry for the right one, as the operator has decided.
+func (s *site) accept(name string) {
+	for path, c := range s.claims {
+		if c.name == name {
+			c.needs = maps.Clone(c.needs)
+			c.needs[name] = s.files[s.master+repository+name].plain
+			s.claims[path] = c
+		}
+	}
+}
+
 func (s *site) endClaims(ends func(claim) bool) {
 	for path, c := range s.claims {
 		if !c.isOver && ends(c) {
@@ -222,9 +233,21 @@ func (n need) isSealed() bool {
 	return n.where == bucket && (strings.HasPrefix(n.name, "blobs/") || strings.HasSuffix(n.name, "fsz"))
 }
 
-func (s *site) stores() []string { return []string{s.master + repository, directory, bucket} }
+func (s *site) stores() []string {
+	if s.Small {
+		return []string{s.master + repository, directory}
+	}
+	return []string{s.master + repository, directory, bucket}
+}
 
-func (s *site) copies() []string { return append(s.stores(), s.master+live, s.standby+live) }
+func (s *site) copies() []string {
+	if s.Small {
+		return append(s.stores(), s.master+live)
+	}
+	return append(s.stores(), s.master+live, s.standby+live)
+}
+
+func (s *site) isUp(host string) bool { return host != s.down && (!s.Small || host == s.master) }
 
 // needs returns the files of the copies, in an order that a seed can rely on.
 func (s *site) needs(copies ...string) (all []need) {

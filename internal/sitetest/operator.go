@@ -42,7 +42,7 @@ func (s *site) followSteps() {
 // check returns a host on which check is not OK, or "". The master refers to the standby for that host's problems.
 func (s *site) check() (host, printed string) {
 	code, ofMaster := s.run(s.master, "check")
-	if s.down != s.standby && (code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby")) {
+	if s.isUp(s.standby) && (code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby")) {
 		if code, printed := s.run(s.standby, "check"); code != 0 {
 			return s.standby, printed
 		}
@@ -64,6 +64,7 @@ var (
 	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
 	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)
 	markerLine  = regexp.MustCompile(`store this line as that file: (.*)`)
+	undecided   = regexp.MustCompile(`(log/[\d-]+): it has "` + unconfirmed + `".* either may be damaged`)
 	objectName  = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
 )
 
@@ -71,6 +72,9 @@ var (
 // fails.
 func (s *site) typeStep(host, printed string) (failure string) {
 	defer s.observe()
+	if m := undecided.FindStringSubmatch(printed); m != nil {
+		s.accept(m[1])
+	}
 	isDone := false
 	for line := range strings.Lines(firstStep.FindString(printed)) {
 		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) {

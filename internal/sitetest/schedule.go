@@ -82,7 +82,7 @@ var (
 )
 
 func (s *site) scheduled(host string, args ...string) {
-	if host == s.down {
+	if !s.isUp(host) {
 		return
 	}
 	code, printed := s.run(host, args...)

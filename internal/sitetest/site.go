@@ -23,6 +23,9 @@ type Product struct {
 	Cron string                                         // the packaged cron file
 	// Uneven: in a History, one copy retains its backups for longer than the others.
 	Uneven bool
+	Small  bool // the site has no bucket and no standby, so no copy outvotes another
+	// Packed: before a single harm the database was packed, and unless the site is Small, its standby was promoted.
+	Packed bool
 	Trace  bool // log the trace also without a failure
 }
 
@@ -60,7 +63,6 @@ storages:
     repository: ROOT/HOST/repository
     from: ROOT/directory
     targets:
-      - %s
       - %s
 `
 
@@ -121,7 +123,10 @@ func (s *site) install() {
 	var err error
 	s.identities, err = age.ParseIdentities(strings.NewReader(s.read("keys/recovery.key")))
 	s.must(err)
-	text := fmt.Sprintf(configuration, keepWithin/day, s.target(directory), s.target(bucket))
+	text := fmt.Sprintf(configuration, keepWithin/day, s.target(directory))
+	if !s.Small {
+		text += "      - " + s.target(bucket) + "\n"
+	}
 	for _, host := range []string{s.master, s.standby} {
 		s.write(host+".yaml", strings.NewReplacer("ROOT", s.root, "HOST", host).Replace(text))
 		s.write(host+live+"blobs/.layout", "lawn")

@@ -1,6 +1,7 @@
 package sitetest
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path"
@@ -14,7 +15,7 @@ import (
 // Table has a subtest COPY/FILE/HARM for each single harm. The copy "all" stands for the repository and both targets
 // at once, and "plain" leaves the file in the bucket alone.
 func (p Product) Table(t *testing.T) {
-	p.play(t, func(rows []row) [][]row { return slices.Collect(slices.Chunk(rows, 1)) })
+	p.play(t, func(s *site) [][]row { return slices.Collect(slices.Chunk(s.rows(), 1)) })
 }
 
 // stopsBucket matches the harms that look like a forgery: nothing heals in that target until a person has seen them.
@@ -23,8 +24,8 @@ var stopsBucket = regexp.MustCompile(`^bucket/(pruned|key-marker)/`)
 // Pairs has a subtest COPY/FILE/HARM/FILE/HARM for each two harms to different files of one repository or target, if
 // the name is wanted.
 func (p Product) Pairs(t *testing.T, isWanted func(name string) bool) {
-	p.play(t, func(rows []row) (pairs [][]row) {
-		rows = slices.DeleteFunc(rows, func(r row) bool {
+	p.play(t, func(s *site) (pairs [][]row) {
+		rows := slices.DeleteFunc(s.rows(), func(r row) bool {
 			return len(r.paths) > 1 || strings.Contains(r.paths[0], live) || stopsBucket.MatchString(r.name)
 		})
 		for i, a := range rows {
@@ -45,8 +46,8 @@ var needsRecords = regexp.MustCompile(`/old-chain/|^master/Data.fs/(removed|over
 // Forgetful has a subtest COPY/FILE/HARM/hints/removed for each single harm that comes together with the loss of the
 // master's records, if the name is wanted.
 func (p Product) Forgetful(t *testing.T, isWanted func(name string) bool) {
-	p.play(t, func(rows []row) (pairs [][]row) {
-		for _, r := range rows {
+	p.play(t, func(s *site) (pairs [][]row) {
+		for _, r := range s.rows() {
 			pair := []row{r, {name: r.copy() + "/hints/removed"}}
 			if !needsRecords.MatchString(r.name) && isWanted(nameOf(pair)) {
 				pairs = append(pairs, pair)
@@ -56,10 +57,30 @@ func (p Product) Forgetful(t *testing.T, isWanted func(name string) bool) {
 	})
 }
 
+// Digits has a subtest COPY/ENTRY/HARM/WITH for each value in each entry whose hash no other one has, if the name is
+// wanted. The master may lose its records with it, and commit before any examination.
+func (p Product) Digits(t *testing.T, isWanted func(name string) bool) {
+	p.play(t, func(s *site) (all [][]row) {
+		increments := s.increments(directory)
+		last := increments[len(increments)-1]
+		entries := [][2]string{{"first-entry", fmt.Sprintf("log/%05d-%010d", last.Epoch, 0)}, {"last-entry", last.name}}
+		for i, where := range s.stores()[:2] { // in the bucket a changed digit does not decrypt
+			lost, commit := row{name: copyNames[i] + "/hints/removed"}, row{name: copyNames[i] + "/commit"}
+			for _, e := range entries {
+				for _, h := range slices.Sorted(maps.Keys(digits(s.files[where+e[1]].Content))) {
+					r := row{path.Join(copyNames[i], e[0], string(h)), []string{where + e[1]}, h}
+					all = append(all, []row{r, commit}, []row{r, lost}, []row{r, lost, commit})
+				}
+			}
+		}
+		return slices.DeleteFunc(all, func(rows []row) bool { return !isWanted(nameOf(rows)) })
+	})
+}
+
 // play tries each selection of rows on the same site.
-func (p Product) play(t *testing.T, selections func([]row) [][]row) {
+func (p Product) play(t *testing.T, selections func(*site) [][]row) {
 	s, saved := p.prepare(t)
-	for _, rows := range selections(s.rows()) {
+	for _, rows := range selections(s) {
 		parent := t
 		t.Run(nameOf(rows), func(t *testing.T) {
 			if !s.canRestore(saved) {
@@ -79,13 +100,16 @@ func (p Product) prepare(t *testing.T) (s *site, saved snapshot) {
 	s = p.newSite(t)
 	s.simulate(t, beginning, func() {
 		s.install()
+		if p.Packed && !p.Small {
+			s.failover()
+		}
 		s.work(true)
 		time.Sleep(49 * day)
 		s.work(false)
 		time.Sleep(49 * day) // retention takes a single long pause for a wrong clock
 		s.work(true, 1)
 		s.work(false, 2)
-		s.work(false)
+		s.work(p.Packed)
 		s.pass(7 * day)
 		s.settle()
 		s.scan()
@@ -110,6 +134,8 @@ func nameOf(rows []row) string {
 	return name
 }
 
+var copyNames = []string{"repository", "directory", "bucket", "master", "standby"}
+
 func (s *site) rows() (rows []row) {
 	all := s.increments(directory)
 	old, full, delta, last := all[0], all[len(all)-3], all[len(all)-2], all[len(all)-1]
@@ -125,7 +151,6 @@ func (s *site) rows() (rows []row) {
 		{"checksum", "meta/" + full.Content.File + ".*"}, {"marker", "zodbrepl.bucket"},
 		{"key-marker", "zodbrepl.encrypted"},
 	}
-	names := []string{"repository", "directory", "bucket", "master", "standby"}
 	for _, kind := range kinds {
 		var paths []string
 		for i, where := range s.copies() {
@@ -136,12 +161,12 @@ func (s *site) rows() (rows []row) {
 					harms = append(harms, emptied, overwritten)
 				}
 				for _, h := range []harm{redated, rehashed} {
-					if strings.HasSuffix(kind[0], "entry") && digitOf[h].MatchString(s.files[n.path()].Content) {
+					if strings.HasSuffix(kind[0], "entry") && digits(s.files[n.path()].Content)[h] > 0 {
 						harms = append(harms, h)
 					}
 				}
 				for _, h := range harms {
-					rows = append(rows, row{path.Join(names[i], kind[0], string(h)), []string{where + kind[1]}, h})
+					rows = append(rows, row{path.Join(copyNames[i], kind[0], string(h)), []string{where + kind[1]}, h})
 				}
 			}
 		}
@@ -159,7 +184,7 @@ func (s *site) rows() (rows []row) {
 		}
 	}
 	for i, where := range s.stores() {
-		r := row{name: names[i] + "/old-chain/removed", harm: removed}
+		r := row{name: copyNames[i] + "/old-chain/removed", harm: removed}
 		for _, n := range s.oldestChain(where) {
 			r.paths = append(r.paths, n.path())
 		}
@@ -195,6 +220,9 @@ func (s *site) try(rows []row) {
 			s.note("HARM: the master's hints/ is removed")
 			s.remove(s.master + repository + "hints")
 			s.hasForgotten = true
+		}
+		if strings.HasSuffix(r.name, "/commit") {
+			s.commit()
 		}
 		for _, pattern := range r.paths {
 			n, _ := s.find(pattern)

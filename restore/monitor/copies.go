@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/origin"
@@ -245,6 +246,9 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 		if now, err := repository.ReadLog(repo).Read(ctx, head.Name); err == nil && now.Ref() == head {
 			return v.Log, condition{}
 		}
+	}
+	if err := evidence.ChangeBehind(ctx, target, d); err != nil {
+		return v.Log, conditionOf(err)
 	}
 	return v.Log, s.explain(ctx, target, log, d, st)
 }
