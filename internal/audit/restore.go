@@ -73,14 +73,20 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	}
 	r.restoreChains(ctx, s)
 	entries := s.entriesInDoubt(recorded)
+	ends := r.of.Ends(ctx).With(s.noted).Certain()
+	for name := range entries {
+		if s.size(name.Next().Path()) != absent { // its hash there counts
+			delete(ends, name.Path())
+		}
+	}
 	_, noNames := r.Repository.List(ctx, "names")
 	isSound := len(s.problems) == 0 && s.Past.Head.Compare(recorded.Name) >= 0
 	for _, src := range r.sources(isSound) {
 		h := r.healer(src)
+		h.Ends = ends
 		h.Recorded, h.Restored, h.Examines = recorded, r.restored, func(n history.Name) bool { return entries[n] }
 		var err error
 		if len(entries) > 0 {
-			h.Ends = r.of.Ends(ctx).With(s.noted).Certain()
 			of := evidence.Of{Repository: r.Repository, Copy: src.String()}
 			if h.EndsOfFrom, err = of.Ends(ctx).WithNoted(ctx, src); err == nil || heal.IsLost(err) {
 				err = h.Entries(ctx)

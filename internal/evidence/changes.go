@@ -32,7 +32,7 @@ type Changes []Change
 type Change struct {
 	history.Ref
 	Found history.Hash `json:"found_sha256,omitzero"`
-	// Guess says how the two forms differ, if it is not certain that Found is the damaged one. Only repair replaces it.
+	// Guess says how the two forms differ, if Found may also be the good one. Only repair then replaces it.
 	Guess string `json:"undecided,omitempty"`
 	// Of a missing entry, another host learns the Reach that it ends, or after which entry the log broke off.
 	Chain history.Name     `json:"full,omitzero"`

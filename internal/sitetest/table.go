@@ -63,7 +63,8 @@ func (p Product) Digits(t *testing.T, isWanted func(name string) bool) {
 	p.play(t, func(s *site) (all [][]row) {
 		increments := s.increments(directory)
 		last := increments[len(increments)-1]
-		entries := [][2]string{{"first-entry", fmt.Sprintf("log/%05d-%010d", last.Epoch, 0)}, {"last-entry", last.name}}
+		first := fmt.Sprintf("log/%05d-%010d", last.Epoch, 0)
+		entries := [][2]string{{"first-entry", first}, {"last-entry", last.name}}
 		for i, where := range s.stores()[:2] { // in the bucket a changed digit does not decrypt
 			lost, commit := row{name: copyNames[i] + "/hints/removed"}, row{name: copyNames[i] + "/commit"}
 			for _, e := range entries {

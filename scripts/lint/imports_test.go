@@ -52,8 +52,8 @@ var allowed = []struct{ from, to string }{
 		"filestorage/objects"},
 	{"internal/continuity/revisions", "filestorage"},
 	{"internal/steady", "internal/fault"},
-	{"internal/heal", "internal/... incremental/backend incremental/blob incremental/codec incremental/history " +
-		"incremental/hints incremental/repository"},
+	{"internal/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
+		"incremental/history incremental/hints incremental/repository"},
 	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/codec incremental/hints incremental/history incremental/repository"},
 	{"internal/layers", "incremental/backend"},
