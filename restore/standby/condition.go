@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"time"
 
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/problem"
@@ -66,6 +68,10 @@ func (w *watcher) isNew(c node.Condition, err error) bool {
 // which is no error. But the master then learns nothing of this standby, so a watch that stays logs it, once.
 func (w *watcher) report(ctx context.Context, st node.State) {
 	s := w.follower
+	// A fault of this host may have ended the poll before it read the log.
+	if s.listed.IsZero() && s.lineage == "" && st.Condition.Name != node.ConditionNoSource {
+		s.lineage = repository.ReadLog(s.src).Sight(ctx, history.Line{}, history.Hint{}).Lineage
+	}
 	if st.Lineage == "" || st.Lineage != s.lineage {
 		return
 	}
