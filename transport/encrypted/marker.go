@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -103,7 +104,7 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	i := slices.IndexFunc(entries, isContent)
+	i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return isContent(e) && p.hasFiles(ctx, "", e) })
 	if i < 0 {
 		return "", nil
 	}
@@ -117,6 +118,16 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 		entries[i].Name(), markerName).
 		Remedy("if the target was encrypted, somebody has replaced it: do not use it\n" +
 			"if it never was, give no key, or key=none in its URL\nto encrypt, ship to a new, empty target")
+}
+
+// hasFiles reports false for a directory that is known to have only empty ones, as find -type f -delete leaves it.
+func (p *place) hasFiles(ctx context.Context, parent string, e fs.DirEntry) bool {
+	if !e.IsDir() || strings.Contains(parent, "/") { // a repository has no deeper directories
+		return true
+	}
+	dir := path.Join(parent, e.Name())
+	entries, err := p.inner.List(ctx, dir)
+	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return p.hasFiles(ctx, dir, e) })
 }
 
 // isContent reports whether a name shows that a target without a marker is not empty. Running processes may store a
