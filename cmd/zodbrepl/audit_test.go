@@ -451,3 +451,90 @@ func TestRepozoHealsItsNewestChainBeforeItGivesUp(t *testing.T) {
 		}
 	}
 }
+
+func TestABackupHealsAtOnceWhatAnyCommandHasFoundInTheRepository(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	s.dir = "repo"
+	require.NoError(t, os.Remove(s.stored("/blobs/../")[0]))
+	s.upload(2, "second")
+	require.Contains(t, s.run(0, "backup"), "files were restored")
+	s.requireRecovered("-r repo")
+	s.run(0, "backup")
+	s.run(0, "check")
+
+	s.damage(`\.fsz$`, half)
+	s.run(4, "verify -r repo")
+	require.Contains(t, s.run(0, "backup"), "files were restored")
+}
+
+func TestDamageIsHealedWithinAnHourAfterItsSourceIsBack(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	s.run(0, "backup --full")
+	target := s.dir
+	s.dir = "repo"
+	require.NoError(t, errors.Join(os.Remove(s.stored(`\.fsz$`)[0]), os.Rename(target, target+".away")))
+	s.later(24 * time.Hour)
+	s.run(1, "backup")
+	require.NoError(t, os.Rename(target+".away", target))
+	s.later(25*time.Hour + time.Minute)
+	require.Contains(t, s.run(0, "backup"), "files were restored")
+}
+
+func TestAShipmentThatDamageHasStoppedContinuesAfterTheHealing(t *testing.T) {
+	for _, command := range []string{"backup", "ship"} {
+		s := newOffsite(t, "directory")
+		s.configure("targets: ['WRITE']")
+		s.run(0, "backup")
+		s.damage("/log/00001-0+1$", half)
+		s.upload(2, "second")
+		s.run(0, "backup A -r repo")
+		require.Regexp(t, `^[^\n]*files were restored[^\n]*\n$`, s.run(0, command))
+		s.requireRecovered("-r READ")
+	}
+}
+
+func TestAnEncryptedTargetWithOnlyItsDirectoriesIsFilledAgain(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	for _, name := range s.stored(".") {
+		require.NoError(t, os.Remove(name))
+	}
+	s.run(0, "backup")
+	s.requireRecovered("-r READ")
+}
+
+func TestTheAuditRestoresTheEndOfADat(t *testing.T) {
+	renamed := func(b []byte) []byte { return bytes.Replace(b, []byte(".deltafsz"), []byte(".eeltafsz"), 1) }
+	firstLine := func(b []byte) []byte { return b[:bytes.IndexByte(b, '\n')+1] }
+	for day, harm := range []func([]byte) []byte{renamed, firstLine} {
+		s := newOffsite(t, "directory")
+		s.configure("targets: ['WRITE']")
+		s.run(0, "backup")
+		s.upload(2, "second")
+		s.run(0, "backup")
+		s.run(0, "backup --full")
+		dat := s.stored(`\.dat$`)[0]
+		good, err := os.ReadFile(dat)
+		require.NoError(t, errors.Join(err, os.WriteFile(dat, harm(good), 0o640)))
+		s.later(time.Duration(day+1) * 24 * time.Hour)
+		require.Contains(t, s.run(0, "backup"), "files were restored")
+		now, _ := os.ReadFile(dat)
+		require.Equal(t, string(good), string(now))
+	}
+}
+
+func TestTheMasterLearnsOfAStandbyThatCannotBegin(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	s.run(0, "watch --once B --from READ --node-name b")
+	s.dir = "b"
+	s.damage(`Data\.fs$`, flipLast)
+	s.run(5, "watch --once B --from READ --node-name b")
+	require.Contains(t, s.run(2, "check"), "does not match its state file")
+}

@@ -164,6 +164,9 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 	if doc.Action == "" {
 		return nil, err
 	}
+	if doc.hasFailedToShip && mayBeDamage(err) && b.audit.turn(ctx) {
+		doc.Ship, err = b.shipAll(ctx)
+	}
 	if err == nil && o.waitFor != 0 {
 		err = b.waitForStandbys(ctx, doc.LastTID)
 	}

@@ -80,6 +80,7 @@ func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (do
 			doc = full
 		}
 	}
+	doc.hasFailedToShip = err != nil && doc.Damage == nil && unnamed == nil && doc.Ship != nil
 	return doc, cmp.Or(doc.Damage, unnamed, err)
 }
 
@@ -116,6 +117,8 @@ type backupDocument struct {
 	NamedTID filestorage.TID          `json:"named_tid,omitzero"`
 
 	byLive bool // a live backup has done the work
+	// hasFailedToShip: nothing else has failed.
+	hasFailedToShip bool
 }
 
 func (d backupDocument) print(w io.Writer) {

@@ -112,8 +112,9 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if o.begin {
 		return beginTargets(ctx, o.db.Targets, to, out)
 	}
-	results, err := ship(ctx, out, transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all,
-		Anew: o.anew, Findings: true})
+	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
+		Findings: true}
+	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err
 	}
@@ -122,6 +123,12 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	a.backedUp(nil)
 	a.shipped(results, err)
 	defer a.turn(ctx)
+	if mayBeDamage(err) && a.turn(ctx) {
+		if results, err = ship(ctx, out, shipment); results == nil {
+			return nil, err
+		}
+		a.shipped(results, err)
+	}
 	err = cmp.Or(err, out.quietly(results, func(w io.Writer) { printShip(w, results) }))
 	if o.pruneTargets {
 		dailyPrune{&o.common, out, repo, a}.ofTargets(ctx, results)

@@ -111,6 +111,8 @@ type run struct {
 	firstFile  string
 	unreadable sync.Map              // the copies that are not asked again
 	unasked    atomic.Pointer[error] // see handOver
+	// isDonorAway: one has failed in a way that may pass, such as a directory that is not mounted.
+	isDonorAway atomic.Bool
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d evidence.Depth) *run {

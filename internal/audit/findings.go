@@ -3,6 +3,7 @@ package audit
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -71,6 +72,16 @@ func (r *run) damage() error {
 		kind = fault.Gap
 	}
 	return backend.Damaged(where, fault.New(kind, "%s", text).Remedy("%s", next))
+}
+
+// foundByOthers returns an Occasion.Suspicion for the damage that other commands have recorded in the copy, or "".
+func (r *run) foundByOthers(ctx context.Context) (suspicion string) {
+	for _, f := range finding.Open(ctx, "", r.Place).All() {
+		if f.Kind == finding.DamagedRepository && f.Problem != r.record.Reported {
+			suspicion = fmt.Sprintf("%.8x", sha256.Sum256([]byte(suspicion+f.Problem)))
+		}
+	}
+	return suspicion
 }
 
 // recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves.

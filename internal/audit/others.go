@@ -2,6 +2,7 @@ package audit
 
 import (
 	"errors"
+	"io/fs"
 	"slices"
 	"sync"
 
@@ -69,8 +70,14 @@ func (r *run) failed(src backend.Source, err error) {
 	if errors.Is(err, fault.Unreachable) {
 		r.unreadable.Store(src.String(), true)
 	}
-	if err != nil && !heal.IsLost(err) && r.isOther(src) {
+	if err == nil || heal.IsLost(err) {
+		return
+	}
+	if r.isOther(src) {
 		r.unasked.Store(&err)
+	}
+	if !errors.Is(err, backend.ErrSealed) && !errors.Is(err, fs.ErrPermission) {
+		r.isDonorAway.Store(true)
 	}
 }
 

@@ -42,10 +42,13 @@ type Occasion struct {
 	IsAsked   bool   // a whole round is wanted now
 }
 
-// Turn takes the share of the daily round that is due by the clock. If none is, it reads only the record. The first
-// turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
+// Turn takes the share of the daily round that is due by the clock. If none is, it reads only this host's files. The
+// first turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
 func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	r := s.newRun(ctx, c, evidence.Present)
+	if c.IsOwn && o.Suspicion == "" && !o.IsAsked {
+		o.Suspicion = r.foundByOthers(ctx)
+	}
 	r.isSuspected, r.isRetry = o.Suspicion != "", o.Retries
 	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion
 	if !isEarly && !r.isDue(o) {
@@ -156,7 +159,8 @@ func (r *run) turn(ctx context.Context) (err error) {
 	} else if !r.IsComplete {
 		return nil
 	}
-	if rec.Due = inv.Began.Add(Period); errors.Is(r.obstacle, fault.Unreachable) && r.damage() != nil {
+	if rec.Due = inv.Began.Add(Period); r.damage() != nil &&
+		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
 		rec.Due = r.now.Add(Retry)
 	}
 	if isNew {

@@ -8,7 +8,8 @@ import (
 	"zodbrepl/incremental/repository"
 )
 
-// Dats writes the .dat of a chain from its entries, if it is missing, cannot be read, or contradicts them.
+// Dats writes the .dat of a chain from its entries, if it is missing, cannot be read, or contradicts them; that of an
+// old chain also if it is short.
 func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repository.Increment) error {
 	if !r.isPlainDirectory() {
 		return nil
@@ -31,7 +32,8 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 			return err
 		}
 		n := min(len(lines), len(want)) // a run may be between an entry and its line, in either order
-		if full.Start != 0 || n > 0 && slices.Equal(lines[:n], want[:n]) ||
+		isWhole := n == len(want) || n > 0 && !IsOld(ctx, repo, full)
+		if full.Start != 0 || n > 0 && isWhole && slices.Equal(lines[:n], want[:n]) ||
 			err == nil && n == 0 && full.Family() != codec.RepozoFamily {
 			continue
 		}
@@ -46,4 +48,14 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 		}
 	}
 	return nil
+}
+
+// IsOld reports whether the log has a later chain than that of an increment, so that no run adds to its .dat.
+func IsOld(ctx context.Context, repo *repository.Repository, inc repository.Increment) bool {
+	past, err := repo.Past(ctx)
+	if err != nil || len(past.Increments) == 0 {
+		return false
+	}
+	newest := past.Increments[len(past.Increments)-1].Entry
+	return newest != nil && inc.Entry != nil && newest.Data.Chain != inc.Entry.Data.Chain
 }
