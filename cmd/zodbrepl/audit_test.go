@@ -182,12 +182,12 @@ func TestTheWriterKeyClearsNothingThatTheRecoveryKeyHasFound(t *testing.T) {
 func TestOneChangedDigitInTheNewestEntryIsNoOtherHistory(t *testing.T) {
 	s := newOffsite(t, "directory")
 	s.backup()
-	for dir, code := range map[string]int{s.dir: 5, "repo": 0} {
+	for _, dir := range []string{s.dir, "repo"} {
 		s.dir = dir
 		s.damage("/log/.*1$", func(b []byte) []byte {
 			return bytes.Replace(b, []byte(`"created_at": "2`), []byte(`"created_at": "3`), 1)
 		})
-		require.Contains(t, s.run(code, "backup A -r repo --ship WRITE"), "files=1", dir)
+		require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1", dir)
 		s.backup()
 		s.run(0, "check A -r repo --target WRITE")
 	}
@@ -535,6 +535,8 @@ func TestTheMasterLearnsOfAStandbyThatCannotBegin(t *testing.T) {
 	s.run(0, "watch --once B --from READ --node-name b")
 	s.dir = "b"
 	s.damage(`Data\.fs$`, flipLast)
+	s.run(5, "watch --once B --from READ --node-name clone")
+	s.run(0, "check")
 	s.run(5, "watch --once B --from READ --node-name b")
 	require.Contains(t, s.run(2, "check"), "does not match its state file")
 }

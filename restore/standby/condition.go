@@ -112,6 +112,16 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 	w.reportDamage(ctx)
 }
 
+// reportFailedStart reports a fault of this node's files. On an idle site, nothing else tells the master.
+func (w *watcher) reportFailedStart(ctx context.Context, err error) {
+	st := w.follower.state
+	isClone := st.Identify(w.Data) != nil || st.Node != w.follower.state.Node // the status is that of the original
+	if !isClone && (errors.Is(err, fault.Diverged) || fault.IsDamage(err)) {
+		st.Condition = node.ConditionOf(err)
+		w.report(ctx, st)
+	}
+}
+
 // reportDamage passes the findings of this host on to a prune on another: the master probably has the same damage.
 func (w *watcher) reportDamage(ctx context.Context) {
 	if err := w.damage.Report(ctx, w.follower.src, w.reported); err == nil {

@@ -134,7 +134,14 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 				require.NotEmpty(t, fault.Kept(err))
 			}
 			p.RequireUntouched(before)
-			require.Equal(t, source, restoretest.Tree(t, string(p.Shipped)))
+			now := restoretest.Tree(t, string(p.Shipped))
+			for name, status := range now {
+				if c.kind == fault.Diverged && filepath.Dir(name) == "standby" {
+					require.Contains(t, status, `"condition_name": "`+node.ConditionDiverged)
+					now[name] = source[name]
+				}
+			}
+			require.Equal(t, source, now)
 			if c.kind == fault.Diverged { // the remedy is one
 				_, err := (&restoretest.Failover{Pair: p, Former: p.Data}).Rejoin()
 				require.NoError(t, err)

@@ -148,9 +148,8 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 			w.Readers.End()
 		}
 		ended = w.stop(inner)
-	} else if st := w.follower.state; errors.Is(err, fault.Diverged) || fault.IsDamage(err) {
-		st.Condition = node.ConditionOf(err) // on an idle site, nothing else tells the master
-		w.report(inner, st)
+	} else {
+		w.reportFailedStart(inner, err)
 	}
 	if inner.Err() != nil && errors.Is(err, inner.Err()) {
 		err = nil
