@@ -155,7 +155,7 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	if s.Anew && isOther(v) {
 		return false, s.beginAnew(ctx)
 	}
-	if err := evidence.ChangeBehind(ctx, s.target, v); err != nil {
+	if err := evidence.ChangeBehind(ctx, v, s.target, s.Repository); err != nil {
 		return true, fault.New(nil, "").Because(err).Keeping("nothing was written there")
 	}
 	switch v.Rule {

@@ -113,12 +113,15 @@ func (r *run) elect(ctx context.Context, good, bad *form) (damaged []backend.Sou
 		return nil, err
 	}
 	order := slices.Compare(r.evidenceFor(ctx, good, bad), r.evidenceFor(ctx, bad, good))
+	isGuess := order == 0
+	if isGuess {
+		order = slices.Compare(r.likelihoodOf(ctx, good, bad), r.likelihoodOf(ctx, bad, good))
+	}
 	if order < 0 {
 		good, bad = bad, good
 	}
-	isGuess := order == 0 || bad.isContinued
 	if bad.isContinued {
-		good, bad = bad, good
+		good, bad, isGuess = bad, good, true
 	}
 	if bad.isContinued || bad.fits && !good.fits || ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -159,13 +162,25 @@ func fit(ctx context.Context, a, b *form) error {
 	return nil
 }
 
-// evidenceFor returns what speaks for a form, the strongest first.
+func count(is bool) int { return map[bool]int{true: 1}[is] }
+
+// evidenceFor returns what shows that a form is the good one, the strongest first.
 func (r *run) evidenceFor(ctx context.Context, f, rival *form) []int {
-	count := func(is bool) int { return map[bool]int{true: 1}[is] }
+	return []int{count(f.fits), len(f.holders), count(r.isEarlier(ctx, f, rival)), count(f.hasTheWriter(ctx, rival))}
+}
+
+// likelihoodOf only directs a guess: a digit may change into the usual one, and a standby applies what it finds.
+func (r *run) likelihoodOf(ctx context.Context, f, rival *form) []int {
+	var beside []byte
+	for _, e := range f.neighbours(ctx) {
+		beside = append(beside, e.Bytes...)
+	}
+	isUsual := !slices.ContainsFunc(evidence.Differences(f.Record, rival.Record), func(member string) bool {
+		return !bytes.Contains(beside, []byte(member))
+	})
 	standbys, _, _ := repository.ReadStandbyStatuses(ctx, r.Place)
 	isApplied := slices.ContainsFunc(standbys, func(s repository.StandbyStatus) bool { return s.Entry == f.Ref() })
-	return []int{count(f.fits), len(f.holders), count(r.isEarlier(ctx, f, rival)), count(isUsual(ctx, f, rival)),
-		count(isApplied)}
+	return []int{count(isUsual), count(isApplied)}
 }
 
 // isEarlier reports whether a form was shipped as it is, or was seen where the rival is now.
@@ -183,21 +198,30 @@ func (r *run) isEarlier(ctx context.Context, f, rival *form) bool {
 		slices.ContainsFunc(f.holders, cannotChange) || slices.ContainsFunc(rival.holders, wasSeen)
 }
 
-// isUsual reports whether the entries beside a form have the values in which it differs, such as the name of the host.
-func isUsual(ctx context.Context, f, rival *form) bool {
+// hasTheWriter reports whether an entry beside a form names its writer, and not that of the rival. Ids are random, and
+// within an epoch the host and the path change only with an adoption.
+func (f *form) hasTheWriter(ctx context.Context, rival *form) bool {
+	return slices.ContainsFunc(f.neighbours(ctx), func(e history.Record) bool {
+		hasIDs := func(f *form) bool { return f.Lineage == e.Lineage && f.Node == e.Node }
+		hasNames := func(f *form) bool { return f.Host == e.Host && f.Path == e.Path }
+		follows := e.Next() == f.Name && !f.Adopted
+		return hasIDs(f) && (!hasIDs(rival) || follows && hasNames(f) && !hasNames(rival))
+	})
+}
+
+// neighbours returns the entries before and after a form, as far as they can be read.
+func (f *form) neighbours(ctx context.Context) (all []history.Record) {
 	if len(f.holders) == 0 {
-		return false
+		return nil
 	}
-	var beside []byte
-	listing, _ := repository.ReadLog(f.holders[0]).Listing(ctx)
+	log := repository.ReadLog(f.holders[0])
+	listing, _ := log.Listing(ctx)
 	if i := slices.Index(listing.Entries, f.Name); i >= 0 {
 		for _, name := range listing.Entries[max(i-1, 0):min(i+2, len(listing.Entries))] {
-			if e, err := repository.ReadLog(f.holders[0]).Read(ctx, name); err == nil && name != f.Name {
-				beside = append(beside, e.Bytes...)
+			if e, err := log.Read(ctx, name); err == nil && name != f.Name {
+				all = append(all, e)
 			}
 		}
 	}
-	return !slices.ContainsFunc(evidence.Differences(f.Record, rival.Record), func(member string) bool {
-		return !bytes.Contains(beside, []byte(member))
-	})
+	return all
 }

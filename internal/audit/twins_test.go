@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/verify"
@@ -69,7 +70,6 @@ func (s *site) settle() {
 func TestTwinsAreSettledWithoutRecords(t *testing.T) {
 	for name, harm := range map[string]func(s *site) (isOwn bool){
 		"two copies outvote it":        func(s *site) bool { s.addTarget(); s.alter(s.own, 6); return true },
-		"a standby outvotes it":        func(s *site) bool { s.follow(); s.alter(s.own, 6); return true },
 		"the data outvotes it":         func(s *site) bool { s.rehash(s.own); return true },
 		"the data outvotes two copies": func(s *site) bool { s.rehash(s.target); s.addTarget(); return false },
 	} {
@@ -156,6 +156,38 @@ func TestOnlyARepairEndsATie(t *testing.T) {
 	require.Equal(t, s.files(s.own, needed), s.files(s.target, needed))
 }
 
+func TestWhatIsOnlyLikelyReplacesNoEntry(t *testing.T) {
+	for name, harm := range map[string]func(s *site){
+		"it has the version of the entry before": func(s *site) { s.flip(s.target, "log/00001-0000000008", "version") },
+		"a standby has applied it":               func(s *site) { s.alter(s.target, 8); s.follow() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			for _, version := range []string{"1.0", "1.1"} {
+				s.Grow(1)
+				s.Backup(s.BackingUpBlobs, func(o *incremental.BackupOptions) { o.Version = version })
+			}
+			s.ship()
+			good := s.files(s.own, needed)
+			harm(s)
+			s.forget()
+			s.CompareEntries(t.Context(), s.target)
+			require.ErrorContains(t, s.Read(t.Context(), s.own, audit.Budget{}).Damage, "either may be damaged")
+			require.NotEmpty(t, s.findings(s.own))
+			require.Equal(t, good, s.files(s.own, needed))
+			_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+			require.ErrorContains(t, err, "either may be damaged")
+
+			_, err = repair.Repository(t.Context(),
+				repair.RepositoryOptions{Place: s.Repo, Local: s.Repo, From: s.Shipped})
+			require.NoError(t, err)
+			s.Step(1, s.BackingUpBlobs)
+			s.ship()
+			s.settle()
+		})
+	}
+}
+
 func TestAFurtherCopyOverturnsAGuess(t *testing.T) {
 	s, good := newTie(t)
 	s.addTarget()
@@ -215,7 +247,7 @@ func TestAKilledVoteReplacesNoGoodEntry(t *testing.T) {
 		s := newSite(t)
 		s.ship()
 		good := s.files(s.target, needed)
-		s.flip(s.own, newestEntry, "inode")
+		s.flip(s.own, newestEntry, "md5")
 		s.forget()
 		isKilled = s.kills("verify", nth)
 		for _, c := range slices.Backward(s.Copies) { // a backup may come before the next verification

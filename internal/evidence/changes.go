@@ -159,18 +159,23 @@ func (c Changes) Unsettled(ctx context.Context, src backend.Source, listing hist
 	return all
 }
 
-// ChangeBehind returns the noted damage of a copy for which a verdict takes it for another history; otherwise nil.
-func ChangeBehind(ctx context.Context, src backend.Source, v history.Verdict) error {
+// ChangeBehind returns the noted damage of a repository or its target for which a verdict takes them for two
+// histories; otherwise nil.
+func ChangeBehind(ctx context.Context, v history.Verdict, copies ...backend.Source) error {
 	if !errors.Is(v.Error(), fault.Diverged) {
 		return nil
 	}
-	noted, _ := readChanges(ctx, src) // the verdict stands
-	for _, c := range noted {
-		if c.Name != v.Entry.Name {
-			continue
-		}
-		if e, err := repository.ReadLog(src).Read(ctx, c.Name); err == nil && e.SHA256 == c.Found {
-			return c.problem(src)
+	for _, src := range copies {
+		noted, _ := readChanges(ctx, src) // the verdict stands
+		for _, c := range noted {
+			if c.Name != v.Entry.Name {
+				continue
+			}
+			if e, err := repository.ReadLog(src).Read(ctx, c.Name); err == nil && e.SHA256 == c.Found {
+				p := c.problem(src)
+				p.File = fault.Path(src, p.File)
+				return p
+			}
 		}
 	}
 	return nil

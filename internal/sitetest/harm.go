@@ -30,9 +30,10 @@ const (
 func (h harm) isDigit() bool { return h[0] == '~' }
 
 // unconfirmed are the values of which two copies without records may not show which is right.
-const unconfirmed = "(created_at|reason|inode)"
+const unconfirmed = "(created_at|version|reason|inode|device)"
 
-var isTie = regexp.MustCompile(unconfirmed + "$")
+// isTie matches the name of an entry with such a harm. A pruned entry may have changed the host or path of the first.
+var isTie = regexp.MustCompile(`(` + unconfirmed + `|-0+~(host|path))$`)
 
 var member = regexp.MustCompile(`(?m)^( +)"(\w+)": (?:.*(\d)|.*([a-z]))?`)
 

@@ -64,7 +64,7 @@ var (
 	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
 	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)
 	markerLine  = regexp.MustCompile(`store this line as that file: (.*)`)
-	undecided   = regexp.MustCompile(`(log/[\d-]+): it has "` + unconfirmed + `".* either may be damaged`)
+	undecided   = regexp.MustCompile(`directory\b[^/\n]*/?(log/[\d-]+): it has "` + unconfirmed + `".* either may be`)
 	objectName  = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
 )
 

@@ -71,7 +71,7 @@ func (s *site) judge(n need, suffered harm, e examination) {
 		(s.files[n.where+"hints/backup.done"].info == nil || suffered == removed && s.harmOf(n) != removed) {
 		return
 	}
-	if s.Small && s.hasForgotten && isTie.MatchString(string(suffered)) {
+	if s.Small && s.hasForgotten && isTie.MatchString(n.name+string(suffered)) {
 		return
 	}
 	if slices.ContainsFunc(s.harmed(n.where), func(o need) bool {
