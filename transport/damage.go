@@ -2,10 +2,12 @@ package transport
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/unrepaired"
@@ -47,6 +49,7 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 		return // the shipment reports it
 	}
 	found, unread := unrepaired.Site{Repository: s.Repository, Newest: head.Entry}.Find(ctx)
+	found = s.dropEcho(ctx, head, found)
 	summary := unrepaired.Summary(found)
 	isKnown := s.sent != (history.Ref{}) || summary == "" && (s.isNew || s.before.Number == 0)
 	switch {
@@ -70,6 +73,21 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 	}
 	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
 		"prune on another host may remove the last good copy", "target", s.where)
+}
+
+// dropEcho removes the report about a source from the repository into which this host backs up. It has come with a
+// refill from a target, and no later shipment would clear it.
+func (s *shipment) dropEcho(ctx context.Context, head history.Record, found []finding.Finding) []finding.Finding {
+	isEcho := func(f finding.Finding) bool { return f.Kind == unrepaired.DamagedElsewhere }
+	if !slices.ContainsFunc(found, isEcho) {
+		return found
+	}
+	own := hints.Own(ctx, s.Repository)
+	if own.Log.Head != head.Ref() || history.Printable(own.Host) != head.Host ||
+		unrepaired.ForwardElsewhere(ctx, s.Repository, head.Epoch, "") != nil {
+		return found
+	}
+	return slices.DeleteFunc(found, isEcho)
 }
 
 // collectDamage records in the repository what the target knows of damage, for a prune that does not connect to it.
