@@ -67,6 +67,11 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		return "", err
 	}
 	if dir := LocalDir(newest.where); dir != "" && o.Promoted > 0 {
+		if newest.isOwn(newest.newest.Entry) { // fetch brings back only the newest chain
+			if _, _, err := o.planLog(ctx, newest); err != nil {
+				return "", err
+			}
+		}
 		o.fetch(ctx, dir)
 		if has, err := o.hasLog(ctx); has || err != nil {
 			return newest.where, err
@@ -160,6 +165,11 @@ type past struct {
 }
 
 func (p *past) head() history.Name { return p.sight.Line().At.Name }
+
+// isOwn reports whether this node has written an entry.
+func (p *past) isOwn(e *history.Entry) bool {
+	return e.Node == p.node.ID || e.Host == p.node.Host && e.Path == p.node.Path
+}
 
 // isAfter reports whether p is longer than another, which may be nil.
 func (p *past) isAfter(other *past) bool { return other == nil || other.head().Compare(p.head()) < 0 }

@@ -12,11 +12,13 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 )
 
 // copyLog makes the log of the repository from that of a target, in one step. A crash leaves, at the points:
 //
+//	"emptied"   the record of the loss, and no log
 //	"pruned"    names in pruned/ of a log that is not there; continued.tmp, which the next run removes
 //	"renamed"   the log; perhaps continued.tmp, empty
 func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
@@ -26,7 +28,7 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 		return err
 	}
 	defer lock.Close()
-	entries, absent, err := o.readLog(ctx, from)
+	entries, absent, err := o.planLog(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -77,9 +79,29 @@ func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
 	return err
 }
 
+// planLog is readLog, and records if the repository has lost backups of this node. That must come before the log, in
+// which they count as pruned. A host that replaces a lost one has never had them.
+func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.Entry, []history.Range, error) {
+	own := evidence.OfOwn(o.Repository)
+	entries, absent, err := o.readLog(ctx, from)
+	if err != nil || from.isNewHost && (o.TakeOver || own.IsReplacement(ctx)) {
+		return entries, absent, err
+	}
+	was, err := repository.ReadLog(o.Repository).Listing(ctx)
+	isLost := func(e *history.Entry) bool {
+		return from.isOwn(e) && history.Listing{Pruned: absent}.Removed(e.Name) && !was.Removed(e.Name)
+	}
+	if err == nil && slices.ContainsFunc(entries, isLost) {
+		err = own.NoteEmptied(ctx)
+		crashpoint.At(ctx, "emptied")
+	}
+	return entries, absent, err
+}
+
 // readLog returns what the repository gets of a target's log: the entries that the next backup needs, and all of them
 // if only the log was lost, so that every moment can still be recovered. absent names the increments whose data the
-// repository does not have. It never names one that is there: prune would remove it.
+// repository does not have. It never names one that is there: prune would remove it. Nor does it name one that a delta
+// of this node needs: that is damage, which the audit heals.
 func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*history.Entry, absent []history.Range,
 	err error) {
 	files, err := o.Repository.List(ctx, "")
@@ -116,6 +138,9 @@ func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*hi
 		}
 		entries = append(entries, r.Record.Entry)
 		d := r.Record.Data
+		if d != nil && has[d.File] && broken == d.Chain && from.isOwn(r.Record.Entry) {
+			absent, broken = rangesBefore(absent, d.Chain), history.Name{}
+		}
 		if d == nil || !d.Empty() && has[d.File] || d.Empty() && broken != d.Chain {
 			continue
 		}
@@ -127,6 +152,15 @@ func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*hi
 		}
 	}
 	return entries, absent, ctx.Err()
+}
+
+// rangesBefore cuts sorted ranges off before an increment.
+func rangesBefore(ranges []history.Range, end history.Name) []history.Range {
+	ranges = slices.DeleteFunc(ranges, func(r history.Range) bool { return r.First.Compare(end) >= 0 })
+	if n := len(ranges); n > 0 && ranges[n-1].Has(end) {
+		ranges[n-1].Last.Number = end.Number - 1
+	}
+	return ranges
 }
 
 // makeLike makes an empty directory with the mode and the owner of another.

@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/evidence"
 )
 
@@ -39,12 +38,14 @@ func (s *shipment) noteEmptied(ctx context.Context) {
 	}
 	s.hadBackups = false
 	of, isAnew := s.evidence(), s.Anew || s.isBegunAnew
-	now, err := clock.Now()
+	var err error
 	if isAnew {
-		err = cmp.Or(err, of.ForgetChains(ctx))
+		err = of.ForgetChains(ctx)
 	}
-	if err = cmp.Or(err, of.Forget(ctx)); err == nil && s.AfterBackup {
-		_, err = of.AddHealing(ctx, evidence.Healing{At: now.UTC(), WasEmpty: true}, now)
+	if s.AfterBackup {
+		err = cmp.Or(err, of.NoteEmptied(ctx))
+	} else {
+		err = cmp.Or(err, of.Forget(ctx))
 	}
 	if err != nil {
 		s.Log.Warn("cannot record that a target is begun anew", "target", s.where, "err", err)

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 )
@@ -83,6 +84,9 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 	if r.Source.String() != all[0].String() {
 		r.Log.Warn("the repository does not have the newest recovery point: using a target", "repository", all[0],
 			"target", r.Source)
+		if repo := site.Parse(all[0].String()).Local(); repo != "" && !o.dryRun {
+			_ = evidence.OfOwn(backend.Dir(repo)).NoteReplacement(ctx) // else check takes it for emptied
+		}
 	}
 	res, err := o.recoverWith(ctx, r, out)
 	if chosen := r.Source; catalog.MayHelp(err) && len(all) > 1 {

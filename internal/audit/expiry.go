@@ -37,6 +37,10 @@ var (
 // It reads those that c needs too, and returns why they must not go yet, or nil.
 func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
 	r := s.newRun(ctx, c, evidence.Present)
+	if r.hasForgottenChains(ctx) {
+		return fault.New(nil, "%s was empty, and only the targets have its earlier backups", r.Place).
+			Remedy("on the master, follow the step of %s", fault.Run("check"))
+	}
 	defer r.reportHealing(ctx)
 	last, err := r.readExpiring(ctx, e)
 	isNeeded := false

@@ -171,6 +171,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 
 // begin examines all but the blobs.
 func (r *run) begin(ctx context.Context) (*inventory, error) {
+	r.of.Renew(ctx)
 	s, err := r.settle(ctx)
 	if err != nil {
 		return nil, err

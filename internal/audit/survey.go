@@ -108,6 +108,9 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	if err := s.findVanished(ctx, r.now); err != nil {
 		return nil, err
 	}
+	if len(s.vanished) > 0 && !r.IsOwn && r.of.WasEmptied(ctx) {
+		s.vanished, s.postponed = nil, s.vanished
+	}
 	s.memos.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {

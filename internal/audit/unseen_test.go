@@ -61,6 +61,8 @@ func TestKilledChild(t *testing.T) {
 			Now: func() time.Time { return now }})
 	case "ship":
 		_, err = transport.Ship(ctx, shipment(repo, target))
+	case "continue":
+		_, err = transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: args[4], Targets: args[3:4]})
 	case "verify":
 		own, other := audit.Copy{Place: repo, IsOwn: true}, audit.Copy{Place: target}
 		s := audit.Site{Repository: repo, Copies: []audit.Copy{own, other}, MayWrite: true, Log: slog.Default()}
@@ -154,6 +156,33 @@ func TestTheOldChainsOfAnEmptiedTargetOutliveAKilledAudit(t *testing.T) {
 		require.Equal(t, good, s.files(s.own, needed), nth)
 		s.turn(s.target)
 		require.Len(t, s.files(s.own, `^findings/audit-.*damage$`), 1, "for the prunes of other hosts")
+	}
+}
+
+func TestAnEmptiedRepositoryIsKnownWhereverItsBackupWasKilled(t *testing.T) {
+	s := newUnseenSite(t)
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		require.NoError(t, errors.Join(os.RemoveAll(string(s.Repo)), os.Mkdir(string(s.Repo), 0o750)))
+		isKilled = s.kills("continue", nth)
+		_, err := transport.Continue(t.Context(), transport.ContinueOptions{Repository: s.Repo, Data: s.G.Path(),
+			Targets: []string{string(s.Shipped)}})
+		require.NoError(t, err)
+		expiry := audit.Expiry{From: s.Shipped, Goes: func(string) bool { return true }}
+		require.ErrorContains(t, s.Outlive(t.Context(), s.own, expiry), "was empty", nth)
+	}
+}
+
+func TestAShortDatIsWrittenWhereverItsHealingWasKilled(t *testing.T) {
+	s := newSite(t)
+	good, dat := s.files(s.target, `\.dat$`), s.first(s.target, `\.dat$`)
+	line, _, _ := strings.Cut(good[filepath.Base(dat)], "\n")
+	for nth, isKilled := 1, true; isKilled; nth++ {
+		require.NoError(t, os.WriteFile(dat, []byte(line+"\n"), 0o640))
+		s.wait(24 * time.Hour)
+		isKilled = s.kills("audit", nth)
+		require.Contains(t, []string{line + "\n", good[filepath.Base(dat)]}, string(restoretest.Read(t, dat)), nth)
+		require.NoError(t, s.turn(s.target).Damage, nth)
+		require.Equal(t, good, s.files(s.target, `\.dat$`), nth)
 	}
 }
 

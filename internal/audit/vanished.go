@@ -47,10 +47,6 @@ func (s *survey) findVanished(ctx context.Context, now time.Time) error {
 			reaches = append(reaches, is)
 		}
 	}
-	wasEmpty := func(h evidence.Healing) bool { return h.WasEmpty }
-	if len(s.vanished) > 0 && slices.ContainsFunc(s.memos.Healings(ctx, time.Time{}), wasEmpty) {
-		s.vanished, s.postponed = nil, s.vanished
-	}
 	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
 	return unread
 }
@@ -63,10 +59,15 @@ func (s *survey) inherited(ctx context.Context, known []evidence.Reach, now time
 	})
 }
 
-// reportPostponed makes the prunes of all hosts wait for an emptied target, until a whole round has restored it.
+// hasForgottenChains reports whether the copy is an emptied repository. Its records have gone with it, so any chain of
+// a target may be one that it had.
+func (r *run) hasForgottenChains(ctx context.Context) bool { return r.IsOwn && r.of.WasEmptied(ctx) }
+
+// reportPostponed makes the prunes of all hosts wait for an emptied copy, until a whole round has restored it, or has
+// found the loss accepted.
 func (r *run) reportPostponed(ctx context.Context) error {
 	awaits := r.record.Round.AwaitsChains
-	if r.IsOwn || !awaits && !r.IsComplete {
+	if !awaits && !r.IsComplete {
 		return nil
 	}
 	return unrepaired.ReportEmptied(ctx, r.Repository, r.Place, r.of.ID(), awaits)

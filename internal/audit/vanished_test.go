@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -44,6 +45,24 @@ func TestAChainThatVanishesWithItsEntriesIsPutBack(t *testing.T) {
 			require.Equal(t, good, s.files(c, needed+`|\.dat$`), numbers)
 		}
 	}
+}
+
+func TestACleanupByAgeLeavesTheRecordOfAChain(t *testing.T) {
+	s := newSite(t)
+	good, old := s.files(s.own, needed), time.Now().AddDate(0, -2, 0)
+	s.nextDay(s.own)
+	for name := range s.files(s.own, `^hints/audit-`) {
+		require.NoError(t, os.Chtimes(s.Repo.Path(name), old, old))
+	}
+	s.nextDay(s.own)
+	for name := range s.files(s.own, `^hints/`) {
+		if fi, _ := os.Stat(s.Repo.Path(name)); !fi.ModTime().After(old) {
+			s.harm(s.Repo.Path(name), "removed")
+		}
+	}
+	s.vanish(s.own, 0, 1, 2, 3)
+	require.NoError(t, s.nextDay(s.own).Damage)
+	require.Equal(t, good, s.files(s.own, needed))
 }
 
 func TestTheReturnOfAChainMayDieAfterAnyFile(t *testing.T) {

@@ -13,11 +13,15 @@ import (
 	"net/url"
 	"path"
 	"path/filepath"
+	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/nodename"
 )
 
@@ -148,9 +152,15 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 	return o.write(ctx, string(d), r)
 }
 
-// Forget removes the evidence of a copy that is empty again. It still misses its chains.
-func (o Of) Forget(ctx context.Context) error {
-	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
+// Renew gives the records about the copy today's date. Some are as old as their chain, and a job that removes old
+// files would take both at once. A failure only leaves that risk.
+func (o Of) Renew(ctx context.Context) {
+	files, _ := dirlimit.ListIfAny(ctx, o.Repository, Dir)
+	for _, f := range files {
+		if name := Dir + "/" + f.Name(); strings.HasPrefix(name, o.File("")) {
+			_ = unix.UtimesNanoAt(unix.AT_FDCWD, o.Repository.Path(name), nil, unix.AT_SYMLINK_NOFOLLOW)
+		}
+	}
 }
 
 const healedExt = "healed"

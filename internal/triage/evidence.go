@@ -19,6 +19,14 @@ func Emptied(record string) Kind {
 		"warning: rm %s\nthen restore its older backups: %s", fault.Quote(record), fault.Run("verify")))
 }
 
+// EmptiedRepository is Emptied for the master's repository. No record says which chains it had, and a target may
+// have more than it has room for, so a person decides.
+func EmptiedRepository(record string) Kind {
+	return kind(Warning, fault.Stepf("find the cause, such as a missing mount or a cleanup job; to leave the earlier "+
+		"backups to the targets: rm %s\n"+
+		"to copy them back instead, see \"The repository is lost\" in the manual", fault.Quote(record)))
+}
+
 // Unlocked is the kind of a file whose object lock, as read from the bucket, is missing or about to end.
 var Unlocked = kind(Warning, fault.Text("give the master's shipments the same lock=, and check that they run\n"+
 	"if they have it, remove hints/locks-* from the master's repository: the next shipment then locks all files"))

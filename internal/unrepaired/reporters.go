@@ -56,10 +56,13 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
 }
 
-// ReportEmptied stores in a repository whether a target still lacks the chains that it had before it was emptied. The
-// target itself has no record of them. id names the writer and the target in a file name.
+// ReportEmptied stores in a repository whether a target, or the repository itself, still lacks the chains that it had
+// before it was emptied. Its log does not show them. id names the writer and that copy in a file name.
 func ReportEmptied(ctx context.Context, repo backend.Dir, target backend.Source, id string, lacks bool) error {
 	r := report{Subject: subjectOf(target)}
+	if target.String() == repo.String() {
+		r.Subject = "the repository " + repo.String()
+	}
 	if lacks {
 		r.Kind, r.Epoch = DamagedTarget, hints.Own(ctx, repo).Log.Head.Epoch
 	}

@@ -15,6 +15,7 @@ type examinations struct {
 	present, intact evidence.Record
 	healings        []evidence.Healing
 	healingsPath    string
+	isOwn           bool // the copy is the repository
 }
 
 // readEvidence adds this host's records to the repositories. They are in the first of them.
@@ -30,7 +31,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		}
 		of := evidence.Of{Repository: backend.Dir(places[0].Local), Copy: c.Where}
 		e := &examinations{present: of.Read(ctx, evidence.Present), intact: of.Read(ctx, evidence.Intact),
-			healings: of.Healings(ctx, now), healingsPath: of.HealingsPath()}
+			healings: of.Healings(ctx, now), healingsPath: of.HealingsPath(), isOwn: i == 0}
 		c.examined = e
 		c.Complete = e.present.Since.UTC()
 		switch since := e.intact.Since.UTC(); {
@@ -40,7 +41,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		default:
 			c.Verified = since
 		}
-		if n := len(e.healings); n > 0 && e.healings[n-1].Lost == "" {
+		if n := len(e.healings); n > 0 && e.healings[n-1].Lost == "" && !(e.isOwn && e.healings[n-1].WasEmpty) {
 			c.Healed = e.healings[n-1].At.UTC()
 		}
 	}

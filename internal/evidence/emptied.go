@@ -1,0 +1,37 @@
+package evidence
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"zodbrepl/internal/clock"
+)
+
+// Forget removes the evidence of a copy that is empty again. It still misses its chains.
+func (o Of) Forget(ctx context.Context) error {
+	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
+}
+
+// NoteEmptied is Forget, and makes check warn until a person has looked.
+func (o Of) NoteEmptied(ctx context.Context) error {
+	now, err := clock.Now()
+	if err = cmp.Or(err, o.Forget(ctx)); err == nil && !o.WasEmptied(ctx) {
+		_, err = o.AddHealing(ctx, Healing{At: now.UTC(), WasEmpty: true}, now)
+	}
+	return err
+}
+
+// WasEmptied reports whether the warning of NoteEmptied stands.
+func (o Of) WasEmptied(ctx context.Context) bool {
+	return slices.ContainsFunc(o.Healings(ctx, time.Time{}), func(h Healing) bool { return h.WasEmpty })
+}
+
+const replacementExt = "replacement"
+
+// NoteReplacement records that the repository is empty because this host has begun with nothing, not even a Data.fs.
+func (o Of) NoteReplacement(ctx context.Context) error { return o.write(ctx, replacementExt, true) }
+
+// IsReplacement reports whether NoteReplacement was called.
+func (o Of) IsReplacement(ctx context.Context) bool { return read[bool](ctx, o, replacementExt) }
