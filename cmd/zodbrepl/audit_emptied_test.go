@@ -68,7 +68,7 @@ func TestAnEmptiedRepositoryIsAWarningAndNothingExpires(t *testing.T) {
 
 			s.acceptEmptied("check")
 			s.run(0, "check")
-			s.later(24 * time.Hour)
+			s.later(61 * time.Minute)
 			require.Empty(t, s.run(0, "backup")+s.run(0, "verify")+s.run(0, "backup"))
 			s.run(0, "prune -r WRITE --keep-last 1")
 			require.Len(t, s.stored(`\.fsz$`), 1)

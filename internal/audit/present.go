@@ -24,7 +24,8 @@ const (
 	// job does all of it.
 	Period = 20 * time.Hour
 	Spread = 3 * time.Hour
-	// Retry is the pause after a failure, and after damage whose copy was out of reach.
+	// Retry is the pause after a failure, after damage whose copy was out of reach, and while the prunes wait for an
+	// emptied repository.
 	Retry = time.Hour
 
 	blobDirs    = 256
@@ -159,7 +160,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	} else if !r.IsComplete {
 		return nil
 	}
-	if rec.Due = inv.Began.Add(Period); r.damage() != nil &&
+	if rec.Due = inv.Began.Add(Period); r.hasForgottenChains(ctx) || r.damage() != nil &&
 		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
 		rec.Due = r.now.Add(Retry)
 	}
