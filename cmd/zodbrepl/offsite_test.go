@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -234,6 +235,9 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 		s.upload(3, "third")
 		s.run(0, "backup A -r repo --ship WRITE")
 		s.requireRecovered("-r READ")
+		s.acceptEmptied("check A -r repo --target WRITE")
+		s.later(61 * time.Minute)
+		s.backup()
 		s.run(0, "backup --full A -r repo --ship WRITE")
 		s.run(0, "prune -r WRITE --keep-last 1")
 		require.Len(t, s.stored(`fsz$`), 1)

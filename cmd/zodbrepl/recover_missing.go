@@ -84,7 +84,7 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 	if r.Source.String() != all[0].String() {
 		r.Log.Warn("the repository does not have the newest recovery point: using a target", "repository", all[0],
 			"target", r.Source)
-		if repo := site.Parse(all[0].String()).Local(); repo != "" && !o.dryRun {
+		if repo := o.db.Repository.Local(); repo != "" && !o.dryRun {
 			_ = evidence.OfOwn(backend.Dir(repo)).NoteReplacement(ctx) // else check takes it for emptied
 		}
 	}

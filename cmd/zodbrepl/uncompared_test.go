@@ -92,6 +92,9 @@ func TestANewRepositoryComparesWithTheLogOfATarget(t *testing.T) {
 					require.Equal(t, good, s.read(data))
 				}
 				require.NotContains(t, s.run(0, backup), "cannot be compared")
+				if node == "A" {
+					s.acceptEmptied("check -r b/repo --target WRITE A")
+				}
 				s.run(0, "check -r b/repo --target WRITE "+node)
 			})
 		}
@@ -120,12 +123,13 @@ func TestANewRepositoryComparesAPackedFileWithTheRecordsOfATarget(t *testing.T) 
 					require.Contains(t, s.run(0, backup+key), "cannot be compared")
 					backup = "backup -r b/repo A --deep --ship "
 					require.Contains(t, s.run(0, backup+key), "recovery.key")
-					s.run(1, check)
+					require.Contains(t, s.run(1, check), "recovery.key")
 				}
 				if s.run(code, backup+"READ"); code != 0 {
 					s.run(2, check)
 					s.run(0, "repair -r b/repo -f a/Data.fs")
 				}
+				s.acceptEmptied(check)
 				s.run(0, check)
 				s.run(0, "recover -r READ -o out/Data.fs --blobs out/blobs")
 				require.Equal(t, good, s.read("out/Data.fs"))
