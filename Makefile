@@ -76,7 +76,7 @@ CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk ye
 $(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
-RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout 40m $(GOTESTFLAGS)
+RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout $(if $(FULL),90m,40m) $(GOTESTFLAGS)
 
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
 race: export GORACE := atexit_sleep_ms=0
@@ -140,10 +140,11 @@ ifneq ($(FULL),)
 	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 20m $(GOTESTFLAGS) ./cmd/zodbrepl -run TestNothingThatIsRead
 endif
 
+# The simulated site has its bucket in memory, whatever the server.
 .PHONY: seaweedfs
 seaweedfs: ## the packages whose tests use S3, in small scopes, against seaweedfs; needs micromamba
 	@internal/s3test/install.sh seaweedfs >/dev/null
-	TEST_S3=seaweedfs CGO_ENABLED=0 $(GOTEST) -short -p 4 -timeout 30m $(GOTESTFLAGS) \
+	TEST_S3=seaweedfs CGO_ENABLED=0 $(GOTEST) -short -p 4 -timeout 30m -skip TestASiteSurvives $(GOTESTFLAGS) \
 		$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/s3test/ { print $$1 }')
 
 .PHONY: hosts

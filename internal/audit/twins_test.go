@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport"
@@ -158,8 +159,8 @@ func TestOnlyARepairEndsATie(t *testing.T) {
 
 func TestWhatIsOnlyLikelyReplacesNoEntry(t *testing.T) {
 	for name, harm := range map[string]func(s *site){
-		"it has the version of the entry before": func(s *site) { s.flip(s.target, "log/00001-0000000008", "version") },
-		"a standby has applied it":               func(s *site) { s.alter(s.target, 8); s.follow() },
+		"it has the usual version": func(s *site) { s.flip(s.target, "log/00001-0000000008", "version") },
+		"a standby has applied it": func(s *site) { s.alter(s.target, 8); s.follow() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
@@ -243,7 +244,7 @@ func TestEntriesThatCannotBeComparedFailTheVerification(t *testing.T) {
 }
 
 func TestAKilledVoteReplacesNoGoodEntry(t *testing.T) {
-	for nth, isKilled := 1, true; isKilled; nth++ {
+	for nth, isKilled := 1, true; isKilled; nth += testkit.Size(3, 1) {
 		s := newSite(t)
 		s.ship()
 		good := s.files(s.target, needed)

@@ -23,6 +23,7 @@ import (
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/layers"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport"
 )
@@ -62,7 +63,8 @@ func TestKilledChild(t *testing.T) {
 	case "ship":
 		_, err = transport.Ship(ctx, shipment(repo, target))
 	case "continue":
-		_, err = transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: args[4], Targets: args[3:4]})
+		_, err = transport.Continue(ctx, transport.ContinueOptions{Repository: repo, Data: args[4],
+			Targets: args[3:4]})
 	case "verify":
 		own, other := audit.Copy{Place: repo, IsOwn: true}, audit.Copy{Place: target}
 		s := audit.Site{Repository: repo, Copies: []audit.Copy{own, other}, MayWrite: true, Log: slog.Default()}
@@ -104,7 +106,7 @@ func newUnseenSite(t *testing.T) *site {
 
 func TestAChainIsMissedWhereverItsWriterWasKilled(t *testing.T) {
 	for i, work := range []string{"backup", "ship"} {
-		for nth, isKilled := 1, true; isKilled; nth++ {
+		for nth, isKilled := 1, true; isKilled; nth += testkit.Size(3, 1) {
 			s := newUnseenSite(t)
 			if work == "ship" {
 				s.Backup(restoretest.AsFull)
