@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
+	"zodbrepl/internal/legacy"
 )
 
 // CompareEntries looks for entries that a target and another copy have with a changed digit: see heal.AreTwins. This
@@ -166,7 +167,9 @@ func count(is bool) int { return map[bool]int{true: 1}[is] }
 
 // evidenceFor returns what shows that a form is the good one, the strongest first.
 func (r *run) evidenceFor(ctx context.Context, f, rival *form) []int {
-	return []int{count(f.fits), len(f.holders), count(r.isEarlier(ctx, f, rival)), count(f.hasTheWriter(ctx, rival))}
+	hasItsFormat := f.IsMigrated() == (f.Version == legacy.Release)
+	return []int{count(f.fits), len(f.holders), count(r.isEarlier(ctx, f, rival)), count(f.hasTheWriter(ctx, rival)),
+		count(hasItsFormat)}
 }
 
 // likelihoodOf only directs a guess: a digit may change into the usual one, and a standby applies what it finds.
