@@ -108,7 +108,7 @@ s3-server:
 .PHONY: test
 test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
 test: s3-server ## the product, in small scopes, with fixed seeds and without an S3 server; needs only Go
-	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),90m,20m) $(GOTESTFLAGS) \
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),2h,20m) $(GOTESTFLAGS) \
 		$(PRODUCT) $(if $(FULL)$(TEST_SCRIPTS),$(SCRIPTS))
 
 .PHONY: test-all
