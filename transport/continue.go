@@ -67,7 +67,7 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		return "", err
 	}
 	if dir := LocalDir(newest.where); dir != "" && o.Promoted > 0 {
-		if newest.isOwn(newest.newest.Entry) { // fetch brings back only the newest chain
+		if newest.isOwn(newest.newest.Entry) { // fetch copies only the newest chain
 			if _, _, err := o.planLog(ctx, newest); err != nil {
 				return "", err
 			}

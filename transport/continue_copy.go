@@ -7,6 +7,9 @@ import (
 	"os"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -84,7 +87,7 @@ func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
 func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.Entry, []history.Range, error) {
 	own := evidence.OfOwn(o.Repository)
 	entries, absent, err := o.readLog(ctx, from)
-	if err != nil || from.isNewHost && (o.TakeOver || own.IsReplacement(ctx)) {
+	if err != nil || from.isNewHost && (o.TakeOver && o.isRecovered(from) || own.IsReplacement(ctx)) {
 		return entries, absent, err
 	}
 	was, err := repository.ReadLog(o.Repository).Listing(ctx)
@@ -96,6 +99,23 @@ func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.En
 		crashpoint.At(ctx, "emptied")
 	}
 	return entries, absent, err
+}
+
+// isRecovered reports whether Data.fs has the backed-up bytes in another file, or has replaced them on purpose.
+// TakeOver alone shows no new host: it may have stayed in a cron line.
+func (o ContinueOptions) isRecovered(from *past) bool {
+	f, closer, err := filestorage.Open(o.Data)
+	if err != nil {
+		return false
+	}
+	defer closer.Close()
+	var now unix.Stat_t
+	last := from.newest.Data
+	if unix.Stat(o.Data, &now) != nil || last.Source != nil && last.Source.Inode == now.Ino {
+		return false
+	}
+	holds, err := repository.Boundary{Boundary: last.Boundary}.Holds(f)
+	return err == nil && holds || o.Replaced
 }
 
 // readLog returns what the repository gets of a target's log: the entries that the next backup needs, and all of them

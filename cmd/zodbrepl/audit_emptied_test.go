@@ -136,7 +136,7 @@ func TestAHostThatReplacesALostOneHasNoEmptiedRepository(t *testing.T) {
 		t.Run(backup, func(t *testing.T) {
 			s := newSiteWithTwoChains(t, "directory")
 			s.loseRepository()
-			require.NoError(t, os.Remove(s.data))
+			require.NoError(t, os.Rename(s.data, "lost")) // so that its inode is not used again
 			s.run(0, recovery)
 			s.run(0, backup)
 			s.run(0, "check")
@@ -144,5 +144,15 @@ func TestAHostThatReplacesALostOneHasNoEmptiedRepository(t *testing.T) {
 			s.run(0, backup)
 			s.acceptEmptied("check")
 		})
+	}
+}
+
+func TestATakeOverInACronLineHidesNoEmptiedRepository(t *testing.T) {
+	for _, isPacked := range []bool{false, true} {
+		s := newSiteWithTwoChains(t, "directory")
+		s.loseRepository()
+		require.NoError(t, grow(s.data, false, 0, 0, "", isPacked))
+		s.run(0, "backup --take-over")
+		s.acceptEmptied("check")
 	}
 }
