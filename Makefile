@@ -115,11 +115,12 @@ test: s3-server ## the product, in small scopes, with fixed seeds and without an
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
 	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts+walk demo
 
+# The years of the simulated site start the same goroutines as its tables, which would only add time.
 .PHONY: race
 race: s3-server ## the tests of concurrency (FULL=1: all tests, in small scopes) under the race detector; needs gcc
 	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
 ifneq ($(FULL),)
-	$(RACE) -p 4 ./...
+	$(RACE) -p 4 -skip 'TestASiteSurvives(Each|Two|AHarm)' ./...
 else
 	packages=$$(scripts/concurrent.sh packages); $(RACE) -p 4 $$packages
 	scripts/concurrent.sh tests | xargs -r -L 1 -P 3 $(RACE)

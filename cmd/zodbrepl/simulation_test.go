@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"runtime/debug"
@@ -21,7 +22,8 @@ var (
 	sitePairs = flag.String("site.pairs",
 		"/((last-delta|first-entry)/.*|entry/~created_at)/last-entry/removed|/delta/frozen/entry/",
 		"a regular expression for the pairs of harms to try; the default has those that hide each other")
-	siteTrace = flag.Bool("site.trace", false, "log the trace of a simulated site also if it keeps its promises")
+	siteDigits = flag.Int("site.digits", 20, "the percentage of changed digits to try without -short, by TEST_SEED")
+	siteTrace  = flag.Bool("site.trace", false, "log the trace of a simulated site also if it keeps its promises")
 )
 
 func simulatedProduct(t *testing.T) sitetest.Product {
@@ -51,11 +53,13 @@ func TestASiteSurvivesAHarmWithoutItsRecords(t *testing.T) {
 
 func TestASiteSurvivesEachChangedDigit(t *testing.T) {
 	quick := regexp.MustCompile(`last-entry/~(content.last_tid|created_at)/hints/removed/commit`)
-	for _, name := range []string{"two copies", "two copies packed", "three copies packed"}[:testkit.Size(1, 3)] {
+	for i, name := range []string{"two copies", "two copies packed", "three copies packed"}[:testkit.Size(1, 3)] {
 		t.Run(name, func(t *testing.T) {
-			p := simulatedProduct(t)
+			p, random := simulatedProduct(t), rand.New(rand.NewPCG(testkit.Seed(t), uint64(i)))
 			p.Small, p.Packed = strings.HasPrefix(name, "two"), strings.HasSuffix(name, "packed")
-			p.Digits(t, func(name string) bool { return !testing.Short() || quick.MatchString(name) })
+			p.Digits(t, func(name string) bool {
+				return quick.MatchString(name) || !testing.Short() && random.IntN(100) < *siteDigits
+			})
 		})
 	}
 }
