@@ -108,6 +108,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"Data.fs is lost before a promotion is shipped":   1500575,
 		"the lineage of the first entry changes":          1500940,
 		"all copies lose the full after an expired chain": 1800946,
+		"a file returns to the bucket with an old lock":   2400173,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -33,16 +33,20 @@ func (s *site) settle(injuries ...injury) {
 			}
 		}
 	}
+	fromTape := map[string]bool{}
 	for _, i := range injuries {
 		isNeeded := slices.ContainsFunc(s.needs(i.where), func(n need) bool { return n.name == i.name })
 		if isNeeded && i.name != "Data.fs" && len(s.sources(i.need, s.copies()...)) == 0 {
 			s.note("no copy has %s: it comes back from a tape", i.path())
 			s.put(i.path(), i.was)
 			s.scan()
+			fromTape[i.path()] = true
 		}
 	}
 	s.followSteps()
-	if slices.ContainsFunc(s.needs(s.stores()...), s.isDispensable) { // the next audit may restore it, and says so
+	// The next audit may restore a dispensable file, and must renew the old lock that a file has on the tape.
+	awaitsAudit := func(n need) bool { return s.isDispensable(n) || fromTape[n.path()] && s.harmOf(n) == unlocked }
+	if slices.ContainsFunc(s.needs(s.stores()...), awaitsAudit) {
 		s.pass(day)
 		s.followSteps()
 	}
