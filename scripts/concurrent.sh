@@ -19,6 +19,7 @@ incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk
 incremental/repository named readers
 restore/monitor board growth health live preflight
 transport/encrypted blobs marker put
+transport/ssh alive command
 transport/s3 client past read upload
 restore blobs recover'
 
