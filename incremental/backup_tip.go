@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
 )
@@ -30,8 +31,9 @@ type tip struct {
 }
 
 // settle asks the judge until this host may publish the next entry of the log. On the way it delivers the promotion of
-// this node to a log that does not have it. Each step is one entry. A crash leaves, at the point:
+// this node to a log that does not have it. Each step is one entry. A crash leaves, at the points:
 //
+//	emptied         the record of the loss, and no log
 //	entry created   the log with that entry; the next run continues with the next step
 func (r *run) settle(ctx context.Context, at *tip, src source) error {
 	at.begin = nil
@@ -67,6 +69,9 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 			return legacy.Migrate(ctx, r.Repository, r.Log)
 		}
 		e, err := r.step(ctx, at, src, s, v)
+		if err == nil && len(s.Epochs) == 0 {
+			err = r.noteEmptied(ctx)
+		}
 		if err != nil {
 			return err
 		}
@@ -83,6 +88,18 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 		}
 		crashpoint.At(ctx, "entry created")
 	}
+}
+
+// noteEmptied makes check warn if a log is about to begin where this host has had one.
+func (r *run) noteEmptied(ctx context.Context) error {
+	own := evidence.OfOwn(r.Repository)
+	if !(evidence.Used{Data: r.Data}).Had(own) {
+		return nil
+	}
+	r.Log.Info("the repository had backups, and has no log now: a new one begins", "repository", r.Repository)
+	err := own.NoteEmptied(ctx)
+	crashpoint.At(ctx, "emptied")
+	return err
 }
 
 // recollect adds to the node what the hint tells: the last entry that this host has published. If that entry got lost,

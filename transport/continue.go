@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/origin"
@@ -67,7 +68,8 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		return "", err
 	}
 	if dir := LocalDir(newest.where); dir != "" && o.Promoted > 0 {
-		if newest.isOwn(newest.newest.Entry) { // fetch copies only the newest chain
+		hadBackups := evidence.Used{Data: o.Data}.Had(evidence.OfOwn(o.Repository))
+		if hadBackups || newest.isOwn(newest.newest.Entry) { // fetch copies only the newest chain
 			if _, _, err := o.planLog(ctx, newest); err != nil {
 				return "", err
 			}

@@ -7,9 +7,6 @@ import (
 	"os"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -85,37 +82,21 @@ func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
 // planLog is readLog, and records if the repository has lost backups of this node. That must come before the log, in
 // which they count as pruned. A host that replaces a lost one has never had them.
 func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.Entry, []history.Range, error) {
-	own := evidence.OfOwn(o.Repository)
+	own, used := evidence.OfOwn(o.Repository), evidence.Used{Data: o.Data}
 	entries, absent, err := o.readLog(ctx, from)
-	if err != nil || from.isNewHost && (o.TakeOver && o.isRecovered(from) || own.IsReplacement(ctx)) {
+	if err != nil || from.isNewHost && used.IsNewHost(o.TakeOver) {
 		return entries, absent, err
 	}
 	was, err := repository.ReadLog(o.Repository).Listing(ctx)
-	isLost := func(e *history.Entry) bool {
-		return from.isOwn(e) && history.Listing{Pruned: absent}.Removed(e.Name) && !was.Removed(e.Name)
-	}
-	if err == nil && slices.ContainsFunc(entries, isLost) {
+	isAbsent := history.Listing{Pruned: absent}.Removed
+	isLost := func(e *history.Entry) bool { return from.isOwn(e) && isAbsent(e.Name) && !was.Removed(e.Name) }
+	isThere := func(e *history.Entry) bool { return e.Data != nil && !isAbsent(e.Name) }
+	hasLostAll := !slices.ContainsFunc(entries, isThere) && used.Had(own) // also if another master has written since
+	if err == nil && (hasLostAll || slices.ContainsFunc(entries, isLost)) {
 		err = own.NoteEmptied(ctx)
 		crashpoint.At(ctx, "emptied")
 	}
 	return entries, absent, err
-}
-
-// isRecovered reports whether Data.fs has the backed-up bytes in another file, or has replaced them on purpose.
-// TakeOver alone shows no new host: it may have stayed in a cron line.
-func (o ContinueOptions) isRecovered(from *past) bool {
-	f, closer, err := filestorage.Open(o.Data)
-	if err != nil {
-		return false
-	}
-	defer closer.Close()
-	var now unix.Stat_t
-	last := from.newest.Data
-	if unix.Stat(o.Data, &now) != nil || last.Source != nil && last.Source.Inode == now.Ino {
-		return false
-	}
-	holds, err := repository.Boundary{Boundary: last.Boundary}.Holds(f)
-	return err == nil && holds || o.Replaced
 }
 
 // readLog returns what the repository gets of a target's log: the entries that the next backup needs, and all of them

@@ -3,9 +3,15 @@ package transport
 import (
 	"cmp"
 	"context"
+	"path/filepath"
+	"time"
 
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/timeout"
 )
 
 func (s *shipment) evidence() evidence.Of {
@@ -30,23 +36,47 @@ func (s *shipment) noteLostEnd(ctx context.Context) {
 	_ = s.evidence().NoteChain(ctx, repository.ReadLog(s.Repository), s.sent)
 }
 
-// noteEmptied reports a target that had backups, and is about to be filled like a new one. If no person has asked for
-// this shipment, check warns until one has looked.
+// withUsed calls f with the record beside Data.fs, if that is on this host. Its disk must not hold up a shipment.
+func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.Of) bool) (bool, error) {
+	writer, of := s.from.Epochs[len(s.from.Epochs)-1], s.evidence()
+	if writer.Host != s.host || writer.Path == history.Unrecorded {
+		return false, nil
+	}
+	limit := timeout.Limit{Where: backend.Dir(filepath.Dir(writer.Path)), After: 10 * time.Second}
+	return timeout.Get(ctx, limit, func() (bool, error) { return f(evidence.Used{Data: writer.Path}, of), nil }, nil)
+}
+
+// noteUsed records that the target has backups. After a failure the next shipment does.
+func (s *shipment) noteUsed(ctx context.Context) {
+	_, _ = s.withUsed(ctx, func(used evidence.Used, of evidence.Of) bool { used.NoteTarget(of); return true })
+}
+
+// noteEmptied reports a target that had backups, and is about to be filled like a new one. check warns until a person
+// has looked, unless one has asked for this shipment and the target gets its chains back. A crash leaves:
+//
+//	"target emptied"   the record of the loss, and no log there
 func (s *shipment) noteEmptied(ctx context.Context) {
-	if !s.hadBackups {
+	if s.isEmptyNoted {
 		return
 	}
-	s.hadBackups = false
+	s.isEmptyNoted = true
+	isForgotten := !s.hadBackups // it is new, or the records of its chains are lost too
+	if isForgotten {
+		if had, err := s.withUsed(ctx, evidence.Used.Had); !had && err == nil {
+			return
+		}
+	}
 	of, isAnew := s.evidence(), s.Anew || s.isBegunAnew
 	var err error
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}
-	if s.AfterBackup {
+	if s.AfterBackup || isForgotten && !isAnew && !s.All {
 		err = cmp.Or(err, of.NoteEmptied(ctx))
 	} else {
 		err = cmp.Or(err, of.Forget(ctx))
 	}
+	crashpoint.At(ctx, "target emptied")
 	if err != nil {
 		s.Log.Warn("cannot record that a target is begun anew", "target", s.where, "err", err)
 	}

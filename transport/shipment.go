@@ -61,9 +61,10 @@ type shipment struct {
 	namesSent bool  // by this run
 	namesErr  error // see sendNames
 
-	isForwarded bool // see forwardDamage
-	hadBackups  bool // see noteEmptied
-	isBegunAnew bool // by this run, which has used up Anew
+	isForwarded  bool // see forwardDamage
+	hadBackups   bool // by the hint
+	isEmptyNoted bool // see noteEmptied
+	isBegunAnew  bool // by this run, which has used up Anew
 }
 
 // ship locks the target against other runs of this host, and remembers what it learned.
@@ -239,6 +240,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.fetchNames(ctx)
 	s.forwardDamage(ctx)
 	s.noteSource(ctx)
+	s.noteUsed(ctx)
 	s.reported().IsNewReason(origin.Refused, "")
 	if err := s.extendLocks(ctx); err != nil {
 		return err

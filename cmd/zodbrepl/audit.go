@@ -35,7 +35,7 @@ type auditor struct {
 	repo    backend.Dir
 	targets []site.Address
 	blobs   string
-	data    string // whose backup has read the blobs; "": they are not audited
+	data    string // that is backed up; "": the command only ships, and audits no live blobs
 	isLive  bool
 	to      transport.Options // with the logger
 	retries bool              // see audit.Occasion
@@ -69,6 +69,9 @@ func endingOf(err error) ending {
 // backedUp notes how a backup has ended. While backups fail, the copies matter most, so they are audited without a
 // shipment, unless this host is not the one to work there now.
 func (a *auditor) backedUp(err error) {
+	if err == nil && a.data != "" {
+		evidence.Used{Data: a.data}.NoteRepository(a.repo)
+	}
 	o := endingOf(err)
 	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
 	o.isOpen = !slices.ContainsFunc(others, func(kind error) bool { return errors.Is(err, kind) })

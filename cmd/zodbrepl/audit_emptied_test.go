@@ -1,17 +1,26 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/evidence"
+	"zodbrepl/transport"
 )
+
+const usedExt = ".zodbrepl-copies"
 
 // newSiteWithTwoChains has a target that retains less than the repository.
 func newSiteWithTwoChains(t *testing.T, kind string) *offsite {
@@ -31,10 +40,19 @@ func (s *offsite) removeOwn(pattern string) {
 	}
 }
 
+func (s *offsite) loseTarget() {
+	require.NoError(s.t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
+}
+
 func (s *offsite) acceptEmptied(check string) {
 	s.t.Helper()
+	s.acceptLoss(check, "repo had lost its backups")
+}
+
+func (s *offsite) acceptLoss(check, warning string) {
+	s.t.Helper()
 	said := s.run(1, check)
-	require.Contains(s.t, said, "repo had lost its backups")
+	require.Contains(s.t, said, warning)
 	require.NoError(s.t, os.Remove(regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(said)[1]))
 }
 
@@ -47,6 +65,10 @@ func TestAnEmptiedRepositoryIsAWarningAndNothingExpires(t *testing.T) {
 		"an encrypted target": {"encrypted directory", (*offsite).loseRepository},
 		"every file":          {"directory", func(s *offsite) { s.removeOwn(".") }},
 		"all but the records": {"directory", func(s *offsite) { s.removeOwn(`repo/(log/|2)`) }},
+		"with the record beside Data.fs": {"directory", func(s *offsite) {
+			s.loseRepository()
+			require.NoError(s.t, os.RemoveAll(s.data+usedExt))
+		}},
 		"the log and the last delta": {"directory", func(s *offsite) {
 			s.removeOwn(`repo/log/|` + filepath.Base(s.stored(`deltafsz$`)[1]))
 		}},
@@ -136,23 +158,129 @@ func TestAHostThatReplacesALostOneHasNoEmptiedRepository(t *testing.T) {
 		t.Run(backup, func(t *testing.T) {
 			s := newSiteWithTwoChains(t, "directory")
 			s.loseRepository()
-			require.NoError(t, os.Rename(s.data, "lost")) // so that its inode is not used again
+			require.NoError(t, errors.Join(os.Remove(s.data), os.RemoveAll(s.data+usedExt)))
 			s.run(0, recovery)
 			s.run(0, backup)
 			s.run(0, "check")
-			s.removeOwn(`repo/(log/|2)`)
+			s.loseRepository()
 			s.run(0, backup)
 			s.acceptEmptied("check")
 		})
 	}
 }
 
-func TestATakeOverInACronLineHidesNoEmptiedRepository(t *testing.T) {
-	for _, isPacked := range []bool{false, true} {
-		s := newSiteWithTwoChains(t, "directory")
-		s.loseRepository()
-		require.NoError(t, grow(s.data, false, 0, 0, "", isPacked))
-		s.run(0, "backup --take-over")
-		s.acceptEmptied("check")
+func TestAHostThatHasKeptItsDirectoryIsNoReplacement(t *testing.T) {
+	for _, lines := range [][]string{
+		{"recover --if-missing", "backup"},
+		{"recover -r READ -o a/Data.fs", "backup --take-over"},
+		{"recover -r READ -o a/Data.fs", "backup --take-over --replaced"},
+	} {
+		t.Run(lines[1], func(t *testing.T) {
+			s := newSiteWithTwoChains(t, "directory")
+			s.loseRepository()
+			require.NoError(t, os.Rename(s.data, "lost"))
+			s.run(0, lines[0])
+			s.run(0, lines[1])
+			s.acceptEmptied("check")
+		})
 	}
+}
+
+func TestAnEmptiedRepositoryWithoutTargetsIsAWarning(t *testing.T) {
+	for _, backup := range []string{"backup", "backup --full", "repozo --backup -z -f a/Data.fs -r repo"} {
+		t.Run(backup, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			s.configure("")
+			s.run(0, backup)
+			s.loseRepository()
+			s.run(0, backup)
+			require.Empty(t, s.run(0, "backup --full")+s.run(0, "verify"))
+			s.run(0, "prune --keep-last 1")
+			require.Len(t, (&offsite{blobSite: s.blobSite, dir: "repo"}).stored(`\.fsz$`), 1, "nothing waits")
+			s.acceptEmptied("check")
+			s.run(0, "backup")
+			s.run(0, "check")
+		})
+	}
+}
+
+func TestASiteBeginsAnewOnPurposeWithoutItsRecord(t *testing.T) {
+	s := newSiteWithTwoChains(t, "directory")
+	s.loseRepository()
+	s.loseTarget()
+	require.NoError(t, os.Remove(s.data+usedExt))
+	require.Empty(t, s.run(0, "backup"))
+	s.run(0, "check")
+}
+
+func TestATargetThatIsEmptiedWithItsRecordsIsAWarning(t *testing.T) {
+	for _, kind := range []string{"directory", "encrypted directory"} {
+		for _, job := range []string{"backup", "ship"} {
+			t.Run(kind+" "+job, func(t *testing.T) {
+				s := newSiteWithTwoChains(t, kind)
+				s.loseTarget()
+				if job == "ship" {
+					s.removeOwn("repo/hints/")
+				} else {
+					s.loseRepository()
+				}
+				require.Contains(t, s.run(0, job), "the target had backups")
+				s.run(0, "backup")
+				if job == "backup" {
+					s.acceptEmptied("check")
+				}
+				s.acceptLoss("check", "was empty at")
+				s.run(0, "check")
+			})
+		}
+	}
+}
+
+func TestAFormerMasterMissesItsRepositoryAfterAPromotion(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	s.run(0, "watch --once B --from READ")
+	s.run(0, "promote -f b/Data.fs")
+	require.NoError(t, os.Mkdir("second", 0o750))
+	s.run(0, "backup --full B -r second --ship WRITE")
+	s.run(0, "rejoin A --from READ")
+	s.run(0, "watch --once A --from READ")
+	s.loseRepository()
+	s.run(0, "promote -f a/Data.fs")
+	s.run(0, "backup A -r repo --ship WRITE")
+	s.acceptEmptied("check A -r repo --target WRITE")
+}
+
+// The next run finds a log, and so no reason to warn, only if the warning is there already.
+func TestACrashHidesNoEmptiedCopy(t *testing.T) {
+	s := newSiteWithTwoChains(t, "directory")
+	s.loseRepository()
+	diesAt(t, "emptied", func(ctx context.Context) {
+		_, _ = transport.Continue(ctx, transport.ContinueOptions{Data: s.data, Repository: "repo",
+			Targets: []string{s.dir}})
+	})
+	isNotedFirst := func(dir string) {
+		require.NoDirExists(t, dir+"/log")
+		require.True(t, evidence.Of{Repository: "repo", Copy: backend.Dir(dir).String()}.WasEmptied(t.Context()))
+	}
+	isNotedFirst("repo")
+
+	s.loseRepository()
+	s.loseTarget()
+	o := incremental.BackupOptions{Data: s.data, Repository: "repo"}
+	diesAt(t, "emptied", func(ctx context.Context) { _, _ = incremental.Backup(ctx, o) })
+	isNotedFirst("repo")
+	_, err := incremental.Backup(t.Context(), o)
+	require.NoError(t, err)
+	_, _ = transport.Ship(crashpoint.With(t.Context(), func(point string) {
+		if point == "target emptied" {
+			runtime.Goexit()
+		}
+	}), transport.ShipOptions{Repository: "repo", Targets: []string{s.dir}})
+	isNotedFirst(s.dir)
+
+	s.run(0, "backup")
+	s.acceptEmptied("check")
+	s.acceptLoss("check", "was empty at")
+	s.run(0, "check")
 }

@@ -81,12 +81,10 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		skipped.Skipped, skipped.Repository = restore.SkippedNew, all[0].String()
 		return skipped, err
 	}
-	if r.Source.String() != all[0].String() {
+	isFromTarget := r.Source.String() != all[0].String()
+	if isFromTarget {
 		r.Log.Warn("the repository does not have the newest recovery point: using a target", "repository", all[0],
 			"target", r.Source)
-		if repo := o.db.Repository.Local(); repo != "" && !o.dryRun {
-			_ = evidence.OfOwn(backend.Dir(repo)).NoteReplacement(ctx) // else check takes it for emptied
-		}
 	}
 	res, err := o.recoverWith(ctx, r, out)
 	if chosen := r.Source; catalog.MayHelp(err) && len(all) > 1 {
@@ -97,6 +95,9 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		for _, damage := range union.Damage() {
 			recordDamage(ctx, &o.common, r.Log, damage)
 		}
+	}
+	if err == nil && isFromTarget && !o.dryRun {
+		evidence.Used{Data: o.output}.NoteNewHost() // else check takes the repository for emptied
 	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)

@@ -149,7 +149,9 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	}
 	a := &auditor{repo: r.dir, data: r.file, blobs: r.blobs, to: transport.Options{Log: r.log}}
 	heals := func(err error) bool { // a full in the place of a lost entry would diverge from the targets
-		a.backedUp(err)
+		if err != nil {
+			a.backedUp(err)
+		}
 		return mayBeDamage(err) && len(site.ShippedFrom(ctx, r.dir)) > 0 && a.turn(ctx)
 	}
 	damaged := error(nil)

@@ -160,7 +160,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	} else if !r.IsComplete {
 		return nil
 	}
-	if rec.Due = inv.Began.Add(Period); r.hasForgottenChains(ctx) || r.damage() != nil &&
+	if rec.Due = inv.Began.Add(Period); r.awaitsRefill(ctx) || r.damage() != nil &&
 		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
 		rec.Due = r.now.Add(Retry)
 	}

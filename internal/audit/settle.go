@@ -75,7 +75,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.problem = nil; len(s.problems) > 0 {
 				r.problem = s.problems[0]
 			}
-			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.hasForgottenChains(ctx) {
+			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.awaitsRefill(ctx) {
 				r.record.Round.AwaitsChains = true
 			}
 			r.unnoted = r.noteChanges(ctx, s)

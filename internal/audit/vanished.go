@@ -63,6 +63,11 @@ func (s *survey) inherited(ctx context.Context, known []evidence.Reach, now time
 // a target may be one that it had.
 func (r *run) hasForgottenChains(ctx context.Context) bool { return r.IsOwn && r.of.WasEmptied(ctx) }
 
+// awaitsRefill is hasForgottenChains for a site with targets. Without any, no prune can add to the loss.
+func (r *run) awaitsRefill(ctx context.Context) bool {
+	return r.hasForgottenChains(ctx) && !r.isAlone()
+}
+
 // reportPostponed makes the prunes of all hosts wait for an emptied copy, until a whole round has restored it, or has
 // found the loss accepted.
 func (r *run) reportPostponed(ctx context.Context) error {

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -80,6 +81,23 @@ func WritePublic(path string, content []byte) error {
 	return write(path, func(f *os.File) error {
 		_, err := f.Write(content)
 		return cmp.Or(err, f.Chmod(0o644))
+	})
+}
+
+// WriteQuietly is WriteFile for content that is no secret. If the file cannot get the owner and the group, every user
+// may read it, and [OnForeign] reports nothing.
+func WriteQuietly(path, like string, content []byte) error {
+	fi, err := os.Stat(like)
+	if err != nil {
+		return err
+	}
+	return write(path, func(f *os.File) error {
+		_ = f.Chmod(fi.Mode().Perm() | 0o600) // some file systems have no modes
+		if owner := fi.Sys().(*syscall.Stat_t); f.Chown(int(owner.Uid), int(owner.Gid)) != nil {
+			_ = f.Chmod(0o644)
+		}
+		_, err := f.Write(content)
+		return err
 	})
 }
 

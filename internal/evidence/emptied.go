@@ -27,11 +27,3 @@ func (o Of) NoteEmptied(ctx context.Context) error {
 func (o Of) WasEmptied(ctx context.Context) bool {
 	return slices.ContainsFunc(o.Healings(ctx, time.Time{}), func(h Healing) bool { return h.WasEmpty })
 }
-
-const replacementExt = "replacement"
-
-// NoteReplacement records that the repository is empty because this host has begun with nothing, not even a Data.fs.
-func (o Of) NoteReplacement(ctx context.Context) error { return o.write(ctx, replacementExt, true) }
-
-// IsReplacement reports whether NoteReplacement was called.
-func (o Of) IsReplacement(ctx context.Context) bool { return read[bool](ctx, o, replacementExt) }

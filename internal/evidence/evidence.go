@@ -2,7 +2,7 @@
 // is bad, and its absence proves nothing.
 //
 // The records are in hints/ of the master's repository, and those of a standby beside its Data.fs. One that is lost or
-// damaged means "never examined".
+// damaged means "never examined". Only Used outlives the repository.
 package evidence
 
 import (

@@ -16,15 +16,17 @@ func RepeatedDamage(record string) Kind {
 // Emptied is the kind of a target that a backup has found empty. record is as for RepeatedDamage.
 func Emptied(record string) Kind {
 	return kind(Warning, fault.Stepf("mount its file system, or find out what has emptied it; then clear this "+
-		"warning: rm %s\nthen restore its older backups: %s", fault.Quote(record), fault.Run("verify")))
+		"warning: rm %s\nthen restore the older backups that it is known to have had: %s",
+		fault.Quote(record), fault.Run("verify")))
 }
 
 // EmptiedRepository is Emptied for the master's repository. No record says which chains it had, and a target may
 // have more than it has room for, so a person decides.
 func EmptiedRepository(record string) Kind {
-	return kind(Warning, fault.Stepf("find the cause, such as a missing mount or a cleanup job; to leave the earlier "+
-		"backups to the targets: rm %s\n"+
-		"to copy them back instead, see \"The repository is lost\" in the manual", fault.Quote(record)))
+	return kind(Warning, fault.Stepf("find the cause, such as a missing mount or a cleanup job; to go on without "+
+		"the earlier backups in the repository: rm %s\n"+
+		"if a target has them, you can copy them back: see \"The repository is lost\" in the manual",
+		fault.Quote(record)))
 }
 
 // Unlocked is the kind of a file whose object lock, as read from the bucket, is missing or about to end.

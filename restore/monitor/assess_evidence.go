@@ -21,8 +21,8 @@ func (a *assessment) assessEvidence(c Copy) {
 		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where, "%s has lost backups of the chain %s that no prune "+
 			"has removed, and no other copy has them", c.Where, e.healings[i].Lost)
 	} else if i >= 0 && e.isOwn {
-		a.Add(triage.EmptiedRepository(e.healingsPath), c.Where, "%s had lost its backups at %s: only the targets "+
-			"have the earlier ones", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
+		a.Add(triage.EmptiedRepository(e.healingsPath), c.Where, "%s had lost its backups or their log at %s: "+
+			"earlier recovery points may be gone", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
 	} else if i >= 0 {
 		a.Add(triage.Emptied(e.healingsPath), c.Where, "%s was empty at %s, and was filled again: it is not "+
 			"mounted, or has lost its older backups", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
