@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/timeout"
 )
 
@@ -84,4 +85,14 @@ func (s *shipment) noteEmptied(ctx context.Context) {
 		s.Log.Warn("the target had backups, and is empty now: it gets the newest chain", "target", s.where,
 			"next", "if a file system belongs there, mount it")
 	}
+}
+
+// orEmptiedRepository adds the likely cause to the refusal of another history.
+func (s *shipment) orEmptiedRepository(ctx context.Context, refusal error) error {
+	if !evidence.OfOwn(s.Repository).WasEmptied(ctx) {
+		return refusal
+	}
+	return fault.New(nil, "").Because(refusal).Remedy("the repository was emptied; if a backup without targets has "+
+		"run since, move its files aside, and continue the history of the target: %s\n%s",
+		fault.Run("backup", "--ship", "TARGET"), fault.NextStep(refusal))
 }

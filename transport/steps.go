@@ -173,6 +173,9 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 			"if that of this repository is right, ship to a new prefix or directory: this target holds only one",
 			fault.Run("log", "-r", s.where))
 	}
+	if err != nil && isOther(v) && v.Rule != history.Unreadable {
+		err = s.orEmptiedRepository(ctx, err)
+	}
 	if err == nil && v.Rule == history.HandedOver {
 		s.Log.Info(v.Text(), "target", s.where)
 	}

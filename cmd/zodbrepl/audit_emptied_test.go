@@ -90,7 +90,6 @@ func TestAnEmptiedRepositoryIsAWarningAndNothingExpires(t *testing.T) {
 
 			s.acceptEmptied("check")
 			s.run(0, "check")
-			s.later(61 * time.Minute)
 			require.Empty(t, s.run(0, "backup")+s.run(0, "verify")+s.run(0, "backup"))
 			s.run(0, "prune -r WRITE --keep-last 1")
 			require.Len(t, s.stored(`\.fsz$`), 1)
@@ -283,4 +282,60 @@ func TestACrashHidesNoEmptiedCopy(t *testing.T) {
 	s.acceptEmptied("check")
 	s.acceptLoss("check", "was empty at")
 	s.run(0, "check")
+}
+
+func TestTheStepsForAnEmptiedCopyNeedNoConfiguration(t *testing.T) {
+	const backup, check = "backup A -r repo", "check A -r repo --target WRITE"
+	s := newSiteWithTwoChains(t, "directory")
+	t.Setenv("ZODBREPL_CONFIG", "")
+	t.Run("target", func(t *testing.T) {
+		s.t = t
+		s.loseTarget()
+		s.run(0, backup+" --ship WRITE")
+		step := stepIn(t, s.run(1, check), "")
+		s.acceptLoss(check, "was empty at")
+		said(t, 0, step)
+		require.Len(t, s.stored(`\.fsz$`), 2)
+	})
+	t.Run("repository", func(t *testing.T) {
+		s.t = t
+		s.loseRepository()
+		said(t, 0, stepIn(t, s.run(2, check), "backup"))
+		s.acceptEmptied(check)
+		s.run(0, check)
+	})
+	t.Run("separate jobs", func(t *testing.T) {
+		s.t = t
+		s.loseRepository()
+		s.run(0, backup)
+		step := stepIn(t, s.run(5, "ship -r repo --to WRITE"), "backup")
+		s.loseRepository()
+		said(t, 0, step)
+		s.acceptEmptied(check)
+		s.run(0, check)
+	})
+}
+
+func TestARenamedHostMissesItsBackupsAndACloneDoesNot(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("")
+	s.run(0, "backup")
+	s.loseRepository()
+	s.run(0, "backup --node-name renamed")
+	s.acceptEmptied("check --node-name renamed")
+
+	require.NoError(t, errors.Join(os.Rename("a", "original"), os.CopyFS("a", os.DirFS("original"))))
+	s.loseRepository()
+	s.run(0, "backup --node-name clone")
+	s.run(0, "check --node-name clone")
+}
+
+func TestANewHostMissesTheTargetThatItWasRecoveredFrom(t *testing.T) {
+	s := newSiteWithTwoChains(t, "directory")
+	s.loseRepository()
+	require.NoError(t, errors.Join(os.Remove(s.data), os.Remove(s.data+usedExt)))
+	s.run(0, "recover --if-missing")
+	s.loseTarget()
+	s.run(0, "backup")
+	s.acceptLoss("check", "was empty at")
 }

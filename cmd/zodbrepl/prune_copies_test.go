@@ -46,7 +46,7 @@ func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
 				require.NoError(t, os.Rename(reports[0], "aside"))
 				record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
 				require.NotNil(t, record)
-				require.Regexp(t, regexp.QuoteMeta(record[0])+`\n.*zodbrepl verify`, s.run(0, "status"))
+				require.Regexp(t, regexp.QuoteMeta(record[0])+`\n.*zodbrepl ship`, s.run(0, "status"))
 				require.NoError(t, errors.Join(os.Rename("aside", reports[0]), os.Remove(record[1])))
 				require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
 				s.run(0, "verify")

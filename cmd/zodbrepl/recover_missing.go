@@ -81,7 +81,8 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		skipped.Skipped, skipped.Repository = restore.SkippedNew, all[0].String()
 		return skipped, err
 	}
-	isFromTarget := r.Source.String() != all[0].String()
+	from := r.Source.String()
+	isFromTarget := from != all[0].String()
 	if isFromTarget {
 		r.Log.Warn("the repository does not have the newest recovery point: using a target", "repository", all[0],
 			"target", r.Source)
@@ -97,7 +98,7 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		}
 	}
 	if err == nil && isFromTarget && !o.dryRun {
-		evidence.Used{Data: o.output}.NoteNewHost() // else check takes the repository for emptied
+		evidence.Used{Data: o.output}.NoteNewHost(from) // else check takes the repository for emptied
 	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)

@@ -24,8 +24,7 @@ const (
 	// job does all of it.
 	Period = 20 * time.Hour
 	Spread = 3 * time.Hour
-	// Retry is the pause after a failure, after damage whose copy was out of reach, and while the prunes wait for an
-	// emptied repository.
+	// Retry is the pause after a failure, and after damage whose copy was out of reach.
 	Retry = time.Hour
 
 	blobDirs    = 256
@@ -51,7 +50,8 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 		o.Suspicion = r.foundByOthers(ctx)
 	}
 	r.isSuspected, r.isRetry = o.Suspicion != "", o.Retries
-	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion
+	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion ||
+		r.record.IsPostponed && !r.of.WasEmptied(ctx)
 	if !isEarly && !r.isDue(o) {
 		return Result{}
 	}
@@ -62,7 +62,7 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	res := r.do(ctx, func(ctx context.Context) error {
 		switch rec := &r.record; {
 		case isEarly:
-			rec.Due, rec.Round = r.now.Add(-Spread), evidence.Round{}
+			rec.Due, rec.Round, rec.IsPostponed = r.now.Add(-Spread), evidence.Round{}, false
 		case rec.Due.IsZero() || rec.Due.After(r.now):
 			rec.Due = r.now
 		}
@@ -160,7 +160,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	} else if !r.IsComplete {
 		return nil
 	}
-	if rec.Due = inv.Began.Add(Period); r.awaitsRefill(ctx) || r.damage() != nil &&
+	if rec.Due = inv.Began.Add(Period); r.damage() != nil &&
 		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
 		rec.Due = r.now.Add(Retry)
 	}

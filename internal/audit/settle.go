@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
 	"zodbrepl/internal/layers"
@@ -76,7 +77,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 				r.problem = s.problems[0]
 			}
 			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.awaitsRefill(ctx) {
-				r.record.Round.AwaitsChains = true
+				r.record.Round.AwaitsChains, r.record.IsPostponed = true, r.depth == evidence.Present
 			}
 			r.unnoted = r.noteChanges(ctx, s)
 			return s, nil

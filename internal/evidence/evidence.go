@@ -57,6 +57,8 @@ type Record struct {
 	Suspicion string `json:"suspicion,omitempty"`
 	// Reported is the problem of the last finding that a round has recorded.
 	Reported string `json:"reported,omitempty"`
+	// IsPostponed: the copy was emptied, and a round is due as soon as a person has cleared that warning.
+	IsPostponed bool `json:"is_postponed,omitempty"`
 	// NeedsKey: that round had recovery.key, so one with writer.key cannot disprove it.
 	NeedsKey bool `json:"needs_key,omitempty"`
 }

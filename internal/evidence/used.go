@@ -1,8 +1,10 @@
 package evidence
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -12,10 +14,11 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/nodename"
 )
 
-// Used is the record of the copies into which this host has put backups of a Data.fs. It tells an emptied copy from a
-// new one. It is beside Data.fs, because all other records go with the repository.
+// Used is the record of the copies that have had backups of a Data.fs. It tells an emptied copy from a new one. It is
+// beside Data.fs, because all other records go with the repository.
 //
 // Each run adds what it lacks. So a crash, or a race with another process, costs at most a name until the next run.
 type Used struct{ Data string }
@@ -25,19 +28,37 @@ const (
 	maxUsed = 1000 // of each role; a script may give each backup a new directory
 )
 
-// usedCopies has the IDs of the copies, the oldest first. Both lists are empty after NoteNewHost.
+// usedCopies has hashes of the addresses, the oldest first. After NoteNewHost it has no repository.
 type usedCopies struct {
+	usedBy
 	Repositories []string `json:"repositories,omitempty"`
 	Targets      []string `json:"targets,omitempty"`
+}
+
+// usedBy tells whose the record is. A rename changes the host, a pack the inode of Data.fs, and a clone both.
+type usedBy struct {
+	Host  string `json:"host"`
+	Inode uint64 `json:"inode"`
 }
 
 // usedMu is held while a record changes: a live backup ships to its targets at the same time.
 var usedMu sync.Mutex
 
+func (u Used) by() usedBy {
+	var data unix.Stat_t
+	_ = unix.Stat(u.Data, &data) // during a pack the host must do
+	host, _ := nodename.Get()    // without a name no backup runs
+	return usedBy{host, data.Ino}
+}
+
+// read ignores the record of another host, whose paths name other disks.
 func (u Used) read() (all usedCopies, _ error) {
 	b, err := durable.ReadFile(u.Data+usedExt, 1<<20)
 	if err == nil {
 		err = json.Unmarshal(b, &all)
+	}
+	if by := u.by(); err == nil && all.Host != by.Host && all.Inode != by.Inode {
+		return usedCopies{}, fs.ErrNotExist
 	}
 	return all, err
 }
@@ -47,30 +68,35 @@ func (u Used) change(edit func(all *usedCopies, unread error) bool) {
 	usedMu.Lock()
 	defer usedMu.Unlock()
 	if all, err := u.read(); edit(&all, err) {
-		b, _ := json.Marshal(all) // it has only strings
+		all.usedBy = u.by()
+		b, _ := json.Marshal(all) // it has only plain values
 		_ = durable.WriteQuietly(u.Data+usedExt, u.Data, append(b, '\n'))
 	}
 }
 
-func add(ids *[]string, o Of) (isNew bool) {
-	if isNew = !slices.Contains(*ids, o.ID()); isNew {
-		*ids = append((*ids)[max(0, len(*ids)+1-maxUsed):], o.ID())
+func hashOf(where string) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(identity(where)))) }
+
+func has(hashes []string, where string) bool { return slices.Contains(hashes, hashOf(where)) }
+
+func add(hashes *[]string, where string) (isNew bool) {
+	if isNew = !has(*hashes, where); isNew {
+		*hashes = append((*hashes)[max(0, len(*hashes)+1-maxUsed):], hashOf(where))
 	}
 	return isNew
 }
 
-func (c usedCopies) has(repo backend.Dir) bool {
-	return slices.Contains(c.Repositories, OfOwn(repo).ID())
-}
-
 // NoteRepository records a backup into a repository.
 func (u Used) NoteRepository(repo backend.Dir) {
-	u.change(func(all *usedCopies, unread error) bool { return add(&all.Repositories, OfOwn(repo)) || unread != nil })
+	u.change(func(all *usedCopies, unread error) bool {
+		return add(&all.Repositories, repo.String()) || unread != nil || all.usedBy != u.by()
+	})
 }
 
 // NoteTarget records a shipment, unless its source is itself a target.
 func (u Used) NoteTarget(o Of) {
-	u.change(func(all *usedCopies, _ error) bool { return all.has(o.Repository) && add(&all.Targets, o) })
+	u.change(func(all *usedCopies, _ error) bool {
+		return has(all.Repositories, o.Repository.String()) && add(&all.Targets, o.Copy)
+	})
 }
 
 // Had reports whether the repository or one of its targets has had backups. If the record cannot be read, it may have.
@@ -80,12 +106,14 @@ func (u Used) Had(o Of) bool {
 	if err != nil { // a user who only ships needs no access there, and then has recorded no target
 		return !errors.Is(err, fs.ErrNotExist) && (isOwn || !errors.Is(err, fs.ErrPermission))
 	}
-	return all.has(o.Repository) && (isOwn || slices.Contains(all.Targets, o.ID()))
+	return has(all.Repositories, o.Repository.String()) && (isOwn || has(all.Targets, o.Copy))
 }
 
-// NoteNewHost records that Data.fs was recovered to replace a lost host, unless a record has survived.
-func (u Used) NoteNewHost() {
-	u.change(func(_ *usedCopies, unread error) bool { return errors.Is(unread, fs.ErrNotExist) })
+// NoteNewHost records that Data.fs was recovered from a target to replace a lost host, unless a record has survived.
+func (u Used) NoteNewHost(target string) {
+	u.change(func(all *usedCopies, unread error) bool {
+		return errors.Is(unread, fs.ErrNotExist) && add(&all.Targets, target)
+	})
 }
 
 // IsNewHost reports whether this host replaces a lost one, by NoteNewHost or by the caller's claim, and has not backed

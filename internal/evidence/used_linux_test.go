@@ -45,8 +45,6 @@ func TestShipmentsAtTheSameTimeAreAllRecorded(t *testing.T) {
 		require.Equal(t, i < 8, u.Had(target(i)), i)
 	}
 	require.False(t, u.Had(OfOwn("/other")))
-	t.Setenv("ZODBREPL_NODE_NAME", "clone")
-	require.False(t, u.Had(OfOwn("/repo")))
 }
 
 func TestADamagedRecordDeniesNothingAndIsWrittenAgain(t *testing.T) {
@@ -54,7 +52,7 @@ func TestADamagedRecordDeniesNothingAndIsWrittenAgain(t *testing.T) {
 	for _, ext := range []string{usedExt, usedExt + durable.TempSuffix} {
 		require.NoError(t, os.WriteFile(u.Data+ext, []byte(`{"repos`), 0o600))
 	}
-	u.NoteNewHost()
+	u.NoteNewHost("/target")
 	require.True(t, u.Had(OfOwn("/other")))
 	require.False(t, u.IsNewHost(true))
 	u.NoteRepository("/repo")
@@ -86,8 +84,8 @@ func TestAnotherUserGetsNoWarning(t *testing.T) {
 func TestTheRecordKeepsTheNewestCopies(t *testing.T) {
 	var ids []string
 	for i := range maxUsed + 1 {
-		require.True(t, add(&ids, Of{Copy: fmt.Sprint("/", i)}))
+		require.True(t, add(&ids, fmt.Sprint("/", i)))
 	}
 	require.Len(t, ids, maxUsed)
-	require.Equal(t, Of{Copy: "/1"}.ID(), ids[0])
+	require.Equal(t, hashOf("/1"), ids[0])
 }

@@ -17,7 +17,7 @@ func RepeatedDamage(record string) Kind {
 func Emptied(record string) Kind {
 	return kind(Warning, fault.Stepf("mount its file system, or find out what has emptied it; then clear this "+
 		"warning: rm %s\nthen restore the older backups that it is known to have had: %s",
-		fault.Quote(record), fault.Run("verify")))
+		fault.Quote(record), fault.Run("ship")))
 }
 
 // EmptiedRepository is Emptied for the master's repository. No record says which chains it had, and a target may

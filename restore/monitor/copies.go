@@ -322,6 +322,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 	if own := places[0].Source; i == 0 {
 		err = hints.CheckLost(ctx, own, s.Data, s.blobs)
 		c.findRepozo(ctx, own)
+		s.explainEmptied(c, places)
 	} else {
 		c.setUnlogged(noBackupYet, fault.Stepf("if the target should have backups, check its path and its mount\n"+
 			"if the target is new, fill it: %s", fault.Run("ship", "--to", c.Where)))

@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/fault"
 )
 
 // examinations are this host's records about a copy.
@@ -45,6 +46,20 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 			c.Healed = e.healings[n-1].At.UTC()
 		}
 	}
+}
+
+// explainEmptied keeps a person from beginning a new history in a repository that has had one.
+func (s *Status) explainEmptied(c *Copy, places []Place) {
+	own := backend.Dir(places[0].Local)
+	if own == "" || s.Data == "" || !(evidence.Used{Data: s.Data}).Had(evidence.OfOwn(own)) {
+		return
+	}
+	backup := fault.Run("backup")
+	if len(places) > 1 {
+		backup = backup.With("--ship", "TARGET")
+	}
+	c.setProblem(c.Problem+"; it has had a log before", fault.Stepf("check its mount, and see \"The repository is "+
+		"lost\" in the manual\nto go on without refilling it: %s", backup))
 }
 
 // readMasterSince finds when the epoch of a master began. No examination was its duty before.
