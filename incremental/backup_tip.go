@@ -66,6 +66,11 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 			if err := r.mustBeThePromoted(ctx, at, src, s); err != nil {
 				return err
 			}
+			if at.moved {
+				if err := evidence.Adopt(ctx, r.Repository, head.Host, r.Node.Host); err != nil {
+					r.Log.Warn("cannot take over the audit's records of the former host name", "err", err)
+				}
+			}
 			return legacy.Migrate(ctx, r.Repository, r.Log)
 		}
 		e, err := r.step(ctx, at, src, s, v)

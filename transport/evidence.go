@@ -37,7 +37,7 @@ func (s *shipment) noteLostEnd(ctx context.Context) {
 	_ = s.evidence().NoteChain(ctx, repository.ReadLog(s.Repository), s.sent)
 }
 
-// withUsed calls f with the record beside Data.fs, if that is on this host. Its disk must not hold up a shipment.
+// withUsed calls f with the record of the used copies, if Data.fs is on this host. No disk may hold up a shipment.
 func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.Of) bool) (bool, error) {
 	writer, of := s.from.Epochs[len(s.from.Epochs)-1], s.evidence()
 	if writer.Host != s.host || writer.Path == history.Unrecorded {
@@ -56,24 +56,28 @@ func (s *shipment) noteUsed(ctx context.Context) {
 // has looked, unless one has asked for this shipment and the target gets its chains back. A crash leaves:
 //
 //	"target emptied"   the record of the loss, and no log there
-func (s *shipment) noteEmptied(ctx context.Context) {
+func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 	if s.isEmptyNoted {
-		return
+		return nil
 	}
-	s.isEmptyNoted = true
+	defer func() { s.isEmptyNoted = err == nil }()
 	isForgotten := !s.hadBackups // it is new, or the records of its chains are lost too
 	if isForgotten {
 		if had, err := s.withUsed(ctx, evidence.Used.Had); !had && err == nil {
-			return
+			return nil
 		}
 	}
 	of, isAnew := s.evidence(), s.Anew || s.isBegunAnew
-	var err error
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}
 	if s.AfterBackup || isForgotten && !isAnew && !s.All {
-		err = cmp.Or(err, of.NoteEmptied(ctx))
+		// Once it is filled, nothing else shows the loss. But a user who only ships need not write to the repository.
+		if err = cmp.Or(err, of.NoteEmptied(ctx)); err != nil && s.AfterBackup {
+			return fault.New(nil, "%s had backups and is empty, and that cannot be recorded", s.target).Because(err).
+				Remedy("make the repository writable; or check the target's mount, and fill it without the record: %s",
+					fault.Run("ship", "-r", s.Repository, "--all", "--to", s.where))
+		}
 	} else {
 		err = cmp.Or(err, of.Forget(ctx))
 	}
@@ -85,6 +89,7 @@ func (s *shipment) noteEmptied(ctx context.Context) {
 		s.Log.Warn("the target had backups, and is empty now: it gets the newest chain", "target", s.where,
 			"next", "if a file system belongs there, mount it")
 	}
+	return nil
 }
 
 // orEmptiedRepository adds the likely cause to the refusal of another history.

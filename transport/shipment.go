@@ -168,7 +168,9 @@ func (s *shipment) prepare(ctx context.Context) error {
 		if err := s.checkEmpty(ctx); err != nil {
 			return err
 		}
-		s.noteEmptied(ctx)
+		if err := s.noteEmptied(ctx); err != nil {
+			return err
+		}
 		s.hint.Exclusive = "" // it may be another server under the same name
 	}
 	if err := s.proveLocks(ctx, isNew); err != nil {

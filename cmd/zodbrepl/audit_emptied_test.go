@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -338,4 +340,34 @@ func TestANewHostMissesTheTargetThatItWasRecoveredFrom(t *testing.T) {
 	s.loseTarget()
 	s.run(0, "backup")
 	s.acceptLoss("check", "was empty at")
+}
+
+func TestALossOutlastsTheNamesOfTheHostAndTheRepository(t *testing.T) {
+	s := newSiteWithTwoChains(t, "directory")
+	s.loseRepository()
+	s.loseTarget()
+	s.run(0, "backup")
+	require.NoError(t, os.Rename("repo", "new-repo"))
+	const site = " --node-name renamed A -r new-repo "
+	s.run(0, "backup --adopt"+site+"--ship WRITE")
+	s.acceptEmptied("check" + site + "--target WRITE")
+	s.acceptLoss("check"+site+"--target WRITE", "was empty at")
+	s.run(0, "backup --full"+site+"--ship WRITE")
+	s.run(0, "backup"+site+"--ship WRITE") // it tells the target what the round has found
+	s.run(0, "check"+site+"--target WRITE")
+	require.NotContains(t, s.run(0, "prune -v -r WRITE --keep-last 1"), "unrepaired")
+}
+
+func TestARenamedHostRestoresAChainThatHasVanishedBefore(t *testing.T) {
+	for i, dir := range []string{"repo", ""} {
+		s := newSiteWithTwoChains(t, "directory")
+		harmed := &offsite{blobSite: s.blobSite, dir: cmp.Or(dir, s.dir)}
+		stamp := strings.TrimSuffix(filepath.Base(s.stored(`\.fsz$`)[0]), ".fsz")
+		for _, name := range harmed.stored(stamp + `|log/.*-0+1$`) {
+			require.NoError(t, os.Remove(name))
+		}
+		s.later(time.Duration(i+1) * 24 * time.Hour)
+		s.run(0, "backup --adopt --node-name renamed")
+		require.Len(t, harmed.stored(`\.fsz$`), 2, harmed.dir)
+	}
 }

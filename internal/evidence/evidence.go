@@ -7,10 +7,7 @@ package evidence
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
-	"fmt"
-	"net/url"
 	"path"
 	"path/filepath"
 	"strings"
@@ -22,7 +19,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/dirlimit"
-	"zodbrepl/internal/nodename"
 )
 
 // Depth is what an examination compares with the log.
@@ -111,33 +107,6 @@ func (o Of) Lock(ctx context.Context, work string) (*backend.Lock, error) {
 	return backend.LockFile(o.Repository.Path(name), "the audit of "+o.Copy)
 }
 
-// File returns the name in the repository of a file about the copy. Hosts that share it have different ones.
-func (o Of) File(ext string) string {
-	if o.dir != "" {
-		return o.dir + "/" + ext
-	}
-	return Dir + "/" + o.ID() + "." + ext
-}
-
-// ID stands for this host's audit of the copy in a file name.
-func (o Of) ID() string {
-	host, _ := nodename.Get() // without a name no backup runs
-	id := sha256.Sum256([]byte(host + "\n" + identity(o.Copy)))
-	return fmt.Sprintf("audit-%x", id[:8])
-}
-
-// identity is the same for a copy with whichever key, account and lock.
-func identity(where string) string {
-	u, err := url.Parse(where)
-	switch {
-	case path.IsAbs(where) || err != nil:
-		return where
-	case u.Scheme == "file":
-		return u.Path
-	}
-	return u.Scheme + "://" + u.Host + u.Path + "?" + u.Query().Get("endpoint")
-}
-
 // Read returns a record, the zero value if there is none. One that was written while the clock was ahead proves
 // nothing: nobody knows when that was.
 func (o Of) Read(ctx context.Context, d Depth) Record {
@@ -159,7 +128,7 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 func (o Of) Renew(ctx context.Context) {
 	files, _ := dirlimit.ListIfAny(ctx, o.Repository, Dir)
 	for _, f := range files {
-		if name := Dir + "/" + f.Name(); strings.HasPrefix(name, o.File("")) {
+		if name := Dir + "/" + f.Name(); strings.HasPrefix(name, o.File("")) || name == o.File(healedExt) {
 			_ = unix.UtimesNanoAt(unix.AT_FDCWD, o.Repository.Path(name), nil, unix.AT_SYMLINK_NOFOLLOW)
 		}
 	}

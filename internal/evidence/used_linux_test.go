@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -17,6 +18,7 @@ import (
 
 func newUsed(t *testing.T) Used {
 	dir := t.TempDir()
+	t.Setenv("XDG_STATE_HOME", filepath.Join(filepath.Dir(dir), "state"))
 	u := Used{Data: filepath.Join(dir, "Data.fs")}
 	require.NoError(t, errors.Join(os.WriteFile(u.Data, nil, 0o600), os.Chmod(filepath.Dir(dir), 0o755)))
 	return u
@@ -88,4 +90,21 @@ func TestTheRecordKeepsTheNewestCopies(t *testing.T) {
 	}
 	require.Len(t, ids, maxUsed)
 	require.Equal(t, hashOf("/1"), ids[0])
+}
+
+func TestTheRecordsOfTwoUsersAddUp(t *testing.T) {
+	u, state := newUsed(t), os.Getenv("XDG_STATE_HOME")
+	target := Of{Repository: "/repo", Copy: "/target"}
+	u.NoteRepository("/repo")
+	before, err := os.ReadFile(u.Data + usedExt)
+	require.NoError(t, errors.Join(err, os.Mkdir(state, 0o700), os.Chmod(state, 0o777),
+		os.Chmod(u.Data+usedExt, 0o666), os.Chmod(filepath.Dir(u.Data), 0o555)))
+	t.Cleanup(func() { require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o755)) })
+	withoutRoot(t)
+	u.NoteTarget(target)
+	later := strings.Replace(string(before), "]", `],"targets":["`+hashOf("/later")+`"]`, 1)
+	require.NoError(t, os.WriteFile(u.Data+usedExt, []byte(later), 0o600))
+	require.True(t, u.Had(target))
+	require.True(t, u.Had(Of{Repository: "/repo", Copy: "/later"}))
+	require.True(t, u.Lacks("/other", true))
 }

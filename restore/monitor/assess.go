@@ -99,6 +99,9 @@ func (s Status) summary() string {
 	if s.ServerUnexamined {
 		text += "; Data.fs is a new file, and this user cannot see whether the server writes to it"
 	}
+	if len(s.Copies) > 0 && s.Copies[0].IsUnrecorded {
+		text += "; " + unrecorded + " (see status)"
+	}
 	return text
 }
 

@@ -59,6 +59,8 @@ type Copy struct {
 	Complete time.Time `json:"complete_since,omitzero"`
 	// Healed is when files were last put back from another copy, within the last 30 days.
 	Healed time.Time `json:"healed_at,omitzero"`
+	// IsUnrecorded: this user finds no record outside the repository that it has backups.
+	IsUnrecorded bool `json:"is_unrecorded,omitempty"`
 	// IsEncrypted and IsLocked are nil if they are not known. LockedUntil is when the first of a sample of locks ends.
 	IsEncrypted *bool     `json:"is_encrypted,omitempty"`
 	IsLocked    *bool     `json:"is_locked,omitempty"`

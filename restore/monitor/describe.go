@@ -115,6 +115,7 @@ func (c Copy) Evidence(now time.Time, withVerified bool) string {
 		add(*c.IsEncrypted, "encrypted, "+c.describeLock())
 		add(!*c.IsEncrypted, "not encrypted, "+c.describeLock())
 	}
+	add(c.IsUnrecorded, unrecorded+": "+unrecordedNext)
 	return strings.Join(texts, "; ")
 }
 

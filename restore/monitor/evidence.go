@@ -19,6 +19,12 @@ type examinations struct {
 	isOwn           bool // the copy is the repository
 }
 
+// The consequence of Copy.IsUnrecorded, and its remedy.
+const (
+	unrecorded     = "an emptied repository may go unnoticed"
+	unrecordedNext = "if the user of the backup sees this too, set XDG_STATE_HOME to a persistent directory"
+)
+
 // readEvidence adds this host's records to the repositories. They are in the first of them.
 func (s *Status) readEvidence(ctx context.Context, places []Place) {
 	if len(places) == 0 || places[0].Local == "" || s.Copies[0].Unknown { // it may be unresponsive
@@ -34,6 +40,8 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		e := &examinations{present: of.Read(ctx, evidence.Present), intact: of.Read(ctx, evidence.Intact),
 			healings: of.Healings(ctx, now), healingsPath: of.HealingsPath(), isOwn: i == 0}
 		c.examined = e
+		c.IsUnrecorded = e.isOwn && s.Data != "" && !s.isStandby() &&
+			evidence.Used{Data: s.Data}.Lacks(of.Repository, !e.present.Tried.IsZero())
 		c.Complete = e.present.Since.UTC()
 		switch since := e.intact.Since.UTC(); {
 		case i == 0, !since.After(c.Verified): // measure has read the hints of a local repository
@@ -58,8 +66,12 @@ func (s *Status) explainEmptied(c *Copy, places []Place) {
 	if len(places) > 1 {
 		backup = backup.With("--ship", "TARGET")
 	}
-	c.setProblem(c.Problem+"; it has had a log before", fault.Stepf("check its mount, and see \"The repository is "+
-		"lost\" in the manual\nto go on without refilling it: %s", backup))
+	problem := c.Problem + "; it had a log before"
+	if c.unlogged == noBackupYet {
+		problem = "the repository had backups, and is empty now"
+	}
+	c.setProblem(problem, fault.Stepf("check its mount, and see \"The repository is lost\" in the manual\n"+
+		"to go on without refilling it: %s", backup))
 }
 
 // readMasterSince finds when the epoch of a master began. No examination was its duty before.

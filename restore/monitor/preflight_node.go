@@ -17,7 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/triage"
 	"zodbrepl/restore/node"
@@ -93,6 +95,8 @@ func (p *preflight) checkAccount(v *triage.List) {
 		for _, path := range []string{filepath.Dir(p.Data), p.Data, p.Data + ".lock", node.StatePath(p.Data)} {
 			checkWritable(v, path)
 		}
+	} else if p.Repository != "" && !(evidence.Used{Data: p.Data}).CanRecord(backend.Dir(p.Repository)) {
+		v.Note(OK, "", "%s: %s", unrecorded, unrecordedNext)
 	}
 }
 
