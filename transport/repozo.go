@@ -41,10 +41,12 @@ func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 
 func reportUnlogged(ctx context.Context, o ShipOptions) {
 	c, err := catalog.Read(ctx, o.Repository, catalog.Options{Skim: true})
-	if err != nil || c.Usable() != nil || repository.TryLock(o.Repository) != nil { // a backup may be publishing it
+	if err != nil || c.Usable() != nil {
 		return
 	}
-	if last := c.Newest().Last(); last.Entry == nil && !catalog.IsJournal(last) {
+	// A backup may be publishing it. The lock is tried last, since that turns away a backup which starts just then.
+	last := c.Newest().Last()
+	if last.Entry == nil && !catalog.IsJournal(last) && repository.TryLock(o.Repository) == nil {
 		o.Log.Warn("the newest increment has no entry, so it is not shipped: it is of repozo, or of a killed backup",
 			"repository", o.Repository, "increment", last.File, "next",
 			fault.Stepf("run %s, then ship again", fault.Run("backup")))

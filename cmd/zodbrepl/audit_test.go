@@ -540,3 +540,16 @@ func TestTheMasterLearnsOfAStandbyThatCannotBegin(t *testing.T) {
 	s.run(5, "watch --once B --from READ --node-name b")
 	require.Contains(t, s.run(2, "check"), "does not match its state file")
 }
+
+// A backup that starts at that moment would exit with 75.
+func TestAShipmentOfASoundRepositoryDoesNotTakeItsLock(t *testing.T) {
+	const lock = "repo/zodbrepl.lock"
+	s := newOffsite(t, "directory")
+	s.backup()
+	require.NoError(t, os.WriteFile("repo/notes", nil, 0o600))
+	require.NoError(t, os.Chmod(lock, 0o600)) // whoever takes it corrects that
+	s.run(0, "ship -r repo --to WRITE")
+	fi, err := os.Stat(lock)
+	require.NoError(t, err)
+	require.EqualValues(t, 0o600, fi.Mode())
+}
