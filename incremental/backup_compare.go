@@ -164,7 +164,7 @@ func (r *run) compareBytes(ctx context.Context, seen observation, src source, is
 // compareHashes compares a file with the newest chain and its journal.
 func (r *run) compareHashes(ctx context.Context, seen observation, c *comparison) error {
 	chain, missing, err := r.chain(ctx, seen)
-	if c.noDelta = missing; err != nil || missing != "" {
+	if c.noDelta = missing; chain == nil {
 		return err
 	}
 	if !seen.tip.journal.Empty() {
@@ -195,16 +195,15 @@ func (c *comparison) mend(report *scrub.Report) {
 	c.File = filestorage.NewPart(report.Mended(), c.Name(), filestorage.MagicSize)
 }
 
-// chain returns the increments of the newest chain. If entries are missing, it returns the reason.
+// chain returns the increments of the newest chain. If the log does not give them, it returns the reason, for which no
+// delta may continue it, and the chain only if a target has it.
 func (r *run) chain(ctx context.Context, seen observation) (chain []repository.Increment, missing string, err error) {
 	chain, missing, err = repository.ChainTo(ctx, r.dir.History, *seen.tip.last)
-	if chain == nil && seen.broken != "" { // so no delta continues it
-		if chain = r.chainInTargets(ctx, *seen.tip.last); chain != nil {
-			return chain, "", nil
-		}
-	}
 	if err != nil && (r.Full || seen.broken != "") && ctx.Err() == nil { // a new chain does not need them
-		return nil, err.Error(), nil
+		missing, err = err.Error(), nil
+	}
+	if missing != "" {
+		chain = r.chainInTargets(ctx, *seen.tip.last)
 	}
 	return chain, missing, err
 }
@@ -270,7 +269,7 @@ func (r *run) comparePacked(ctx context.Context, seen observation, c comparison)
 	var before error // the damage that is known
 	if c.isInherited() || c.wasAltered {
 		before = fault.New(fault.Corrupt, "%s was damaged before it was packed or replaced", r.Data)
-	} else if missing == "" {
+	} else if chain != nil {
 		var compared bool
 		if compared, before = r.compareOld(ctx, chain); compared && before == nil {
 			c.likeness = continuity.Intact
@@ -279,7 +278,7 @@ func (r *run) comparePacked(ctx context.Context, seen observation, c comparison)
 		c.gone = before
 	}
 	var report *scrub.Report
-	if err = errors.New(missing); missing == "" {
+	if err = errors.New(missing); chain != nil {
 		r.Log.Info("comparing the records of Data.fs with their backups", "data", r.Data, "bytes", seen.tip.last.End)
 		report, err = scrub.CompareRecords(ctx, r.scrubOptions(c.File, r.Data, chain))
 	}
@@ -292,7 +291,7 @@ func (r *run) comparePacked(ctx context.Context, seen observation, c comparison)
 		return c, report.Close()
 	case salvage.IsDamage(err, r.Data): // the full backup reports it
 		c.keepsEarlier = true
-	case missing == "" && !scrub.IsUnread(err):
+	case chain != nil && !scrub.IsUnread(err):
 		return c, r.dir.Unreadable(c.File, err)
 	case before != nil:
 		c.likeness, c.keepsEarlier, c.gone = continuity.Altered, true, nil

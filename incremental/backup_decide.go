@@ -104,7 +104,7 @@ func (r *run) mustKeepHistory(ctx context.Context, seen observation, p plan) (pl
 		p.comparison, err = r.comparePacked(ctx, seen, p.comparison)
 	case p.likeness == continuity.Presumed:
 		var missing string
-		if p.guard, missing, err = r.chain(ctx, seen); missing != "" {
+		if p.guard, missing, err = r.chain(ctx, seen); p.guard == nil && err == nil {
 			r.recordUncompared(ctx, &p.comparison, errors.New(missing))
 		}
 	}

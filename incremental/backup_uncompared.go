@@ -92,8 +92,8 @@ func (r *run) compareEarlier(ctx context.Context, seen observation, c *compariso
 	if err != nil {
 		return nil // there is no such finding
 	}
-	chain, missing, err := r.chain(ctx, seen)
-	if err != nil || missing != "" {
+	chain, _, err := r.chain(ctx, seen)
+	if chain == nil {
 		return err
 	}
 	if c.isMadeUp = earlier == chain[0].Entry.Name; c.isMadeUp { // that full backup was never published

@@ -109,6 +109,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"the lineage of the first entry changes":          1500940,
 		"all copies lose the full after an expired chain": 1800946,
 		"a file returns to the bucket with an old lock":   2400173,
+		"Data.fs and an entry inside its chain change":    2600305,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

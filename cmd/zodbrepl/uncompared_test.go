@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -323,4 +324,28 @@ func TestAComparisonWithATargetThatLagsIsRepeatedWhenAnotherIsBack(t *testing.T)
 
 func misspelt(data []byte) []byte {
 	return bytes.Replace(data, []byte("Mapping"), []byte("Mopping"), 1)
+}
+
+// Only the comparison reads an entry in the middle of the chain.
+func TestAChangedEntryLetsNoDamageIntoAFullBackup(t *testing.T) {
+	for _, key := range []string{"position", "start", "format", "raw_tree_sha256"} {
+		for _, backup := range []string{"backup --full", "backup --deep"} {
+			t.Run(key+" "+backup, func(t *testing.T) {
+				s := newOffsite(t, "directory")
+				s.configure("targets: ['WRITE']")
+				for i := range filestorage.OID(4) {
+					s.upload(2+i, "more")
+					s.run(0, "backup")
+				}
+				const name = "repo/log/00001-0000000002"
+				good, entry := s.read(s.data), s.read(name)
+				entry[regexp.MustCompile(`"` + key + `": \D*\d+`).FindIndex(entry)[1]-1] ^= 1
+				require.NoError(t, os.WriteFile(name, entry, 0o640))
+				require.NoError(t, os.WriteFile(s.data, misspelt(good), 0o640))
+				s.run(4, backup)
+				s.run(0, "recover -r READ -o out/Data.fs --blobs out/blobs")
+				require.True(t, bytes.Equal(good, s.read("out/Data.fs")))
+			})
+		}
+	}
 }
