@@ -3,7 +3,6 @@
 package interop
 
 import (
-	"bufio"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -36,23 +35,23 @@ var (
 	named = regexp.MustCompile(`(?:(?:\d+|AT_FDCWD)<([^>]*)>, )?"([^"]*)"`)
 )
 
-// traced runs zodbrepl and returns its calls, in the order in which they were done.
+// traced runs zodbrepl and returns its calls, in the order in which they were done. With -D the exit code is that
+// of zodbrepl: strace itself sometimes fails on a thread that starts while the process exits.
 func traced(t *testing.T, args ...string) []sysCall {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "trace")
-	cmd := exec.Command("strace", append([]string{"-f", "-y", "-s", "0", "-o", log,
+	cmd := exec.Command("strace", append([]string{"-D", "-f", "-y", "-s", "0", "-o", log,
 		"-e", "trace=write,pwrite64,pwritev2,ftruncate,fsync,fdatasync,rename,renameat,renameat2,link,linkat,mkdir," +
-			"mkdirat",
+			"mkdirat,exit_group",
 		binary}, args...)...)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	f, err := os.Open(log)
+	trace, err := os.ReadFile(log)
 	require.NoError(t, err)
-	defer f.Close()
+	require.Contains(t, string(trace), " exit_group(0", "the trace is incomplete: %s", out)
 	var calls []sysCall
 	begun := make(map[string]string)
-	for in := bufio.NewScanner(f); in.Scan(); {
-		line := in.Text()
+	for line := range strings.SplitSeq(string(trace), "\n") {
 		if m := unfinished.FindStringSubmatch(line); m != nil {
 			begun[m[1]] = m[1] + " " + m[2]
 			continue

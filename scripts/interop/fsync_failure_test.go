@@ -25,7 +25,7 @@ func TestABackupFailsAsLongAsItsLogIsNotDurable(t *testing.T) {
 	require.NoError(t, err)
 	defer g.Close()
 	backup := []string{binary, "backup", "-f", data, "-r", repo}
-	failing := append([]string{"strace", "-f", "-o", filepath.Join(dir, "trace"), "-e", "trace=fsync",
+	failing := append([]string{"strace", "-D", "-f", "-o", filepath.Join(dir, "trace"), "-e", "trace=fsync",
 		"-e", "inject=fsync:error=EIO", "-P", filepath.Join(repo, history.Dir)}, backup...)
 	for n, c := range []struct{ commits, fails bool }{{true, false}, {true, true}, {false, true}, {false, true}, {}} {
 		if c.commits {

@@ -27,7 +27,7 @@ func TestANameIsGivenWhenItsBytesAreOnDisk(t *testing.T) {
 			}
 			role, err := json.Marshal(racer{Where: where, Server: c.server, Shared: shared, Of: 1, Rounds: 1})
 			require.NoError(t, err)
-			cmd := exec.Command("strace", "-f", "-y", "-o", log,
+			cmd := exec.Command("strace", "-D", "-f", "-y", "-o", log,
 				"-e", "trace=write,pwrite64,fsync,link,linkat,mkdirat,mkdir",
 				os.Args[0])
 			cmd.Env = append(os.Environ(), raceRole+"="+string(role))

@@ -28,7 +28,7 @@ func killAtEachChange(t *testing.T, prepare func() []any, check func(where strin
 	for _, call := range []string{"write", "fsync", "linkat", "unlinkat", "/^rename"} {
 		for n := 1; ; n++ {
 			inject := fmt.Sprintf("inject=%s:signal=KILL:when=%d", call, n)
-			args := []any{"-f", "-o", os.DevNull, "-e", "trace=" + call, "-e", inject, binary}
+			args := []any{"-D", "-f", "-o", os.DevNull, "-e", "trace=" + call, "-e", inject, binary}
 			out, err := command(t, "strace", append(args, prepare()...)...).CombinedOutput()
 			if err == nil {
 				break
