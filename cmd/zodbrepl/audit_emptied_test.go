@@ -353,7 +353,7 @@ func TestALossOutlastsTheNamesOfTheHostAndTheRepository(t *testing.T) {
 	s.acceptEmptied("check" + site + "--target WRITE")
 	s.acceptLoss("check"+site+"--target WRITE", "was empty at")
 	s.run(0, "backup --full"+site+"--ship WRITE")
-	s.run(0, "backup"+site+"--ship WRITE") // it tells the target what the round has found
+	s.run(0, "backup"+site+"--ship WRITE") // ships the findings of the audit
 	s.run(0, "check"+site+"--target WRITE")
 	require.NotContains(t, s.run(0, "prune -v -r WRITE --keep-last 1"), "unrepaired")
 }

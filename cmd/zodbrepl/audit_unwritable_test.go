@@ -71,6 +71,7 @@ func TestAHostWithoutAnyRecordSaysSoAndMarksItsRepository(t *testing.T) {
 	require.Contains(t, s.run(0, "status"), "XDG_STATE_HOME")
 	require.Contains(t, s.run(0, "status --json"), `"is_unrecorded": true`)
 	if err := unix.Setxattr(s.dir, "user.probe", []byte("1"), 0); err != nil {
+		require.ErrorIs(t, err, unix.ENOTSUP)
 		t.Skip("the rest needs extended attributes: ", err)
 	}
 	require.NoError(t, os.RemoveAll(s.path("one/repo/hints")))

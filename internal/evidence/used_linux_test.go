@@ -108,3 +108,20 @@ func TestTheRecordsOfTwoUsersAddUp(t *testing.T) {
 	require.True(t, u.Had(Of{Repository: "/repo", Copy: "/later"}))
 	require.True(t, u.Lacks("/other", true))
 }
+
+func TestAPartialWriteInTheStateDirectoryLosesNoCopy(t *testing.T) {
+	u, state := newUsed(t), os.Getenv("XDG_STATE_HOME")
+	require.NoError(t, errors.Join(os.Mkdir(state, 0o700), os.Chmod(state, 0o777),
+		os.Chmod(filepath.Dir(u.Data), 0o555)))
+	t.Cleanup(func() { require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o755)) })
+	withoutRoot(t)
+	u.NoteRepository("/repo")
+	target, partial := Of{Repository: "/repo", Copy: "/target"}, u.file("/repo")+durable.TempSuffix
+	require.NoError(t, os.WriteFile(partial, []byte(`{"repos`), 0o600))
+	require.True(t, u.Had(OfOwn("/repo")))
+	require.False(t, u.Had(target))
+	u.NoteTarget(target)
+	require.True(t, u.Had(OfOwn("/repo")))
+	require.True(t, u.Had(target))
+	require.NoFileExists(t, partial)
+}
