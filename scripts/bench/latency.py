@@ -47,7 +47,7 @@ def client(address, duration):
     objects = root["latency"]
     took, n = [], 0
     until = time.perf_counter() + duration
-    while (now := time.perf_counter()) < until:
+    while (now := time.perf_counter()) < until or not took:  # the warm-up may take all the time
         n += 1
         objects[n * 7 % OBJECTS]["text"] = "%d of some bytes " % n * 20
         transaction.commit()
