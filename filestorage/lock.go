@@ -73,10 +73,10 @@ func AcquireLock(dataPath string) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = flock(f, unix.LOCK_EX|unix.LOCK_NB)
+	err = durable.Flock(f, unix.LOCK_EX|unix.LOCK_NB)
 	for i := 0; i < 10 && errors.Is(err, unix.EWOULDBLOCK); i++ { // LockHolder has it for some microseconds
 		time.Sleep(time.Millisecond)
-		err = flock(f, unix.LOCK_EX|unix.LOCK_NB)
+		err = durable.Flock(f, unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err != nil {
 		defer f.Close()
@@ -165,7 +165,7 @@ func (l *Lock) Release() error {
 		return nil
 	}
 	// A child may hold the descriptor between fork and exec, so Close alone might not release the lock.
-	return errors.Join(flock(f, unix.LOCK_UN), f.Close())
+	return errors.Join(durable.Flock(f, unix.LOCK_UN), f.Close())
 }
 
 // LockHolder reports whether any process, this one included, holds the lock of the Data.fs at dataPath, or has the
@@ -184,13 +184,13 @@ func LockHolder(dataPath string) (pid int, held bool, err error) {
 		return 0, false, err
 	}
 	defer f.Close()
-	switch err := flock(f, unix.LOCK_SH|unix.LOCK_NB); {
+	switch err := durable.Flock(f, unix.LOCK_SH|unix.LOCK_NB); {
 	case errors.Is(err, unix.EWOULDBLOCK):
 		return readPID(f), true, nil
 	case err != nil:
 		return 0, false, &fs.PathError{Op: "flock", Path: path, Err: err}
 	}
-	err = flock(f, unix.LOCK_UN) // now: the next look may take a second
+	err = durable.Flock(f, unix.LOCK_UN) // now: the next look may take a second
 	return 0, isWritten(dataPath), err
 }
 
@@ -204,10 +204,6 @@ func CheckLock(dataPath string) error {
 		return &LockedError{Path: dataPath}
 	}
 	return &LockedError{Path: dataPath + lockExt, PID: pid}
-}
-
-func flock(f *os.File, how int) error {
-	return durable.Uninterrupted(func() error { return unix.Flock(int(f.Fd()), how) })
 }
 
 // readPID returns the number that the lock file begins with, 0 for none.

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testkit"
 )
@@ -209,9 +210,9 @@ func TestWhoAsksForTheHolderKeepsNobodyAway(t *testing.T) {
 		f, err := os.Open(path + lockExt)
 		require.NoError(t, err)
 		defer f.Close()
-		require.NoError(t, flock(f, unix.LOCK_SH)) // as LockHolder does
+		require.NoError(t, durable.Flock(f, unix.LOCK_SH)) // as LockHolder does
 		free := make(chan error)
-		time.AfterFunc(time.Millisecond, func() { free <- flock(f, unix.LOCK_UN) })
+		time.AfterFunc(time.Millisecond, func() { free <- durable.Flock(f, unix.LOCK_UN) })
 		l, err = AcquireLock(path)
 		require.NoError(t, <-free)
 		require.NoError(t, err)
@@ -247,8 +248,8 @@ func TestWhoLooksForAWriterDoesNotHoldTheLock(t *testing.T) {
 			require.Fail(t, "LockHolder did not wait for the writer")
 		default:
 		}
-		require.NoError(t, flock(f, unix.LOCK_EX|unix.LOCK_NB), "it holds the lock meanwhile")
-		require.NoError(t, flock(f, unix.LOCK_UN))
+		require.NoError(t, durable.Flock(f, unix.LOCK_EX|unix.LOCK_NB), "it holds the lock meanwhile")
+		require.NoError(t, durable.Flock(f, unix.LOCK_UN))
 	})
 }
 

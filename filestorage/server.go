@@ -120,9 +120,9 @@ func inodeOf(fi fs.FileInfo) uint64 { return fi.Sys().(*syscall.Stat_t).Ino }
 
 // isHeld reports whether another open file has the lock. The caller closes lock.
 func isHeld(lock *os.File) bool {
-	err := flock(lock, unix.LOCK_SH|unix.LOCK_NB)
+	err := durable.Flock(lock, unix.LOCK_SH|unix.LOCK_NB)
 	if err == nil {
-		_ = flock(lock, unix.LOCK_UN)
+		_ = durable.Flock(lock, unix.LOCK_UN)
 	}
 	return errors.Is(err, unix.EWOULDBLOCK)
 }

@@ -58,9 +58,13 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	return streams.ReadSmall(f, path, limit)
 }
 
-func open(path string, flags int, perm os.FileMode) (*os.File, error) {
+func open(path string, flags int, perm os.FileMode) (f *os.File, err error) {
 	if os.Geteuid() != 0 {
-		return os.OpenFile(path, flags|unix.O_NONBLOCK, perm)
+		err = awaitLease(func() error {
+			f, err = os.OpenFile(path, flags|unix.O_NONBLOCK, perm)
+			return err
+		})
+		return f, err
 	}
 	if flags == os.O_RDONLY { // without a link on the way there is nothing to check
 		if fd, err := Unlinked(path, flags); err == nil {
@@ -103,11 +107,11 @@ func follow(dir *os.File, name string, flags int, perm os.FileMode, links int) (
 	return l.leadsTo(f, need)
 }
 
-// OpenAt opens a name in an open directory. It does not follow a symbolic link there, and does not block.
+// OpenAt opens a name in an open directory. It does not follow a symbolic link there, and no pipe blocks it.
 func OpenAt(dir *os.File, name string, flags int, perm os.FileMode) (*os.File, error) {
 	path, fd := filepath.Join(dir.Name(), name), -1
 	flags = withoutBlocking(flags) | unix.O_NOFOLLOW | unix.O_CLOEXEC
-	err := Uninterrupted(func() (err error) {
+	err := awaitLease(func() (err error) {
 		fd, err = unix.Openat(int(dir.Fd()), name, flags, uint32(perm.Perm()))
 		return err
 	})
@@ -134,7 +138,7 @@ func OpenBeneath(dir *os.File, name string, flags int) (*os.File, error) {
 	case err == nil:
 		return os.NewFile(uintptr(fd), path), nil
 	case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.EPERM), errors.Is(err, unix.EAGAIN):
-		return stepDown(dir, name, flags) // an old kernel, a container that forbids it, or a rename on the way
+		return stepDown(dir, name, flags) // an old kernel, a container that forbids it, a lease, or a rename on the way
 	}
 	return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 }
