@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -70,6 +71,9 @@ func (t *tidying) all(ctx context.Context) error {
 	if err := t.list(ctx); err != nil {
 		return err
 	}
+	if err := t.mustStillLead(ctx); err != nil {
+		return err
+	}
 	if err := t.settleCodec(t.listing.Families()); err != nil {
 		return err
 	}
@@ -115,6 +119,18 @@ func (t *tidying) list(ctx context.Context) error {
 		t.listing, repo.Jobs = repo, t.Jobs
 	}
 	return err
+}
+
+// mustStillLead asks the judge again if the log has grown before the listing. A host that was cut off from a shared
+// repository may have lost its lock, and would take the new master's unfinished files for those of a dead run.
+func (t *tidying) mustStillLead(ctx context.Context) error {
+	next, err := t.Repository.Open(ctx, t.head.Next().Path())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err == nil {
+		next.Close()
+	}
+	return t.settle(ctx, t.tip, t.src)
 }
 
 // repair makes repozo's view that of the log, and sets broken when it cannot.

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/lockfile"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
@@ -224,7 +225,21 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	b.base.OtherCopies = b.openOtherCopies
 	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
 		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState})
-	return b, node.RequireAddresses(ctx, o.requireAddress)
+	if err = node.RequireAddresses(ctx, o.requireAddress); err == nil && st.Role == node.Promoted {
+		err = b.succeed(ctx, st)
+	}
+	return b, err
+}
+
+// succeed frees the locks that the former master has left in the repository.
+func (b *backup) succeed(ctx context.Context, st node.State) error {
+	repo := b.base.Repository
+	s := lockfile.Succession{Repository: string(repo), History: repository.ReadLog(repo), Epoch: st.Epoch(),
+		Log: b.base.Log}
+	if st.Promotion != nil {
+		s.Former = st.Promotion.Replaced
+	}
+	return s.FreeLocks(ctx)
 }
 
 // openOtherCopies is incremental.BackupOptions.OtherCopies.

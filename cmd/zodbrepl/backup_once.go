@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/lockfile"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
@@ -47,6 +49,9 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 
 // liveIsRunning adds the next steps to the refusal of the lock for live backups.
 func (b *backup) liveIsRunning(busy error) error {
+	if errors.Is(busy, lockfile.ErrElsewhere) {
+		return busy
+	}
 	from := slices.Concat(b.targets, []string{b.base.Repository.String()})[0]
 	return fault.New(nil, "").Because(busy).Remedy("if another backup is running, wait until it has finished\n"+
 		"if it is a live backup, it copies every commit; to wait until a standby has them: %s\n"+

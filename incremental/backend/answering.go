@@ -116,10 +116,14 @@ func (a answering) Replace(ctx context.Context, name string) error {
 }
 
 func (a answering) Extend(ctx context.Context, name string, at int64, content []byte) error {
+	ctx, cancel := context.WithCancel(ctx) // when it is left behind, it must not cut off what the next one writes
+	defer cancel()
 	return a.change(ctx, func() error { return a.Place.Extend(ctx, name, at, content) })
 }
 
 func (a answering) Append(ctx context.Context, name string, at int64, content []byte) error {
+	ctx, cancel := context.WithCancel(ctx) // see Extend
+	defer cancel()
 	return a.change(ctx, func() error { return a.Place.Append(ctx, name, at, content) })
 }
 

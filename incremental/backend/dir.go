@@ -18,6 +18,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/share"
 )
 
 // Dir is the Place of a repository in a local directory, often a shared mount. It keeps nothing open, so a mount may
@@ -79,12 +80,18 @@ func (d Dir) explain(err error) error {
 		return fault.New(nil, "repository %s is a file, not a directory", d).Keeping("nothing was written").
 			Remedy("give the directory that holds the backups")
 	case errors.Is(err, fs.ErrPermission):
-		return fault.New(nil, "repository %s cannot be read", d).Because(err).Keeping("nothing was changed").
-			Remedy("give this user read and write permission for the repository")
+		return denied(fault.New(nil, "repository %s cannot be read", d).Keeping("nothing was changed"), err,
+			"give this user read and write permission for the repository")
 	case err != nil:
 		return fmt.Errorf("repository %s: %w", d, err)
 	}
 	return nil
+}
+
+// denied gives e its cause, and the usual next step unless the file server explains it.
+func denied(e *fault.Error, cause error, usual string) error {
+	cause = share.Explain(cause)
+	return e.Because(cause).Remedy("%s", cmp.Or(fault.NextStep(cause), fault.Text(usual)))
 }
 
 // Open implements Source.

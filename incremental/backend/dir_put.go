@@ -218,6 +218,9 @@ func (d Dir) Tail(ctx context.Context, name string, at int64) ([]byte, error) {
 
 // extend makes content the end of the file. What is there already is a part of an extension that a crash cut.
 func extend(ctx context.Context, f *os.File, at int64, content []byte) error {
+	if err := ctx.Err(); err != nil { // the open may have hung
+		return err
+	}
 	if err := f.Truncate(at); err != nil {
 		return err
 	}
@@ -237,10 +240,9 @@ func (d Dir) ExplainWrite(err error) error {
 			Keeping("the published increments are unchanged").
 			Remedy("free some space on the file system of the repository")
 	case errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS):
-		return fault.New(nil, "repository %s cannot be written", d).Because(err).
-			Keeping("the published increments are unchanged").
-			Remedy("give this user write permission for the repository\n" +
-				"if its file system is read-only, mount it read-write")
+		return denied(fault.New(nil, "repository %s cannot be written", d).
+			Keeping("the published increments are unchanged"), err,
+			"give this user write permission for the repository\nif its file system is read-only, mount it read-write")
 	}
 	return fmt.Errorf("repository %s: %w", d, err)
 }

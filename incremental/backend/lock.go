@@ -7,13 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/lockfile"
 	"zodbrepl/internal/timeout"
 )
 
@@ -54,7 +55,7 @@ func ProbeLock(path string) (held bool, err error) {
 		return false, err
 	}
 	defer f.Close()
-	if err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB); err == unix.EWOULDBLOCK {
+	if err = durable.Flock(f, unix.LOCK_SH|unix.LOCK_NB); err == unix.EWOULDBLOCK {
 		return true, nil
 	}
 	return false, err
@@ -105,19 +106,20 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := durable.Flock(f, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		defer f.Close()
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("flock %s: %w", path, err)
 		}
-		holder := "another process"
-		buf := make([]byte, 32)
-		if n, _ := f.ReadAt(buf, 0); n > 0 {
-			pid, _, _ := strings.Cut(string(buf[:n]), "\n")
-			holder = "process " + pid
-		}
-		return nil, fault.New(fault.Busy, "%s: in use by %s, which holds the lock %s", what, holder, path).
+		holder := lockfile.HolderOf(f)
+		busy := fault.New(fault.Busy, "%s: in use by %s, which holds the lock %s", what, holder, path).
 			Keeping("nothing was changed").Remedy("wait for that run to finish")
+		if holder.IsElsewhere() {
+			busy.Kind = errors.Join(fault.Busy, lockfile.ErrElsewhere)
+			busy.Remedy("if that host is running, wait for that run to finish\n"+
+				"if it is off, the file server may keep its lock: rm %s", fault.Quote(path))
+		}
+		return nil, busy
 	}
 	if err := rights(f); err != nil {
 		f.Close()
@@ -132,10 +134,7 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 func (l *Lock) Announce() {
 	if !l.told {
 		l.told = true
-		pid := fmt.Appendf(nil, "%d\n", os.Getpid())
-		if _, err := l.f.WriteAt(pid, 0); err == nil {
-			_ = l.f.Truncate(int64(len(pid))) // only the first line is read
-		}
+		lockfile.Sign(l.f)
 	}
 }
 
@@ -166,10 +165,12 @@ func (d Dir) TryLock(name string) error {
 }
 
 // Lock is LockFile for a file in d, but writes nothing until the lock is announced: a run that finds nothing to do
-// changes nothing.
+// changes nothing. On NFS and CIFS it is announced at once, so that other hosts know whose it is.
 func (d Dir) Lock(name string) (*Lock, error) {
 	l, err := lockFile(d.Path(name), "repository "+string(d))
-	if err == nil && l.died {
+	if err == nil && kernel.IsShared(l.f) {
+		l.Announce()
+	} else if err == nil && l.died {
 		_ = l.f.Truncate(0) // whoever reads the id would look for that process
 	}
 	return l, d.ExplainWrite(err)

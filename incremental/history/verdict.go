@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 
 	"zodbrepl/internal/fault"
@@ -311,7 +312,13 @@ func (v Verdict) Text() string {
 func (v Verdict) Next() string { return v.NextStep().String() }
 
 // NextStep returns Next with its commands as values, so that the command line can complete them.
-func (v Verdict) NextStep() fault.Step { return v.step(sentences[v.Rule].next) }
+func (v Verdict) NextStep() fault.Step {
+	own := v.step(sentences[v.Rule].next)
+	if v.Rule == Unreadable && errors.Is(v.Err, fs.ErrPermission) { // the place knows best whom it admits
+		return cmp.Or(fault.NextStep(v.Err), own)
+	}
+	return own
+}
 
 // NextStepWithoutQuarantine is NextStep for a place where ship refuses --anew: a bucket, or an encrypted target.
 func (v Verdict) NextStepWithoutQuarantine() fault.Step {
@@ -321,8 +328,9 @@ func (v Verdict) NextStepWithoutQuarantine() fault.Step {
 		kept := next.format[:strings.LastIndex(next.format, "\n")]
 		next = advise(kept+"\nto keep this host's history, ship to a new prefix or directory: a bucket or an "+
 			"encrypted target holds only one", next.commands[:strings.Count(kept, "%s")]...)
+		return v.step(next)
 	}
-	return v.step(next)
+	return v.NextStep()
 }
 
 func (v Verdict) step(next advice) fault.Step {

@@ -62,7 +62,7 @@ func LeaseRead(f *os.File) error {
 // and CIFS do so unless their server has delegated the file to this host, which it decides for each file. Any other
 // one is tried with a new file without a name, which no other process can have open.
 func RefusesLeases(f *os.File) bool {
-	if isOn(f, unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC) {
+	if IsShared(f) {
 		return true
 	}
 	path, err := filepath.EvalSymlinks(f.Name())

@@ -33,6 +33,8 @@ func RenameNew(dir int, from string, into int, to string) error {
 }
 
 func IsLocal(*os.File) bool       { return false }
+func IsNFS(*os.File) bool         { return false }
+func IsShared(*os.File) bool      { return false }
 func LeaseRead(*os.File) error    { return unix.ENOSYS }
 func RefusesLeases(*os.File) bool { return false }
 

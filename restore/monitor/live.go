@@ -16,9 +16,11 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/lockfile"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
+	"zodbrepl/restore/node"
 )
 
 // Live is the observer of a live backup (live.Observer). It finds what keeps commits from their places. Like the
@@ -236,6 +238,9 @@ func (m Metrics) SetLive(storage string, l *Live) {
 // readLive finds out whether a live backup into a local repository is running.
 func (s *Status) readLive(repo backend.Dir) {
 	if running, err := repository.IsLive(repo); err == nil {
+		if running && s.Role == string(node.Promoted) { // a file server may keep the lock of the former master
+			running = !lockfile.HolderAt(repo.Path(lockfile.Running)).IsElsewhere()
+		}
 		s.Live = &running
 	}
 }

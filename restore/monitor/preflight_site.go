@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/share"
 	"zodbrepl/internal/triage"
 	"zodbrepl/internal/units"
 )
@@ -43,10 +44,14 @@ func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 	}
 	s.place = place
 	facts, ahead, err := backend.Probe(ctx, place)
-	onlyFollowed := s.where == p.From && (p.follows || s.later != "") // a master's from is often its target too
-	if onlyFollowed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
+	onlyFollowed := s.where == p.From && (p.follows || s.later != "")           // a master's from is often its target too
+	isWritten := s.where == p.Repository || slices.Contains(p.Targets, s.where) // as the master
+	if denial := err; onlyFollowed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true
+			if isWritten && errors.Is(denial, share.ErrOtherUser) {
+				v.Add(triage.Failure.Early().With(fault.NextStep(denial)), "", "%s", denial)
+			}
 			v.Note(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)
 			return
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 // longOnly lists the packages that only make test-all runs: HOSTS in the Makefile.
-var longOnly = regexp.MustCompile(`^scripts/interop/(cluster|hosts|machine|packages)/`)
+var longOnly = regexp.MustCompile(`^scripts/interop/(cluster|hosts|machine|mounts|packages)/`)
 
 // quickTests visits each function in the test files of the first two tiers that does not call testkit.Long.
 func quickTests(t *testing.T, visit func(set *token.FileSet, fn *ast.FuncDecl)) {

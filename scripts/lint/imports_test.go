@@ -35,6 +35,9 @@ var allowed = []struct{ from, to string }{
 	{"internal/readtest", "internal/fault incremental/backend"},
 	{"internal/zconfig", "internal/fault"},
 	{"internal/timeout", "internal/fault"},
+	{"internal/share", "internal/durable internal/fault internal/kernel"},
+	{"internal/lockfile", "internal/clock internal/durable internal/kernel internal/nodename internal/plain " +
+		"internal/timeout incremental/history"},
 	{"internal/problem", "internal/fault"},
 	{"internal/triage", "internal/fault"},
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},

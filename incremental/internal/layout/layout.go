@@ -33,7 +33,6 @@ const (
 	DatExt           = ".dat"
 	BlobsExt         = ".blobs"
 	LockName         = "zodbrepl.lock"
-	RunningName      = "zodbrepl.running.lock"
 	NamesLock        = "zodbrepl.names.lock"
 	IndexExt         = ".index"
 	QuarantinePrefix = "quarantine-"

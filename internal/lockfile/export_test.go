@@ -1,0 +1,4 @@
+package lockfile
+
+// Free is FreeLocks on any file system.
+var Free = Succession.free
