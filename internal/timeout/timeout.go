@@ -19,6 +19,13 @@ type Limit struct {
 	Moved <-chan struct{} // receives a value after each progress of the operation; may be nil
 }
 
+func (l Limit) expiry() <-chan time.Time {
+	if l.After <= 0 {
+		return nil
+	}
+	return time.After(l.After)
+}
+
 // Path is a Limit's Where.
 type Path string
 
@@ -61,16 +68,17 @@ func Get[T any](ctx context.Context, l Limit, do func() (T, error), release func
 		o.value, o.err = do()
 		runtime.KeepAlive(&room)
 	}()
-	for {
-		var expired <-chan time.Time
-		if l.After > 0 {
-			expired = time.After(l.After)
-		}
+	for expired := l.expiry(); ; {
+		stalled, tick := stalls(ctx)
 		var why error
 		select {
 		case o := <-done:
 			return o.result()
 		case <-l.Moved:
+			expired = l.expiry()
+			continue
+		case <-tick:
+			stalled()
 			continue
 		case <-ctx.Done():
 			select {

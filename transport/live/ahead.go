@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/timeout"
 )
 
 // Blobs go ahead of the frames that name them. Over a long line they take two round trips, and then a frame takes one.
@@ -85,7 +86,10 @@ func (s *sender) sendBlobs(ctx context.Context, now streamed) {
 
 // meanwhile changes the journal behind an entry, and sends the blobs of what is committed meanwhile.
 func (s *sender) meanwhile(ctx context.Context, entry history.Name, change func() error) error {
-	if s.Ship == nil || s.shipping != nil {
+	if s.Ship == nil { // the repository has no limit, but its stalls are reported too
+		return timeout.Do(context.WithoutCancel(ctx), timeout.Limit{}, change)
+	}
+	if s.shipping != nil {
 		return change()
 	}
 	done := make(chan error, 1)

@@ -31,7 +31,7 @@ func (s *sender) stepInSegments(ctx context.Context, now streamed) (wait <-chan 
 	case now.entry != h.entry && s.shipped == now.ships, leads && h.sent == len(before.bytes):
 		s.has = has{entry: now.entry}
 		if now.commits == 0 { // else with the first segment
-			s.delivered(s.String(), now)
+			s.hasAll(now)
 		}
 		return nil, nil
 	case s.live && now.commits > h.sent:
@@ -88,7 +88,7 @@ func (s *sender) sendSegment(ctx context.Context, now streamed, n int) error {
 		h.sent, h.durable = at+n, at+n
 		s.lookBehind(ctx)
 		if h.sent >= now.commits {
-			s.delivered(s.String(), now)
+			s.hasAll(now)
 		}
 	}
 	return err
