@@ -175,7 +175,9 @@ func (o Options) StoreFew(ctx context.Context, repo backend.Dir, data string, wa
 	defer store.Close()
 	// What has the name of one may be of a run that died: Put compares the content.
 	put := blob.Options{Link: o.Link, Have: func(blob.Blob) (bool, error) { return false, nil }}
-	for b, err := range store.Put(ctx, blob.Each(want), source, put) {
+	flushed := source.flushing()
+	defer flushed.wait()
+	for b, err := range store.Put(ctx, blob.Each(want), flushed, put) {
 		if err != nil {
 			return nil, err
 		}
