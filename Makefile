@@ -46,6 +46,7 @@ CLUSTER_NEEDS := sshd:openssh-server ip:iproute2 corosync pacemakerd:pacemaker c
 	ocf-tester:resource-agents
 # The tests of hosts with systemd, Pacemaker, keepalived, the packages and the image, which only make test-all runs.
 HOSTS := $(addprefix ./scripts/interop/,cluster container hosts machine packages)
+MOUNTS := ./scripts/interop/mounts
 
 # The tests in scripts start thousands of processes, some under ptrace. make test leaves them to .ci/run.
 PRODUCT := $(patsubst %,./%/...,cmd filestorage fixtures incremental internal restore transport)
@@ -67,12 +68,12 @@ GOTESTFLAGS ?= -count=1
 SHM := $(shell [ -w /dev/shm ] && [ "$$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -ge 2097152 ] && \
 	echo /dev/shm)
 ifneq ($(SHM),)
-test race interop seaweedfs hosts kill lastcopy walk years: export TMPDIR := $(SHM)
+test race interop seaweedfs hosts mounts bench-mounts kill lastcopy walk years: export TMPDIR := $(SHM)
 endif
 
 # With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler is
 # faster when it collects less garbage. make lint runs vet.
-CHECKS := s3-server test race interop seaweedfs hosts lint kill lastcopy walk years cluster explore
+CHECKS := s3-server test race interop seaweedfs hosts mounts bench-mounts lint kill lastcopy walk years cluster explore
 $(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
@@ -113,7 +114,7 @@ test: s3-server ## the product, in small scopes, with fixed seeds and without an
 
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
-	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts+walk demo
+	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts+walk mounts demo
 
 # The years of the simulated site start the same goroutines as its tables, which would only add time.
 .PHONY: race
@@ -133,7 +134,7 @@ interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; in
 	scripts/debian.sh age strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto systemd-analyze:systemd)
 	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -p 3 -timeout 30m $(GOTESTFLAGS) \
-		$(filter-out $(HOSTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
+		$(filter-out $(HOSTS) $(MOUNTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
 	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill -skip OffSite \
 		$(if $(FULL),-kill.rounds=60)
 	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) $(GOTESTFLAGS) ./transport/ssh -run TestOpenSSHReads
@@ -155,6 +156,12 @@ hosts: ## the runbooks, systemd, Pacemaker, keepalived, the packages and the ima
 		xmllint:libxml2-utils keepalived curl rpm $(CLUSTER_NEEDS)
 	scripts/interop/container/tools.sh
 	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 30m $(GOTESTFLAGS) $(HOSTS)
+
+# The guests wait for leases and grace periods much of the time, so all tests run at once.
+.PHONY: mounts
+mounts: ## the README's pair on NFS 4.2, NFS 3 and Samba, and power cuts on ext4, under real kernels; needs root
+	scripts/venv.sh .venv
+	CGO_ENABLED=0 $(GOTEST) -tags interop -parallel 7 -timeout 60m $(GOTESTFLAGS) $(MOUNTS)
 
 .PHONY: lint
 lint: ## gofmt, vet, staticcheck, apidiff, shellcheck, ruff, mypy, tidy modules, and the rules of scripts/lint
@@ -236,6 +243,10 @@ bench-sftp: ## compare ship with sftp, on loopback and with 50 ms of delay; need
 	scripts/debian.sh sshd:openssh-server sftp:openssh-client rsync:rsync
 	CGO_ENABLED=0 $(GO) test -tags interop -timeout 30m -run '^$$' -bench Ship -benchtime 3x $(GOTESTFLAGS) \
 		./scripts/interop/sftp
+
+.PHONY: bench-mounts
+bench-mounts: ## the lag of a standby on NFS and Samba, compared with a plain append; needs root; 10 minutes
+	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 60m -run '^$$' -bench . -benchtime 1x $(GOTESTFLAGS) $(MOUNTS)
 
 .PHONY: gobench
 gobench: ## Go's benchmarks of scanning, hashes, codecs, index, replay, in the form that benchstat reads

@@ -138,7 +138,7 @@ func OpenBeneath(dir *os.File, name string, flags int) (*os.File, error) {
 	case err == nil:
 		return os.NewFile(uintptr(fd), path), nil
 	case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.EPERM), errors.Is(err, unix.EAGAIN):
-		return stepDown(dir, name, flags) // an old kernel, a container that forbids it, a lease, or a rename on the way
+		return stepDown(dir, name, flags) // an old kernel, a container that forbids it, a lease, or a rename
 	}
 	return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 }

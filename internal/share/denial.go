@@ -78,6 +78,7 @@ func explain(err error, self, owner account) error {
 	case owner.uid == 0, owner.uid == self.uid:
 		return err
 	}
-	return because("the uids differ: the owner on the NFS server has %d, and this process runs as %s", owner.uid, self).
+	return because("the uids differ: the owner on the NFS server has %d, and this process runs as %s",
+		owner.uid, self).
 		Remedy("give the user that runs ZEO the uid %d on every host, and run zodbrepl as that user", owner.uid)
 }

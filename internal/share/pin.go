@@ -14,15 +14,15 @@ import (
 // Pin opens a file for writing if other hosts may read it through a file server, and otherwise returns nil: an open
 // file keeps its file system from being unmounted.
 //
-// NFS 4 delegates a file to its readers, unless a writer has it open. The next writer then waits for each of them, and
-// for a dead one until its lease has expired.
+// NFS 4 and SMB delegate a file to a reader, unless a writer has it open. The next writer then waits for that reader,
+// and for a dead one until its lease has expired.
 func Pin(path string) *os.File {
 	dir, err := durable.OpenDir(filepath.Dir(path))
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
-	if !kernel.IsNFS(dir) && !isExported(dir) {
+	if !kernel.IsShared(dir) && !isExported(dir) {
 		return nil
 	}
 	f, _ := durable.OpenAt(dir, filepath.Base(path), unix.O_WRONLY, 0) // the next write reports the cause

@@ -1,24 +1,38 @@
 package timeout
 
 import (
-	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // StallEvery is the time without progress after which an operation counts as stalled.
 const StallEvery = 5 * time.Second
 
-type stallKey struct{}
+// The listeners are those of the process: a mount hangs for all who have opened it.
+var (
+	listeners   sync.Map // the name of a place, by a *func()
+	hasListener atomic.Bool
+)
 
-// OnStall returns a context whose operations call stalled after each StallEvery without progress.
-func OnStall(ctx context.Context, stalled func()) context.Context {
-	return context.WithValue(ctx, stallKey{}, stalled)
+// OnStall has each operation on a place call stalled after every StallEvery without progress, until stop is called.
+func OnStall(where string, stalled func()) (stop func()) {
+	hasListener.Store(true)
+	listeners.Store(&stalled, where)
+	return func() { listeners.Delete(&stalled) }
 }
 
-// stalls returns the function of OnStall, and when to call it; nil: never.
-func stalls(ctx context.Context) (stalled func(), tick <-chan time.Time) {
-	if stalled, _ = ctx.Value(stallKey{}).(func()); stalled != nil {
-		tick = time.After(StallEvery)
+func (l Limit) nextStall() <-chan time.Time {
+	if l.Where == nil || !hasListener.Load() {
+		return nil
 	}
-	return stalled, tick
+	return time.After(StallEvery)
+}
+
+func (l Limit) reportStall() {
+	for stalled, where := range listeners.Range {
+		if where == l.Where.String() {
+			(*stalled.(*func()))()
+		}
+	}
 }

@@ -69,7 +69,6 @@ func Get[T any](ctx context.Context, l Limit, do func() (T, error), release func
 		runtime.KeepAlive(&room)
 	}()
 	for expired := l.expiry(); ; {
-		stalled, tick := stalls(ctx)
 		var why error
 		select {
 		case o := <-done:
@@ -77,8 +76,8 @@ func Get[T any](ctx context.Context, l Limit, do func() (T, error), release func
 		case <-l.Moved:
 			expired = l.expiry()
 			continue
-		case <-tick:
-			stalled()
+		case <-l.nextStall():
+			l.reportStall()
 			continue
 		case <-ctx.Done():
 			select {

@@ -44,8 +44,8 @@ func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 	}
 	s.place = place
 	facts, ahead, err := backend.Probe(ctx, place)
-	onlyFollowed := s.where == p.From && (p.follows || s.later != "")           // a master's from is often its target too
-	isWritten := s.where == p.Repository || slices.Contains(p.Targets, s.where) // as the master
+	onlyFollowed := s.where == p.From && (p.follows || s.later != "") // a master's from is often its target too
+	isWritten := s.where == p.Repository || slices.Contains(p.Targets, s.where)
 	if denial := err; onlyFollowed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true

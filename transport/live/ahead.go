@@ -87,7 +87,7 @@ func (s *sender) sendBlobs(ctx context.Context, now streamed) {
 // meanwhile changes the journal behind an entry, and sends the blobs of what is committed meanwhile.
 func (s *sender) meanwhile(ctx context.Context, entry history.Name, change func() error) error {
 	if s.Ship == nil { // the repository has no limit, but its stalls are reported too
-		return timeout.Do(context.WithoutCancel(ctx), timeout.Limit{}, change)
+		return timeout.Do(context.WithoutCancel(ctx), timeout.Limit{Where: s}, change)
 	}
 	if s.shipping != nil {
 		return change()

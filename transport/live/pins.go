@@ -13,8 +13,8 @@ import (
 	"zodbrepl/internal/timeout"
 )
 
-// pins are the journals that stay open in a shared directory, by their entries: see share.Pin. Removing a journal waits
-// for its readers as writing does, so each stays open until then.
+// pins are the journals that stay open in a shared directory, by their entries: see share.Pin. Removing a journal
+// waits for its readers as writing does, so each stays open until then.
 type pins map[history.Name]*os.File
 
 // pinLimit is how long a mount may take to open or close a pin.

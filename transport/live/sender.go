@@ -84,7 +84,7 @@ func (s *sender) due() time.Duration { return s.durableEvery - time.Since(s.has.
 
 func (s *sender) run(ctx context.Context) {
 	if s.pins = (pins{}); s.isDirectory() {
-		ctx = timeout.OnStall(ctx, s.stalled)
+		defer timeout.OnStall(s.String(), s.stalled)()
 	}
 	defer func() {
 		s.unpin(ctx, func(history.Name) bool { return true })

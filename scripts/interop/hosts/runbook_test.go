@@ -3,7 +3,6 @@
 package hosts
 
 import (
-	"fmt"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -28,39 +27,18 @@ func (s *site) try(heading string, names ...string) {
 	}
 }
 
-// follow does one step. A command that says nothing of its exit code ends with 0; one that only looks is repeated
-// until what it should show is there.
+// follow does one step.
 func (s *site) follow(step runbook.Step) {
 	s.t.Helper()
-	command := s.fill(step)
-	code, sees := 0, step.Sees
-	if len(sees) > 0 && strings.HasPrefix(sees[0], "exit code ") {
-		_, err := fmt.Sscanf(sees[0], "exit code %d", &code)
-		require.NoError(s.t, err)
-		sees = sees[1:]
-	}
-	if strings.HasPrefix(command, "zodbrepl watch ") && !strings.Contains(command, "--once") {
-		s.hosts[step.Host].start("/bin/sh", "-c", "exec "+command) // the operator leaves it running
+	step.Command = s.fill(step)
+	if strings.HasPrefix(step.Command, "zodbrepl watch ") && !strings.Contains(step.Command, "--once") {
+		s.hosts[step.Host].start("/bin/sh", "-c", "exec "+step.Command) // the operator leaves it running
 		return
 	}
-	looks := strings.HasPrefix(command, "zodbrepl status") || strings.HasPrefix(command, "curl")
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		r := s.sh(step.Host, step.User, command)
-		missing := ""
-		for _, want := range sees {
-			if !runbook.Seen(r.stdout, want) {
-				missing = want
-			}
-		}
-		if r.code == code && missing == "" {
-			return
-		}
-		if looks && time.Now().Before(deadline) {
-			continue
-		}
-		require.Fail(s.t, "the runbook does not work", "%s:%d, %s on %s: %s\nexit code %d, not %d; not seen: %q\n%s",
-			step.Page, step.Line, step.User, step.Host, command, r.code, code, missing, r.stdout)
-	}
+	step.Follow(s.t, patience, func() (int, string) {
+		r := s.sh(step.Host, step.User, step.Command)
+		return r.code, r.stdout
+	})
 }
 
 var publicKey = regexp.MustCompile(`ssh-ed25519 AAAA\.\.\. zope@(\w+)`)

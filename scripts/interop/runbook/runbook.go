@@ -15,8 +15,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -87,6 +89,29 @@ func stepsOfPage(t testing.TB, page, heading string) (steps []Step) {
 		}
 	}
 	return steps
+}
+
+// Follow verifies the result of run, which runs the command. Its exit code must be 0, unless the page has another. A
+// command that only looks is repeated until it shows what it should.
+func (s Step) Follow(t testing.TB, patience time.Duration, run func() (code int, output string)) {
+	t.Helper()
+	want, sees := 0, s.Sees
+	if len(sees) > 0 && strings.HasPrefix(sees[0], "exit code ") {
+		_, err := fmt.Sscanf(sees[0], "exit code %d", &want)
+		require.NoError(t, err)
+		sees = sees[1:]
+	}
+	looks := strings.HasPrefix(s.Command, "zodbrepl status") || strings.HasPrefix(s.Command, "curl")
+	for deadline := time.Now().Add(patience); ; time.Sleep(patience / 300) {
+		code, output := run()
+		missing := slices.DeleteFunc(slices.Clone(sees), func(line string) bool { return Seen(output, line) })
+		if code == want && len(missing) == 0 {
+			return
+		}
+		require.True(t, looks && time.Now().Before(deadline),
+			"%s:%d, %s on %s: %s\nexit code %d, not %d; not seen: %q\n%s",
+			s.Page, s.Line, s.User, s.Host, s.Command, code, want, missing, output)
+	}
 }
 
 // Seen reports whether a line of the output is what the operator should see.
