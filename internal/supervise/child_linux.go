@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -14,11 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// On asideFD a child reports its exit code. asideEnv tells it that it is a child.
-const (
-	asideFD  = 3
-	asideEnv = "ZODBREPL_ASIDE"
-)
+// asideEnv tells a child the descriptor on which it reports its exit code. A fixed one would replace a descriptor that
+// the command line names, as in --key /dev/fd/3.
+const asideEnv = "ZODBREPL_ASIDE"
 
 // parentGrace is how much longer than its child the parent waits after a signal: the child reports why it is late.
 const parentGrace = 2 * time.Second
@@ -44,10 +43,10 @@ func hasServed(mounts []byte) bool {
 }
 
 func run(ctx context.Context, args []string, o Options, work func(context.Context) int) int {
-	if os.Getenv(asideEnv) != "" {
+	if fd, err := strconv.Atoi(os.Getenv(asideEnv)); err == nil {
 		os.Unsetenv(asideEnv) // neither is for the programs that this one starts
-		syscall.CloseOnExec(asideFD)
-		parent := os.NewFile(asideFD, "parent")
+		syscall.CloseOnExec(fd)
+		parent := os.NewFile(uintptr(fd), "parent")
 		code := o.bounded(ctx, work)
 		_, _ = parent.Write([]byte{byte(code)})
 		return code
@@ -67,10 +66,11 @@ func run(ctx context.Context, args []string, o Options, work func(context.Contex
 // inChild runs this program again, sends it SIGTERM at the end of ctx, and returns its exit code.
 func inChild(ctx context.Context, args []string) (code int, started bool) {
 	runtime.LockOSThread() // the child is killed when the thread that started it ends
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
 		return 0, false
 	}
+	syscall.CloseOnExec(fds[0])
 	child, there := os.NewFile(uintptr(fds[0]), "child"), os.NewFile(uintptr(fds[1]), "parent")
 	out, errs := newRelay(os.Stdout), &relay{into: os.Stderr}
 	if ok, err := journal.StderrIsJournalStream(); err != nil || !ok { // the journal waits for nobody
@@ -78,13 +78,14 @@ func inChild(ctx context.Context, args []string) (code int, started bool) {
 	}
 	cmd := exec.Command("/proc/self/exe", args[1:]...)
 	cmd.Args[0], cmd.Stdin, cmd.Stdout, cmd.Stderr = args[0], os.Stdin, out.into, errs.into
-	cmd.Env, cmd.ExtraFiles = append(os.Environ(), asideEnv+"=yes"), []*os.File{there}
+	cmd.Env = append(os.Environ(), asideEnv+"="+strconv.Itoa(fds[1]))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	err = cmd.Start()
+	there.Close()
+	if err != nil {
 		return 0, false
 	}
 	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
-	there.Close()
 	out.started()
 	errs.started()
 	ended, gone := make(chan int, 2), make(chan struct{})

@@ -37,6 +37,9 @@ func TestMain(m *testing.M) {
 			return 9
 		case "ignores":
 			time.Sleep(time.Hour)
+		case "reads":
+			text, _ := os.ReadFile("/dev/fd/3")
+			fmt.Printf("%s", text)
 		case "dies":
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		}
@@ -80,4 +83,9 @@ func TestOnlyAServedFileSystemMayHang(t *testing.T) {
 		mounts := "22 1 8:1 / / rw - xfs /dev/sda1 rw\n36 22 0:40 / /mnt/nfs rw - " + kind + " source rw\n"
 		require.Equal(t, want, hasServed([]byte(mounts)), kind)
 	}
+}
+
+func TestTheChildHasTheDescriptorsOfItsParent(t *testing.T) {
+	out, _ := exec.Command("sh", "-c", `echo key | "$0" supervised reads 3<&0`, os.Args[0]).Output()
+	require.Equal(t, "working\nkey\n", string(out))
 }

@@ -88,7 +88,7 @@ func (s *site) trace(tr *tracer, line string) (code int, output string) {
 	parent, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	require.NoError(s.t, err)
 	defer parent.Close()
-	cmd.Env, cmd.ExtraFiles = append(cmd.Env, "ZODBREPL_ASIDE=yes"), []*os.File{parent}
+	cmd.Env, cmd.ExtraFiles = append(cmd.Env, "ZODBREPL_ASIDE=3"), []*os.File{parent}
 	code, err = tr.run(cmd)
 	require.NoError(s.t, err)
 	s.output = strings.ReplaceAll(string(restoretest.Read(s.t, out.Name())), s.dir+"/", "")
