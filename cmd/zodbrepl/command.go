@@ -146,6 +146,7 @@ type common struct {
 	moment        *sharedMoment // nil: --at is for this database alone
 	exactAt       string        // --at as a suggested command repeats it; "": as it was given
 	advisedName   string        // the node name, if a suggested command would not find it in the environment
+	unconfigured  string        // see noDatabase; "": the run has not looked for a database in such a file
 	hasOneAttempt bool          // the run would not fail at a damaged file, or could not take its output back
 }
 

@@ -41,9 +41,14 @@ func (c *configFile) oddities(ctx context.Context) []oddity {
 	return c.odd
 }
 
+// noDatabase returns the cause and the next step for a file without a database.
+func noDatabase(file config.File) string {
+	return "no database is configured: " + file.WhyNoDatabase() + "; zodbrepl config example shows how to write one"
+}
+
 func suspicious(file config.File) (warnings []oddity) {
 	if len(file.Storages) == 0 {
-		return []oddity{{text: "no database is configured: zodbrepl config example shows how to write one"}}
+		return []oddity{{text: noDatabase(file)}}
 	}
 	used := map[string]string{} // directories and files, by who has them
 	for _, s := range file.Storages {
@@ -54,6 +59,13 @@ func suspicious(file config.File) (warnings []oddity) {
 			}
 			warnings = append(warnings, oddity{storage: s.Name, setting: name,
 				text: where + ": " + fmt.Sprintf(format, args...)})
+		}
+		for _, known := range settings {
+			for _, value := range s.Settings[known.name].Values {
+				if character := config.Invisible(value); character != "" {
+					warn(known.name, "%s is part of the value", character)
+				}
+			}
 		}
 		for name := range strings.FieldsSeq(durationSettings) {
 			if strings.HasPrefix(first(s, name), "-") {

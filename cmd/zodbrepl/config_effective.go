@@ -71,7 +71,8 @@ func (e effective) shown() (all []storageSetting) {
 func (e effective) oddities(ctx context.Context) []oddity {
 	file := e.File
 	if e.Path != "" { // data, repository and from in the environment turn the file off
-		file = config.File{Path: e.Path}
+		file = e.written
+		file.Storages = nil
 		for _, s := range e.written.Storages {
 			if v, ok := e.variables["targets"]; ok {
 				s.Settings = maps.Clone(s.Settings)

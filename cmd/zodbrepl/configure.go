@@ -93,8 +93,12 @@ func (c *configFile) storage(name string) (config.Storage, error) {
 	}
 	i, ok := c.index[name]
 	if !ok {
+		next := "zodbrepl config show lists the databases"
+		if len(c.index) == 0 {
+			next = noDatabase(c.file)
+		}
 		return config.Storage{}, fault.New(fault.Usage, "%s has no database %q", c.path, name).
-			Remedy("zodbrepl config show lists the databases")
+			Remedy("%s", fault.Text(next))
 	}
 	return c.file.Storages[i], nil
 }
@@ -198,6 +202,9 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 	}
 	if err != nil {
 		return nil, err
+	}
+	if _, isInEnvironment := environmentDatabase(); len(all.Storages) == 0 && !isInEnvironment {
+		o.unconfigured = noDatabase(all)
 	}
 	missing := v.missingSettings()
 	for _, s := range all.Storages {

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/textfile"
 )
 
 const (
@@ -98,7 +99,8 @@ func (v variable) invalid(cause error) error {
 	return fault.New(fault.Usage, "environment variable %s", v.name).Because(cause)
 }
 
-// readValues returns the content of a file without its last line ends, or for a list its lines.
+// readValues returns the content of a file without the white space around it, unless a path has that very name, or
+// for a list its lines.
 func readValues(path string, isList bool) (values []string, err error) {
 	fi, err := os.Stat(path)
 	if err != nil { // without the path, which may be the secret itself, in the wrong variable
@@ -113,7 +115,7 @@ func readValues(path string, isList bool) (values []string, err error) {
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxValueFile+1))
-	text := strings.TrimRight(strings.TrimPrefix(string(b), "\ufeff"), "\r\n")
+	text := strings.TrimRight(string(textfile.Decode(b)), "\r\n")
 	switch {
 	case err != nil:
 		return nil, err
@@ -124,6 +126,9 @@ func readValues(path string, isList bool) (values []string, err error) {
 	case strings.TrimSpace(text) == "":
 		return nil, fmt.Errorf("%s is empty", path)
 	case !isList:
+		if trimmed := strings.TrimSpace(text); trimmed != text && !isPresent(text) {
+			text = trimmed
+		}
 		return []string{text}, nil
 	}
 	for line := range strings.Lines(text) {
@@ -195,6 +200,18 @@ const otherVariables = "CONFIG STORAGE HOOK NAME NOW PORT RUN TREE"
 
 // misspeltVariables returns a warning for each variable that is nearly that of a setting.
 func misspeltVariables() (warnings []string) {
+	for name, meant := range misspellings {
+		warnings = append(warnings, noSuchVariable(name, meant))
+	}
+	return warnings
+}
+
+func noSuchVariable(name, meant string) string {
+	return fmt.Sprintf("the environment variable %s is no setting: did you mean %s?", name, meant)
+}
+
+// misspellings yields each such variable, and the one that it resembles.
+func misspellings(yield func(name, meant string) bool) {
 	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
 		name, value, _ := strings.Cut(entry, "=")
 		word, isOurs := strings.CutPrefix(strings.ToUpper(name), variablePrefix)
@@ -213,12 +230,10 @@ func misspeltVariables() (warnings []string) {
 				}
 			}
 		}
-		if like != "" && like != name {
-			warnings = append(warnings, fmt.Sprintf("the environment variable %s is no setting: did you mean %s?",
-				name, like))
+		if like != "" && like != name && !yield(name, like) {
+			return
 		}
 	}
-	return warnings
 }
 
 // isOtherName reports whether a word is the beginning of a setting, its option, or the setting with a usual suffix.

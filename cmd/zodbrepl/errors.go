@@ -10,10 +10,13 @@ import (
 // explain returns the error of a command as it is printed. o is nil if the command line could not be parsed.
 func explain(err error, command string, o options) error {
 	err = complete(err, command)
-	if o != nil {
-		err = o.advisor().explain(err)
+	if o == nil {
+		return err
 	}
-	return err
+	if why := o.shared().unconfigured; why != "" && errors.Is(err, fault.Usage) {
+		err = fault.New(nil, "").Because(err).Remedy("%s\n%s", fault.Text(why), fault.NextStep(err))
+	}
+	return o.advisor().explain(err)
 }
 
 // complete adds the sentence about unchanged data, and to an error of usage the next step, where err has none.

@@ -37,7 +37,7 @@ func (c *common) resolveDatabase(given ...givenOption) (*statusOptions, error) {
 		return nil, ambiguous(cmp.Or(c.config, defaultConfig), several, "")
 	}
 	db := v.options.(*statusOptions)
-	c.storage = db.storage
+	c.storage, c.unconfigured = db.storage, db.unconfigured
 	return db, cmp.Or(err, v.finish())
 }
 

@@ -11,6 +11,7 @@ import (
 	"regexp"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/textfile"
 )
 
 // admitClients lets only clients connect whose certificate, or its authority, is in a file or a directory.
@@ -19,7 +20,7 @@ func admitClients(server *tls.Config, path string, log *slog.Logger) error {
 	if fi, err := os.Stat(path); err == nil && fi.IsDir() {
 		return admitDirectory(server, path, log)
 	}
-	known, err := os.ReadFile(path)
+	known, err := textfile.Read(path)
 	if err == nil && !server.ClientCAs.AppendCertsFromPEM(known) {
 		err = fault.New(fault.Usage, "--zeo-clients: %s has no certificate", path)
 	}
@@ -55,7 +56,7 @@ func certificatesIn(dir string) (*x509.CertPool, error) {
 		if !hashed.MatchString(e.Name()) {
 			continue
 		}
-		text, err := os.ReadFile(filepath.Join(dir, e.Name()))
+		text, err := textfile.Read(filepath.Join(dir, e.Name()))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the link to a removed certificate stays
 			return nil, err
 		}

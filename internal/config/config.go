@@ -12,6 +12,7 @@
 package config
 
 import (
+	"cmp"
 	"io"
 	"maps"
 	"os"
@@ -25,12 +26,24 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/textfile"
 )
 
 // File is a configuration.
 type File struct {
 	Path     string
 	Storages []Storage // in their order in the file
+
+	noSettings string // how a message says that the file has none; "": it has some
+}
+
+// WhyNoDatabase returns a sentence about a file without a database, and "" for any other.
+func (f File) WhyNoDatabase() string {
+	if len(f.Storages) > 0 {
+		return ""
+	}
+	return f.Path + " " + cmp.Or(f.noSettings,
+		"has settings, but no database, which needs data and either repository or from")
 }
 
 // Storage has the settings of one database: its own, and those for all databases that it does not set itself.
@@ -88,18 +101,32 @@ func Read(path string, known []string) (File, error) {
 
 // Parse reads the content of a file.
 func Parse(path string, content []byte, known []string) (File, error) {
-	r := reader{path, known, new(size)}
 	if len(content) > maxFile {
 		return File{}, fault.New(fault.Usage, "%s has more than %d bytes", path, maxFile)
 	}
+	content = textfile.Decode(content)
+	file, err := parse(path, content, known)
+	if err != nil {
+		err = blameCharacter(path, string(content), err, func(text string) error {
+			_, err := parse(path, []byte(text), known)
+			return err
+		})
+	}
+	return file, err
+}
+
+func parse(path string, content []byte, known []string) (File, error) {
 	root, err := decode(content)
 	if err != nil {
 		return File{}, syntaxError(path, content, err)
 	}
-	if root == nil {
-		return File{Path: path}, nil
+	switch {
+	case root != nil && (root.Tag != "!!null" || root.Value != "" || root.Content != nil):
+		return reader{path, known, new(size)}.file(root)
+	case slices.Contains(content, '#'):
+		return File{Path: path, noSettings: "has only comments"}, nil
 	}
-	return r.file(root)
+	return File{Path: path, noSettings: "is empty"}, nil
 }
 
 type reader struct {

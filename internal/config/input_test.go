@@ -39,7 +39,7 @@ func TestTabsAndEndlessMergesAreNamed(t *testing.T) {
 		"storages:\n\tmain:\n\t\tdata: /d\n":               "z.yaml:2:1: the line is indented with a tab",
 		"storages:\n  a:\n    data: /d\n  \tcodec: zstd\n": "z.yaml:4:3: the line is indented with a tab",
 		"storages: {a: &a {<<: *a}}":                       "merges itself",
-		"codec\u00a0: zstd":                                `no setting codec\u00a0`,
+		"codec\u00a0: zstd":                                "z.yaml:1:6: the line has a no-break space",
 		"<<: text":                                         "not a map",
 		doubling:                                           "more than 200000 values",
 	} {

@@ -2,18 +2,19 @@ package web
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"log/slog"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/textfile"
 )
 
 // maxCost is the greatest cost of a password: about a quarter of a second of one core.
@@ -43,19 +44,22 @@ func newUsers(file string, log *slog.Logger) (*users, error) {
 
 // readUsers reads a file of htpasswd -B: a line NAME:HASH for each user.
 func readUsers(file string) (map[string][]byte, error) {
-	f, err := os.Open(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, fault.New(fault.Usage, "--http-users").Because(err)
 	}
-	defer f.Close()
 	hashes := map[string][]byte{}
-	lines := bufio.NewScanner(f)
+	lines := bufio.NewScanner(bytes.NewReader(text))
 	for n := 1; lines.Scan(); n++ {
 		line := strings.TrimSpace(lines.Text())
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		name, hash, _ := strings.Cut(line, ":")
+		name, hash, hasColon := strings.Cut(line, ":")
+		if !hasColon { // the line may have a password
+			return nil, fault.New(fault.Usage, "%s:%d: expected a name, a colon and a bcrypt hash", file, n).
+				Remedy("remove the line, then: htpasswd -B %s NAME", fault.Quote(file))
+		}
 		if cost, err := bcrypt.Cost([]byte(hash)); err != nil || cost > maxCost {
 			return nil, fault.New(fault.Usage, "%s:%d: the password of %q is not a bcrypt hash with a cost up to %d",
 				file, n, name, maxCost).Remedy("htpasswd -B %s %s", fault.Quote(file), fault.Quote(name))

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/textfile"
 	"zodbrepl/internal/timeout"
 )
 
@@ -104,7 +105,15 @@ func newServer(h http.Handler, o Options) (*http.Server, error) {
 // they have changed.
 func TLS(cert, key string, log *slog.Logger) (*tls.Config, error) {
 	pair, err := newReread(func() (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(cert, key)
+		certPEM, err := textfile.Read(cert)
+		if err != nil {
+			return nil, err
+		}
+		keyPEM, err := textfile.Read(key)
+		if err != nil {
+			return nil, err
+		}
+		pair, err := tls.X509KeyPair(certPEM, keyPEM)
 		return &pair, err
 	}, log, cert, key)
 	if err != nil {

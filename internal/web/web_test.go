@@ -215,7 +215,7 @@ func TestAFileOfUsersWithoutBcryptIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                                   "has no user",
 		"ada:$apr1$x$2IwLWk7eM4Q0GZ7ol0j5t.": `:1: the password of "ada" is not a bcrypt hash`,
-		"# users\nada":                       `:2: the password of "ada" is not a bcrypt hash`,
+		"# users\nada":                       ":2: expected a name, a colon and a bcrypt hash",
 		"ada:$2y$31$abcdefghijklmnopqrstuuIwLWk7eM4Q0GZ7ol0j5t.abcdefghijklm": "with a cost up to 12",
 	} {
 		require.NoError(t, os.WriteFile(file, []byte(content), 0o600))

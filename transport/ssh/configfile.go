@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"zodbrepl/internal/textfile"
 )
 
 // line is a line of ssh's configuration: a keyword, blanks or a =, and at least one word.
@@ -19,7 +21,7 @@ type line struct {
 
 // readLines reads a file of ssh's configuration, without the files that it includes, and without unrelated lines.
 func readLines(name string) (lines []line, err error) {
-	b, err := os.ReadFile(name)
+	b, err := textfile.Read(name)
 	if err != nil {
 		return nil, err
 	}

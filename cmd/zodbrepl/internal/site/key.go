@@ -7,8 +7,10 @@ import (
 	"regexp"
 	"slices"
 
+	"zodbrepl/internal/config"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/textfile"
 )
 
 // keyed gives an address the key that the settings have in their URL of it, if they have one there, or else another.
@@ -113,6 +115,25 @@ func (d Database) AsTargets(targets ...Address) ([]Address, error) {
 	return targets, nil
 }
 
+// IsPlainByChoice reports whether none was given as the key of a target without one: in its URL, as an option, or by a
+// database that has this target or the repository.
+func (d Database) IsPlainByChoice(target Address) bool {
+	if target.DecidesKey() || d.Key == NoKey {
+		return true
+	}
+	all, _ := d.all() // what cannot be read has chosen nothing
+	return slices.ContainsFunc(all, func(s Settings) bool {
+		known := target.Among(append([]Address{s.From}, s.Targets...)...)
+		return known.DecidesKey() && known.Key == "" || s.Key == NoKey && (s.names(target) || s.names(d.Repository))
+	})
+}
+
+// mentionsKey reports whether a configuration that cannot be parsed may have a key.
+func mentionsKey(content []byte) bool {
+	return len(content) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ \t{,?&"'])?[Kk]ey["']?[ \t]*[:=]`).
+		MatchString(config.AsSeen(string(textfile.Decode(content))))
+}
+
 // maxFile is the greatest size of a configuration, in bytes.
 const maxFile = 1 << 20
 
@@ -126,8 +147,7 @@ func (d Database) shippedTo(target Address) (found Settings, err error) {
 	if err != nil && d.Key == "" {
 		// Scripts of the releases ship without being able to read the file, but never to a bucket.
 		text, unread := durable.ReadFile(d.of.Path, maxFile)
-		if unread != nil && !errors.Is(unread, fs.ErrNotExist) && target.IsBucket ||
-			len(text) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ {,?&"'])?key["']? *[:=]`).Match(text) {
+		if unread != nil && !errors.Is(unread, fs.ErrNotExist) && target.IsBucket || mentionsKey(text) {
 			return found, unknownKey(err)
 		}
 	}
