@@ -19,6 +19,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/origin"
+	"zodbrepl/internal/straykey"
 	"zodbrepl/transport/ssh"
 )
 
@@ -185,6 +186,9 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 	target = crashpoint.Wrap(ctx, target)
 	defer target.Close()
 	if err := mustBeMounted(ctx, target, where, o.Connect); err != nil {
+		return nil, err
+	}
+	if err := straykey.RefuseNew(ctx, target, where); err != nil {
 		return nil, err
 	}
 	log := repository.ReadLog(target)

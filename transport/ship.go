@@ -48,6 +48,9 @@ type ShipOptions struct {
 	Progress func(ShipProgress)
 	// AfterBackup: the targets are those of the backups, and none is to become the repository. See RefuseTarget.
 	AfterBackup bool
+	// BeforePlain is called, with one of Targets and with Log, before a target without a key gets its first data from
+	// this host and repository. Calls for different targets may overlap. nil: none.
+	BeforePlain func(target string, log *slog.Logger)
 
 	onlyNewest bool // a target that lags gets no chain before the newest
 }

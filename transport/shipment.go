@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/origin"
 	"zodbrepl/internal/problem"
+	"zodbrepl/internal/straykey"
 )
 
 // shipment is a run for one target.
@@ -98,6 +99,11 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hadBackups = s.sent != history.Ref{}
+	if !s.hadBackups {
+		if err := straykey.RefuseNew(ctx, s.target, s.where); err != nil {
+			return err
+		}
+	}
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
 	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
@@ -179,6 +185,9 @@ func (s *shipment) prepare(ctx context.Context) error {
 	if name := s.target.String(); s.hint.Exclusive != name {
 		if err := backend.ProveExclusive(ctx, s.target); err != nil {
 			return err
+		}
+		if s.BeforePlain != nil && s.hint.Exclusive == "" && KeyOf(s.where) == "" {
+			s.BeforePlain(s.where, s.Log)
 		}
 		s.hint.Exclusive = name
 	}

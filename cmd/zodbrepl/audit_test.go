@@ -30,7 +30,7 @@ func half(b []byte) []byte { return b[:len(b)/2] }
 
 func TestAnIdleBackupAndVerifyHealEachKindOfTarget(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, s *offsite) {
-		s.configure("targets: ['WRITE']")
+		s.configure("key: none\ntargets: ['WRITE']")
 		require.Empty(t, s.run(0, "backup"))
 		s.upload(2, "second")
 		require.Empty(t, s.run(0, "backup")+s.run(0, "verify"))

@@ -92,7 +92,8 @@ func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (do
 func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult, err error) {
 	err = b.patiently(ctx, func() (err error) {
 		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
-			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true})
+			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true,
+			BeforePlain: b.warnOfPlainText(b.db.Targets...)})
 		b.audit.shipped(results, err)
 		return err
 	})

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/keypipe"
+	"zodbrepl/transport"
 )
 
 func (c *common) keyFlag() cli.Flag {
@@ -71,6 +74,25 @@ func (v *values) setDatabase() (err error) {
 	if c.db, err = site.Resolve(of); err == nil {
 		c.repository, c.from = c.db.Repository.String(), c.db.From.String()
 		copy(targets, site.Texts(c.db.Targets))
+		if !use.Has(site.Configures) {
+			c.receiveKeys(of.Options.Addresses())
+		}
 	}
 	return err
+}
+
+// receiveKeys reads the keys that come through pipes, before a hook can take the input, and before a timeout runs
+// while a password manager asks for its passphrase. given are the addresses as the options had them.
+func (c *common) receiveKeys(given []site.Address) {
+	if site.IsKey(c.key) {
+		keypipe.Receive(c.key)
+	}
+	for _, a := range given {
+		if slices.Contains(c.db.Addresses(), a) { // else --key has replaced its key
+			keypipe.Receive(a.Key)
+		}
+	}
+	for _, argument := range c.arguments {
+		keypipe.Receive(transport.KeyOf(argument))
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/keypipe"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
@@ -140,7 +141,8 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if !site.IsSamePath(repo, where.Local()) {
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
-				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log})
+				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log,
+				BeforePlain: o.warnOfPlainText(where)})
 			return keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}
@@ -161,6 +163,7 @@ func (o *handoverOptions) chosenTarget(repo string) (site.Address, error) {
 	if o.to == "" || site.IsSamePath(repo, to.Local()) {
 		return to, nil
 	}
+	keypipe.Receive(to.Key)
 	if o.to == to.Name {
 		to = to.Among(o.db.Targets...)
 	}

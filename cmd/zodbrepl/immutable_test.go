@@ -110,7 +110,7 @@ func breakIn(t *testing.T, s *offsite, account s3test.Account) {
 	s.run(0, "export -r PAST --oid 0 -o out/root.zexp --scratch out")
 	s.run(0, "drill -r PAST --scratch out")
 	require.NoError(t, os.MkdirAll("new/repo", 0o750))
-	s.words["NEW"] = s.bucket.URL("new")
+	s.words["NEW"] = s.bucket.URL("new", "key=none")
 	_, runbook, _ := strings.Cut(s.immutablePage(), "## After a break-in")
 	for _, line := range regexp.MustCompile(`(?m)^ +zodbrepl (.*)`).FindAllStringSubmatch(runbook, -1) {
 		require.NotRegexp(t, "(?i)warn.*s3:", s.run(0, line[1]))

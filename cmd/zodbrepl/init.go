@@ -88,6 +88,8 @@ type initDatabase struct {
 	owner    dataOwner
 	isMaster bool // there is a Data.fs, and it is no standby's
 	takeOver bool // its first backup needs --take-over
+
+	configuredKey string // Key, or the one that the file has for all databases
 }
 
 // setup is a run of init.
@@ -118,6 +120,7 @@ func runInit(ctx context.Context, o *initOptions, out *console) error {
 		err = s.preflight(ctx)
 	}
 	if err == nil {
+		s.adviseOnKeys(s.Level > monitor.Warning)
 		s.addSteps(hasUnits())
 		err = out.report(s.initDocument, s.print)
 	}
@@ -185,6 +188,9 @@ func (s *setup) print(w io.Writer) {
 		line("blobs", cmp.Or(db.Blobs, "none: the storage has no blob-dir"))
 		line("repository", db.Repository)
 		for _, target := range db.Targets {
+			if strings.Contains(target, "&") { // it may be copied into a shell
+				target = fault.Quote(target)
+			}
 			line("target", target)
 		}
 		line("key", db.Key)

@@ -77,6 +77,10 @@ func (s *setup) planConfig() (c configChange, err error) {
 			Remedy("edit that file, or give a new one with -o")
 	}
 	s.retention = retentionOf(file.Storages[0])
+	for _, db := range s.Databases {
+		i := slices.IndexFunc(file.Storages, func(st config.Storage) bool { return st.Name == db.Name })
+		db.configuredKey = first(file.Storages[i], "key")
+	}
 	return c, nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/keypipe"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
@@ -88,6 +89,10 @@ func (db *initDatabase) localTargets() (dirs []string) {
 
 // chooseKey gives each database the key of --key.
 func (s *setup) chooseKey() error {
+	if keypipe.Is(s.key) || s.hasTarget(func(a site.Address) bool { return keypipe.Is(a.Key) }) {
+		return fault.New(fault.Usage, "init: the configuration needs a key file; a pipe serves only one command").
+			Remedy("store the key in a file that only the user of the backups can read, and give its path")
+	}
 	if site.IsKey(s.key) {
 		if len(s.targets) == 0 {
 			return fault.New(fault.Usage, "init: --key needs --target: the master's own repository is never encrypted")

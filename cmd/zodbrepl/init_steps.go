@@ -165,6 +165,8 @@ func (s *setup) initLine(targets ...string) string {
 	}
 	if site.IsKey(s.key) {
 		words = append(words, "--key", filepath.Join(filepath.Dir(s.key), "recovery.key"))
+	} else if s.key == site.NoKey {
+		words = append(words, "--key", site.NoKey)
 	}
 	if s.Config != defaultConfig {
 		words = append(words, "-o", s.Config)

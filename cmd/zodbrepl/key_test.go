@@ -160,7 +160,7 @@ func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {
 	s.backup()
 	s.run(0, "watch --once B --from READ")
 	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
-	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "?key=none")
+	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), s.expand("ship to 'file://TARGET?key=none'"))
 	require.Empty(t, s.stored(""))
 
 	s.run(0, "ship -r repo --to file://TARGET?key=none") // a plain repository, which anyone can make

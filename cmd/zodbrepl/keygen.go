@@ -10,7 +10,9 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/keypipe"
 	"zodbrepl/internal/plain"
+	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
 )
 
@@ -27,7 +29,8 @@ two places. Without it, nobody can recover from an encrypted target.
 
 With --recovery-key, it writes only the writer.key that belongs to that key.
 
-Select a key with the setting key, with --key, or with ?key=FILE in a URL.`,
+Select the key of one target with ?key=FILE in its URL. The setting key and
+--key are for all targets, and one that has plain backups refuses them.`,
 		example: "zodbrepl keygen -o keys",
 		usual:   "output recovery-key",
 		options: func() options { return &keygenOptions{} },
@@ -71,14 +74,20 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 	doc := keygenDocument{key.ID(), filepath.Join(dir, "writer.key"), filepath.Join(dir, "recovery.key")}
 	return out.report(doc, func(w io.Writer) {
 		plain.Fprintf(w, "created the keys with the id %s; both files are secret\n\n", doc.ID)
-		plain.Fprintf(w, "%s\n  Copy it to the master, for the user that runs the backups, and give its\n"+
-			"  path in the setting key. It cannot decrypt transactions or blobs.\n", doc.Writer)
+		plain.Fprintf(w, "%s\n  Copy it to the master, for the user that runs the backups. It cannot\n"+
+			"  decrypt transactions or blobs.\n", doc.Writer)
 		plain.Fprintf(w, "%s\n  Keep it in two safe places, and not on the master. A recovery, a drill and\n"+
 			"  a standby need it. If it is lost, so are the encrypted backups.\n", doc.Recovery)
+		const target = "s3://BUCKET/PREFIX"
+		plain.Fprintf(w, "\nOnly a new, empty target can be encrypted. Add it to the setting targets,\n"+
+			"beside the existing ones, with the master's path of the key as its first option:\n  %q\n"+
+			"Or ship to it, with the URL in quotes:\n  zodbrepl ship --key %s --to '%s'\n",
+			transport.WithKey(target, doc.Writer), fault.Quote(doc.Writer), target)
 	})
 }
 
 func deriveWriterKey(recovery, dir string, out *console) error {
+	keypipe.Receive(recovery)
 	key, err := encrypted.ReadKey(recovery)
 	if err != nil {
 		return err

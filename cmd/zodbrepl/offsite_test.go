@@ -109,7 +109,11 @@ func (s *offsite) stop(p *process) {
 
 func (s *offsite) backup() {
 	s.t.Helper()
-	require.Empty(s.t, s.run(0, "backup A -r repo --ship WRITE"))
+	line := "backup A -r repo --ship WRITE"
+	if s.bucket != nil && !s.isEncrypted() {
+		line += " --key none"
+	}
+	require.Empty(s.t, s.run(0, line))
 }
 
 func (s *offsite) read(path string) []byte {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/keypipe"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/restore/standby"
 )
@@ -30,7 +32,7 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 		return res, refusal
 	}
 	p.Log.Info("root may not read the repository: continuing as the owner of Data.fs", "repository", p.Source)
-	if res, err = promoteAs(ctx, dataOwnerOf(fi), p, from.String()); err != nil {
+	if res, err = promoteAs(ctx, dataOwnerOf(fi), p, from); err != nil {
 		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
 	}
 	if p.Exec != "" && !p.DryRun {
@@ -42,10 +44,14 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 
 // promoteAs starts a process, because the ids of this one cannot be changed back while a thread hangs in a mount.
 // That process reads no configuration.
-func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, from string) (
+func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, from site.Address) (
 	res standby.PromoteResult, err error) {
+	key, isPiped, _ := keypipe.Key(from.Key) // it has opened the repository
+	if isPiped {
+		from = from.WithoutKey().WithKey("/dev/stdin")
+	}
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", "promote", "--json", "--data", p.Data,
-		"--from", site.Absolute(from), "--before=", "--after=", "--drain-limit", p.DrainLimit.String(),
+		"--from", site.Absolute(from.String()), "--before=", "--after=", "--drain-limit", p.DrainLimit.String(),
 		"--wait", p.Wait.String(), fmt.Sprint("--most-advanced=", p.MostAdvanced), fmt.Sprint("--dry-run=", p.DryRun),
 		fmt.Sprint("--ignore-later-formats=", p.IgnoreLaterFormats))
 	if p.Blobs != "" {
@@ -63,7 +69,7 @@ func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, f
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.credential(), Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	var said strings.Builder
-	cmd.Stderr = &said
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(key), &said
 	out, err := cmd.Output()
 	for line := range strings.Lines(said.String()) {
 		p.Log.Warn("promote as the owner of Data.fs reports", "reason", strings.TrimSpace(line))

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/straykey"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
 )
@@ -113,7 +114,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return beginTargets(ctx, o.db.Targets, to, out)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true}
+		Findings: true, BeforePlain: o.warnOfPlainText(o.db.Targets...)}
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err
@@ -149,6 +150,9 @@ func beginTargets(ctx context.Context, targets []site.Address, to transport.Opti
 		defer place.Close()
 		if where.Dir != "" {
 			err = durable.MustBeMounted(where.Dir)
+		}
+		if err == nil {
+			err = straykey.RefuseNew(ctx, place, where.String())
 		}
 		if err == nil {
 			_, _, err = backend.Probe(ctx, place)

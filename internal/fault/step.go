@@ -3,8 +3,10 @@ package fault
 import (
 	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // Command is a zodbrepl command that a next step asks the operator to run. Most errors do not know the options that
@@ -96,10 +98,10 @@ func Stepf(format string, args ...any) Step {
 	return all.then(Text(text[start:]))
 }
 
-// isLocation reports whether a text is an absolute path or a URL.
+// isLocation reports whether a text is an absolute path or a URL, and is not quoted yet.
 func isLocation(text string) bool {
 	scheme, _, url := strings.Cut(text, "://")
-	return strings.HasPrefix(text, "/") || url && !strings.Contains(scheme, " ")
+	return strings.HasPrefix(text, "/") || url && !strings.ContainsAny(scheme, " '")
 }
 
 // Step returns the step that is this command alone.
@@ -158,8 +160,22 @@ func (s Step) String() string {
 			}
 		}
 	}
-	return text + s.before + strings.Join(notes, "")
+	text += s.before
+	if strings.Contains(text, "key") {
+		for _, match := range pipedKey().FindAllStringSubmatch(text, -1) {
+			line := "\nfor " + match[1] + ", give the key again, as a file or a new pipe"
+			if !strings.Contains(text, line) { // a stored step has it already
+				note(line)
+			}
+		}
+	}
+	return text + strings.Join(notes, "")
 }
+
+// pipedKey matches a key whose path is a placeholder, too: it means nothing to the next process.
+var pipedKey = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?:--key |[?&]key=)(/dev/stdin|/(?:dev|proc/self)/fd/\d+)`)
+})
 
 // LogValue implements slog.LogValuer. A handler can complete the commands of a step that is logged as a value.
 func (s Step) LogValue() slog.Value { return slog.StringValue(s.String()) }

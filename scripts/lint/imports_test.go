@@ -24,7 +24,10 @@ var allowed = []struct{ from, to string }{
 	{"internal/fault", "internal/plain"},
 	{"internal/space", "internal/fault internal/units"},
 	{"internal/streams", "internal/fault"},
-	{"internal/config", "internal/fault"},
+	{"internal/config", "internal/fault internal/textfile"},
+	{"internal/textfile", ""},
+	{"internal/keypipe", "internal/fault internal/streams"},
+	{"internal/straykey", "incremental/backend incremental/history incremental/repository internal/fault"},
 	{"internal/unrepaired", "internal/nodename incremental/backend incremental/finding incremental/hints " +
 		"incremental/history incremental/repository internal/fault"},
 	{"internal/stale", "internal/durable incremental/backend incremental/history incremental/journal " +

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/keypipe"
 )
 
 // The names of the files that Generate writes.
@@ -21,8 +22,6 @@ const (
 	WriterFile   = "writer.key"
 	RecoveryFile = "recovery.key"
 )
-
-const maxKeyFile = 16 << 10
 
 const recoveryText = `# zodbrepl recovery.key, id %s
 # Decrypts everything. Keep copies away from the master: without this file, nothing can be recovered.
@@ -123,7 +122,10 @@ func ReadKey(path string) (*Key, error) {
 		return nil, fault.New(fault.Usage, "a key was given in place of the path of its file").Remedy(remedy)
 	}
 	var k *Key
-	text, err := durable.ReadFile(path, maxKeyFile)
+	text, isPipe, err := keypipe.Key(path)
+	if !isPipe {
+		text, err = durable.ReadFile(path, keypipe.MaxKey)
+	}
 	if err == nil {
 		k, err = parseKey(string(text))
 	}
@@ -136,6 +138,9 @@ func ReadKey(path string) (*Key, error) {
 	e := fault.New(fault.Usage, "cannot use the key file %s: %s", path, err.Error()).Keeping("nothing was changed")
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, e.Remedy("make the account that runs zodbrepl the owner of the key file")
+	}
+	if isPipe && !errors.Is(err, fault.Corrupt) && fault.Next(err) != "" {
+		return nil, e.Remedy("%s", fault.NextStep(err))
 	}
 	return nil, e.Remedy(remedy)
 }

@@ -87,6 +87,18 @@ func (a Address) WithKey(key string) Address {
 	return Parse(transport.WithKey(a.text, key))
 }
 
+// WithKeyFirst returns a URL for a person to copy. Its first option is a key file or NoKey, so that a shell that cuts
+// it at an & does not cut off the key.
+func (a Address) WithKeyFirst(key string) string {
+	base, options, _ := strings.Cut(transport.WithKey(a.bare, key), "?")
+	all := strings.Split(options, "&")
+	first, others := all[len(all)-1], all[:len(all)-1]
+	if key == NoKey {
+		first = "key=" + NoKey
+	}
+	return base + "?" + strings.Join(append([]string{first}, others...), "&")
+}
+
 // WithoutKey returns the address without the option key.
 func (a Address) WithoutKey() Address { return Parse(a.bare) }
 

@@ -1,0 +1,178 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/s3test"
+)
+
+const plainWarning = "the backups in this target are not encrypted"
+
+// withBucket returns a site whose TARGET is a directory, and whose BUCKET is unused.
+func withBucket(t *testing.T) (*offsite, *s3test.Memory) {
+	s, store := newOffsite(t, "directory"), s3test.StartMemory(t)
+	s.words["BUCKET"] = store.URL("site")
+	return s, store
+}
+
+func TestPlainShipmentToABucketWarnsOnceUnlessItWasChosen(t *testing.T) {
+	for i, c := range []struct {
+		before, settings, line string
+		warnings               int
+	}{
+		{"", "", "ship -r repo --to BUCKET", 1},
+		{"", "", "backup A -r repo --ship BUCKET --json", 1},
+		{"ship --begin -r repo --to BUCKET", "", "ship -r repo --to BUCKET", 1},
+		{"ship -r repo --to TARGET", "", "ship -r TARGET --to BUCKET", 1},
+		{"", "targets: ['BUCKET', 'file://TARGET?key=none']", "backup", 1},
+		{"", "", "ship -r repo --to TARGET", 0},
+		{"", "", "ship -r repo --to BUCKET&key=none", 0},
+		{"", "", "ship -r repo --to BUCKET --key none", 0},
+		{"", "", "ship -r repo --to BUCKET --key keys/writer.key", 0},
+		{"", "key: none\ntargets: ['BUCKET']", "backup", 0},
+		{"", "key: none", "ship -r repo --to BUCKET", 0},
+		{"", "targets: ['BUCKET&key=none']", "ship -r repo --to BUCKET", 0},
+	} {
+		t.Run(strconv.Itoa(i), func(t *testing.T) {
+			s, _ := withBucket(t)
+			if s.run(0, "backup A -r repo"); c.settings != "" {
+				s.configure(c.settings)
+			}
+			if c.before != "" {
+				s.run(0, c.before)
+			}
+			require.Equal(t, c.warnings, strings.Count(s.run(0, c.line), plainWarning), c)
+			s.upload(2, "second")
+			s.run(0, "backup A -r repo")
+			require.NotContains(t, s.run(0, c.line), plainWarning, c)
+		})
+	}
+}
+
+func TestPlainShipmentOfALiveBackupOrAHandoverWarns(t *testing.T) {
+	s, store := withBucket(t)
+	live := s.start("backup --live A -r repo --ship BUCKET")
+	until(t, "a full backup in the bucket", func() (has bool) {
+		store.With(func(c *s3test.Contents) {
+			for name := range c.Objects {
+				has = has || strings.HasSuffix(name, ".fsz")
+			}
+		})
+		return has
+	})
+	s.stop(live)
+	require.Contains(t, live.stderr.String(), plainWarning)
+
+	s.run(0, "ship -r repo --to TARGET")
+	s.words["OTHER"] = store.URL("other")
+	s.run(0, "ship -r TARGET --to OTHER --key none")
+	s.start("watch B --from OTHER --accept-handover --interval 20ms --node-name b")
+	s.run(0, "wait --from OTHER -f a/Data.fs")
+	s.upload(2, "second")
+	require.Contains(t, s.run(0, "handover A -r repo --to OTHER"), plainWarning)
+}
+
+func TestPlainShipmentToAnyTargetWarnsOfAVariableThatGivesNoKey(t *testing.T) {
+	for name, value := range map[string]string{"ZODBREPL_KEY": "", "ZODBREPL_KEY_FILE": "",
+		"ZODBREPL_KEYFILE": "keys/writer.key", "ZODBREPL_KYE": "keys/writer.key"} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			t.Setenv(name, value)
+			require.Regexp(t, plainWarning+".*variable "+name+" is", s.run(0, "backup A -r repo --ship TARGET"))
+			require.Empty(t, s.run(0, "ship -r repo --to out --key none"))
+		})
+	}
+}
+
+func TestPlainPrefixWithAKeyInItsNameIsRefusedOnlyIfItIsNew(t *testing.T) {
+	s, store := withBucket(t)
+	s.run(0, "backup A -r repo")
+	for _, prefix := range []string{"site/key=k", "site%3Fkey%3Dk", "site:KEY=k", "site;key=k"} {
+		s.words["STRAY"] = strings.Replace(s.words["BUCKET"], "/site", "/"+prefix, 1)
+		for _, line := range []string{"ship -r repo --to STRAY", "ship --begin -r repo --to STRAY",
+			"backup A -r repo --ship STRAY", "backup A -r b/repo --ship STRAY"} {
+			require.Contains(t, s.run(2, line), "key= is part of", line)
+		}
+	}
+	store.With(func(c *s3test.Contents) { require.Empty(t, c.Objects) })
+
+	s.run(0, "ship -r repo --to BUCKET")
+	store.With(func(c *s3test.Contents) {
+		for name, object := range c.Objects {
+			c.Objects[strings.Replace(name, "site/", "site;key=k/", 1)] = object
+		}
+	})
+	s.upload(2, "second")
+	s.run(0, "backup A -r repo --ship STRAY")
+	s.requireRecovered("-r STRAY")
+}
+
+func TestPlainDirectoryWithAKeyInItsNameIsNotCreatedOnAdvice(t *testing.T) {
+	eachOffsite(t, func(t *testing.T, s *offsite) {
+		const line = "backup A -r repo --ship TARGET/site;key=k"
+		for range 2 { // without and with a log
+			out := s.run(1, line)
+			require.Contains(t, out, "key= is part of")
+			require.NotContains(t, out, "mkdir")
+			s.run(0, "backup A -r repo")
+		}
+		require.NoError(t, os.Mkdir(s.dir+"/site;key=k", 0o750))
+		require.Regexp(t, plainWarning+".*key= is part of", s.run(0, line))
+	}, "directory", "sftp")
+}
+
+// printedMatch returns the first group of a pattern in an output.
+func printedMatch(t *testing.T, output, pattern string) string {
+	t.Helper()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(output)
+	require.NotNil(t, match, output)
+	return match[1]
+}
+
+func TestPlainTargetsKeepWorkingWithTheFormsOfKeygen(t *testing.T) {
+	s, _ := withBucket(t)
+	s.backup()
+	out := s.run(0, "keygen -o a&b")
+	url := strings.Replace(printedMatch(t, out, `"(s3://.*)"`), "BUCKET/PREFIX", "memory/one", 1)
+	require.NotContains(t, url, "&")
+	s.configure("targets: ['TARGET', '" + url + "']")
+	require.Empty(t, s.run(0, "backup"))
+	line := printedMatch(t, out, `zodbrepl (ship --key '.*' --to '.*')`)
+	require.Empty(t, s.run(0, strings.NewReplacer("BUCKET/PREFIX", "memory/two", "'", "").Replace(line)))
+	s.requireRecovered("-r TARGET")
+	s.requireRecovered("-r s3://memory/one --key a&b/recovery.key")
+	s.requireRecovered("-r s3://memory/two --key a&b/recovery.key")
+}
+
+func (s *offsite) writeZEOConf() {
+	require.NoError(s.t, os.WriteFile("zeo.conf", []byte("<filestorage 1>\npath "+site.Absolute(s.data)+
+		"\nblob-dir "+site.Absolute(s.blobs)+"\n</filestorage>\n"), 0o600))
+}
+
+func TestPlainTargetsKeepWorkingWithTheFormsOfInit(t *testing.T) {
+	s, _ := withBucket(t)
+	s.backup()
+	s.writeZEOConf()
+	const line = "init zeo.conf -r repo --target TARGET --target BUCKET&patience=1m -o "
+	out := s.run(0, line+"none.yaml --key none")
+	require.NotContains(t, out, "not be encrypted")
+	require.Regexp(t, `(?s)target +'s3://\S*'\n.* init .* --key none`, out)
+
+	url := printedMatch(t, s.run(0, line+"plain.yaml"), `not be encrypted.*"(s3://memory/site\?key=/.*)"`)
+	s.configure("targets: ['TARGET', '" + strings.Replace(url, "/etc/zodbrepl", site.Absolute("keys"), 1) + "']")
+	require.Empty(t, s.run(0, "backup"))
+	s.requireRecovered("-r BUCKET --key keys/recovery.key")
+
+	url = printedMatch(t, s.run(1, line+"all.yaml --key keys/writer.key"), `("file://[^"]*\?key=none")`)
+	edited := strings.Replace(string(s.read("all.yaml")), s.dir, url, 1)
+	require.NoError(t, errors.Join(os.Remove("site.yaml"), os.WriteFile("all.yaml", []byte(edited), 0o600)))
+	require.Empty(t, s.run(0, "ship --config all.yaml"))
+}
