@@ -46,7 +46,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
 	{"internal/notify", "internal/clock internal/fault internal/hook internal/nodename internal/plain " +
 		"internal/problem"},
-	{"internal/web", "internal/fault internal/timeout"},
+	{"internal/web", "internal/fault internal/textfile internal/timeout"},
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
 	{"internal/salvage", "internal/fault filestorage"},
