@@ -188,9 +188,6 @@ func (s *setup) print(w io.Writer) {
 		line("blobs", cmp.Or(db.Blobs, "none: the storage has no blob-dir"))
 		line("repository", db.Repository)
 		for _, target := range db.Targets {
-			if strings.Contains(target, "&") { // it may be copied into a shell
-				target = fault.Quote(target)
-			}
 			line("target", target)
 		}
 		line("key", db.Key)

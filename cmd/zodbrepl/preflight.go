@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/origin"
+	"zodbrepl/internal/straykey"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -62,8 +63,11 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 		place, err := transport.OpenWith(a.String(), to)
 		if err == nil {
 			mu.Lock()
-			defer mu.Unlock()
 			places = append(places, place)
+			mu.Unlock()
+		}
+		if err == nil && to.MayBegin {
+			err = straykey.RefuseNew(ctx, place, a.String())
 		}
 		return place, a.Local(), err
 	}

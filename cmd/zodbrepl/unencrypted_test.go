@@ -102,6 +102,7 @@ func TestPlainPrefixWithAKeyInItsNameIsRefusedOnlyIfItIsNew(t *testing.T) {
 			require.Contains(t, s.run(2, line), "key= is part of", line)
 		}
 	}
+	require.Contains(t, s.run(2, "check --preflight A -r repo --target STRAY"), "key= is part of")
 	store.With(func(c *s3test.Contents) { require.Empty(t, c.Objects) })
 
 	s.run(0, "ship -r repo --to BUCKET")
@@ -164,7 +165,7 @@ func TestPlainTargetsKeepWorkingWithTheFormsOfInit(t *testing.T) {
 	const line = "init zeo.conf -r repo --target TARGET --target BUCKET&patience=1m -o "
 	out := s.run(0, line+"none.yaml --key none")
 	require.NotContains(t, out, "not be encrypted")
-	require.Regexp(t, `(?s)target +'s3://\S*'\n.* init .* --key none`, out)
+	require.Regexp(t, ` init .* --target 's3://\S*' --key none`, out)
 
 	url := printedMatch(t, s.run(0, line+"plain.yaml"), `not be encrypted.*"(s3://memory/site\?key=/.*)"`)
 	s.configure("targets: ['TARGET', '" + strings.Replace(url, "/etc/zodbrepl", site.Absolute("keys"), 1) + "']")

@@ -70,6 +70,9 @@ func (s *site) seesNewNames() {
 	s.until(s.bms2, asZope("ls /mnt/zodb/new"))
 	require.Contains(s.t, s.bms2.Run(open).Output, "no such file")
 	s.nas.OK(asZope("touch /export/new/name"))
+	if s.share == samba { // CIFS remembers it for one second, whatever a program does
+		time.Sleep(2 * time.Second)
+	}
 	s.bms2.OK(open)
 	s.bms2.OK(asZope("rm -r /mnt/zodb/new"))
 }
