@@ -167,7 +167,12 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 // publish gives a file that was sent its name.
 func (s *shipment) publish(ctx context.Context, f *file) error {
 	for !f.ours {
-		err := s.target.Publish(ctx, f.temp, f.name)
+		err := layers.Resending(func() error { return s.target.Publish(ctx, f.temp, f.name) }, func() error {
+			f.sent = 0
+			err := s.put(ctx, f, false)
+			s.res.Sent += f.sent
+			return err
+		})
 		if !errors.Is(err, backend.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -46,7 +46,10 @@ func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(back
 	if err := r.keep(ctx, name); err != nil {
 		return err
 	}
-	return r.Place.Replace(ctx, name)
+	return layers.Resending(func() error { return r.Place.Replace(ctx, name) }, func() error {
+		_, err := r.Place.Put(ctx, name, content, content.Size(), nil)
+		return err
+	})
 }
 
 // KeptDir has the files of a repository that were replaced, as they were stored. Only a person removes them.

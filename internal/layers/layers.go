@@ -62,3 +62,17 @@ var ErrNameTaken = errors.New("a file without an entry has the name")
 
 // ErrNoChecksum is a kind of the error for an encrypted full backup that writer.key cannot verify.
 var ErrNoChecksum = errors.New("the checksum of the file is lost")
+
+// ErrSendAgain is a kind of the error of Publish or Replace for an upload that the store will never complete.
+var ErrSendAgain = errors.New("the file needs a new upload")
+
+// Resending calls publish. After ErrSendAgain it calls put and publish again, at most twice.
+func Resending(publish, put func() error) error {
+	err := publish()
+	for i := 0; i < 2 && errors.Is(err, ErrSendAgain); i++ {
+		if err = put(); err == nil {
+			err = publish()
+		}
+	}
+	return err
+}

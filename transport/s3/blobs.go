@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/steady"
 )
 
@@ -90,7 +91,10 @@ func (b *Bucket) putBlob(ctx context.Context, one blob.Blob, from backend.Dir, p
 			fault.New(fault.Corrupt, "%s changed while it was read", from.Path(name)))
 	}
 	if has == nothing {
-		err = b.commit(ctx, write{name: name, exclusive: true, send: b.sender(ctx, name, p, true), compare: compare})
+		err = b.uplink.carry(ctx, name, p.size, func(ctx context.Context) error {
+			return b.commit(ctx, write{name: name, exclusive: true, send: b.sender(ctx, name, p, true),
+				compare: compare})
+		})
 	}
 	if has == other || errors.Is(err, backend.ErrExists) || errors.Is(err, errHidden) {
 		err = b.overwrite(ctx, name, p)
@@ -102,14 +106,23 @@ func (b *Bucket) putBlob(ctx context.Context, one blob.Blob, from backend.Dir, p
 }
 
 func (b *Bucket) uploadBlob(ctx context.Context, name string, p *payload, isNew bool, progress func(int64)) error {
+	var u *upload
 	done := int64(0)
-	u, _, err := b.upload(ctx, name, p.content, p.size, func(n, _ int64) { progress(n - done); done = n })
-	if err != nil {
+	put := func() (err error) {
+		u, _, err = b.upload(ctx, name, p.content, p.size, func(n, _ int64) {
+			progress(max(0, n-done))
+			done = max(done, n)
+		})
 		return err
 	}
-	defer b.release(ctx, &pending{upload: u})
-	if err = u.complete(ctx, isNew); errors.Is(err, errHidden) {
-		err = u.complete(ctx, false)
+	if err := put(); err != nil {
+		return err
 	}
-	return err
+	return layers.Resending(func() (err error) {
+		defer b.release(ctx, &pending{upload: u})
+		if err = u.complete(ctx, isNew); errors.Is(err, errHidden) {
+			err = u.complete(ctx, false)
+		}
+		return err
+	}, put)
 }

@@ -30,6 +30,7 @@ type Bucket struct {
 	at      Location
 	options Options
 	in, out *streams.Limiter
+	uplink  uplink
 	buffers *semaphore.Weighted // bytes in the parts of sequential content
 
 	connecting sync.Mutex
@@ -42,10 +43,13 @@ type Bucket struct {
 	known    atomic.Pointer[knowledge]
 
 	clock      storeClock
+	proving    *semaphore.Weighted // held by ProveLock
 	lockProven atomic.Bool
 	lockAsked  atomic.Bool // see warnIfUnlocked
 	reused     atomic.Bool // see Activity
 	past       past
+
+	refused sync.Map // the ids of uploads that the store will not complete
 
 	mu   sync.Mutex
 	puts map[string]*pending
@@ -61,6 +65,7 @@ func New(at Location, o Options) *Bucket {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Bucket{at: at, options: o, in: streams.NewLimiter(o.LimitRate), out: streams.NewLimiter(o.LimitRate),
 		buffers: semaphore.NewWeighted(maxBuffered), checking: semaphore.NewWeighted(1), puts: map[string]*pending{},
+		uplink: uplink{window: firstWindow}, proving: semaphore.NewWeighted(1),
 		past: past{indexing: semaphore.NewWeighted(listingsAtOnce)}}
 }
 

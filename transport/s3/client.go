@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
+	"unicode"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
@@ -68,6 +70,7 @@ func (b *Bucket) load(ctx context.Context) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.Region, cfg.Credentials = strings.TrimSpace(cfg.Region), trimmed{cfg.Credentials}
 	base, ok := cfg.HTTPClient.(*awshttp.BuildableClient) // it has the certificates of AWS_CA_BUNDLE
 	if !ok {
 		base = awshttp.NewBuildableClient()
@@ -76,10 +79,11 @@ func (b *Bucket) load(ctx context.Context) (*client, error) {
 		guessed: guessed}
 	c.Client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		if endpoint := cmp.Or(b.at.endpoint, aws.ToString(o.BaseEndpoint)); endpoint != "" {
-			endpoint, err = parseEndpoint(endpoint)
+			endpoint, err = parseEndpoint(strings.TrimSpace(endpoint))
 			o.BaseEndpoint, o.UsePathStyle = &endpoint, true
 		}
 		o.HTTPClient = wire{b, c.transport}
+		o.APIOptions = append(o.APIOptions, withoutExtras)
 		o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0
 		// Many stores reject the checksums that the SDK sends by default.
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
@@ -96,7 +100,27 @@ func (b *Bucket) credentialsOf(ctx context.Context, c *client) (aws.Credentials,
 	if err != nil {
 		return keys, &failure{code: noCredentials, text: asText(err).Error()}
 	}
+	if !isPrintable(keys.AccessKeyID + keys.SessionToken) { // no header can carry it
+		return keys, fault.New(nil, "the access key or the session token for %s contains a line break or another "+
+			"invisible character", b).Keeping(unchanged).
+			Remedy("correct AWS_ACCESS_KEY_ID and AWS_SESSION_TOKEN, or the credentials of the profile")
+	}
 	return keys, nil
+}
+
+// trimmed removes the line end that a secret has if it was made from a file.
+type trimmed struct{ aws.CredentialsProvider }
+
+func (t trimmed) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	keys, err := t.CredentialsProvider.Retrieve(ctx)
+	for _, key := range []*string{&keys.AccessKeyID, &keys.SecretAccessKey, &keys.SessionToken} {
+		*key = strings.Trim(*key, "\r\n")
+	}
+	return keys, err
+}
+
+func isPrintable(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
 // asText returns an error that matches no other one, and is safe to print.

@@ -138,7 +138,7 @@ func (b *Bucket) buffer(ctx context.Context, p *payload) (release func(), err er
 	return release, nil
 }
 
-// spool is buffer for the parts of a file of hundreds of gigabytes. The copy is a file without a name.
+// spool is buffer for the parts of a file of tens of gigabytes. The copy is a file without a name.
 func spool(ctx context.Context, p *payload) (release func(), err error) {
 	f, err := durable.CreateUnnamed(os.TempDir())
 	if err != nil {

@@ -105,7 +105,19 @@ func (f *failure) badKeys() bool {
 
 func (f *failure) wrongRegion() bool {
 	return f.region != "" || f.is("PermanentRedirect", "IllegalLocationConstraintException", "InvalidRegion") ||
-		f.is("AuthorizationHeaderMalformed") && strings.Contains(f.text, "region")
+		f.is("AuthorizationHeaderMalformed") && f.mentions("region", "scope")
+}
+
+func (f *failure) mentions(words ...string) bool {
+	text := strings.ToLower(f.text)
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(text, word) })
+}
+
+// aboutSSE reports whether server-side encryption is the cause. The stores have no common code for that.
+func (f *failure) aboutSSE() bool {
+	return f.status >= 400 && !f.transient() && (strings.HasPrefix(f.code, "KMS") ||
+		f.mentions(" kms", "sse-kms", "server side encryption",
+			"server-side encryption", "server-side-encryption"))
 }
 
 // transient reports whether the same request may succeed later. It may also have been carried out.
@@ -159,6 +171,12 @@ func (r *request) explain(f *failure) error {
 	case f.lostUpload():
 		e = fault.New(nil, "the upload of %s was aborted or changed by another host, or by a lifecycle rule", path).
 			Remedy("run the command again")
+	case f.aboutSSE() && f.denied():
+		e = fault.New(fs.ErrPermission, "%s: the server-side encryption is denied", path).
+			Remedy("allow the account kms:GenerateDataKey and kms:Decrypt on the KMS key, and check sse= in the URL")
+	case f.aboutSSE():
+		e = fault.New(nil, "%s: the server-side encryption of the store has failed", path).
+			Remedy("check sse= in the URL, and that the store has that kind of encryption and its key")
 	case f.denied():
 		e = r.denied(path)
 	case f.transient():
@@ -182,8 +200,13 @@ func (r *request) denied(path string) *fault.Error {
 	if r.action == mayPut && r.bucket.at.lock != 0 {
 		need += " and " + mayPutRetention
 	}
+	var orSSE fault.Step
+	if r.action == mayPut { // the answer does not say which condition of a policy has failed
+		orSSE = fault.Text("\nif the bucket demands server-side encryption, set sse= in the URL to AES256, aws:kms, " +
+			"or the ARN of its key")
+	}
 	return fault.New(fs.ErrPermission, "%s cannot be %s: %s is denied", path, verb, r.action).
-		Remedy("check the bucket and the prefix, and allow the account %s there", need)
+		Remedy("check the bucket and the prefix, and allow the account %s there%s", need, orSSE)
 }
 
 func (b *Bucket) notExist(op, name string) error {

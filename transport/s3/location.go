@@ -14,7 +14,7 @@ import (
 )
 
 // URLOptions are the names that ParseURL takes from the query of a URL.
-var URLOptions = []string{"endpoint", "region", "profile", "storage-class", "archive", "lock", "as-of"}
+var URLOptions = []string{"endpoint", "region", "profile", "storage-class", "archive", "lock", "as-of", "sse"}
 
 // Location is a prefix of a bucket, and the options of its URL.
 type Location struct {
@@ -24,6 +24,7 @@ type Location struct {
 	region   string
 	profile  string
 	class    string
+	sse      sse
 	archive  bool
 	lock     Lock
 	asOf     time.Time // the last second that a view of the past includes; zero: the present
@@ -85,6 +86,8 @@ func (l *Location) set(name, value string) (err error) {
 			return fault.New(nil, "objects of the storage class %s cannot be read without a restore", l.class).
 				Remedy("use a class with immediate access, such as STANDARD_IA or GLACIER_IR")
 		}
+	case "sse":
+		l.sse, err = parseSSE(value)
 	case "lock":
 		l.lock, err = parseLock(value)
 	case "as-of":
@@ -145,6 +148,7 @@ func (l Location) String() string {
 	add("region", l.region)
 	add("profile", l.profile)
 	add("storage-class", l.class)
+	add("sse", string(l.sse))
 	if l.archive {
 		add("archive", "yes")
 	}

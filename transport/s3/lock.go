@@ -118,9 +118,12 @@ func (b *Bucket) warnIfUnlocked(ctx context.Context, name string) {
 	}
 }
 
-// noteReuse records that the store has a blob, which is then not sent. A recent one is that of a live backup.
-func (b *Bucket) noteReuse(name string, written time.Time) {
-	if now, err := b.now(); strings.HasPrefix(name, "blobs/") && (err != nil || now.Sub(written) > time.Hour) {
+// noteReuse records that the store has a blob, which is then not sent. A recent one is that of a live backup, and has
+// its lock, unless it was sent in parts by a run that died before confirmLock.
+func (b *Bucket) noteReuse(d *download) {
+	now, err := b.now()
+	inParts := d.size > wholeBlob || strings.Contains(d.etag, "-")
+	if strings.HasPrefix(d.name, "blobs/") && (err != nil || now.Sub(d.written) > time.Hour || inParts) {
 		b.reused.Store(true)
 	}
 }
@@ -143,6 +146,10 @@ func (b *Bucket) Activity() (Activity, error) {
 // ProveLock verifies that the store sets and extends locks, and then extends that of the marker. It must precede
 // ExtendLock: a store that does not know that request may take it for a new content of the object.
 func (b *Bucket) ProveLock(ctx context.Context) error {
+	if err := b.proving.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer b.proving.Release(1)
 	if b.lockProven.Load() {
 		return nil
 	}
@@ -151,7 +158,7 @@ func (b *Bucket) ProveLock(ctx context.Context) error {
 		err = b.beginWrite(ctx, true)
 	}
 	if err == nil {
-		err = b.probeLock(ctx)
+		err = b.probeLockAndTimes(ctx)
 	}
 	if err == nil {
 		err = b.ExtendLock(ctx, markerName)
@@ -217,8 +224,13 @@ func (b *Bucket) ExtendLock(ctx context.Context, name string) error {
 
 func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) error {
 	retention := &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance, RetainUntilDate: &until}
-	_, err := call(ctx, b.request(mayPutRetention, name), (*client).PutObjectRetention,
-		&s3.PutObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name)), Retention: retention})
+	in := &s3.PutObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name)), Retention: retention}
+	err := b.uplink.carry(ctx, name, 0, func(ctx context.Context) error {
+		return b.request(mayPutRetention, name).do(ctx, func(c *client) error {
+			_, err := c.PutObjectRetention(ctx, in, withMD5)
+			return err
+		})
+	})
 	switch f := failureIn(err); {
 	case f.is(noSuchKey, "MethodNotAllowed"): // the latter for a delete marker
 		return b.notExist("lock", name)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"path"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -99,10 +100,7 @@ func (b *Bucket) check(ctx context.Context) (*knowledge, error) {
 				Keeping("nothing was created").Remedy("find out who removed the objects, and restore them\n" +
 				"to begin a new repository there, start this command again")
 		case !b.options.MayBegin:
-			return nil, fault.New(fault.Absent, "%s does not exist: the bucket has no repository under the prefix %q",
-				b, b.at.prefix).Keeping("nothing was created").
-				Remedy("check the prefix\nif the repository is new, ship to it from the master first\n" +
-					"if its objects were deleted from a versioned bucket, add as-of=TIME to the URL")
+			return nil, b.noRepository(ctx)
 		}
 		return k, nil
 	})
@@ -170,6 +168,29 @@ func (b *Bucket) MendMarker(ctx context.Context) (name string, _ error) {
 		return "", cmp.Or(err, damage)
 	}
 	return markerName, b.overwrite(ctx, markerName, marker{Format, b.at.archive}.content())
+}
+
+// noRepository returns the error for a prefix with neither a marker nor a log.
+func (b *Bucket) noRepository(ctx context.Context) error {
+	var data string
+	seen := 0
+	_ = b.list(ctx, "", func(e *entry) bool { // it only improves the message
+		if _, err := time.Parse("2006-01-02-15-04-05"+path.Ext(e.name), e.name); err == nil && isBulk(e.name) {
+			data = e.name
+		}
+		seen++
+		return data == "" && seen < fullPage
+	})
+	if data != "" {
+		return fault.New(fault.Absent, "%s has backup files such as %s, but no log: files of repozo cannot be read "+
+			"in a bucket", b, data).Keeping("nothing was created").
+			Remedy("if they are repozo's, download them into a directory, and give that as the repository\n" +
+				"if the log was deleted from a versioned bucket, add as-of=TIME to the URL")
+	}
+	return fault.New(fault.Absent, "%s does not exist: the bucket has no repository under the prefix %q",
+		b, b.at.prefix).Keeping("nothing was created").
+		Remedy("check the prefix\nif the repository is new, ship to it from the master first\n" +
+			"if its objects were deleted from a versioned bucket, add as-of=TIME to the URL")
 }
 
 func (m marker) content() *payload {

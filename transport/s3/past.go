@@ -85,7 +85,8 @@ func (b *Bucket) refusePast() error {
 func (b *Bucket) notYet() error {
 	return fault.New(nil, "%s does not exist: the bucket had no repository under the prefix %q at that time", b,
 		b.at.prefix).Keeping(unchanged).
-		Remedy("check the prefix\ngive a time after the first shipment, whose versions the bucket still keeps")
+		Remedy("check the prefix\ngive a time after the first shipment, whose versions the bucket still keeps\n" +
+			"if the store changes the time of a version with its lock, give a time after the last extension")
 }
 
 // checkPast refuses a bucket without versions, and a time that has not passed. It returns the store's time.

@@ -139,7 +139,7 @@ func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) e
 			err = p.upload.complete(ctx, false)
 		}
 	}
-	if errors.Is(err, backend.ErrExists) || err != nil && p.upload != nil {
+	if errors.Is(err, backend.ErrExists) || err != nil && p.upload != nil && p.upload.id != "" {
 		p = b.swap(name, p)
 	}
 	b.release(ctx, p)

@@ -92,9 +92,10 @@ type download struct {
 	body    io.ReadCloser
 	err     error // of all further reads
 
-	size    int64 // of the whole object
-	etag    string
-	written time.Time
+	size      int64 // of the whole object
+	etag      string
+	versionID string
+	written   time.Time
 }
 
 // download begins to read the bytes from at to before end. It returns nil if the store has no such key.
@@ -116,7 +117,7 @@ func (b *Bucket) download(ctx context.Context, name string, at, end int64) (*dow
 		err = d.get(false)
 	}
 	if err == nil {
-		b.noteReuse(name, d.written)
+		b.noteReuse(d)
 		return d, nil
 	}
 	d.cancel()
@@ -147,6 +148,7 @@ func (d *download) get(ranged bool) error {
 			return err
 		}
 		d.body, d.size, d.end = out.Body, size, min(d.end, size)
+		d.versionID = aws.ToString(out.VersionId)
 		d.etag, d.written = aws.ToString(out.ETag), aws.ToTime(out.LastModified)
 		return nil
 	})

@@ -21,6 +21,7 @@ const abortTimeout = 5 * time.Second
 // upload may be that of another host, and stays untouched. Without the right to list, the file is sent anew.
 func (u *upload) resume(ctx context.Context, content io.ReaderAt) error {
 	_, once := content.(sequential)
+	once = once || u.bucket.at.sse.usesKMS() // an upload whose ETags match was begun without KMS
 	err := u.findOthers(ctx)
 	for i := 0; err == nil && !once && i < len(u.others); i++ {
 		var parts []part
@@ -51,7 +52,8 @@ func (u *upload) findOthers(ctx context.Context) error {
 		return aws.ToTime(b.Initiated).Compare(aws.ToTime(a.Initiated))
 	})
 	for _, there := range out.Uploads {
-		if aws.ToString(there.Key) == u.key {
+		_, refused := u.bucket.refused.Load(aws.ToString(there.UploadId))
+		if aws.ToString(there.Key) == u.key && !refused {
 			u.others = append(u.others, aws.ToString(there.UploadId))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,18 +18,20 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/layers"
 )
 
 const (
 	minPart     = 5 << 20 // S3's limits
-	maxParts    = 10_000
+	maxPart     = 5 << 30
+	maxParts    = 1000 // Scaleway's limit; a file that needs more of maxPart gets them
 	partsAtOnce = 8
 )
 
 // partSize depends only on the size of the file, so that a later process cuts the same parts.
 func partSize(size int64) int64 {
 	const step = 1 << 20
-	return max(minPart, (size+maxParts*step-1)/(maxParts*step)*step)
+	return min(max(minPart, (size+maxParts*step-1)/(maxParts*step)*step), maxPart)
 }
 
 // upload is a multipart upload.
@@ -136,6 +139,10 @@ func (u *upload) sendPart(ctx context.Context, i int, p *payload) error {
 	if err := p.hash(ctx); err != nil {
 		return err
 	}
+	return u.bucket.uplink.carry(ctx, u.name, p.size, func(ctx context.Context) error { return u.putPart(ctx, i, p) })
+}
+
+func (u *upload) putPart(ctx context.Context, i int, p *payload) error {
 	return u.bucket.request(mayPut, u.name).do(ctx, func(c *client) error {
 		return p.send(func(body io.Reader, md5 *string) error {
 			out, err := c.UploadPart(ctx, &s3.UploadPartInput{Bucket: &u.bucket.at.bucket, Key: &u.key,
@@ -159,7 +166,7 @@ func (u *upload) complete(ctx context.Context, exclusive bool) error {
 		in.MultipartUpload.Parts = append(in.MultipartUpload.Parts,
 			types.CompletedPart{PartNumber: new(int32(i + 1)), ETag: &p.etag})
 	}
-	w := write{name: u.name, exclusive: exclusive, checkFirst: exclusive,
+	w := write{name: u.name, exclusive: exclusive, checkFirst: exclusive, inParts: true,
 		compare: func() (holding, error) { return u.compare(ctx) },
 		send: func(c *client) error {
 			out, err := c.CompleteMultipartUpload(ctx, in)
@@ -176,10 +183,15 @@ func (u *upload) complete(ctx context.Context, exclusive bool) error {
 		in.IfNoneMatch = nil // some stores have the condition only for PUT
 		err = b.commit(ctx, w)
 	}
-	if err == nil {
-		u.abort(ctx, u.others...) // the key is taken, so none of them is of use
+	if errors.Is(err, layers.ErrSendAgain) {
+		b.refused.Store(u.id, nil) // the account may have no right to abort it
+		u.abort(ctx)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	u.abort(ctx, u.others...) // the key is taken, so none of them is of use
+	return b.confirmLock(ctx, u.name)
 }
 
 // compare downloads the object only if neither its size nor its ETag decides.

@@ -139,7 +139,7 @@ func TestSequentialContentIsReadOnceAndRetriedFromItsBuffer(t *testing.T) {
 }
 
 func TestHugeFilesFitTheLimitsOfPartsAndMemory(t *testing.T) {
-	for _, size := range []int64{1, minPart * maxParts, minPart*maxParts + 1, 700 << 30, 5 << 40} {
+	for _, size := range []int64{1, minPart * maxParts, minPart*maxParts + 1, 700 << 30, 5000 << 30} {
 		require.GreaterOrEqual(t, partSize(size)*maxParts, size)
 	}
 	content := bytes.Repeat([]byte("1234567"), maxBuffered/7+1)

@@ -61,7 +61,10 @@ func (w wire) Do(req *http.Request) (*http.Response, error) {
 	if req.ContentLength > 0 {
 		req.Body = &requestBody{paced(ctx, w.bucket.out, req.Body), timer, req.ContentLength, limit, answer}
 	}
+	req.Header.Set("Accept-Encoding", "identity") // see withoutExtras
+	req, stop := gauged(req)
 	resp, err := w.transport.RoundTrip(req)
+	stop()
 	close(answered)
 	if err != nil {
 		cancel(err)

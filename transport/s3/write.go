@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -31,6 +32,7 @@ func (b *Bucket) newObject(name string) *s3.PutObjectInput {
 	if isBulk(name) {
 		in.StorageClass = types.StorageClass(b.at.class)
 	}
+	in.ServerSideEncryption, in.SSEKMSKeyId = b.at.sse.headers()
 	b.addLock(in, name)
 	return in
 }
@@ -39,6 +41,7 @@ func (b *Bucket) newObject(name string) *s3.PutObjectInput {
 func (b *Bucket) newUpload(name string) *s3.CreateMultipartUploadInput {
 	o := b.newObject(name)
 	return &s3.CreateMultipartUploadInput{Bucket: o.Bucket, Key: o.Key, StorageClass: o.StorageClass,
+		ServerSideEncryption: o.ServerSideEncryption, SSEKMSKeyId: o.SSEKMSKeyId,
 		ObjectLockMode: o.ObjectLockMode, ObjectLockRetainUntilDate: o.ObjectLockRetainUntilDate}
 }
 
@@ -77,7 +80,9 @@ func (b *Bucket) sender(ctx context.Context, name string, p *payload, exclusive 
 }
 
 func (b *Bucket) overwrite(ctx context.Context, name string, p *payload) error {
-	return b.request(mayPut, name).do(ctx, b.sender(ctx, name, p, false))
+	return b.uplink.carry(ctx, name, p.size, func(ctx context.Context) error {
+		return b.request(mayPut, name).do(ctx, b.sender(ctx, name, p, false))
+	})
 }
 
 // Create implements backend.Place.
@@ -105,14 +110,17 @@ type write struct {
 	name       string
 	exclusive  bool
 	checkFirst bool // the condition is not sent, or may be ignored
+	inParts    bool // it completes an upload
 	send       func(*client) error
 	compare    func() (holding, error)
 }
 
 // create writes a small object exclusively.
 func (b *Bucket) create(ctx context.Context, name string, p *payload) error {
-	return b.commit(ctx, write{name: name, exclusive: true, checkFirst: b.at.archive,
-		send: b.sender(ctx, name, p, true), compare: func() (holding, error) { return b.compare(ctx, name, p) }})
+	return b.uplink.carry(ctx, name, p.size, func(ctx context.Context) error {
+		return b.commit(ctx, write{name: name, exclusive: true, checkFirst: b.at.archive,
+			send: b.sender(ctx, name, p, true), compare: func() (holding, error) { return b.compare(ctx, name, p) }})
+	})
 }
 
 func (b *Bucket) compare(ctx context.Context, name string, p *payload) (holding, error) {
@@ -149,7 +157,7 @@ func (b *Bucket) commit(ctx context.Context, w write) error {
 			return nil
 		}
 		f, sent := err.(*failure)
-		if sent && f.status == http.StatusNotImplemented && b.condition(w.exclusive) != nil {
+		if sent && f.status == http.StatusNotImplemented && b.condition(w.exclusive) != nil && !f.aboutSSE() {
 			return creation.NotExclusive("the store does not implement If-None-Match", useArchive).Because(f)
 		}
 		conflict := sent && (f.status == http.StatusPreconditionFailed || f.status == http.StatusConflict)
@@ -163,6 +171,12 @@ func (b *Bucket) commit(ctx context.Context, w write) error {
 			case has == other && w.exclusive:
 				return backend.Taken(b, w.name)
 			}
+		}
+		// After a lost answer, the conflict may be with our own completion, which is still running.
+		if w.inParts && conflict && f.status == http.StatusConflict && (!unsure || f.is("ConditionalRequestConflict")) {
+			return fault.New(layers.ErrSendAgain, "the store has given up the upload of %s, because of another "+
+				"request for that key", backend.PathOf(b, w.name)).Because(f).Keeping(unchanged).
+				Remedy("run the command again")
 		}
 		if conflict && !f.transient() {
 			if conflicts++; conflicts < maxConflicts { // the object of another writer may be about to appear
