@@ -25,7 +25,8 @@ var blocks = sync.Pool{New: func() any { return new([block]byte) }}
 // File is an open file of which every read returns the same bytes as the first, or an error. Several goroutines may
 // read it at once.
 type File struct {
-	f    *os.File
+	f    io.ReaderAt
+	name string
 	size int64
 	sums []atomic.Uint32 // 0: the block was not read yet
 }
@@ -39,14 +40,22 @@ func New(f *os.File) (*File, error) {
 	if fi.Size() > largest {
 		return nil, fault.New(fault.Corrupt, "%s has %d bytes; at most 16 TiB can be sent", f.Name(), fi.Size())
 	}
-	return &File{f: f, size: fi.Size(), sums: make([]atomic.Uint32, fi.Size()/block+1)}, nil
+	return Of(f, fi.Size(), f.Name()), nil
+}
+
+// Of returns the File of the first size bytes of any content, which may be that File already.
+func Of(content io.ReaderAt, size int64, name string) *File {
+	if s, ok := content.(*File); ok && s.size == size {
+		return s
+	}
+	return &File{f: content, name: name, size: size, sums: make([]atomic.Uint32, size/block+1)}
 }
 
 // largest keeps a damaged size from exhausting the address space.
 const largest = 16 << 40
 
 // Name returns the path of the file.
-func (s *File) Name() string { return s.f.Name() }
+func (s *File) Name() string { return s.name }
 
 // Size returns the size in bytes.
 func (s *File) Size() int64 { return s.size }
@@ -81,9 +90,9 @@ func (s *File) ReadAt(p []byte, off int64) (n int, err error) {
 }
 
 func (s *File) readBlocks(p []byte, off int64) error {
-	if _, err := s.f.ReadAt(p, off); err == io.EOF {
-		return s.unsteady(off)
-	} else if err != nil {
+	if n, err := s.f.ReadAt(p, off); err == io.EOF && n < len(p) {
+		return s.unsteady(off).Because(io.ErrUnexpectedEOF)
+	} else if err != nil && err != io.EOF {
 		return err
 	}
 	for ; len(p) > 0; p, off = p[min(block, len(p)):], off+block {
@@ -95,7 +104,7 @@ func (s *File) readBlocks(p []byte, off int64) error {
 	return nil
 }
 
-func (s *File) unsteady(off int64) error {
+func (s *File) unsteady(off int64) *fault.Error {
 	return fault.New(nil, "%s changed while it was read, after position %d", s.Name(), off).
 		Remedy("run the command again; if this recurs, check the disk and the memory of this host")
 }

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
 	"zodbrepl/internal/steady"
 )
 
@@ -161,13 +162,14 @@ func (p *place) checkBlob(ctx context.Context, name string, b blob.Blob) error {
 
 // publish uploads a new blob.
 func (u *upload) publish(ctx context.Context, name string) error {
-	u.name = blob.Store.Temp() + "/" + randomDigits(32)
+	u.name, u.isUnique = blob.Store.Temp()+"/"+randomDigits(32), true
 	if u.p.storesObjects() {
 		u.name = transitName(name, digest{})
 	}
 	err := u.run(ctx)
 	if err == nil {
-		err = u.p.inner.Publish(ctx, u.name, name)
+		err = layers.Resending(func() error { return u.p.inner.Publish(ctx, u.name, name) },
+			func() error { return u.run(ctx) })
 	}
 	if err != nil && !errors.Is(err, fault.Unreachable) {
 		_ = u.p.inner.Remove(ctx, u.name) // or sweep does
@@ -179,11 +181,11 @@ func (u *upload) publish(ctx context.Context, name string) error {
 func (u *upload) replace(ctx context.Context, name string) error {
 	inner := u.p.inner
 	if !backend.AbilitiesOf(inner).Has(backend.CanRename) {
-		u.name = name
+		u.name, u.isUnique = name, false
 		if err := u.run(ctx); err != nil {
 			return err
 		}
-		return inner.Replace(ctx, name)
+		return layers.Resending(func() error { return inner.Replace(ctx, name) }, func() error { return u.run(ctx) })
 	}
 	for n := 1; ; n++ {
 		aside := durable.QuarantineName(name, n)

@@ -53,6 +53,25 @@ func (c *checksum) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// follow reads a stored file as far as its upload has reached, so that the content is still in the page cache. The
+// upload itself reads it out of order, and in part twice.
+func (c *checksum) follow(ctx context.Context, stored io.ReaderAt, size int64, reached <-chan int64) error {
+	buffer := make([]byte, min(size, chunkSize))
+	for at := int64(0); at < size; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case end := <-reached:
+			n, err := io.CopyBuffer(c, &streams.Meter{Ctx: ctx, R: io.NewSectionReader(stored, at, max(0, end-at))},
+				buffer)
+			if at += n; err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 func (c *checksum) endPiece() {
 	if c.count == 0 {
 		c.header, c.tags = string(c.piece[:headerSize]), sha256.New()

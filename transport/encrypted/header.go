@@ -91,20 +91,28 @@ func (b binding) identity() *age.X25519Identity {
 	return b.key.data
 }
 
+func (b binding) recipient() *age.X25519Recipient {
+	if isMetadata(b.name) {
+		return b.key.metadata.Recipient()
+	}
+	return b.key.dataTo
+}
+
 // Wrap implements age.Recipient.
 func (b binding) Wrap(fileKey []byte) ([]*age.Stanza, error) {
-	to := b.key.dataTo
-	if isMetadata(b.name) {
-		to = b.key.metadata.Recipient()
-	}
-	stanzas, err := to.Wrap(fileKey)
+	stanzas, err := b.recipient().Wrap(fileKey)
 	if err != nil {
 		return nil, err
 	}
-	before := fmt.Sprintf("%s-> X25519 %s\n%s\n-> %s %s %s\n", repository.EncryptedMagic, stanzas[0].Args[0],
-		base64.RawStdEncoding.EncodeToString(stanzas[0].Body), bindingType, b.target, b.fingerprint)
-	return append(stanzas, &age.Stanza{Type: bindingType, Args: []string{b.target, b.fingerprint},
-		Body: b.key.mac("file", before, b.name)}), nil
+	_, tag := b.tag(stanzas[0].Args[0], stanzas[0].Body)
+	return append(stanzas, &age.Stanza{Type: bindingType, Args: []string{b.target, b.fingerprint}, Body: tag}), nil
+}
+
+// tag returns the header up to its tag, and the tag.
+func (b binding) tag(share string, wrappedKey []byte) (before string, tag []byte) {
+	before = fmt.Sprintf("%s-> X25519 %s\n%s\n-> %s %s %s\n", repository.EncryptedMagic, share,
+		base64.RawStdEncoding.EncodeToString(wrappedKey), bindingType, b.target, b.fingerprint)
+	return before, b.key.mac("file", before, b.name)
 }
 
 // authenticate returns the binding in a header. It is zero unless a holder of the key has written it for that name.

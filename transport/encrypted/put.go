@@ -4,21 +4,22 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
+	"io/fs"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
 // inMemory is the size up to which a file is encrypted as a whole before it is sent.
 const inMemory = 1 << 20
 
-// Put does not resume an earlier Put, which had another file key.
+// Put resumes an earlier Put of a file that is larger than inMemory.
 func (p *place) Put(ctx context.Context, name string, content io.ReaderAt, size int64,
 	progress backend.Progress) (int64, error) {
 	if name == fenceGuard { // a promotion writes it to stop the first release, which the guard does already
@@ -41,26 +42,8 @@ func (p *place) Put(ctx context.Context, name string, content io.ReaderAt, size 
 		h.Sum(sum[:0])
 	}
 	u.to = p.key.bind(target, name, sum)
-	if err := p.discard(ctx, u.name); err != nil {
-		return 0, err
-	}
-	if err = u.run(ctx); err == nil && isFull(u.to.name) {
-		file, sum := u.checksum.end(u.to.name)
-		err = p.Create(ctx, file, sum)
-	}
+	err = u.run(ctx)
 	return u.sent, err
-}
-
-// discard removes the temporary file of an earlier upload. Another ciphertext must not be written over it: it may be a
-// hard link to the published file, and late writes of a broken connection may still reach it.
-func (p *place) discard(ctx context.Context, name string) error {
-	if p.storesObjects() {
-		return nil
-	}
-	if there, err := p.exists(ctx, name+durable.TempSuffix); !there {
-		return err
-	}
-	return p.inner.Remove(ctx, name+durable.TempSuffix)
 }
 
 // upload encrypts one file and puts it in the inner place. All its numbers are plain bytes.
@@ -73,68 +56,96 @@ type upload struct {
 	progress backend.Progress
 
 	sent, reported int64
-	checksum       *checksum // of the last encryption of a full backup
+	isUnique       bool // no earlier upload had the name
 }
 
 func (u *upload) plain(ctx context.Context) io.Reader {
 	return &streams.Meter{Ctx: ctx, R: io.NewSectionReader(u.content, 0, u.size)}
 }
 
-// encryption returns the function that writes a new ciphertext.
-func (u *upload) encryption(ctx context.Context) func(io.Writer) error {
-	sum := io.Discard
-	if isFull(u.to.name) {
-		u.checksum = &checksum{key: u.p.key}
-		sum = u.checksum
-	}
-	return func(w io.Writer) error { return encryptTo(io.MultiWriter(sum, w), u.plain(ctx), u.size, u.to) }
-}
-
 func (u *upload) run(ctx context.Context) error {
-	if u.size <= inMemory {
-		stored := bytes.NewBuffer(make([]byte, 0, storedSize(u.size)))
-		if err := u.encryption(ctx)(stored); err != nil {
-			return fmt.Errorf("reading %s to ship it: %w", u.name, err)
-		}
-		return u.send(ctx, bytes.NewReader(stored.Bytes()))
-	}
-	s := newStream(u.encryption(ctx))
-	err := u.send(ctx, s)
-	if rewound := s.close(); err == nil || !rewound {
-		return err
-	}
-	// To encrypt again under the same file key would reuse nonces if the content has changed. So the upload begins
-	// once more, from a ciphertext that the inner place can resume as often as it must.
-	spool, dir, err := u.createSpool()
-	if err == nil {
-		defer spool.Close()
-		err = u.encryption(ctx)(spool)
-	}
+	stored, header, err := u.encrypt(ctx)
 	if err != nil {
-		return fault.New(nil, "cannot make an encrypted copy of %s in %s to resume its upload", u.name, dir).
-			Because(err).Keeping("the published increments are unchanged").
-			Remedy("check the free space in %s, and the connection to the target", dir)
+		return fmt.Errorf("reading %s to ship it: %w", u.to.name, err)
 	}
-	if err := u.p.discard(ctx, u.name); err != nil {
+	if err := u.discardOther(ctx, header); err != nil {
 		return err
 	}
-	return u.send(ctx, spool)
-}
-
-// createSpool prefers the disk of the content, since the temporary directory may be in memory.
-func (u *upload) createSpool() (spool *os.File, dir string, err error) {
-	if f, ok := u.content.(interface{ Name() string }); ok {
-		dir = filepath.Dir(f.Name())
-		if spool, err = durable.CreateUnnamed(dir); err == nil {
-			return spool, dir, nil
+	if !isFull(u.to.name) {
+		return u.send(ctx, stored, nil)
+	}
+	summing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sum, reached, summed := &checksum{key: u.p.key}, make(chan int64, 1), make(chan error, 1)
+	go func() { summed <- sum.follow(summing, stored, storedSize(u.size), reached) }()
+	if err := u.send(ctx, stored, reached); err != nil {
+		return err // without waiting: the disk of the content may be unresponsive
+	}
+	for {
+		select {
+		case reached <- storedSize(u.size):
+		case <-ctx.Done():
+			return ctx.Err()
+		case err := <-summed:
+			if err != nil {
+				return fmt.Errorf("reading %s to ship it: %w", u.to.name, err)
+			}
+			return u.storeChecksum(ctx, sum)
 		}
 	}
-	spool, err = durable.CreateUnnamed(os.TempDir())
-	return spool, os.TempDir(), err
 }
 
-func (u *upload) send(ctx context.Context, stored io.ReaderAt) error {
+func (u *upload) encrypt(ctx context.Context) (stored io.ReaderAt, header []byte, err error) {
+	if u.size > inMemory {
+		c, err := newCiphertext(ctx, steady.Of(u.content, u.size, u.to.name), u.to)
+		if err != nil {
+			return nil, nil, err
+		}
+		return c, c.head[:headerSize], nil
+	}
+	whole := bytes.NewBuffer(make([]byte, 0, storedSize(u.size)))
+	if err := encryptTo(whole, u.plain(ctx), u.size, u.to); err != nil {
+		return nil, nil, err
+	}
+	return bytes.NewReader(whole.Bytes()), whole.Bytes()[:headerSize], nil
+}
+
+// discardOther removes the temporary file of an upload with another header. This ciphertext must not be written over
+// it: it may be a hard link to the published file, and late writes of a broken connection may still reach it.
+func (u *upload) discardOther(ctx context.Context, header []byte) error {
+	if u.p.storesObjects() || u.isUnique {
+		return nil
+	}
+	r, err := u.p.inner.Open(ctx, u.name+durable.TempSuffix)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	there, err := io.ReadAll(io.LimitReader(r, headerSize))
+	if r.Close(); bytes.Equal(there, header) || errors.Is(err, fault.Unreachable) {
+		return err
+	}
+	return u.p.inner.Remove(ctx, u.name+durable.TempSuffix)
+}
+
+// storeChecksum replaces the checksum of an earlier upload of the same ciphertext if that is damaged, frozen or hidden.
+func (u *upload) storeChecksum(ctx context.Context, sum *checksum) error {
+	name, content := sum.end(u.to.name)
+	err := u.p.Create(ctx, name, content)
+	if err == nil || u.size <= inMemory || errors.Is(err, fault.Unreachable) {
+		return err
+	}
+	return backend.WriteFile(ctx, u.p, name, content)
+}
+
+// send offers its progress in stored bytes to reached, which may be nil.
+func (u *upload) send(ctx context.Context, stored io.ReaderAt, reached chan<- int64) error {
 	sent, err := u.p.inner.Put(ctx, u.name, stored, storedSize(u.size), func(done, _ int64) {
+		select {
+		case reached <- done:
+		default:
+		}
 		if done = plainIn(done); u.progress != nil && done > u.reported {
 			u.reported = done
 			u.progress(done, u.size)

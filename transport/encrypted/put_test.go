@@ -97,14 +97,15 @@ func (c *countedContent) ReadAt(b []byte, off int64) (int, error) {
 	return c.ReaderAt.ReadAt(b, off)
 }
 
-func TestALargeFileIsReadOnceAlsoAfterARunThatDied(t *testing.T) {
+func TestALargeFileIsResumedAfterARunThatDied(t *testing.T) {
 	const size = 2 * inMemory
 	s, temp := newSite(t), transitName(dataName, digest{1})
-	for range 2 {
+	for _, want := range []int64{size, 0} {
 		content := &countedContent{ReaderAt: bytes.NewReader(testkit.Noise(size))}
-		_, err := s.writer().Put(t.Context(), temp, content, size, nil)
+		sent, err := s.writer().Put(t.Context(), temp, content, size, nil)
 		require.NoError(t, err)
-		require.EqualValues(t, size, content.read.Load())
+		require.Equal(t, want, sent)
+		require.LessOrEqual(t, content.read.Load(), int64(3*size+size/4), "for the keys, the upload and the checksum")
 	}
 }
 

@@ -65,7 +65,7 @@ func contractTransitInterrupted(t *testing.T, p Place) {
 
 		later := Place{Place: racers(t, p, 1)[0]}
 		mustPut(t, later, name, content)
-		if size > 1000 && !p.encrypted() { // ciphertext differs each time, and a bucket does not keep a small file
+		if size > 1000 && (size > 1<<20 || !p.encrypted()) { // neither a bucket nor encryption resumes a small file
 			later.Place = racers(t, p, 1)[0]
 			require.Zero(t, mustPut(t, later, name, content), "what the place has is not sent again")
 		}
