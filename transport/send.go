@@ -26,6 +26,9 @@ const (
 // The files of a batch of entries travel at once, and get their names in order: repozo goes by the names. Then the
 // entries of the batch are created, each durable before the next, while the files of the next batch travel.
 func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err error) {
+	if err := s.renewProof(ctx); err != nil {
+		return false, err
+	}
 	if err := s.clearStale(ctx, name); err != nil {
 		return false, err
 	}

@@ -147,6 +147,9 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 
 // publish creates an entry in the log. Another host may have been faster: the next look tells.
 func (s *follower) publish(ctx context.Context, e *history.Entry) (err error) {
+	if s.sourceIs(backend.StoresObjects) {
+		s.proven = false // the store may have changed since watch began
+	}
 	if why := s.cannotDecide(ctx, true); why != nil {
 		return s.refuseDeciding(why)
 	}

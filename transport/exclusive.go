@@ -1,0 +1,39 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"zodbrepl/incremental/backend"
+)
+
+const (
+	proofLasts = 24 * time.Hour
+	provenAt   = "exclusive" // in the hint of the target
+)
+
+// renewProof tests the exclusive creation of a bucket again when the last test is old: an upgrade or a setting can end
+// it, as versioning does in Ceph 16. A test without a result stops no backup, and is repeated by the next shipment.
+func (s *shipment) renewProof(ctx context.Context) error {
+	if !s.storesObjects() || backend.AbilitiesOf(s.target).Has(backend.IsArchive) {
+		return nil
+	}
+	last, _ := time.Parse(time.RFC3339, s.hint.Told[provenAt])
+	if time.Since(last).Abs() < proofLasts {
+		return nil
+	}
+	if s.hadBackups { // otherwise prepare has just tested it
+		err := backend.ProveExclusive(ctx, s.target)
+		if errors.Is(err, backend.ErrNotExclusive) || ctx.Err() != nil {
+			return err
+		}
+		s.hint.WarnOf(s.Log, "probe", err, "cannot verify that the store still has conditional writes",
+			"target", s.where)
+		if err != nil {
+			return nil
+		}
+	}
+	s.hint.SetReason(provenAt, time.Now().UTC().Format(time.RFC3339))
+	return nil
+}
