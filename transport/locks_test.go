@@ -72,6 +72,7 @@ func TestLocksAreExtendedOnceAWeek(t *testing.T) {
 		return strings.HasPrefix(key, "site/"+string(unneeded.Stamp)) || key == "site/"+unneeded.Entry.Name.Path() ||
 			key == "site/zodbrepl.news" || strings.HasSuffix(key, ".probe")
 	})
+	want = append(want, "site/zodbrepl.locked") // its earlier version, for the test of the times
 	require.ElementsMatch(t, want, m.extendedBy(s, to))
 	t.Setenv("ZODBREPL_NOW", "2080-01-01T00:00:00Z")
 	require.Empty(t, m.extendedBy(s, to))

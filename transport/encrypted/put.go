@@ -129,7 +129,7 @@ func (u *upload) discardOther(ctx context.Context, header []byte) error {
 	return u.p.inner.Remove(ctx, u.name+durable.TempSuffix)
 }
 
-// storeChecksum replaces the checksum of an earlier upload of the same ciphertext if that is damaged, frozen or hidden.
+// storeChecksum replaces the checksum of an earlier upload of the same ciphertext if that cannot be read.
 func (u *upload) storeChecksum(ctx context.Context, sum *checksum) error {
 	name, content := sum.end(u.to.name)
 	err := u.p.Create(ctx, name, content)

@@ -91,8 +91,8 @@ func (b *Bucket) putBlob(ctx context.Context, one blob.Blob, from backend.Dir, p
 			fault.New(fault.Corrupt, "%s changed while it was read", from.Path(name)))
 	}
 	if has == nothing {
-		err = b.uplink.carry(ctx, name, p.size, func(ctx context.Context) error {
-			return b.commit(ctx, write{name: name, exclusive: true, send: b.sender(ctx, name, p, true),
+		err = b.uplink.carry(ctx, name, p.size, func(t *transfer) error {
+			return b.commit(ctx, write{name: name, exclusive: true, send: b.sender(ctx, t, name, p, true),
 				compare: compare})
 		})
 	}

@@ -82,7 +82,7 @@ func (b *Bucket) load(ctx context.Context) (*client, error) {
 			endpoint, err = parseEndpoint(strings.TrimSpace(endpoint))
 			o.BaseEndpoint, o.UsePathStyle = &endpoint, true
 		}
-		o.HTTPClient = wire{b, c.transport}
+		o.HTTPClient = wire{bucket: b, transport: c.transport}
 		o.APIOptions = append(o.APIOptions, withoutExtras)
 		o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0
 		// Many stores reject the checksums that the SDK sends by default.

@@ -38,8 +38,8 @@ func withMD5(o *s3.Options) {
 	})
 }
 
-// sse is the value of sse= in a URL: a kind of server-side encryption, or the ARN of a KMS key. It is not guessed after
-// a denial, since the header overrides the bucket's default, which may be stronger.
+// sse is the value of sse= in a URL: a kind of server-side encryption, or the ARN of a KMS key. It is not guessed
+// after a denial, since the header overrides the bucket's default, which may be stronger.
 type sse string
 
 func parseSSE(value string) (sse, error) {

@@ -169,7 +169,8 @@ func (r *request) explain(f *failure) error {
 	case f.status == http.StatusInsufficientStorage || strings.Contains(f.code, "QuotaExceeded"):
 		e = fault.New(nil, "target %s is full", b).Remedy("free some space in the store, or raise the quota")
 	case f.lostUpload():
-		e = fault.New(nil, "the upload of %s was aborted or changed by another host, or by a lifecycle rule", path).
+		e = fault.New(layers.ErrSendAgain,
+			"the upload of %s was aborted or changed by another host, or by a lifecycle rule", path).
 			Remedy("run the command again")
 	case f.aboutSSE() && f.denied():
 		e = fault.New(fs.ErrPermission, "%s: the server-side encryption is denied", path).

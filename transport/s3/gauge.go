@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,10 +22,16 @@ type gauge struct {
 	read atomic.Int64
 }
 
-// gauged returns a request that is sampled until stop, if it belongs to a transfer.
-func gauged(req *http.Request) (_ *http.Request, stop func()) {
-	t, ok := req.Context().Value(transferKey{}).(*transfer)
-	if !ok || req.ContentLength <= 0 {
+// option makes a request of the SDK belong to the transfer.
+func (t *transfer) option(o *s3.Options) {
+	w := o.HTTPClient.(wire)
+	w.transfer = t
+	o.HTTPClient = w
+}
+
+// gauged returns a request that is sampled until stop.
+func (t *transfer) gauged(req *http.Request) (_ *http.Request, stop func()) {
+	if t == nil || req.ContentLength <= 0 {
 		return req, func() {}
 	}
 	g := &gauge{ReadCloser: req.Body, size: req.ContentLength}

@@ -225,9 +225,9 @@ func (b *Bucket) ExtendLock(ctx context.Context, name string) error {
 func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) error {
 	retention := &types.ObjectLockRetention{Mode: types.ObjectLockRetentionModeCompliance, RetainUntilDate: &until}
 	in := &s3.PutObjectRetentionInput{Bucket: &b.at.bucket, Key: new(b.at.key(name)), Retention: retention}
-	err := b.uplink.carry(ctx, name, 0, func(ctx context.Context) error {
+	err := b.uplink.carry(ctx, name, 0, func(t *transfer) error {
 		return b.request(mayPutRetention, name).do(ctx, func(c *client) error {
-			_, err := c.PutObjectRetention(ctx, in, withMD5)
+			_, err := c.PutObjectRetention(ctx, in, withMD5, t.option)
 			return err
 		})
 	})

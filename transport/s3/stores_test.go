@@ -84,7 +84,8 @@ func TestRequestsSuitAStoreThatRefuses(t *testing.T) {
 
 func TestEveryNewObjectAndNoOtherRequestAsksForServerSideEncryption(t *testing.T) {
 	const header, arn = "X-Amz-Server-Side-Encryption", "arn:aws:kms:eu-west-1:111122223333:key/a-1"
-	for value, want := range map[string][2]string{"aes256": {"AES256"}, "aws:kms": {"aws:kms"}, arn: {"aws:kms", arn}} {
+	for value, want := range map[string][2]string{"aes256": {"AES256"}, "aws:kms": {"aws:kms"},
+		arn: {"aws:kms", arn}} {
 		m, b := inStore(t, refusing(func(r *s3test.Request) bool {
 			got := [2]string{r.Header.Get(header), r.Header.Get(header + "-Aws-Kms-Key-Id")}
 			isNew := isPut(r) && len(r.Query) == 0 || r.Method == "POST" && !isCompletion(r)
@@ -111,6 +112,13 @@ func TestAConflictAtCompletionBeginsANewUploadTwiceAtMost(t *testing.T) {
 		}, s3test.Fault{Status: 409, Code: "ConditionalRequestConflict"}))
 		require.ErrorIs(t, sendInParts(t, openURL(t, m.URL("site"), Options{MayBegin: true}), aFull), want)
 	}
+}
+
+func TestAnUploadWhosePartALateRequestHasReplacedIsBegunAgain(t *testing.T) {
+	_, b := inStore(t, refusing(func(r *s3test.Request) bool {
+		return isCompletion(r) && r.Query.Get("uploadId") == "0"
+	}, s3test.Fault{Status: 400, Code: "InvalidPart"}))
+	require.NoError(t, sendInParts(t, b, aFull))
 }
 
 func TestTheLockOfAMultipartUploadIsReadBack(t *testing.T) {

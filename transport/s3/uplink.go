@@ -35,7 +35,7 @@ type uplink struct {
 	waiting                []*transfer
 }
 
-// transfer is an upload request and its retries.
+// transfer is an upload request and its retries. It is nil for one that does not wait.
 type transfer struct {
 	link                   *uplink
 	shares                 int
@@ -44,13 +44,11 @@ type transfer struct {
 	hasEnded               bool
 }
 
-type transferKey struct{}
-
 // carry calls send when the link has room for the bytes of a file. Only data files and blobs wait: an entry or a lease
 // must not queue after them. The wait precedes the signature and the timeout of the request.
-func (l *uplink) carry(ctx context.Context, name string, size int64, send func(context.Context) error) (err error) {
+func (l *uplink) carry(ctx context.Context, name string, size int64, send func(*transfer) error) (err error) {
 	if !isBulk(name) {
-		return send(ctx)
+		return send(nil)
 	}
 	t := &transfer{link: l, shares: int(min(1+size/shareBytes, maxShares)), admitted: make(chan error, 1)}
 	l.update(func() { l.waiting = append(l.waiting, t) })
@@ -68,7 +66,7 @@ func (l *uplink) carry(ctx context.Context, name string, size int64, send func(c
 	if err != nil {
 		return err
 	}
-	err = send(context.WithValue(ctx, transferKey{}, t))
+	err = send(t)
 	l.update(func() { t.end(err) })
 	return err
 }

@@ -28,7 +28,7 @@ func mostAtOnce(t *testing.T, bytesPerSecond int64, answer time.Duration) (most 
 		link, content := &uplink{window: firstWindow}, make([]byte, 200_000)
 		var mu sync.Mutex
 		var active, begun atomic.Int64
-		send := func(ctx context.Context) error {
+		send := func(tr *transfer) error {
 			mu.Lock()
 			n, rate := begun.Add(1), bytesPerSecond
 			if now := active.Add(1); n > total/2 {
@@ -38,8 +38,8 @@ func mostAtOnce(t *testing.T, bytesPerSecond int64, answer time.Duration) (most 
 			}
 			mu.Unlock()
 			defer active.Add(-1)
-			req, err := http.NewRequestWithContext(ctx, "PUT", "/", bytes.NewReader(content))
-			req, stop := gauged(req)
+			req, err := http.NewRequestWithContext(t.Context(), "PUT", "/", bytes.NewReader(content))
+			req, stop := tr.gauged(req)
 			defer stop()
 			httptrace.ContextClientTrace(req.Context()).GotConn(httptrace.GotConnInfo{})
 			for err == nil {
@@ -72,12 +72,12 @@ func TestTransfersThatWaitShareAnOutageAndHoldUpNoEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link, down := &uplink{window: firstWindow}, make(chan struct{})
 		var tried atomic.Int64
-		send := func(context.Context) error { tried.Add(1); <-down; return fault.Unreachable }
+		send := func(*transfer) error { tried.Add(1); <-down; return fault.Unreachable }
 		for range blobsAtOnce {
 			go func() { assert.ErrorIs(t, link.carry(t.Context(), aFull, minPart, send), fault.Unreachable) }()
 		}
 		synctest.Wait()
-		require.NoError(t, link.carry(t.Context(), anEntry, 1, func(context.Context) error { return nil }))
+		require.NoError(t, link.carry(t.Context(), anEntry, 1, func(*transfer) error { return nil }))
 		cancelled, cancel := context.WithCancel(t.Context())
 		cancel()
 		require.ErrorIs(t, link.carry(cancelled, aFull, 1, send), context.Canceled)

@@ -139,15 +139,15 @@ func (u *upload) sendPart(ctx context.Context, i int, p *payload) error {
 	if err := p.hash(ctx); err != nil {
 		return err
 	}
-	return u.bucket.uplink.carry(ctx, u.name, p.size, func(ctx context.Context) error { return u.putPart(ctx, i, p) })
+	return u.bucket.uplink.carry(ctx, u.name, p.size, func(t *transfer) error { return u.putPart(ctx, t, i, p) })
 }
 
-func (u *upload) putPart(ctx context.Context, i int, p *payload) error {
+func (u *upload) putPart(ctx context.Context, t *transfer, i int, p *payload) error {
 	return u.bucket.request(mayPut, u.name).do(ctx, func(c *client) error {
 		return p.send(func(body io.Reader, md5 *string) error {
 			out, err := c.UploadPart(ctx, &s3.UploadPartInput{Bucket: &u.bucket.at.bucket, Key: &u.key,
 				UploadId: &u.id, PartNumber: new(int32(i + 1)), Body: body, ContentLength: &p.size,
-				ContentMD5: md5}, unsigned)
+				ContentMD5: md5}, unsigned, t.option)
 			if err == nil {
 				u.parts[i] = part{p.md5, aws.ToString(out.ETag)}
 			}
@@ -185,6 +185,9 @@ func (u *upload) complete(ctx context.Context, exclusive bool) error {
 	}
 	if errors.Is(err, layers.ErrSendAgain) {
 		b.refused.Store(u.id, nil) // the account may have no right to abort it
+		if failureIn(err).lostUpload() {
+			u.id = "" // it may be another host's now
+		}
 		u.abort(ctx)
 	}
 	if err != nil {

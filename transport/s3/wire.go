@@ -28,6 +28,7 @@ func tuned(t *http.Transport) *http.Transport {
 type wire struct {
 	bucket    *Bucket
 	transport *http.Transport
+	transfer  *transfer
 }
 
 // stalled is the error of a request that made no progress for at least so long.
@@ -62,7 +63,7 @@ func (w wire) Do(req *http.Request) (*http.Response, error) {
 		req.Body = &requestBody{paced(ctx, w.bucket.out, req.Body), timer, req.ContentLength, limit, answer}
 	}
 	req.Header.Set("Accept-Encoding", "identity") // see withoutExtras
-	req, stop := gauged(req)
+	req, stop := w.transfer.gauged(req)
 	resp, err := w.transport.RoundTrip(req)
 	stop()
 	close(answered)

@@ -68,20 +68,21 @@ func (b *Bucket) condition(exclusive bool) *string {
 }
 
 // sender returns the function that sends one PUT.
-func (b *Bucket) sender(ctx context.Context, name string, p *payload, exclusive bool) func(*client) error {
+func (b *Bucket) sender(ctx context.Context, t *transfer, name string, p *payload,
+	exclusive bool) func(*client) error {
 	return func(c *client) error {
 		return p.send(func(body io.Reader, md5 *string) error {
 			in := b.newObject(name)
 			in.Body, in.ContentMD5, in.ContentLength, in.IfNoneMatch = body, md5, &p.size, b.condition(exclusive)
-			_, err := c.PutObject(ctx, in, unsigned)
+			_, err := c.PutObject(ctx, in, unsigned, t.option)
 			return err
 		})
 	}
 }
 
 func (b *Bucket) overwrite(ctx context.Context, name string, p *payload) error {
-	return b.uplink.carry(ctx, name, p.size, func(ctx context.Context) error {
-		return b.request(mayPut, name).do(ctx, b.sender(ctx, name, p, false))
+	return b.uplink.carry(ctx, name, p.size, func(t *transfer) error {
+		return b.request(mayPut, name).do(ctx, b.sender(ctx, t, name, p, false))
 	})
 }
 
@@ -117,9 +118,10 @@ type write struct {
 
 // create writes a small object exclusively.
 func (b *Bucket) create(ctx context.Context, name string, p *payload) error {
-	return b.uplink.carry(ctx, name, p.size, func(ctx context.Context) error {
+	return b.uplink.carry(ctx, name, p.size, func(t *transfer) error {
 		return b.commit(ctx, write{name: name, exclusive: true, checkFirst: b.at.archive,
-			send: b.sender(ctx, name, p, true), compare: func() (holding, error) { return b.compare(ctx, name, p) }})
+			send:    b.sender(ctx, t, name, p, true),
+			compare: func() (holding, error) { return b.compare(ctx, name, p) }})
 	})
 }
 
@@ -173,7 +175,8 @@ func (b *Bucket) commit(ctx context.Context, w write) error {
 			}
 		}
 		// After a lost answer, the conflict may be with our own completion, which is still running.
-		if w.inParts && conflict && f.status == http.StatusConflict && (!unsure || f.is("ConditionalRequestConflict")) {
+		if w.inParts && conflict && f.status == http.StatusConflict &&
+			(!unsure || f.is("ConditionalRequestConflict")) {
 			return fault.New(layers.ErrSendAgain, "the store has given up the upload of %s, because of another "+
 				"request for that key", backend.PathOf(b, w.name)).Because(f).Keeping(unchanged).
 				Remedy("run the command again")
