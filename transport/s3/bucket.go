@@ -49,6 +49,8 @@ type Bucket struct {
 	reused     atomic.Bool // see Activity
 	past       past
 
+	isSeaweedFS atomic.Bool // by its answers; see creationOf
+
 	refused sync.Map // the ids of uploads that the store will not complete
 
 	mu   sync.Mutex

@@ -54,7 +54,8 @@ func (b *Bucket) probeLockAndTimes(ctx context.Context) error {
 	}
 	now, err := b.now()
 	redates := after != nil && after.versionID == before.versionID &&
-		creationOf(after.versionID, after.written, now).After(creationOf(before.versionID, before.written, now))
+		b.creationOf(after.versionID, after.written, now).
+			After(b.creationOf(before.versionID, before.written, now))
 	if len(listed) > 0 {
 		for id, written := range b.probeTimes(ctx) {
 			was, ok := listed[id]
@@ -81,7 +82,7 @@ func (b *Bucket) probeTimes(ctx context.Context) map[string]time.Time {
 	now, _ := b.now() // see mayWrite
 	times := map[string]time.Time{}
 	for _, v := range all {
-		times[v.id] = creationOf(v.id, v.written, now)
+		times[v.id] = b.creationOf(v.id, v.written, now)
 	}
 	return times
 }

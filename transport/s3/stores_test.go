@@ -18,6 +18,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
 	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testkit"
 )
 
 // inStore returns a new repository in a store with a peculiarity, which may be nil.
@@ -184,6 +185,28 @@ func TestAStoreThatRedatesOnlyInItsListingIsReported(t *testing.T) {
 		})
 		require.Equal(t, step != 0, warnsOfTimes(t, b.String()))
 	}
+}
+
+func TestTheIdDatesAVersionOnlyInSeaweedFS(t *testing.T) {
+	const id = "67097557fac9fc7aa857ac982c688ff6"
+	b, created := New(Location{}, Options{}), time.Unix(1798777555, 0)
+	extended := created.Add(8 * day)
+	require.Equal(t, extended, b.creationOf(id, extended, extended))
+	b.isSeaweedFS.Store(true)
+	require.Equal(t, created, b.creationOf(id, extended, extended))
+}
+
+func TestAnExtensionDoesNotHideAVersionFromThePast(t *testing.T) {
+	if !s3test.IsSeaweedFS() {
+		testkit.Long(t, "it waits for the clock of the server")
+	}
+	s := s3test.StartLocked(t)
+	require.False(t, warnsOfTimes(t, s.URL("site", "lock=1d")))
+	asOf := "as-of=" + time.Now().UTC().Format(time.RFC3339)
+	require.NoError(t, use(t, writerOf(t, s, asOf))) // waits for the end of the second
+	require.False(t, warnsOfTimes(t, s.URL("site", "lock=2d")))
+	s.Put("site/"+markerName, []byte("garbage"))
+	require.NoError(t, use(t, writerOf(t, s, asOf)))
 }
 
 func TestARefusedWriteNamesItsCause(t *testing.T) {

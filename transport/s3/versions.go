@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,8 +27,15 @@ func (v version) replaces(listed version) bool {
 }
 
 // creationOf returns when a version was created. versitygw reports another time for old versions and delete markers,
-// but its ids are ULIDs, which begin with the time in milliseconds.
-func creationOf(id string, modified, now time.Time) time.Time {
+// but its ids are ULIDs, which begin with the time in milliseconds. SeaweedFS reports the last change of the lock, but
+// its ids begin with the nanoseconds, which later releases invert. A random id of another store may look the same.
+func (b *Bucket) creationOf(id string, modified, now time.Time) time.Time {
+	if len(id) == 32 && b.isSeaweedFS.Load() {
+		ns, err := strconv.ParseInt(id[:16], 16, 64)
+		if t := time.Unix(0, min(ns, math.MaxInt64-ns)); err == nil && t.Year() >= 2023 && t.Before(modified) {
+			return t.Truncate(time.Second)
+		}
+	}
 	const digits = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 	if len(id) != 26 || strings.Trim(id, digits) != "" {
 		return modified
@@ -69,7 +78,7 @@ func (b *Bucket) scan(ctx context.Context, dir, stem string, firstPage int32,
 		}
 		last, isLastPage := "", !aws.ToBool(page.IsTruncated)
 		for _, v := range all {
-			last, v.written = max(last, v.name), creationOf(v.id, v.written, now)
+			last, v.written = max(last, v.name), b.creationOf(v.id, v.written, now)
 			if listed, ok := newest[v.name]; v.written.Before(end) && (!ok || v.replaces(listed)) {
 				newest[v.name] = v
 			}

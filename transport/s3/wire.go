@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"zodbrepl/internal/streams"
@@ -72,6 +73,9 @@ func (w wire) Do(req *http.Request) (*http.Response, error) {
 		return nil, context.Cause(ctx)
 	}
 	w.bucket.clock.observe(resp)
+	if strings.HasPrefix(resp.Header.Get("Server"), "SeaweedFS") {
+		w.bucket.isSeaweedFS.Store(true)
+	}
 	if req.Method == http.MethodPost { // a completion sends its status first, and its result when it is done
 		limit = answer
 	}
