@@ -10,12 +10,14 @@
 # Usage: scripts/venv.sh [.venv|.venv58|.venvplone|.tools]...        (the first two by default)
 #
 # PYTHON names the interpreter (python3 by default). A complete environment has a stamp with the hash of its
-# requirements, so that a second run costs nothing. An incomplete environment is made again.
+# requirements, so that a second run costs nothing. An incomplete environment is made again. A copy of each is kept in
+# the user's cache, for other clones.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 scripts=$root/scripts
 python=${PYTHON:-python3}
+cache=${XDG_CACHE_HOME:-~/.cache}/zodbrepl-tests
 
 fail() {
 	printf 'venv.sh: %s\n' "$@" >&2
@@ -44,9 +46,26 @@ interpreter() {
 	"$python" -c 'import sys; print("%s-%d.%d.%d" % ((sys.implementation.name,) + sys.version_info[:3]))'
 }
 
+# The scripts of an environment have its path in their first line, which has another form for a long or unusual path.
+is_movable() { [[ $1 =~ ^[A-Za-z0-9/._-]{1,100}$ ]]; }
+
+# save DIRECTORY ARCHIVE: keeps a copy of an environment. An archive that has its name is complete.
+save() {
+	is_movable "$1" && mkdir -p "$cache" && echo "$1" >"$1/.origin" &&
+		tar -C "$1" -cf "$2.$$" . && mv "$2.$$" "$2" && return
+	rm -f "$2.$$"
+}
+
+# restore DIRECTORY ARCHIVE: makes an environment from the copy of another clone's.
+restore() {
+	local origin
+	is_movable "$1" && [ -f "$2" ] && mkdir "$1" && tar -C "$1" -xf "$2" && origin=$(cat "$1/.origin") &&
+		grep -rlIFZ "$origin" "$1/bin" "$1/pyvenv.cfg" | xargs -0 sed -i "s,${origin//./\\.},$1,g"
+}
+
 # make NAME REQUIREMENTS CHECK: the environment, unless it is there already.
 make() {
-	local dir=$root/$1 requirements=$scripts/$2 check=$3 want
+	local dir=$root/$1 requirements=$scripts/$2 check=$3 want archive
 	local pip=("$dir/bin/python" -m pip --disable-pip-version-check --quiet)
 
 	exec 9<"$requirements"
@@ -54,6 +73,13 @@ make() {
 
 	want=$(cat "$requirements" "$scripts/requirements-build.txt" | sha256sum | cut -d' ' -f1)-$(interpreter)
 	if [ "$(cat "$dir/.stamp" 2>/dev/null)" = "$want" ] && [ -x "$dir/bin/python" ]; then
+		return
+	fi
+
+	archive=$cache/venv-$("$python" -c 'import sys; print(sys.executable)' | cksum | cut -d' ' -f1)-$want.tar
+	rm -rf "$dir"
+	if restore "$dir" "$archive" && "$dir/bin/python" -c "$check"; then
+		echo "$want" >"$dir/.stamp"
 		return
 	fi
 
@@ -76,6 +102,7 @@ make() {
 	if grep -q '^ZODB==' "$requirements"; then
 		"$dir/bin/repozo" --help >/dev/null || fail "$1: repozo does not work, see above"
 	fi
+	save "$dir" "$archive"
 	echo "$want" >"$dir/.stamp"
 }
 
