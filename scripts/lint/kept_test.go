@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -34,25 +35,39 @@ func TestUnchangedDataIsNamedInASentence(t *testing.T) {
 	require.Greater(t, found, 100)
 }
 
-// productCalls visits every call in the module's product code.
-func productCalls(t *testing.T, visit func(at string, call *ast.CallExpr)) {
-	t.Helper()
-	require.NoError(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+var productPositions = token.NewFileSet()
+
+// productFiles parses the code that is no test, once for all rules.
+var productFiles = sync.OnceValues(func() (files []*ast.File, err error) {
+	err = filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
-		set := token.NewFileSet()
-		file, err := parser.ParseFile(set, path, nil, 0)
-		if err != nil {
-			return err
-		}
+		file, err := parser.ParseFile(productPositions, path, nil, parser.SkipObjectResolution)
+		files = append(files, file)
+		return err
+	})
+	return files, err
+})
+
+// productNodes visits every node of a type in the module's product code.
+func productNodes[N ast.Node](t *testing.T, visit func(at token.Position, node N)) {
+	t.Helper()
+	files, err := productFiles()
+	require.NoError(t, err)
+	for _, file := range files {
 		for n := range ast.Preorder(file) {
-			if call, ok := n.(*ast.CallExpr); ok {
-				visit(set.Position(n.Pos()).String(), call)
+			if node, ok := n.(N); ok {
+				visit(productPositions.Position(n.Pos()), node)
 			}
 		}
-		return nil
-	}))
+	}
+}
+
+// productCalls visits every call in the module's product code.
+func productCalls(t *testing.T, visit func(at string, call *ast.CallExpr)) {
+	t.Helper()
+	productNodes(t, func(at token.Position, call *ast.CallExpr) { visit(at.String(), call) })
 }
 
 // Whoever owns a directory decides what its names lead to; internal/durable checks this. So no other package opens a
@@ -60,9 +75,10 @@ func productCalls(t *testing.T, visit func(at string, call *ast.CallExpr)) {
 func TestOnlyDurableWritesByPath(t *testing.T) {
 	writes := regexp.MustCompile(
 		`^os\.(OpenFile|Create|WriteFile|Rename|Remove|Chown|Chmod|Truncate|Link|Symlink|Mkdir)$`)
+	exempt := regexp.MustCompile(`^\.\./\.\./(internal|scripts|fixtures|.*test)/`)
 	productCalls(t, func(at string, call *ast.CallExpr) {
 		sel, ok := call.Fun.(*ast.SelectorExpr)
-		if !ok || regexp.MustCompile(`^\.\./\.\./(internal|scripts|fixtures|.*test)/`).MatchString(at) {
+		if !ok || exempt.MatchString(at) {
 			return
 		}
 		if x, ok := sel.X.(*ast.Ident); ok && writes.MatchString(x.Name+"."+sel.Sel.Name) {

@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,21 +16,9 @@ import (
 // qualifiedNames visits every name of another package, such as cli.App, in the code that is no test.
 func qualifiedNames(t *testing.T, visit func(file, name string)) {
 	t.Helper()
-	require.NoError(t, filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			return err
-		}
-		for n := range ast.Preorder(file) {
-			if s, ok := n.(*ast.SelectorExpr); ok {
-				visit(strings.TrimPrefix(path, "../../"), types.ExprString(s))
-			}
-		}
-		return nil
-	}))
+	productNodes(t, func(at token.Position, s *ast.SelectorExpr) {
+		visit(strings.TrimPrefix(at.Filename, "../../"), types.ExprString(s))
+	})
 }
 
 // The names in a compat.go exist for other programs, which were written against a release.
