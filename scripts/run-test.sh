@@ -5,7 +5,14 @@
 # Usage: scripts/run-test.sh BINARY [ARGUMENT]...
 set -u
 
-unset GOGC # the Makefile sets it for the compiler; tests measure memory
+package=$(realpath --relative-to="${0%/*}/.." .)
+
+# The Makefile raises GOGC. These packages measure memory with its garbage, or start zodbrepl, which would obey it.
+case $package in
+cmd/* | scripts/* | incremental/codec) unset GOGC ;;
+esac
+# A test binary samples its allocations, whether a profile is wanted or not.
+[[ $* == *-test.memprofile* ]] || export GODEBUG=memprofilerate=0${GODEBUG:+,$GODEBUG}
 
 # While any FUSE file system is mounted, zodbrepl does its work in a child process, which tests that trace or kill it
 # would miss. So no package sees the mounts of another. Only root mounts any.
@@ -14,6 +21,5 @@ if [ "$EUID" = 0 ] && unshare --mount true 2>/dev/null; then
 fi
 
 [ -n "${TEST_TIMES:-}" ] || exec "$@"
-package=$(realpath --relative-to="${0%/*}/.." .)
 TIMEFORMAT="%R %U %S $package"
 { time "$@" 2>&3 3>&-; } 3>&2 2>>"$TEST_TIMES"

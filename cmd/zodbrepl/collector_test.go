@@ -2,6 +2,8 @@ package main
 
 import (
 	"math"
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -32,8 +34,17 @@ func TestGarbageDoesNotTakeACommandOverItsLimit(t *testing.T) {
 }
 
 func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
-	was := percent()
-	defer debug.SetGCPercent(was)
+	// Nothing ends collectLater, and it would slow down all later tests of this process.
+	if os.Getenv("COLLECTOR_TEST") == "" {
+		self, err := os.Executable()
+		require.NoError(t, err)
+		child := exec.Command(self, "-test.v", "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), "COLLECTOR_TEST=child")
+		out, err := child.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		require.Contains(t, string(out), "--- PASS: "+t.Name())
+		return
+	}
 	debug.FreeOSMemory() // so that no collection is under way, and the limit starts none
 	debug.SetMemoryLimit(math.MaxInt64)
 	collectLater()

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"regexp"
-	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -30,8 +29,6 @@ func simulatedProduct(t *testing.T) sitetest.Product {
 	cron, err := os.ReadFile("../../scripts/cron/zodbrepl")
 	require.NoError(t, err)
 	testkit.Cores(t, 1) // with so little data, a second core only spins
-	percent := debug.SetGCPercent(500)
-	t.Cleanup(func() { debug.SetGCPercent(percent) })
 	return sitetest.Product{Cron: string(cron), Trace: *siteTrace, Run: func(args []string) (int, string) {
 		var printed output
 		code := run(args, &printed, &printed)

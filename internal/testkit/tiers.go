@@ -1,7 +1,10 @@
 package testkit
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"flag"
+	"fmt"
 	"os"
 	"strconv"
 	"testing"
@@ -24,6 +27,21 @@ func Long(t testing.TB, reason string) {
 	if testing.Short() {
 		t.Skip("only in make test-all, because " + reason)
 	}
+}
+
+// OneIn makes a subtest a row of a sampled table. Under -short about one row in n runs, chosen by its name and by
+// Seed, and otherwise each.
+func OneIn(t testing.TB, n uint64) {
+	t.Helper()
+	if !IsSampled(Seed(t), t.Name(), n) {
+		t.Skip("not in the sample of this seed; make test-all runs each row")
+	}
+}
+
+// IsSampled is the choice of OneIn.
+func IsSampled(seed uint64, name string, n uint64) bool {
+	sum := sha256.Sum256(fmt.Append(nil, seed, name))
+	return !testing.Short() || binary.BigEndian.Uint64(sum[:])%n == 0
 }
 
 // Seed returns the seed of a test's random choices, and logs it: TEST_SEED from the environment, or else 1.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,6 +15,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testkit"
 )
 
 // access is one way of reading one path, relative to the site.
@@ -78,8 +79,7 @@ const endless = 5000
 
 // run returns the exit code; -1 if the command had to be killed.
 func (tr *tracer) run(cmd *exec.Cmd) (int, error) {
-	runtime.LockOSThread() // the tracer is a thread
-	defer runtime.UnlockOSThread()
+	defer testkit.StayOnCore()() // the tracer is a thread
 	tr.counts, tr.entered, tr.failing = map[access]int{}, map[int]syscallInfo{}, make(chan struct{})
 	// The group lets wait4 collect the threads of this command, and no child of another test.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Ptrace: true, Setpgid: true}

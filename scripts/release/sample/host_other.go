@@ -8,5 +8,3 @@ import (
 )
 
 func onHost(cmd *exec.Cmd, _, _ string) { cmd.Err = errors.ErrUnsupported }
-
-func enterHost() {}

@@ -36,7 +36,6 @@ const (
 )
 
 func main() {
-	enterHost()
 	if len(os.Args) != 3 {
 		fmt.Fprintln(os.Stderr, "usage: sample BINARY OUTDIR")
 		os.Exit(2)
@@ -59,7 +58,12 @@ func makeSample(binary, release string) error {
 	if err != nil {
 		return err
 	}
-	if err := probeNamespaces(binary); err != nil {
+	tools, err := os.MkdirTemp("", "enter")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(tools)
+	if err := prepareNamespaces(binary, tools); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(release, 0o755); err != nil {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,10 +28,7 @@ const (
 
 var binary string
 
-func TestMain(m *testing.M) {
-	enterHost()
-	built.Main(m, checkout, &binary)
-}
+func TestMain(m *testing.M) { built.Main(m, checkout, &binary) }
 
 // forEachRelease runs a subtest with the sample directory of each release.
 func forEachRelease(t *testing.T, test func(t *testing.T, dir string)) {
@@ -135,9 +133,11 @@ func TestReleasedDataIsReadAndLeftUnchanged(t *testing.T) {
 	})
 }
 
+var probeNamespaces = sync.OnceValue(func() error { return prepareNamespaces(binary, filepath.Dir(binary)) })
+
 // needNamespaces skips a test if this machine cannot run commands in place.
 func needNamespaces(t *testing.T) {
-	if err := probeNamespaces(binary); err != nil {
+	if err := probeNamespaces(); err != nil {
 		require.Empty(t, os.Getenv("TEST_NAMESPACES"), "TEST_NAMESPACES is set: %v", err)
 		t.Skip(err)
 	}
@@ -162,7 +162,7 @@ func TestANodeThatTheFirstReleasePromotedBeginsItsRepository(t *testing.T) {
 
 // The files were moved to another host and path, where a master needs --adopt. This works without namespaces.
 func TestReleasedNodesContinueAfterAMove(t *testing.T) {
-	if probeNamespaces(binary) == nil {
+	if probeNamespaces() == nil {
 		testkit.Long(t, "the same checks run in place")
 	}
 	forEachSample(t, false, func(c check) func(*site) { return c.resume })

@@ -52,8 +52,17 @@ func newSite(t testing.TB, binary, parent string, inPlace bool) *site {
 	return s
 }
 
-// probeNamespaces returns an error if this machine cannot run commands in place.
-func probeNamespaces(binary string) error {
+// enterProgram is the path of the program ./enter, after prepareNamespaces.
+var enterProgram string
+
+// prepareNamespaces builds enterProgram in a directory. It returns an error if this machine cannot run commands in
+// place.
+func prepareNamespaces(binary, dir string) error {
+	enterProgram = filepath.Join(dir, "enter")
+	build := exec.Command("go", "build", "-buildvcs=false", "-o", enterProgram, "zodbrepl/scripts/release/sample/enter")
+	if out, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("building %s: %w\n%s", enterProgram, err, out)
+	}
 	parent, err := os.MkdirTemp("", "probe")
 	if err != nil {
 		return err
@@ -117,6 +126,9 @@ func (s *site) command(host, line string, more ...string) *process {
 	p.Dir, p.Stdout, p.Stderr = s.dir, &p.stdout, &p.stderr
 	// Neither the environment nor the configuration file of this machine may add a setting.
 	p.Env = append([]string{"PATH=/usr/bin:/bin", "TZ=UTC", "ZODBREPL_CONFIG=" + os.DevNull}, s.env...)
+	if testing.Testing() && testing.Short() {
+		p.Env = append(p.Env, "GOMAXPROCS=1") // with so little data, a second core only spins
+	}
 	if !s.clock.IsZero() {
 		p.Env = append(p.Env, "ZODBREPL_NOW="+s.now().Format(time.RFC3339))
 	}

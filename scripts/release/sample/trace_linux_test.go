@@ -3,13 +3,14 @@ package main
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"strings"
 	"syscall"
 	"unsafe"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testkit"
 )
 
 // syscallInfo is the beginning of the kernel's struct ptrace_syscall_info.
@@ -41,8 +42,7 @@ func changesFiles(thread int) bool {
 // killBefore runs a command under ptrace, and sends SIGKILL before its change of the files with that number, from 1.
 // It returns the number of changes that the command began, which is smaller if the command ended by itself.
 func (s *site) killBefore(change int, host, line string) (changes int) {
-	runtime.LockOSThread() // the tracer is a thread
-	defer runtime.UnlockOSThread()
+	defer testkit.StayOnCore()() // the tracer is a thread
 	p := s.command(host, line)
 	p.Stdout, p.Stderr = nil, nil
 	if p.SysProcAttr == nil {
