@@ -8,11 +8,16 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # The large packages, each with its tests or test files in which goroutines share data. A missing one is an error.
-large='cmd/zodbrepl backup_live_notify bars notifications recover_ask serve signal status storages watch_http zeo
-restore/standby blobs exec_internal guard idle journal master observer promote readers takeover
+# A line that begins with a tab continues the one before.
+large='cmd/zodbrepl backup_live_notify bars notifications recover_ask serve signal status watch_http zeo
+	TestSeveralDatabasesAtTheSameTime
+transport/live ahead_internal blobs live many segments sender_internal sweeper_internal trouble TestCommitsArriveWhile
+restore/standby exec_internal observer readers TestARunningWatch TestAStandbyHasTheBlobs TestAnIdleWatch TestCatchingUp
+	TestAJournalBringsCommits TestAFrameMayHaveAHole TestOfTwoStandbysOne TestTwoPromotions TestAnOfferIsTaken
 transport/sftp batches channels extend silent spares timeouts
-transport bucket early limit ship upload wait
-incremental backup_blobs codecs concurrent verify verify_blobs
+transport early limit wait TestASteadyShipmentToABucket TestBlobsAreShipped TestATargetThatHangs TestTwoShips
+	TestShipEndsWithItsContext TestManyTargets TestADamagedIncrementIsNotShipped
+incremental codecs concurrent verify verify_blobs TestABackupHasTheBlobs TestAMissingBlob TestAPackDuringABackupWith
 internal/audit parallel
 internal/catalog listing
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
@@ -21,7 +26,8 @@ restore/monitor board growth health live preflight
 transport/encrypted blobs marker put
 transport/ssh alive command
 transport/s3 client past read upload
-restore blobs recover'
+restore TestTheBlobsOfAMoment TestEveryMomentOverChains TestADamagedIncrementNames TestStandardOutputIsTheFile'
+large=${large//$'\n\t'/ }
 
 # tests_of PACKAGE NAME: the tests of a file, or those that begin with NAME.
 tests_of() {
@@ -35,12 +41,18 @@ case ${1:-} in
 packages)
 	grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z].*\(|"(golang.org/x/)?sync(/\w+)?"$' \
 		cmd filestorage incremental internal restore transport | sed 's,/[^/]*$,,' | sort -u |
-		grep -vxF "$(cut -d' ' -f1 <<<"$large")" | sed 's,^,./,'
+		grep -vxF "$(cut -d' ' -f1 <<<"$large")" | while read -r package; do
+		# A value that is only computed on first use is no reason.
+		if grep -qP --exclude='*_test.go' '^\s*go \w|\b(sync\.(?!OnceValue)|(atomic|errgroup|semaphore)\.)|\.Ahead\(' \
+			"$package"/*.go; then
+			echo "./$package"
+		fi
+	done
 	;;
 tests)
 	while read -r package files; do
 		names=$(for file in $files; do tests_of "$package" "$file" || exit; done)
-		echo "./$package -run ^(${names//$'\n'/|})\$|^TestScripts\$/^live"
+		echo "./$package -run ^(${names//$'\n'/|})\$|^TestScripts\$/^live\$"
 	done <<<"$large"
 	;;
 *)
