@@ -71,10 +71,10 @@ ifneq ($(SHM),)
 test race interop seaweedfs hosts mounts bench-mounts kill lastcopy walk years: export TMPDIR := $(SHM)
 endif
 
-# With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler is
-# faster when it collects less garbage. make lint runs vet.
-CHECKS := s3-server test race interop seaweedfs hosts mounts bench-mounts lint kill lastcopy walk years cluster explore
-$(CHECKS) demo dist: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
+# With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler and
+# the tests are faster when they collect garbage less often. make lint runs vet.
+CHECKS := s3-server test race interop seaweedfs hosts mounts lint kill lastcopy walk years cluster explore
+$(CHECKS) demo dist bench-mounts: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
 RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout $(if $(FULL),90m,40m) $(GOTESTFLAGS)
@@ -106,10 +106,11 @@ dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd6
 s3-server:
 	@[ '$(TEST_S3)' = none ] || internal/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
 
+# cmd/zodbrepl is a third of the work, mostly on one core. With more packages beside it, it would end long after them.
 .PHONY: test
 test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
 test: s3-server ## the product, in small scopes, with fixed seeds and without an S3 server; needs only Go
-	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 4 -timeout $(if $(FULL),2h,20m) $(GOTESTFLAGS) \
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 3 -timeout $(if $(FULL),2h,20m) $(GOTESTFLAGS) \
 		$(PRODUCT) $(if $(FULL)$(TEST_SCRIPTS),$(SCRIPTS))
 
 .PHONY: test-all

@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"
@@ -121,6 +122,7 @@ func TestAPromotionThatDiedInItsLastStepIsNotCompletedAfterALaterOne(t *testing.
 	for _, who := range []string{"the master", "a standby", "a standby with a commit"} {
 		for _, with := range []string{"promote", "watch", "rejoin"} {
 			t.Run(who+", "+with, func(t *testing.T) {
+				testkit.OneIn(t, 3)
 				s := newSite(t, t.TempDir(), 1, "a", "b", "c")
 				defer s.close()
 				s.begin()

@@ -50,7 +50,7 @@ func TestAConnectionThatBreaksAtAnyRequestLosesNothing(t *testing.T) {
 			m.t = t
 			h := newOtherHost(t, c.o)
 			twice := int64(0)
-			n, step := 1, testkit.Size(6+i, 1)
+			n, step := 1, testkit.Size(11+i, 1)
 			for ; ; n += step {
 				emptied(t, h.Dir)
 				h.Reset()

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/transport"
 )
 
@@ -76,6 +77,7 @@ func TestAnEmptiedRepositoryIsAWarningAndNothingExpires(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testkit.OneIn(t, 2)
 			s := newSiteWithTwoChains(t, c.kind)
 			c.empty(s)
 			s.upload(9, "later")

@@ -81,7 +81,7 @@ func (s *offsite) destroy(a s3test.Account) (removed int) {
 }
 
 func TestImmutableHistoryIsRecoveredAfterABreakIn(t *testing.T) {
-	for _, kind := range offsiteKinds[:2] {
+	for _, kind := range bucketKinds() {
 		for _, account := range []s3test.Account{s3test.Writer, s3test.Owner} {
 			t.Run(kind+" "+string(account), func(t *testing.T) { breakIn(t, newImmutable(t, kind), account) })
 		}
@@ -129,7 +129,7 @@ func TestImmutableNewestChainOutlastsTheUnlockedOnes(t *testing.T) {
 }
 
 func TestImmutablePolicyAllowsAllWork(t *testing.T) {
-	for _, kind := range offsiteKinds[:2] {
+	for _, kind := range bucketKinds() {
 		t.Run(kind, func(t *testing.T) {
 			s := newImmutable(t, kind)
 			for _, word := range []string{"WRITE", "SPARE", "PRUNE"} {

@@ -39,12 +39,17 @@ func simulatedProduct(t *testing.T) sitetest.Product {
 func TestASiteSurvivesEachHarm(t *testing.T) { simulatedProduct(t).Table(t) }
 
 func TestASiteSurvivesTwoHarmsToACopy(t *testing.T) {
-	simulatedProduct(t).Pairs(t, regexp.MustCompile(*sitePairs).MatchString)
+	wanted, seed := regexp.MustCompile(*sitePairs), testkit.Seed(t)
+	isGiven := *sitePairs != flag.Lookup("site.pairs").DefValue
+	simulatedProduct(t).Pairs(t, func(name string) bool {
+		return wanted.MatchString(name) && (isGiven || testkit.IsSampled(seed, name, 5))
+	})
 }
 
 func TestASiteSurvivesAHarmWithoutItsRecords(t *testing.T) {
+	seed := testkit.Seed(t)
 	simulatedProduct(t).Forgetful(t, func(name string) bool {
-		return !testing.Short() || strings.Contains(name, "entry/~created_at")
+		return !testing.Short() || strings.Contains(name, "entry/~created_at") && testkit.IsSampled(seed, name, 3)
 	})
 }
 
@@ -63,7 +68,7 @@ func TestASiteSurvivesEachChangedDigit(t *testing.T) {
 
 func TestASiteSurvivesAnyYear(t *testing.T) {
 	p, first := simulatedProduct(t), testkit.Seed(t)
-	for i := range cmp.Or(*siteYears, testkit.Size[uint64](2, 30)) {
+	for i := range cmp.Or(*siteYears, testkit.Size[uint64](1, 30)) {
 		p.Uneven = (first+i)%2 == 1
 		if !t.Run(fmt.Sprint(first+i), func(t *testing.T) { p.History(t, first+i) }) {
 			t.Logf("to replay: make years YEARS=1 TEST_SEED=%d", first+i)

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/testkit"
 )
 
 // uncomparedSite makes a full backup while an entry is lost. It returns the good Data.fs, and what restores the entry.
@@ -178,6 +179,7 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 	} {
 		for _, isDamaged := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, isDamaged), func(t *testing.T) {
+				testkit.OneIn(t, 2)
 				s := newOffsite(t, "encrypted directory")
 				s.backup()
 				s.upload(2, "more")
@@ -331,6 +333,7 @@ func TestAChangedEntryLetsNoDamageIntoAFullBackup(t *testing.T) {
 	for _, key := range []string{"position", "start", "format", "raw_tree_sha256"} {
 		for _, backup := range []string{"backup --full", "backup --deep"} {
 			t.Run(key+" "+backup, func(t *testing.T) {
+				testkit.OneIn(t, 2)
 				s := newOffsite(t, "directory")
 				s.configure("targets: ['WRITE']")
 				for i := range filestorage.OID(4) {

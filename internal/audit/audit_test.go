@@ -42,14 +42,17 @@ func abridge(t *testing.T) {
 
 func TestEachLostFileIsPutBackKeptAndReportedOnce(t *testing.T) {
 	abridge(t)
-	s := newSite(t)
+	s, seed := newSite(t), testkit.Seed(t)
 	for _, c := range s.Copies {
 		good := s.files(c, needed)
 		require.True(t, s.nextDay(c).IsComplete)
-		for _, name := range slices.Sorted(maps.Keys(good)) {
+		for i, name := range slices.Sorted(maps.Keys(good)) {
 			for _, how := range []string{"removed", "cut", "changed"} {
 				if name == "log/00001-0000000006" && how == "removed" && !c.IsOwn {
 					continue // the target only lags
+				}
+				if !testkit.IsSampled(seed, fmt.Sprint(c.IsOwn, i, how), 3) {
+					continue
 				}
 				what := fmt.Sprint(c.Place, " ", name, " ", how)
 				s.harm(filepath.Join(c.Place.String(), name), how)

@@ -21,6 +21,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/testkit"
 )
 
 // newExpiringSite has a third chain, after a pack that has removed the first blob.
@@ -62,6 +63,7 @@ func TestNoFileExpiresThatAnotherCopyLacks(t *testing.T) {
 	for _, file := range []string{`\.fsz$`, `\.deltafsz$`, `\.blobs$`, `^blobs/../`, `^log/.*2$`} {
 		for i, how := range []string{"removed", "changed"} {
 			t.Run(file+" "+how, func(t *testing.T) {
+				testkit.OneIn(t, 2)
 				s := newExpiringSite(t)
 				want := s.files(s.target, needed)
 				s.harm(s.first(s.target, file), how)

@@ -265,7 +265,7 @@ func TestAFailedReadMakesAPruneOfAbridgedChainsRemoveNoMore(t *testing.T) {
 	orphan := blob.Store.Path(0, incs[0].Entry.Data.LastTID+1)
 	require.NoError(t, os.WriteFile(v.Repo.Path(orphan), nil, 0o644))
 	var stay map[string]string
-	readtest.Each(testkit.Size(101, 11), func(f *readtest.Fault) {
+	readtest.Each(testkit.Size(251, 11), func(f *readtest.Fault) {
 		dir := t.TempDir()
 		defer os.RemoveAll(dir)
 		require.NoError(t, os.CopyFS(dir, os.DirFS(string(v.Repo))))

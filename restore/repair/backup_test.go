@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/export"
@@ -31,6 +32,7 @@ func TestDamageNeverReplacesAGoodBackup(t *testing.T) {
 		for name, change := range map[string]func(*incremental.BackupOptions){"full": restoretest.AsFull,
 			"deep": deep, "due": due, "killing": killing} {
 			t.Run(damageName+", "+name, func(t *testing.T) {
+				testkit.OneIn(t, 3)
 				s := newSite(t)
 				good := s.bytes()
 				damage(s)

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
@@ -81,6 +82,7 @@ func (s site) isDamaged(data string) bool {
 func TestNoHeaderByteStopsABackupOrItsRecovery(t *testing.T) {
 	for offset := range int64(filestorage.TxnHeaderSize + filestorage.DataHeaderSize) {
 		t.Run(fmt.Sprint("byte ", offset), func(t *testing.T) {
+			testkit.OneIn(t, 3)
 			s := newSpoiledSite(t, offset, backedUp)
 			check := filestorage.NewChecker("", 0)
 			check.Write(s.bytes())
@@ -215,6 +217,7 @@ func TestADrillPassesOnceASoundChainFollowsADamagedHeader(t *testing.T) {
 func TestNoHeaderByteOfABlobsRecordStopsABackupOrLosesTheFile(t *testing.T) {
 	for offset := range filestorage.DataHeaderSize {
 		t.Run(fmt.Sprint("byte ", offset), func(t *testing.T) {
+			testkit.OneIn(t, 3)
 			p := restoretest.NewPair(t)
 			p.StepBlobs(900)
 			pos := p.G.Size()

@@ -238,6 +238,9 @@ func sameBytes(t *testing.T, want []byte, path, what string) {
 	t.Helper()
 	got, err := os.ReadFile(path)
 	require.NoError(t, err, what)
+	if bytes.Equal(want, got) {
+		return
+	}
 	n := min(len(want), len(got))
 	first := n
 	for i := range n {
@@ -246,8 +249,8 @@ func sameBytes(t *testing.T, want []byte, path, what string) {
 			break
 		}
 	}
-	require.True(t, bytes.Equal(want, got), "%s: %s has %d bytes, should have %d, the first difference is at %d", what,
-		path, len(got), len(want), first)
+	t.Fatalf("%s: %s has %d bytes, should have %d, the first difference is at %d",
+		what, path, len(got), len(want), first)
 }
 
 // contents returns every file in a directory and below it, but for locks and the counts of runs: a refused run counts.

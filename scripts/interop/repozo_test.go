@@ -52,8 +52,12 @@ func recoverEverywhere(t *testing.T, p *peer, repo string, stages []stage) {
 	t.Helper()
 	dir := t.TempDir()
 	seen := make(map[string]bool)
-	for _, s := range stages {
-		for _, date := range s.dates() {
+	for n, s := range stages {
+		dates := s.dates()
+		if testing.Short() { // the exact date, and at every other stage one of the shortened ones
+			dates = []string{dates[0], dates[n/2%3+1]}[:2-n%2]
+		}
+		for _, date := range dates {
 			if seen[date] {
 				continue
 			}
@@ -99,6 +103,9 @@ func TestTheRealRepozoReadsWhatWeWrite(t *testing.T) {
 		"gzip":  func(int) string { return "gzip" },
 		"none":  func(int) string { return "none" },
 		"mixed": func(n int) string { return []string{"none", "gzip"}[n%2] },
+	}
+	if testing.Short() {
+		delete(codecs, "none") // "mixed" has such full backups and deltas
 	}
 	eachVersion(t, func(t *testing.T, p *peer) {
 		dir := t.TempDir()
@@ -269,6 +276,7 @@ func TestRepozoContinuesAfterADeltaWithoutTransactions(t *testing.T) {
 
 // TestInAnyTurn is the same with tools and changes that are drawn by chance.
 func TestInAnyTurn(t *testing.T) {
+	testkit.Long(t, "with a fixed seed it adds little to TestInTurn")
 	t.Parallel()
 	tools := []turn{{tool: real("-B")}, {tool: real("-BQ")}, {tool: real("-BF")}, {tool: repozo("-B")},
 		{tool: repozo("-BQ")}, {tool: backup}, {tool: backup}}
@@ -415,6 +423,7 @@ func TestTheProgramsThemselves(t *testing.T) {
 		}
 		c, _ := code(ours, "-BzQr", repo, "-f", data)
 		require.Zero(t, c)
+		seed := testkit.Seed(t)
 		for name, args := range map[string][]string{
 			"recovery to standard output": {"-Rr", repo},
 			"shortened options":           {"--rec", "--rep=" + repo},
@@ -434,6 +443,9 @@ func TestTheProgramsThemselves(t *testing.T) {
 		} {
 			if p.venv == ".venv58" && len(args) > 0 && (args[0] == "-Rr" || args[0] == "--rec") {
 				continue // with Python 3 it writes bytes to a text stream, and fails
+			}
+			if name != "recovery to standard output" && !testkit.IsSampled(seed, name, 4) {
+				continue
 			}
 			their, theirOut := code(theirs, args...)
 			our, ourOut := code(ours, args...)

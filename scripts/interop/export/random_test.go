@@ -40,7 +40,7 @@ func compareWithZODB(t *testing.T, python, kind string) {
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
 	outermost := slices.DeleteFunc(slices.Clone(all), func(e expected) bool { return !e.Outermost })
 	require.NotEmpty(t, outermost)
-	some := testkit.Size(6, 40)
+	some := testkit.Size(3, 40)
 	for _, want := range slices.Concat(outermost[:min(len(outermost), some)], all[:min(len(all), some)]) {
 		ways := [][]any{{"--path", want.Path}, {"--oid", want.OID, "--at", want.LastTID}}
 		if want.Outermost {

@@ -60,6 +60,9 @@ func TestContractWithTheRealSSHD(t *testing.T) {
 		{"without extensions", sshdOptions{internal: "-P fsync,posix-rename,statvfs,fstatvfs,hardlink,limits"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if !c.o.chroot {
+				testkit.Long(t, "transport/sftp has the contract of a server without extensions")
+			}
 			placetest.Contract(t, startSSHD(t, c.o).places(t))
 		})
 	}

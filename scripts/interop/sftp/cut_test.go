@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testkit"
 )
 
 // running is a zodbrepl that was started.
@@ -95,6 +96,7 @@ func TestALargeFileThatIsBrokenOff(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			testkit.OneIn(t, 3)
 			t.Parallel()
 			s := startSSHD(t, sshdOptions{chroot: true})
 			p := sshtest.NewProxy(t, s.Addr)

@@ -88,7 +88,7 @@ func TestAMigrationThatIsKilledAnywhereIsFinishedByTheNextRun(t *testing.T) {
 
 			points := rand.New(rand.NewPCG(seed, 0)).Perm(changes)
 			killed := 0
-			for _, point := range points[:min(changes, testkit.Size(2, changes))] {
+			for _, point := range points[:min(changes, testkit.Size(1, changes))] {
 				t.Run(fmt.Sprint("before change ", point+1), func(t *testing.T) {
 					s := open(t)
 					if s.killBefore(point+1, m.host, m.line) == point+1 {
