@@ -59,7 +59,8 @@ var enterProgram string
 // place.
 func prepareNamespaces(binary, dir string) error {
 	enterProgram = filepath.Join(dir, "enter")
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", enterProgram, "zodbrepl/scripts/release/sample/enter")
+	build := exec.Command("go", "build", "-buildvcs=false", "-o", enterProgram,
+		"zodbrepl/scripts/release/sample/enter")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("building %s: %w\n%s", enterProgram, err, out)
 	}
