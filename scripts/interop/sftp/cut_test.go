@@ -96,7 +96,9 @@ func TestALargeFileThatIsBrokenOff(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			testkit.OneIn(t, 3)
+			if c.name != "the line is cut" { // each sample has a run that continues
+				testkit.OneIn(t, 3)
+			}
 			t.Parallel()
 			s := startSSHD(t, sshdOptions{chroot: true})
 			p := sshtest.NewProxy(t, s.Addr)
