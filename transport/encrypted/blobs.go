@@ -22,6 +22,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
 	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
 )
 
 const (
@@ -63,12 +64,7 @@ func (p *place) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error],
 	if p.storesObjects() {
 		atOnce = objectsAtOnce
 	}
-	for _, err := range blob.Parallel(ctx, blobs, atOnce, put) {
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+	return cmp.Or(streams.ForEach(ctx, blobs, atOnce, put), ctx.Err())
 }
 
 // sweep removes the unfinished blobs of runs that died, once, as far as this account may.

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/layers"
 	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
 )
 
 // Blobs are sent from their files, so they take connections, but no buffers.
@@ -39,12 +40,7 @@ func (b *Bucket) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error]
 		defer connections.Release(share)
 		return b.putBlob(ctx, one, from, progress)
 	}
-	for _, err := range blob.Parallel(ctx, blobs, 2*blobsAtOnce, put) {
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+	return cmp.Or(streams.ForEach(ctx, blobs, 2*blobsAtOnce, put), ctx.Err())
 }
 
 func (b *Bucket) putBlob(ctx context.Context, one blob.Blob, from backend.Dir, progress func(int64)) error {
