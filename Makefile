@@ -235,6 +235,11 @@ bench-s3: ## only the table of a bucket and of encryption; needs rclone; 11 minu
 	scripts/debian.sh rclone
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables s3 $(BENCHFLAGS)'
 
+.PHONY: bench-uplink
+bench-uplink: ## first copies to a bucket at 1 Mbit/s, compared with one TCP stream; needs root; 7 minutes
+	scripts/debian.sh rclone tc:iproute2
+	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables uplink $(BENCHFLAGS)'
+
 .PHONY: bench-zeo
 bench-zeo: ## only the table of clients that read from zodbrepl's ZEO server, and from the real one
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables zeo $(BENCHFLAGS)'

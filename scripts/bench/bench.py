@@ -1,7 +1,7 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,year,latency,cache,blobs,s3,soundness,export,live,zeo,start]
+             [--tables commands,growth,history,year,latency,cache,blobs,s3,soundness,export,live,zeo,start,uplink]
              [--year INCREMENTS] [--baseline FILE]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
@@ -17,6 +17,7 @@ export     exporting a deleted folder, against a recovery
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
 start      runs with nothing to do: against an earlier release, and with many databases
+uplink     first copies to a bucket at 1 Mbit/s, against one TCP stream; one run; only on request, as it needs root
 
 Every number is the median of N runs; the contenders of a row take turns. The data is in the page cache. Written files
 are flushed before the next run begins. Times are of whole processes, from start to end. Memory is the peak resident
@@ -45,6 +46,7 @@ import live
 import s3
 import soundness
 import start
+import uplink
 import year
 import zeo
 from measure import Failed, Table, end_children, show
@@ -53,7 +55,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
 TABLES = ("commands", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export", "live",
-          "zeo", "start")
+          "zeo", "start", "uplink")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -193,6 +195,8 @@ def estimate(options, sizes):
         minutes += zeo.estimate(options.runs) / 60
     if "start" in options.tables:
         minutes += 1
+    if "uplink" in options.tables:
+        minutes += uplink.SECONDS / 60
     return minutes
 
 
@@ -251,6 +255,9 @@ def measure(tools, options):
     if "start" in options.tables:
         print()
         start.table(tools, options.runs)
+    if "uplink" in options.tables:  # the last, because it leaves the network
+        print()
+        table.missed += uplink.table(tools)
     if table.missed:
         print("\n" + "\n".join("missed: " + m for m in table.missed))
     elif "commands" in options.tables:
@@ -271,7 +278,7 @@ def main():
     parser.add_argument("--dir", default=os.path.join(TOP, "bench-data"))
     parser.add_argument("--bin", default=os.path.join(TOP, "bin"), help="where zodbrepl, limit and increments are")
     parser.add_argument("--keep", action="store_true", help="leave the generated files for the next time")
-    parser.add_argument("--tables", type=lambda s: s.split(","), default=list(TABLES))
+    parser.add_argument("--tables", type=lambda s: s.split(","), default=[t for t in TABLES if t != "uplink"])
     parser.add_argument("--baseline", help="a zodbrepl without S3; by default one is built from the git history")
     options = parser.parse_args()
     if unknown := set(options.tables) - set(TABLES):

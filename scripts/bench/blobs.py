@@ -1,6 +1,6 @@
 """Blobs: the first copy and the recovery of many small ones against cp, a backup of some new ones against rsync.
 
-    blobs.py add DATA.FS BLOBS COUNT      commits small blobs
+    blobs.py add DATA.FS BLOBS COUNT [BYTES]      commits small blobs, or blobs of one size
 """
 
 import os
@@ -20,7 +20,7 @@ def estimate(runs):
     return 40 + 24 * runs
 
 
-def add(data, directory, count):
+def add(data, directory, count, size=0):
     import transaction
     from BTrees.IOBTree import IOBTree
     from ZODB import DB
@@ -35,7 +35,7 @@ def add(data, directory, count):
     for n in range(len(files), len(files) + count):
         files[n] = blob = Blob()
         with blob.open("w") as f:
-            f.write(rng.randbytes(rng.randrange(BYTES)))
+            f.write(rng.randbytes(size or rng.randrange(BYTES)))
         if n % 100 == 0:
             transaction.commit()
     transaction.commit()
@@ -99,4 +99,4 @@ def table(tools, table, runs):
 
 
 if __name__ == "__main__":
-    add(sys.argv[2], sys.argv[3], int(sys.argv[4]))
+    add(sys.argv[2], sys.argv[3], *map(int, sys.argv[4:]))

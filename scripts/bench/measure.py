@@ -113,11 +113,11 @@ class Goal:
 class Table:
     """Prints rows as they come, and remembers which goals were missed."""
 
-    HEAD = ("what", "zodbrepl", "min..max", "repozo", "min..max", "ratio", "goal", "", "limit", "CPU s", "CPU s",
-            "MiB", "MiB")
-    OVER = ("", "", "", "or ZODB", "", "", "", "", "", "ours", "theirs", "ours", "theirs")
-    WIDTHS = (40, 9, 14, 9, 14, 6, 12, 6, 36, 6, 6, 5, 6)
-    LEFT = (0, 2, 4, 6, 7, 8)
+    HEAD: tuple[str, ...] = ("what", "zodbrepl", "min..max", "repozo", "min..max", "ratio", "goal", "", "limit",
+                             "CPU s", "CPU s", "MiB", "MiB")
+    OVER: tuple[str, ...] = ("", "", "", "or ZODB", "", "", "", "", "", "ours", "theirs", "ours", "theirs")
+    WIDTHS: tuple[int, ...] = (40, 9, 14, 9, 14, 6, 12, 6, 36, 6, 6, 5, 6)
+    LEFT: tuple[int, ...] = (0, 2, 4, 6, 7, 8)
 
     def __init__(self):
         self.missed = []

@@ -73,10 +73,15 @@ def await_port(server: subprocess.Popen[bytes], port: int) -> None:
     raise Failed("versitygw did not start; it needs a BENCH_DIR on a file system with extended attributes")
 
 
+def installed() -> str:
+    """Returns the path of the server, which is downloaded on first use."""
+    return subprocess.check_output([INSTALL, "versitygw"], text=True).strip()
+
+
 @contextmanager
-def running(directory: str, delay_program: str) -> Iterator[Store]:
+def running(directory: str, delay_program: str, listen: str = "127.0.0.1") -> Iterator[Store]:
     """Runs the server, with an empty bucket in a directory that is removed afterwards."""
-    program = subprocess.check_output([INSTALL, "versitygw"], text=True).strip()
+    program = installed()
     with socket.socket() as s:
         s.bind(("127.0.0.1", 0))
         port = s.getsockname()[1]
@@ -86,7 +91,7 @@ def running(directory: str, delay_program: str) -> Iterator[Store]:
         stack.callback(shutil.rmtree, directory)
         # Buffers and garbage collection are those of internal/s3test.
         server = stack.enter_context(subprocess.Popen(
-            [program, "--port", f"127.0.0.1:{port}", "--quiet", "--keep-alive", "posix", "--io-buffer-size", "65536",
+            [program, "--port", f"{listen}:{port}", "--quiet", "--keep-alive", "posix", "--io-buffer-size", "65536",
              directory], stdout=subprocess.DEVNULL, env=dict(os.environ, GOGC="400")))
         stack.callback(server.kill)
         await_port(server, port)
