@@ -11,7 +11,7 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// Create compares plain texts, since no two ciphertexts are equal.
+// Create compares plain texts, since each of its ciphertexts has a new random key.
 func (p *place) Create(ctx context.Context, name string, content []byte) error {
 	c := backend.Creation{Place: p, Name: name, Content: content}
 	if err := c.Check(); err != nil {
