@@ -12,6 +12,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 large='cmd/zodbrepl backup_live_notify bars notifications recover_ask serve signal status watch_http zeo
 	TestSeveralDatabasesAtTheSameTime
 transport/live ahead_internal blobs live many segments sender_internal sweeper_internal trouble TestCommitsArriveWhile
+	share
 restore/standby exec_internal observer readers TestARunningWatch TestAStandbyHasTheBlobs TestAnIdleWatch TestCatchingUp
 	TestAJournalBringsCommits TestAFrameMayHaveAHole TestOfTwoStandbysOne TestTwoPromotions TestAnOfferIsTaken
 transport/sftp batches channels extend silent spares timeouts
@@ -25,7 +26,7 @@ incremental/repository named readers
 restore/monitor board growth health live preflight
 transport/encrypted blobs marker put
 transport/ssh alive command
-transport/s3 client past read upload
+transport/s3 client past read uplink upload
 restore TestTheBlobsOfAMoment TestEveryMomentOverChains TestADamagedIncrementNames TestStandardOutputIsTheFile'
 large=${large//$'\n\t'/ }
 

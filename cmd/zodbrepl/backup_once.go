@@ -50,7 +50,8 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 // liveIsRunning adds the next steps to the refusal of the lock for live backups.
 func (b *backup) liveIsRunning(busy error) error {
 	if errors.Is(busy, lockfile.ErrElsewhere) {
-		return busy
+		return fault.New(nil, "").Because(busy).
+			Remedy("if that host is the master, stop the backups on this one\n%s", fault.NextStep(busy))
 	}
 	from := slices.Concat(b.targets, []string{b.base.Repository.String()})[0]
 	return fault.New(nil, "").Because(busy).Remedy("if another backup is running, wait until it has finished\n"+

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/lockfile"
 	"zodbrepl/internal/nodename"
 )
 
@@ -254,7 +255,9 @@ func (m *master) run(ctx context.Context) error {
 		case err != nil:
 			pause = min(max(2*pause, between), retryAtMost)
 			level := slog.LevelError
-			if errors.Is(err, fault.Busy) { // a prune, say
+			if errors.Is(err, lockfile.ErrElsewhere) { // that host may be dead
+				level = slog.LevelWarn
+			} else if errors.Is(err, fault.Busy) { // a prune, say
 				level = slog.LevelInfo
 			}
 			m.Log.Log(ctx, level, "the backup failed; retrying", "data", m.Data, "err", err, "next",

@@ -49,6 +49,7 @@ type Bucket struct {
 	reused     atomic.Bool // see Activity
 	past       past
 
+	sseDoubted  atomic.Bool // see confirmSSE
 	isSeaweedFS atomic.Bool // by its answers; see creationOf
 
 	refused sync.Map // the ids of uploads that the store will not complete

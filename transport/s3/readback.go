@@ -9,6 +9,14 @@ import (
 	"zodbrepl/incremental/backend"
 )
 
+// confirmSSE warns once of a store that accepts a request for server-side encryption, and ignores it.
+func (b *Bucket) confirmSSE(out *s3.PutObjectOutput) {
+	if asked, _ := b.at.sse.headers(); asked != "" && out.ServerSideEncryption != asked && !b.sseDoubted.Swap(true) {
+		b.options.Log.Warn("the store does not confirm the server-side encryption", "target", b,
+			"next", "enable it in the store, or remove sse= from the URL; key= encrypts in any store")
+	}
+}
+
 // confirmLock reads back the lock of a multipart upload, and sets it if the store has dropped it, as Ceph 16 does.
 // After a crash before that, the next shipment finds the object, and locks it as one that it reuses.
 func (b *Bucket) confirmLock(ctx context.Context, name string) error {

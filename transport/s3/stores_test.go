@@ -241,3 +241,17 @@ func TestFilesOfRepozoAreNamed(t *testing.T) {
 		require.ErrorContains(t, use(t, openURL(t, m.URL("site"), Options{})), says)
 	}
 }
+
+func TestAStoreThatDoesNotConfirmServerSideEncryptionIsReportedOnce(t *testing.T) {
+	s3test.StartMemory(t) // for the keys
+	for answer, warnings := range map[string]int{"aws:kms": 0, "AES256": 1, "": 1} {
+		var log bytes.Buffer
+		b := openURL(t, "s3://bucket?sse=aws:kms&endpoint="+mock(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Amz-Server-Side-Encryption", answer)
+		}), Options{Log: slog.New(slog.NewTextHandler(&log, nil))})
+		for range 2 {
+			require.NoError(t, b.overwrite(t.Context(), anEntry, inMemory(nil)))
+		}
+		require.Equal(t, warnings, strings.Count(log.String(), "does not confirm"), answer)
+	}
+}
