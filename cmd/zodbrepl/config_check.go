@@ -79,6 +79,7 @@ func suspicious(file config.File) (warnings []oddity) {
 				}
 			}
 		}
+		examineServerFiles(s, warn)
 		db := site.Of(s)
 		examineKeys(db, warn)
 		if first(s, "repository") == "" && first(s, "from") == "" {

@@ -3,16 +3,20 @@ package web
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"log/slog"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
 
+	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/textfile"
 )
@@ -33,13 +37,36 @@ type users struct {
 }
 
 func newUsers(file string, log *slog.Logger) (*users, error) {
-	hashes, err := newReread(func() (map[string][]byte, error) { return readUsers(file) }, log, file)
+	hashes, err := newReread(func() (map[string][]byte, error) {
+		hashes, err := readUsers(file)
+		if err := checkNames(file, hashes); err != nil {
+			log.Warn("a user may be unable to log in", "err", err)
+		}
+		return hashes, err
+	}, log, file)
 	if err != nil {
 		return nil, err
 	}
 	u := &users{hashes: hashes, salt: make([]byte, 32), known: map[string][sha256.Size]byte{}}
 	_, _ = rand.Read(u.salt) // it never fails
 	return u, nil
+}
+
+// CheckUsers returns the error or the warning that a server would have for a file of users.
+func CheckUsers(file string) error {
+	hashes, err := readUsers(file)
+	return cmp.Or(err, checkNames(file, hashes))
+}
+
+// checkNames returns an error for a name that is not what it looks like.
+func checkNames(file string, hashes map[string][]byte) error {
+	for _, name := range slices.Sorted(maps.Keys(hashes)) {
+		if character := config.Invisible(name); character != "" {
+			return fault.New(fault.Usage, "%s: %s is part of the name %q", file, character, name).
+				Remedy("type the name again")
+		}
+	}
+	return nil
 }
 
 // readUsers reads a file of htpasswd -B: a line NAME:HASH for each user.
