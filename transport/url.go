@@ -79,7 +79,7 @@ func locate(where string) (at location, q query, err error) {
 		return at, q, fmt.Errorf("a '#' in the path must be written %%23")
 	}
 	if q, err = parseQuery(where); err != nil {
-		return at, q, err
+		return at, q, wrongOption(err)
 	}
 	u, err := url.Parse(where)
 	if err != nil {
@@ -95,8 +95,18 @@ func locate(where string) (at location, q query, err error) {
 	if strings.ContainsRune(u.Path, 0) {
 		return at, q, fmt.Errorf("contains a NUL byte")
 	}
-	at, err = kind.locate(u, q.own)
+	if at, err = kind.locate(u, q.own); err != nil {
+		if _, without := kind.locate(u, nil); without == nil {
+			err = wrongOption(err)
+		}
+	}
 	return at, q, err
+}
+
+// wrongOption gives an error in the options of a URL a next step, unless it has one.
+func wrongOption(err error) error {
+	const next = "correct the option; the form is ?name=value&name=value, in quotes for a shell"
+	return fault.New(nil, "").Because(err).Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text(next)))
 }
 
 // query holds the options after the '?' of a URL.

@@ -314,7 +314,8 @@ func (v Verdict) Next() string { return v.NextStep().String() }
 // NextStep returns Next with its commands as values, so that the command line can complete them.
 func (v Verdict) NextStep() fault.Step {
 	own := v.step(sentences[v.Rule].next)
-	if v.Rule == Unreadable && errors.Is(v.Err, fs.ErrPermission) { // the place knows best whom it admits
+	// The place knows best whom it admits, and which key or option it needs.
+	if v.Rule == Unreadable && (errors.Is(v.Err, fs.ErrPermission) || errors.Is(v.Err, fault.Usage)) {
 		return cmp.Or(fault.NextStep(v.Err), own)
 	}
 	return own

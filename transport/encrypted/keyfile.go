@@ -139,6 +139,9 @@ func ReadKey(path string) (*Key, error) {
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, e.Remedy("make the account that runs zodbrepl the owner of the key file")
 	}
+	if errors.Is(err, fs.ErrNotExist) && filepath.Base(path) == "-" {
+		return nil, e.Remedy("to read the key from standard input, give /dev/stdin as its path")
+	}
 	if isPipe && !errors.Is(err, fault.Corrupt) && fault.Next(err) != "" {
 		return nil, e.Remedy("%s", fault.NextStep(err))
 	}
