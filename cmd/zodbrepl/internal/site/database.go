@@ -133,7 +133,11 @@ func Resolve(of Sources) (d Database, err error) {
 	// A standby keeps the key with which it has followed, or it would follow a plain forgery.
 	if of.Use.Has(Follows) && d.Key == "" && d.From.Name != "" {
 		if st, _ := d.state(); d.From.Is(Parse(st.Source)) { // the command reports an error
-			d.From = d.From.WithKey(Parse(st.Source).Key)
+			key := Parse(st.Source).Key
+			if key != "" && d.Configured.followsWithoutKey(d.From) { // that of the target may be writer.key
+				d.From = of.Options.From
+			}
+			d.From = d.From.WithKey(key)
 		}
 	}
 	return d, nil

@@ -15,11 +15,25 @@ import (
 
 // keyed gives an address the key that the settings have in their URL of it, if they have one there, or else another.
 func (s Settings) keyed(a Address, otherwise string) Address {
-	if known := a.Among(append([]Address{s.From}, s.Targets...)...); known.DecidesKey() {
+	known := s.deciding(a)
+	// A standby may read with the setting's recovery.key what it would ship with the URL's writer.key.
+	prefersOther := s.followsWithoutKey(a) && known.Key != "" && IsKey(otherwise)
+	if known.DecidesKey() && !prefersOther {
 		return a.WithKey(known.Key)
 	}
 	return a.WithKey(otherwise)
 }
+
+// deciding returns the URL in from or in targets that has the option key for an address, or else the address itself.
+func (s Settings) deciding(a Address) Address {
+	all := append([]Address{s.From}, s.Targets...)
+	if i := slices.IndexFunc(all, func(b Address) bool { return a.Is(b) && b.DecidesKey() }); i >= 0 {
+		return all[i]
+	}
+	return a
+}
+
+func (s Settings) followsWithoutKey(a Address) bool { return s.From.Is(a) && !s.From.DecidesKey() }
 
 func (s Settings) names(a Address) bool { return slices.ContainsFunc(s.Addresses(), a.Is) }
 
@@ -123,7 +137,7 @@ func (d Database) IsPlainByChoice(target Address) bool {
 	}
 	all, _ := d.all() // what cannot be read has chosen nothing
 	return slices.ContainsFunc(all, func(s Settings) bool {
-		known := target.Among(append([]Address{s.From}, s.Targets...)...)
+		known := s.deciding(target)
 		return known.DecidesKey() && known.Key == "" || s.Key == NoKey && (s.names(target) || s.names(d.Repository))
 	})
 }
