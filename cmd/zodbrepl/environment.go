@@ -215,10 +215,14 @@ func misspellings(yield func(name, meant string) bool) {
 	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
 		name, value, _ := strings.Cut(entry, "=")
 		word, isOurs := strings.CutPrefix(strings.ToUpper(name), variablePrefix)
+		isOurs = isOurs || namesKey(name)
 		if !isOurs || value == "" || hasWord(otherVariables, word) || strings.HasPrefix(value, "tcp://") {
 			continue
 		}
 		like, least := "", 3
+		if namesKey(name) {
+			like = setting{name: "key"}.variableName()
+		}
 		for _, s := range settings {
 			for _, known := range []string{s.variableName(), s.variableName() + fileSuffix} {
 				distance := smetrics.WagnerFischer(variablePrefix+word, known, 1, 1, 1)
@@ -234,6 +238,13 @@ func misspellings(yield func(name, meant string) bool) {
 			return
 		}
 	}
+}
+
+// namesKey reports whether a variable is meant for this program, and has KEY in its name. Those of hooks and scripts
+// have not.
+func namesKey(variable string) bool {
+	letters := strings.NewReplacer("_", "", "-", "").Replace(strings.ToUpper(variable))
+	return strings.HasPrefix(letters, "ZODBREPL") && strings.Contains(letters, "KEY")
 }
 
 // isOtherName reports whether a word is the beginning of a setting, its option, or the setting with a usual suffix.

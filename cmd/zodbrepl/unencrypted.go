@@ -29,7 +29,7 @@ func whyKeyIsMissed(target site.Address) string {
 	}
 	variable := setting{name: "key"}.variableName()
 	for name, meant := range misspellings {
-		if strings.TrimSuffix(meant, fileSuffix) == variable {
+		if strings.TrimSuffix(meant, fileSuffix) == variable || namesKey(name) {
 			return noSuchVariable(name, meant)
 		}
 	}
@@ -51,6 +51,9 @@ func (s *setup) adviseOnKeys(hasFailed bool) {
 		for _, a := range db.targets {
 			switch {
 			case a.DecidesKey():
+			case key == "" && straykey.In(a.String()):
+				s.warn("%s will not be encrypted: %s; write ?key=FILE after the name, in targets and from of %s",
+					a.Name, straykey.Reason, s.Config)
 			case key == "" && whyKeyIsMissed(a) != "":
 				s.warn("%s will not be encrypted; to encrypt only this target, run zodbrepl keygen, and before the "+
 					"first backup write it in %s as %q; for plain text, write key=none there", a.Name, s.Config,
