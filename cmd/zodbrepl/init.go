@@ -99,6 +99,8 @@ type setup struct {
 	dialog    *dialog // nil: nobody can be asked
 	serverDir string  // the working directory of the server; "": no path has needed it
 	retention string  // the policy by which backups prune; "": they do not
+
+	isKeyInherited bool // key is from the environment
 }
 
 func (s *setup) warn(format string, args ...any) {

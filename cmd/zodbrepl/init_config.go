@@ -21,6 +21,7 @@ import (
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/textfile"
 )
 
 // maxConfigBytes is at least the size of any file that package config reads.
@@ -37,6 +38,20 @@ type pathSetting struct {
 	name    string
 	values  []string
 	comment string
+}
+
+// accepts reports whether a value in the file is the one that init would write, apart from a key that was added to the
+// URL of a target, as init advises. from takes that key without naming it.
+func (p pathSetting) accepts(inFile, value string) bool {
+	if p.name != "targets" && p.name != "from" {
+		return inFile == value
+	}
+	has, want := site.Parse(inFile), site.Parse(value)
+	isSameKey := !want.DecidesKey() || has.DecidesKey() && has.Key == want.Key
+	if p.name == "from" {
+		return has.Is(want) && (isSameKey || !has.DecidesKey())
+	}
+	return isSameKey && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
 }
 
 func (db *initDatabase) pathSettings() []pathSetting {
@@ -79,7 +94,9 @@ func (s *setup) planConfig() (c configChange, err error) {
 	s.retention = retentionOf(file.Storages[0])
 	for _, db := range s.Databases {
 		i := slices.IndexFunc(file.Storages, func(st config.Storage) bool { return st.Name == db.Name })
-		db.configuredKey = first(file.Storages[i], "key")
+		db.configuredKey = cmp.Or(db.Key, first(file.Storages[i], "key"))
+		configured := site.Of(file.Storages[i]) // its URLs may have got keys since init wrote them
+		db.targets, db.Targets, db.From = configured.Targets, site.Texts(configured.Targets), configured.From.String()
 	}
 	return c, nil
 }
@@ -104,7 +121,7 @@ func (s *setup) addition(old []byte) (added []byte, file config.File, err error)
 		heading = "\n" + heading
 	}
 	parse := func(policy string) error {
-		added = []byte(heading + policy + s.storagesText())
+		added = textfile.EncodeLike(old, heading+policy+s.storagesText())
 		if file, err = config.Parse(s.Config, slices.Concat(old, added), settingNames()); err != nil {
 			return err
 		}
@@ -156,7 +173,7 @@ func (s *setup) usedPlace() string {
 			places = append(places, db.localTargets()...)
 		}
 		for _, dir := range places {
-			if !isUnused(dir) {
+			if !isUnused(dir, db.owner) {
 				return dir
 			}
 		}
@@ -202,10 +219,10 @@ func (s *setup) compareWith(file config.File) error {
 			return fmt.Errorf("%s is not one of them", db.Name)
 		}
 		for _, p := range db.pathSettings() {
-			if p.name == "key" && db.Key == "" { // the file may have one for all databases
+			if p.name == "key" && (db.Key == "" || s.isKeyInherited) { // the file may have one for all databases
 				continue
 			}
-			if has := file.Storages[i].Settings[p.name].Values; !slices.Equal(has, p.values) {
+			if has := file.Storages[i].Settings[p.name].Values; !slices.EqualFunc(has, p.values, p.accepts) {
 				return fmt.Errorf("%s of %s is %q instead of %q", p.name, db.Name, has, p.values)
 			}
 		}

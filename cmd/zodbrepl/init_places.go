@@ -87,8 +87,13 @@ func (db *initDatabase) localTargets() (dirs []string) {
 	return dirs
 }
 
-// chooseKey gives each database the key of --key.
+// chooseKey gives each database the key of --key, or else that of the environment, with which the preflight marks the
+// targets as encrypted.
 func (s *setup) chooseKey() error {
+	_, inherited := setting{name: "key"}.inEnvironment()
+	if s.key == "" && len(s.targets) > 0 && site.IsKey(cmp.Or(inherited...)) {
+		s.key, s.isKeyInherited = inherited[0], true
+	}
 	if keypipe.Is(s.key) || s.hasTarget(func(a site.Address) bool { return keypipe.Is(a.Key) }) {
 		return fault.New(fault.Usage, "init: the configuration needs a key file; a pipe serves only one command").
 			Remedy("store the key in a file that only the user of the backups can read, and give its path")
@@ -138,11 +143,19 @@ func (s *setup) setRepository(where string) error {
 		return fault.New(fault.Usage, "the repository %s is on another host", where).
 			Remedy("give a directory of this host as the repository, and the URL with --target")
 	}
-	if !isDirectory(s.repository) {
-		if err := mayCreate(s.repository); err != nil {
-			return fault.New(nil, "cannot create the repository %s", s.repository).Because(err).
-				Remedy("run init as root, or give another directory with -r")
+	owner := s.Databases[0].owner
+	err := owner.retryIfDenied(func() error {
+		if isDirectory(s.repository) {
+			return nil
 		}
+		return mayCreate(s.repository)
+	})
+	if err != nil {
+		refusal := fault.New(nil, "cannot create the repository %s", s.repository).Because(err)
+		if os.Geteuid() == 0 {
+			return refusal.Remedy("create it for the user %s, or give another directory with -r", owner.name)
+		}
+		return refusal.Remedy("run init as root, or give another directory with -r")
 	}
 	return s.checkPlace(s.repository)
 }
@@ -181,10 +194,12 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 	a := site.Parse(target)
 	if dir := a.Dir; dir != "" {
 		err := timeout.Do(ctx, timeout.Limit{Where: timeout.Path(dir), After: shortPatience}, func() error {
-			_, err := os.Stat(dir + "/")
-			return err
+			return s.Databases[0].owner.retryIfDenied(func() error {
+				_, err := os.Stat(dir + "/")
+				return err
+			})
 		})
-		if err != nil && !errors.Is(err, fs.ErrPermission) { // a file server may refuse root alone
+		if err != nil && !errors.Is(err, fs.ErrPermission) { // the preflight explains a denial
 			return fault.New(nil, "the target %s", dir).Because(err).
 				Remedy("mount it, or create it for the user that runs ZEO; init creates no target")
 		}
@@ -221,13 +236,18 @@ func mayCreate(dir string) error {
 }
 
 // isUnused reports whether a directory is known to be missing or empty.
-func isUnused(dir string) bool {
-	d, err := durable.OpenDir(dir)
-	if err != nil {
-		return errors.Is(err, fs.ErrNotExist)
-	}
-	defer d.Close()
-	return hasNoFiles(d)
+func isUnused(dir string, owner dataOwner) bool {
+	isEmpty := false
+	err := owner.retryIfDenied(func() error {
+		d, err := durable.OpenDir(dir)
+		if err != nil {
+			return err
+		}
+		defer d.Close()
+		isEmpty = hasNoFiles(d)
+		return nil
+	})
+	return isEmpty || errors.Is(err, fs.ErrNotExist)
 }
 
 // hasNoFiles reports whether an open directory is as empty as a new file system.
@@ -242,9 +262,10 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 		return err
 	}
 	for _, db := range s.Databases {
-		err := s.makeDirAll(ctx, db.Repository, func(d *os.File) error {
+		setRights := func(d *os.File) error {
 			return durable.SetRights(d, db.owner.file, fs.ModeSetgid|0o750) // the owner may not be in that group
-		})
+		}
+		err := db.owner.retryIfDenied(func() error { return s.makeDirAll(ctx, db.Repository, setRights) })
 		if err = cmp.Or(err, s.giveUnused(db.Repository, db.owner)); err != nil {
 			return fault.New(nil, "cannot create the repository %s", db.Repository).Because(err).
 				Remedy("create it for the user %s, and run init again", db.owner.name)
@@ -253,7 +274,8 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 			break
 		}
 		for _, target := range db.targets {
-			if err := s.makeInTarget(ctx, target.Dir, db.owner); err != nil {
+			err := db.owner.retryIfDenied(func() error { return s.makeInTarget(ctx, target.Dir, db.owner) })
+			if err != nil {
 				s.warn("cannot create %s; create it as the user %s: %s", target, db.owner.name, err)
 			}
 		}
@@ -268,6 +290,9 @@ func (s *setup) giveUnused(dir string, owner dataOwner) error {
 		return nil
 	}
 	d, err := durable.OpenDir(dir)
+	if errors.Is(err, syscall.EACCES) { // a file server that denies root lets it give nothing away
+		return nil
+	}
 	if err != nil {
 		return err
 	}

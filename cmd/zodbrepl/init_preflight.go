@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"zodbrepl/internal/kernel"
 	"zodbrepl/restore/monitor"
 )
 
@@ -33,6 +35,15 @@ func dataOwnerOf(fi fs.FileInfo) dataOwner {
 
 // isImpersonated reports whether root works for this account.
 func (o dataOwner) isImpersonated() bool { return os.Geteuid() == 0 && uidOf(o.file) != 0 }
+
+// retryIfDenied calls f, and again as this account if root is denied, as on NFS with root_squash.
+func (o dataOwner) retryIfDenied(f func() error) error {
+	err := f()
+	if errors.Is(err, fs.ErrPermission) && o.isImpersonated() {
+		_ = kernel.RunAs(o.credential(), func() { err = f() }) // or else root's error stands
+	}
+	return err
+}
 
 // credential returns the ids of the account. One that is not known gets only the group of its file, and never root's,
 // which a chown of the user alone leaves behind.

@@ -96,17 +96,18 @@ func (s *setup) addSteps(units bool) {
 	if site.IsKey(s.key) || s.hasTarget(func(a site.Address) bool { return a.Key != "" }) {
 		install.Instruction += " Copy recovery.key there, and give its path as the key."
 	}
+	same := []string{s.initLine(s.standbyTargets()...)}
 	switch {
 	case len(s.targets) == 0:
 		s.OnStandby = []initStep{{Instruction: "A standby needs a copy of the backups: add targets and from to " +
 			s.Config + "."}}
 	case main.From != "" && main.localTargets() == nil: // it is a bucket
 		s.OnStandby = []initStep{install,
-			{"Set up the credentials of the bucket, and write the configuration.", []string{s.initLine(s.targets...)}},
+			{"Set up the credentials of the bucket, and write the configuration.", same},
 			follow, status, verify, drill}
 	case main.From != "":
 		s.OnStandby = []initStep{install,
-			{"Mount the target, and write the same configuration.", []string{s.initLine(s.targets...)}},
+			{"Mount the target, and write the same configuration.", same},
 			follow, status, verify, drill}
 	default:
 		s.OnStandby = []initStep{install, {"Replace DIR by the local directory of " + s.targets[0] +
@@ -157,6 +158,22 @@ func (s *setup) commandOf(db *initDatabase, words ...string) string {
 	}
 }
 
+func recoveryKeyBeside(key string) string { return filepath.Join(filepath.Dir(key), "recovery.key") }
+
+// standbyTargets returns the targets, with recovery.key where the configuration has a key in their URL.
+func (s *setup) standbyTargets() []string {
+	targets := slices.Clone(s.targets)
+	for i, a := range s.Databases[0].targets {
+		switch given := site.Parse(targets[i]); {
+		case a.Key != "":
+			targets[i] = given.WithKeyFirst(recoveryKeyBeside(a.Key))
+		case a.DecidesKey() && !given.DecidesKey():
+			targets[i] = given.WithKeyFirst(site.NoKey)
+		}
+	}
+	return targets
+}
+
 // initLine returns the command line that repeats this run with the given targets.
 func (s *setup) initLine(targets ...string) string {
 	words := []string{"init", s.SiteConfig, "-r", s.repository}
@@ -164,7 +181,7 @@ func (s *setup) initLine(targets ...string) string {
 		words = append(words, "--target", target)
 	}
 	if site.IsKey(s.key) {
-		words = append(words, "--key", filepath.Join(filepath.Dir(s.key), "recovery.key"))
+		words = append(words, "--key", recoveryKeyBeside(s.key))
 	} else if s.key == site.NoKey {
 		words = append(words, "--key", site.NoKey)
 	}

@@ -64,3 +64,5 @@ func Changed(st *syscall.Stat_t) time.Time { return time.Unix(st.Ctimespec.Unix(
 
 func IOPriority(int) (int, error)  { return 0, unix.ENOSYS }
 func SetIOPriority(_, _ int) error { return unix.ENOSYS }
+
+func RunAs(*syscall.Credential, func()) error { return unix.ENOSYS }

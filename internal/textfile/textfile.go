@@ -24,6 +24,17 @@ func Decode(content []byte) []byte {
 	return bytes.ReplaceAll(bytes.TrimPrefix(text, []byte(mark)), []byte("\n"+mark), []byte("\n"))
 }
 
+// EncodeLike returns a text in the encoding of the content to which it is to be appended.
+func EncodeLike(content []byte, text string) []byte {
+	for mark, order := range map[string]unicode.Endianness{
+		"\xff\xfe": unicode.LittleEndian, "\xfe\xff": unicode.BigEndian} {
+		if bytes.HasPrefix(content, []byte(mark)) {
+			text, _ = unicode.UTF16(order, unicode.IgnoreBOM).NewEncoder().String(text) // it has every character
+		}
+	}
+	return []byte(text)
+}
+
 // maxFile is far more than any file that a person writes, and far less than a Data.fs that was given by mistake.
 const maxFile = 16 << 20
 
