@@ -18,7 +18,7 @@ func TestConfigCheckLoadsTheFilesOfTheServers(t *testing.T) {
 	}
 	for settings, want := range map[string]string{
 		"http-users: empty":                                   "has no user",
-		"http-users: pasted":                                  `U\+200B`,
+		"http-users: pasted":                                  "u200bann.* invisible",
 		"tls-cert: empty\ntls-key: empty":                     "tls-cert of .*PEM",
 		"zeo-cert: empty\nzeo-key: empty\nzeo-clients: empty": "(?s)zeo-cert of .*PEM.*has no certificate",
 	} {

@@ -100,7 +100,8 @@ type setup struct {
 	serverDir string  // the working directory of the server; "": no path has needed it
 	retention string  // the policy by which backups prune; "": they do not
 
-	isKeyInherited bool // key is from the environment
+	addresses      map[string]site.Address // of targets, parsed
+	isKeyInherited bool                    // key is from the environment
 }
 
 func (s *setup) warn(format string, args ...any) {
@@ -110,7 +111,7 @@ func (s *setup) warn(format string, args ...any) {
 // runInit refuses what it can before it writes. Then it creates the directories, and the configuration last. Each
 // appears complete or not at all, and the next run continues after a crash.
 func runInit(ctx context.Context, o *initOptions, out *console) error {
-	s := &setup{initOptions: o, dialog: newDialog(out)}
+	s := &setup{initOptions: o, dialog: newDialog(out), addresses: map[string]site.Address{}}
 	change, err := s.plan(ctx)
 	if err == nil {
 		err = s.makeDirectories(ctx)

@@ -40,18 +40,23 @@ type pathSetting struct {
 	comment string
 }
 
-// accepts reports whether a value in the file is the one that init would write, apart from a key that was added to the
+// isEquivalent reports whether a setting in the file is what init would write, apart from a key that was added to the
 // URL of a target, as init advises. from takes that key without naming it.
-func (p pathSetting) accepts(inFile, value string) bool {
-	if p.name != "targets" && p.name != "from" {
-		return inFile == value
+func (db *initDatabase) isEquivalent(name string, inFile site.Settings) bool {
+	keepsKey := func(has, want site.Address) bool {
+		return !want.DecidesKey() || has.DecidesKey() && has.Key == want.Key
 	}
-	has, want := site.Parse(inFile), site.Parse(value)
-	isSameKey := !want.DecidesKey() || has.DecidesKey() && has.Key == want.Key
-	if p.name == "from" {
-		return has.Is(want) && (isSameKey || !has.DecidesKey())
+	switch name {
+	case "targets":
+		return slices.EqualFunc(inFile.Targets, db.targets, func(has, want site.Address) bool {
+			return keepsKey(has, want) && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
+		})
+	case "from":
+		return slices.ContainsFunc(db.targets, func(want site.Address) bool {
+			return inFile.From.Is(want) && (!inFile.From.DecidesKey() || keepsKey(inFile.From, want))
+		})
 	}
-	return isSameKey && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
+	return false
 }
 
 func (db *initDatabase) pathSettings() []pathSetting {
@@ -222,7 +227,8 @@ func (s *setup) compareWith(file config.File) error {
 			if p.name == "key" && (db.Key == "" || s.isKeyInherited) { // the file may have one for all databases
 				continue
 			}
-			if has := file.Storages[i].Settings[p.name].Values; !slices.EqualFunc(has, p.values, p.accepts) {
+			has := file.Storages[i].Settings[p.name].Values
+			if !slices.Equal(has, p.values) && !db.isEquivalent(p.name, site.Of(file.Storages[i])) {
 				return fmt.Errorf("%s of %s is %q instead of %q", p.name, db.Name, has, p.values)
 			}
 		}

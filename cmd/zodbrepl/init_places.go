@@ -218,7 +218,7 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 		target = a.WithoutKey().WithKey(a.Key).String()
 	}
 	if !slices.Contains(s.targets, target) {
-		s.targets = append(s.targets, target)
+		s.targets, s.addresses[target] = append(s.targets, target), a
 	}
 	return nil
 }

@@ -164,7 +164,7 @@ func recoveryKeyBeside(key string) string { return filepath.Join(filepath.Dir(ke
 func (s *setup) standbyTargets() []string {
 	targets := slices.Clone(s.targets)
 	for i, a := range s.Databases[0].targets {
-		switch given := site.Parse(targets[i]); {
+		switch given := s.addresses[targets[i]]; {
 		case a.Key != "":
 			targets[i] = given.WithKeyFirst(recoveryKeyBeside(a.Key))
 		case a.DecidesKey() && !given.DecidesKey():

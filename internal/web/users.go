@@ -13,10 +13,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode"
 
 	"golang.org/x/crypto/bcrypt"
 
-	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/textfile"
 )
@@ -61,8 +61,8 @@ func CheckUsers(file string) error {
 // checkNames returns an error for a name that is not what it looks like.
 func checkNames(file string, hashes map[string][]byte) error {
 	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		if character := config.Invisible(name); character != "" {
-			return fault.New(fault.Usage, "%s: %s is part of the name %q", file, character, name).
+		if strings.TrimFunc(name, func(r rune) bool { return unicode.In(r, unicode.Zs, unicode.Cf) }) != name {
+			return fault.New(fault.Usage, "%s: the name %q has an invisible character", file, name).
 				Remedy("type the name again")
 		}
 	}
