@@ -92,7 +92,11 @@ func (s *site) explainsDenials() {
 		require.NotZero(s.t, r.Code, r.Output)
 		require.Regexp(s.t, `uids differ: .* 1000, .* plone \(uid 1001\).*\n +next: .* uid 1000`, r.Output)
 	}
-	s.bms2.OK(asZope("rmdir /mnt/zodb/new"))
+
+	s.bms2.OK(asZope("chmod 750 /mnt/zodb/new"))
+	s.bms2.OK(`printf '<filestorage %s>\npath /srv/zeo/%s.fs\n</filestorage>\n' a a b b >/srv/zeo/etc/two.conf
+		zodbrepl init /srv/zeo/etc/two.conf -r /var/backups/two --target /mnt/zodb/new -o /etc/two.yaml`)
+	s.bms2.OK(asZope("rm -r /mnt/zodb/new/a /mnt/zodb/new/b; rmdir /mnt/zodb/new"))
 }
 
 // deliver commits, and waits until the server has that.
