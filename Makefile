@@ -251,7 +251,7 @@ bench-sftp: ## compare ship with sftp, on loopback and with 50 ms of delay; need
 		./scripts/interop/sftp
 
 .PHONY: bench-mounts
-bench-mounts: ## the lag of a standby on NFS and Samba, compared with a plain append; needs root; 10 minutes
+bench-mounts: ## the lag of a standby on NFS and Samba, compared with a plain append; needs root; 14 minutes
 	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 60m -run '^$$' -bench . -benchtime 1x $(GOTESTFLAGS) $(MOUNTS)
 
 .PHONY: gobench
