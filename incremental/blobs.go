@@ -70,8 +70,8 @@ const MaxJournalBlobs = 64 << 20
 // returns them: they are durable there, and a journal may bring those transactions. The next increment lists the
 // blobs, and copies none again.
 //
-// It fails when the blob directory lacks a blob, and when they have more than MaxJournalBlobs: an increment must bring
-// those transactions. A backup that dies in a long copy is continued by the next one.
+// It fails when the blob directory lacks a blob or its disk fails, and when they have more than MaxJournalBlobs: an
+// increment must bring those transactions. A backup that dies in a long copy is continued by the next one.
 func StoreBlobs(ctx context.Context, repo backend.Dir, o BlobOptions, data *filestorage.File, from, to int64) (
 	stored []blob.Blob, err error) {
 	if o.None {

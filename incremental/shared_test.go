@@ -1,7 +1,9 @@
 package incremental
 
 import (
+	"log/slog"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +32,7 @@ func TestAMasterThatWasCutOffLeavesTheFilesOfItsSuccessor(t *testing.T) {
 	require.NoError(t, os.Remove(w.repo.Path(layout.LockName)))
 	next, promoted := w.promote(incrementsOf(t, w.repo)[0])
 	next.grow(2)
-	require.True(t, next.dieAt("named", 1, promoted)) // as if it were still at work
+	require.True(t, next.dieAt("named", 1, promoted)) // as if it were still running
 	before := contents(t, w.repo)
 
 	_, err = stale.tidy(ctx, seen.tip, seen.source)
@@ -52,12 +54,16 @@ func TestNewBlobsAreMadeDurableOnTheMaster(t *testing.T) {
 				}
 			})
 			first := blob.ID{OID: 5, TID: w.commit(5)}
-			w.backupIn(ctx, plain, func(o *BackupOptions) { o.Blobs.Directory = w.dir })
+			var log strings.Builder
+			w.backupIn(ctx, plain, func(o *BackupOptions) {
+				o.Blobs.Directory, o.Log = w.dir, slog.New(slog.NewTextHandler(&log, nil))
+			})
+			require.Equal(t, want/2, strings.Count(log.String(), `WARN msg="a new blob could not be written`))
 			require.Len(t, synced, want/2)
 			second := blob.ID{OID: 6, TID: w.commit(6)}
 			_, err := blobcopy.Options{Directory: w.dir}.StoreFew(ctx, w.repo, w.data,
 				[]blob.Blob{{ID: second, State: blob.Elsewhere}}, 1<<20)
-			require.NoError(t, err)
+			require.Equal(t, want > 0, err != nil, "an increment brings it")
 			require.Len(t, synced, want)
 			for _, id := range []blob.ID{first, second}[:want] {
 				require.Equal(t, w.file(id), <-synced)

@@ -198,6 +198,10 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 		blobs, err = incremental.StoreBlobs(ctx, m.Repository, m.Blobs, data, m.at.Position, end.Position)
 	}
 	if err = errors.Join(err, <-synced); err != nil {
+		if failed := (*os.PathError)(nil); errors.As(err, &failed) && failed.Op == "sync" { // Linux reports it once
+			m.Log.Warn("a commit could not be written to the master's disk", "err", failed,
+				"next", "check that disk and its free space")
+		}
 		return err
 	}
 	raw := make([]byte, size)

@@ -168,7 +168,7 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 	var done, bytes int64
 	copied := func(yield func(blob.Blob, error) bool) {
 		source := from.flushing()
-		defer source.wait()
+		defer c.awaitFlush(source)
 		for bl, err := range store.Put(ctx, want, crashpoint.Wrap[blob.Source](ctx, source), o) {
 			if err != nil && ctx.Err() == nil && (bl.State == blob.Missing || errors.Is(err, fault.Corrupt)) {
 				lacking.add(bl.ID, err)

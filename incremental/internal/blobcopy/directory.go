@@ -176,7 +176,11 @@ func (o Options) StoreFew(ctx context.Context, repo backend.Dir, data string, wa
 	// What has the name of one may be of a run that died: Put compares the content.
 	put := blob.Options{Link: o.Link, Have: func(blob.Blob) (bool, error) { return false, nil }}
 	flushed := source.flushing()
-	defer flushed.wait()
+	defer func() {
+		if failed := flushed.wait(); err == nil && failed != nil {
+			stored, err = nil, failed
+		}
+	}()
 	for b, err := range store.Put(ctx, blob.Each(want), flushed, put) {
 		if err != nil {
 			return nil, err

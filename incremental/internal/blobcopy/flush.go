@@ -2,6 +2,7 @@ package blobcopy
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"syscall"
@@ -48,7 +49,11 @@ func (d *flushing) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser, err
 		same := os.NewFile(uintptr(fd), f.Name())
 		d.syncs.Go(func() error {
 			defer same.Close()
-			return crashpoint.Wrap[Syncing](ctx, (*os.File).Sync)(same)
+			err := crashpoint.Wrap[Syncing](ctx, (*os.File).Sync)(same)
+			if errors.Is(err, unix.EIO) || errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+				return err
+			}
+			return nil // a file system may have no fsync, or none for readers
 		})
 	}
 	return f, nil
@@ -57,5 +62,13 @@ func (d *flushing) OpenBlob(ctx context.Context, id blob.ID) (io.ReadCloser, err
 // Syncing makes a blob of the master durable. Tests put another in its place.
 type Syncing func(*os.File) error
 
-// wait returns when the blobs are durable. A failure does not stop the backup, which may be their only good copy then.
-func (d *flushing) wait() { _ = d.syncs.Wait() }
+// wait returns when the blobs are durable, or the first error of the disk.
+func (d *flushing) wait() error { return d.syncs.Wait() }
+
+// awaitFlush does not let a failure stop the backup, which may be the only good copy of the blob then.
+func (c *Copier) awaitFlush(source *flushing) {
+	if err := source.wait(); err != nil {
+		c.Log.Warn("a new blob could not be written to the master's disk", "err", err,
+			"next", "check that disk and its free space")
+	}
+}
