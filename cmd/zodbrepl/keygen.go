@@ -74,13 +74,14 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 	doc := keygenDocument{key.ID(), filepath.Join(dir, "writer.key"), filepath.Join(dir, "recovery.key")}
 	return out.report(doc, func(w io.Writer) {
 		plain.Fprintf(w, "created the keys with the id %s; both files are secret\n\n", doc.ID)
-		plain.Fprintf(w, "%s\n  Copy it to the master, for the user that runs the backups. It cannot\n"+
-			"  decrypt transactions or blobs.\n", doc.Writer)
+		plain.Fprintf(w, "%s\n  Copy it to the master, for the user that runs the backups, and give its\n"+
+			"  path in the setting key. It cannot decrypt transactions or blobs.\n", doc.Writer)
 		plain.Fprintf(w, "%s\n  Keep it in two safe places, and not on the master. A recovery, a drill and\n"+
 			"  a standby need it. If it is lost, so are the encrypted backups.\n", doc.Recovery)
 		const target = "s3://BUCKET/PREFIX"
-		plain.Fprintf(w, "\nOnly a new, empty target can be encrypted. Add it to the setting targets,\n"+
-			"beside the existing ones, with the master's path of the key as its first option:\n  %q\n"+
+		plain.Fprintf(w, "\nOnly a new, empty target can be encrypted, and the setting key is for all\n"+
+			"targets. If one has plain backups, leave key unset. Add the new one to the\n"+
+			"setting targets, with the master's path of the key as its first option:\n  %q\n"+
 			"Or ship to it, with the URL in quotes:\n  zodbrepl ship --key %s --to '%s'\n",
 			transport.WithKey(target, doc.Writer), fault.Quote(doc.Writer), target)
 	})
