@@ -112,8 +112,8 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 			return nil, fmt.Errorf("flock %s: %w", path, err)
 		}
 		holder := lockfile.HolderOf(f)
-		busy := fault.New(fault.Busy, "%s: in use by %s, which holds the lock %s", what, holder, path).
-			Keeping("nothing was changed").Remedy("wait for that run to finish")
+		busy := fault.New(errors.Join(fault.Busy, lockfile.ErrHere), "%s: in use by %s, which holds the lock %s",
+			what, holder, path).Keeping("nothing was changed").Remedy("wait for that run to finish")
 		if holder.IsElsewhere() {
 			busy.Kind = errors.Join(fault.Busy, lockfile.ErrElsewhere)
 			busy.Remedy("if that host is running, wait for that run to finish\n"+

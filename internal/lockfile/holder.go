@@ -28,8 +28,11 @@ func (h Holder) String() string {
 	return plain.Line("process " + h.PID + " on " + h.Host)
 }
 
-// ErrElsewhere is matched by the refusal of a lock that another host holds.
-var ErrElsewhere = errors.New("another host holds the lock")
+// The refusal of a lock matches ErrElsewhere if its holder is known to be on another host, and otherwise ErrHere.
+var (
+	ErrElsewhere = errors.New("another host holds the lock")
+	ErrHere      = errors.New("another process holds the lock")
+)
 
 // IsElsewhere reports whether the holder is known to be on another host.
 func (h Holder) IsElsewhere() bool {

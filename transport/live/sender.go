@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/lockfile"
 	"zodbrepl/internal/origin"
 	"zodbrepl/internal/problem"
 	"zodbrepl/internal/timeout"
@@ -215,9 +216,9 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 		if s.Ship == nil {
 			done <- nil
 		} else {
-			known := s.increments != (history.Name{})
+			known, beside := s.increments != (history.Name{}), s.beside
 			go func() {
-				done <- s.Ship(ctx, known)
+				done <- s.shipInTurn(ctx, known, beside)
 				s.stream.change(func() {})
 			}()
 		}
@@ -233,6 +234,18 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 	if err == nil {
 		s.shipped, s.increments, s.beside = s.asked.number, s.asked.entry, true
 	}
+	return err
+}
+
+// turnLimit is how long another shipment of this host may delay ours before that is an outage.
+const turnLimit = 10 * time.Second
+
+// shipInTurn waits for another shipment of this host, such as that of backup --name, if the journal goes on beside.
+func (s *sender) shipInTurn(ctx context.Context, known, beside bool) (err error) {
+	_ = clock.Poll(ctx, turnLimit, between, func() bool {
+		err = s.Ship(ctx, known)
+		return !beside || !errors.Is(err, lockfile.ErrHere)
+	})
 	return err
 }
 
