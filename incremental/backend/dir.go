@@ -99,6 +99,11 @@ func (d Dir) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+	if path.Ext(name) == ".dat" && path.Base(name) == name { // it grows, and its writer cannot pin it: see share.Pin
+		if f := share.OpenUndelegated(string(d), name); f != nil {
+			return f, nil
+		}
+	}
 	if fd, err := d.openBeneath(name); err == nil {
 		return &plainFile{fd: fd, path: d.Path(name)}, nil
 	}

@@ -57,6 +57,21 @@ func TestThePairOfTheREADMESurvivesItsShare(t *testing.T) {
 	})
 }
 
+// Commits with blobs wait for a shipment, which extends the .dat that a verify reads.
+func TestAStandbyThatDiesAfterAVerifyDelaysNoShipment(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nfs4)
+	s.setUp()
+	s.replicates()
+	s.bms2.OK(asZope("zodbrepl verify -r /mnt/zodb"))
+	s.bms2.Cut()
+	s.bms1.OK(asZope("zodbrepl backup --name now >/dev/null 2>&1 &"))
+	s.until(s.nas, "ls /export/log/00001-0000000002")
+	s.deliver()
+	s.now("delivered")
+	require.NotContains(t, s.bms1.OK("journalctl -u zodbrepl-live@main"), "commits are")
+}
+
 func (s *site) replicates() {
 	s.t.Helper()
 	s.commit(s.bms1, "blob plain")
