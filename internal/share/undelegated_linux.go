@@ -9,7 +9,7 @@ import (
 	"zodbrepl/internal/kernel"
 )
 
-// OpenUndelegated opens a regular file on NFS for reading, so that its next writer does not have to wait for this host.
+// OpenUndelegated opens a regular file on NFS for reading, so that its next writer need not wait for this host.
 // It returns nil on other file systems, and after any error: an ordinary open explains that.
 //
 // From NFS 4.1 on, an open with O_DIRECT declines the delegation. The reads need no O_DIRECT.
