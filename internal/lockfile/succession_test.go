@@ -65,6 +65,7 @@ func TestOnlyTheLocksOfADeadFormerMasterAreFreed(t *testing.T) {
 			require.NoError(t, err)
 			defer dir.Close()
 			require.NoError(t, lockfile.Free(s, t.Context(), dir))
+			synctest.Wait() // for the release, as the cleanup closes the lock too
 			_, err = os.Stat(path)
 			require.Equal(t, c.isFreed, os.IsNotExist(err), name)
 		})
