@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -57,6 +58,8 @@ type run struct {
 	opened []backend.Place  // see openCopies
 	copies []backend.Source // see targets
 
+	intactOld *os.File // Data.fs.old, if it has the hashes of the newest chain; the next pack may remove its name
+
 	isComparisonOwed bool // the finding of recordWaiting stays
 }
 
@@ -83,6 +86,7 @@ func (r *run) close() {
 	for _, target := range r.opened {
 		target.Close()
 	}
+	r.intactOld.Close() // it may be nil
 	r.dir.Close()
 }
 
@@ -204,4 +208,7 @@ func (o *outcome) describe(inc repository.Increment) {
 	o.Start, o.Transactions, o.StoredSize = d.Start, d.Transactions, d.StoredSize
 	o.AfterPack = o.unasked && o.isPacked && o.likeness == continuity.Intact
 	o.Blobs, o.BlobBytes = inc.BlobCount()
+	if d.Patch != nil {
+		o.PatchSize = d.Patch.StoredSize
+	}
 }

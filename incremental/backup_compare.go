@@ -245,6 +245,9 @@ func (r *run) continuesJournal(at *tip, src source) (bool, error) {
 func (r *run) compareMagic(ctx context.Context, last history.Record, c comparison) (why string, err error) {
 	known := &r.dir.Hint.Magic
 	if known.Chain != last.Data.Chain {
+		if r.beginsWithPatch(ctx, last) { // it was a target
+			return "this repository has the newest full backup as a patch, which repozo cannot read", nil
+		}
 		magic, err := repository.MagicOf(ctx, r.Repository, last)
 		if fault.IsUnusable(err) {
 			return fmt.Sprintf("the chain is broken: %s", err), nil
@@ -304,12 +307,17 @@ func (r *run) comparePacked(ctx context.Context, seen observation, c comparison)
 	return c, nil
 }
 
-// compareOld compares Data.fs.old with the hashes of the chain, if that is its backup.
+// compareOld compares Data.fs.old with the hashes of the chain, if that is its backup. It sets intactOld.
 func (r *run) compareOld(ctx context.Context, chain []repository.Increment) (compared bool, damage error) {
 	name := r.Data + ".old"
 	f, err := durable.Open(name, os.O_RDONLY, 0)
 	if err == nil {
-		defer f.Close()
+		defer func() {
+			if compared && damage == nil {
+				f, r.intactOld = r.intactOld, f
+			}
+			f.Close()
+		}()
 		o := r.scrubOptions(r.observed(ctx, f), name, chain)
 		o.Scratch = ""
 		var report *scrub.Report

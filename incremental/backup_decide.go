@@ -9,7 +9,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
@@ -61,7 +60,7 @@ func (r *run) decide(seen observation, c comparison) plan {
 // isDue reports whether the full backup of Due is still to be made. One of an earlier epoch does not count: a target
 // that does not have it can only continue with a new one.
 func (r *run) isDue(at *tip) bool {
-	return r.Due.Reason != "" && (at.last.Kind == history.Delta || at.last.Entry.Epoch < at.head.Epoch)
+	return r.Due.Reason != "" && (!standsAlone(*at.last.Entry) || at.last.Entry.Epoch < at.head.Epoch)
 }
 
 // mustKeepHistory refuses a plan that would lose transactions. Before a full backup it saves what a pack has removed,

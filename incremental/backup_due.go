@@ -1,6 +1,7 @@
 package incremental
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -15,10 +16,14 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/patch"
 )
 
 // FullPolicy says when a backup asks for a full, which begins a new chain: see BackupResult.Due. The zero FullPolicy
 // never does. A chain without a delta stays: a new full would have the same transactions.
+//
+// While the newest chain begins with a patch, the limits count from the last full backup without one, and Every is 30
+// days unless it is set.
 type FullPolicy struct {
 	Every retention.Age // when the newest chain is that old
 	Above int           // when its deltas take more than so many percent of the size of its full; 0: never
@@ -83,18 +88,17 @@ func (r *run) weigh(ctx context.Context, last history.Record) error {
 
 // findDue returns the full that is due now. It costs nothing without a FullPolicy.
 func (r *run) findDue(ctx context.Context, last history.Record) DueFull {
-	if r.Policy.Every == (retention.Age{}) && r.Policy.Above == 0 {
+	if r.Policy.Every == (retention.Age{}) && r.Policy.Above == 0 && last.Format != history.PatchFormat {
 		return DueFull{}
 	}
-	err := r.weigh(ctx, last)
+	reason, err := r.dueReason(ctx, last)
 	r.dir.Hint.WarnOf(r.Log, "weight", err, "cannot determine whether a full backup is due; to make one, give --full",
 		"repository", r.Repository)
 	if err != nil {
 		return DueFull{}
 	}
 	chain, now := &r.dir.Hint.Chain, r.now.UTC().Truncate(time.Second)
-	reason := r.Policy.reason(chain, r.now.Local())
-	if reason == "" || last.Kind == history.Full {
+	if reason == "" || standsAlone(last) {
 		chain.Due = time.Time{}
 		return DueFull{}
 	}
@@ -106,6 +110,33 @@ func (r *run) findDue(ctx context.Context, last history.Record) DueFull {
 		return DueFull{}
 	}
 	return DueFull{reason, chain.Due}
+}
+
+// standsAlone reports whether an increment is a full backup that every copy has whole.
+func standsAlone(inc history.Record) bool { return inc.Kind == history.Full && inc.Data.Patch == nil }
+
+// dueReason returns why a full backup is due after an increment, "" if none is.
+func (r *run) dueReason(ctx context.Context, last history.Record) (string, error) {
+	chain, err := &r.dir.Hint.Chain, r.weigh(ctx, last)
+	if err == nil && last.Format == history.PatchFormat {
+		var full history.Record
+		if full, err = r.dir.History.Read(ctx, chain.Chain); err == nil && full.Data != nil && full.Data.Patch != nil {
+			return r.Policy.reasonOnPatch(*full.Data.Patch, chain.Bytes, chain.Deltas, r.now.Local()), nil
+		}
+	}
+	return r.Policy.reason(chain, r.now.Local()), err
+}
+
+// dueDepth leaves some packs until the limit, at which commits would have to wait for the whole file.
+const dueDepth = patch.MaxDepth - 4
+
+// reasonOnPatch is reason for a chain that begins with a patch, and has these stored sizes.
+func (p FullPolicy) reasonOnPatch(on history.Patch, whole, deltas int64, now time.Time) string {
+	if on.Depth >= dueDepth {
+		return fmt.Sprintf("%d packs have followed the last whole file", on.Depth)
+	}
+	p.Every = cmp.Or(p.Every, retention.Age{Days: 30})
+	return p.reason(&hints.ChainSize{Full: on.WholeAt, Bytes: whole, Deltas: on.Between + on.StoredSize + deltas}, now)
 }
 
 // reason returns why a full is due after that chain, "" if none is.

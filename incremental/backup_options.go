@@ -61,6 +61,9 @@ type BackupOptions struct {
 	// OtherCopies opens the copies that the run does not ship to, such as the repository that a promoted node has
 	// followed. They are read only for the chain that it has applied, and may be gone for good. nil: none.
 	OtherCopies func() []backend.Place
+	// Patches is asked after a pack whether the full backup is to have a patch, and why it must not have one now.
+	// nil: it has none.
+	Patches func(context.Context) (isWanted bool, obstacle string)
 
 	Version  string           // of the program, for the entry
 	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW
@@ -84,9 +87,10 @@ type BackupResult struct {
 	repository.Boundary
 	Transactions int64 `json:"transaction_count"`
 	StoredSize   int64 `json:"stored_bytes"`
-	InFlight     int64 `json:"in_flight_bytes"` // bytes after the boundary that are not committed
-	Blobs        int64 `json:"blob_count"`      // that the new increment lists
-	BlobBytes    int64 `json:"blob_bytes"`      // of those that the repository has
+	InFlight     int64 `json:"in_flight_bytes"`       // bytes after the boundary that are not committed
+	Blobs        int64 `json:"blob_count"`            // that the new increment lists
+	BlobBytes    int64 `json:"blob_bytes"`            // of those that the repository has
+	PatchSize    int64 `json:"patch_bytes,omitempty"` // of a full backup that has a patch
 	// ServerUnexamined: Data.fs is another file than at the last backup, and it is not known which one the server has.
 	ServerUnexamined bool `json:"server_unexamined,omitempty"`
 	// AfterPack: a pack of an intact Data.fs is the only reason for the full backup. Unasked is set too.

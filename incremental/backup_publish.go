@@ -52,6 +52,7 @@ func (r *run) writeAll(ctx context.Context, at *tip, p plan, news changes) (head
 //	            Of one without transactions: perhaps a list of blobs that no entry names, which the next run uses
 //	listed      of a full: a .dat that nobody reads, and perhaps <stamp>.blobs; the next run removes them
 //	both        in either order: an increment as repozo makes them; the next run verifies it and publishes it
+//	patch named the same, and a patch that no entry will name: the targets get the whole file
 //	begun       of the first full: the same, and a log with no increment
 //	published   nothing to do
 func (r *run) write(ctx context.Context, at *tip, p plan, news changes, keepsDamage bool) (header, err error) {
@@ -66,7 +67,8 @@ func (r *run) write(ctx context.Context, at *tip, p plan, news changes, keepsDam
 	if err != nil {
 		return nil, err
 	}
-	d := e.Data
+	d, before, pack := e.Data, at.last, r.beginPatch(ctx, at, p, e)
+	defer pack.end()
 
 	named := repository.BlobNames{Judge: cmp.Or(p.judge, p.BlobJudge()), Evidence: r.blobs.Evidence()}
 	var blobs blobcopy.Copied
@@ -80,14 +82,17 @@ func (r *run) write(ctx context.Context, at *tip, p plan, news changes, keepsDam
 	if err != nil {
 		return header, errors.Join(err, r.dir.RemoveTemporary(d))
 	}
+	pack.finish(ctx, e)
 	crashpoint.At(ctx, "stored")
 
 	if err := r.dir.Place(ctx, d); err != nil {
 		return header, err
 	}
+	pack.place(ctx, e)
 	if err := r.publish(ctx, at, p.source, e); err != nil {
 		return header, err
 	}
+	pack.remember(ctx, p, e, before)
 	r.blobs.Published(*at.last, p.prev, blobs)
 	if p.prev == nil {
 		good, _ := d.GoodChain()
@@ -181,6 +186,7 @@ func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry
 	}
 	e.Adopted = at.moved || r.Claim && e.Data.Empty()
 	if e.Kind == history.Delta {
+		e.Format = max(e.Format, at.last.Entry.Format)
 		e.Data.Sum(at.last.Entry.Data)
 	} else {
 		e.Data.Sum(nil)

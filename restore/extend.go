@@ -3,8 +3,10 @@ package restore
 import (
 	"context"
 	"errors"
+	"hash/maphash"
 	"io"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -12,13 +14,14 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
+	"zodbrepl/internal/space"
 	"zodbrepl/internal/streams"
 )
 
 // extend appends to an earlier recovery. ok is false when there is none, or when it is no prefix of the result.
 //
 // Nothing is written before the whole result was verified and the existing bytes were compared with it. The appended
-// bytes are therefore read twice.
+// bytes therefore wait in a temporary file, or without space for that are read twice.
 func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	if r.inherited() != nil { // the file must get its finding before its bytes
 		return false, nil
@@ -39,7 +42,9 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	r.Log.Info("comparing an earlier recovery with the repository", "data", r.Output, "bytes", old)
 	index := &filestorage.Index{}
 	there := &streams.Comparer{With: f, End: old, Rest: true}
-	ext, err := r.copyTo(ctx, &streams.Sink{W: there}, index)
+	news := newPending(r.Output, old, r.res.Size)
+	defer news.close()
+	ext, err := r.copyTo(ctx, &streams.Sink{W: io.MultiWriter(there, news)}, index)
 	r.common = min(ext.End, old)
 	switch {
 	case there.Differs || there.Err != nil || err == nil && (ext.End < old || r.header != nil):
@@ -50,7 +55,7 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	if err := r.bringBlobs(ctx); err != nil {
 		return true, err
 	}
-	if err := r.appendFrom(ctx, f, old, ext.End); err != nil {
+	if err := r.appendFrom(ctx, f, news, old, ext.End); err != nil {
 		return true, errors.Join(err, f.Truncate(old), f.Sync())
 	}
 	crashpoint.At(ctx, "extended")
@@ -63,10 +68,16 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 }
 
 // appendFrom writes the raw bytes between the positions start and end to f, and syncs f.
-func (r *recovery) appendFrom(ctx context.Context, f *os.File, start, end int64) error {
+func (r *recovery) appendFrom(ctx context.Context, f *os.File, news *pending, start, end int64) error {
 	part := &window{f: f, start: start, end: end, tell: r.Progress}
 	out := &streams.Sink{W: part}
-	for _, inc := range r.increments {
+	unread := r.increments
+	if part.pos = start; news.copyTo(ctx, out) {
+		unread = nil
+	} else if out.Err != nil {
+		return r.unwritable(out.Err)
+	}
+	for _, inc := range unread {
 		if inc.End <= start || inc.Start >= end {
 			continue
 		}
@@ -103,4 +114,47 @@ func (w *window) Write(p []byte) (int, error) {
 	}
 	w.pos += int64(len(p))
 	return len(p), nil
+}
+
+// pending keeps the end of a stream in a file without a name. It only saves a download, so a failure just ends it.
+type pending struct {
+	file       *os.File // nil: it has nothing
+	skip, size int64
+	sum        maphash.Hash
+}
+
+// newPending returns one for the bytes from start to at most end, if they fit twice beside the output.
+func newPending(output string, start, end int64) *pending {
+	p, dir := &pending{skip: start}, filepath.Dir(output)
+	if end > start && space.Require(dir, 2*(end-start), "the new transactions") == nil {
+		p.file, _ = durable.CreateUnnamed(dir)
+	}
+	return p
+}
+
+func (p *pending) Write(b []byte) (int, error) {
+	skipped := min(p.skip, int64(len(b)))
+	if p.skip -= skipped; p.file != nil && p.skip == 0 {
+		n, err := io.MultiWriter(&p.sum, p.file).Write(b[skipped:])
+		if p.size += int64(n); err != nil {
+			p.close()
+		}
+	}
+	return len(b), nil
+}
+
+// copyTo reports whether w has got the bytes as they were written.
+func (p *pending) copyTo(ctx context.Context, w io.Writer) bool {
+	if p.file == nil {
+		return false
+	}
+	want := p.sum.Sum64()
+	p.sum.Reset()
+	_, err := streams.FanOut(&streams.Meter{Ctx: ctx, R: io.NewSectionReader(p.file, 0, p.size)}, 2, w, &p.sum)
+	return err == nil && p.sum.Sum64() == want
+}
+
+func (p *pending) close() {
+	p.file.Close() // it may be nil
+	p.file = nil
 }

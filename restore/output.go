@@ -239,14 +239,7 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	if err := r.removeLeftovers(); err != nil {
 		return err
 	}
-	ok := false
-	if r.unverified == nil {
-		ok, err = r.extend(ctx)
-	}
-	if !ok && err == nil {
-		err = r.build(ctx)
-	}
-	if err != nil {
+	if err := r.write(ctx); err != nil {
 		return err
 	}
 	return r.moveReplaced(ctx)

@@ -74,7 +74,8 @@ type RecoverResult struct {
 
 // Recover writes the Data.fs as of a moment, exact to the transaction, and returns its extent. Bytes are verified
 // while they are written; the output gets its name and its index only after all were verified. An existing output
-// that is a verified prefix of the result, such as an earlier recovery, is extended.
+// that is a verified prefix of the result, such as an earlier recovery, is extended. Increments whose hashes the
+// output has are not read from the repository.
 //
 // The error is of kind Gap when the repository does not hold the moment, Corrupt when an increment is damaged, Busy
 // when a server holds the lock of the output, Refused when the output is a standby, and Diverged when it has committed
@@ -195,6 +196,7 @@ type recovery struct {
 
 	scratch string // of the drill that this recovery belongs to; "": it is no trial
 
+	reused reused
 	common int64                // position up to which the old output has the bytes of the moment
 	named  repository.BlobNames // by what was recovered
 	header error                // the first damaged one in what was recovered

@@ -44,6 +44,9 @@ func (r *recovery) surplusOf(ctx context.Context, old, result *filestorage.File)
 		return s, err
 	}
 	verified, err := result.Size()
+	if err == nil && r.reused.chain != "" { // the result is not from the repository alone
+		verified, err = 0, r.subtractPacked(ctx, &s)
+	}
 	if err != nil {
 		return s, err
 	}

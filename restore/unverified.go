@@ -6,12 +6,14 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/patch"
 	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
 )
@@ -28,14 +30,18 @@ func (r *recovery) failedVerification(err error) bool {
 
 // byName returns the newest full backup that was made up to the moment, and the deltas from there up to the moment.
 func (r *recovery) byName(ctx context.Context) []repository.Increment {
+	if r.Until == "" && r.At.TID != 0 {
+		return r.namedUntil(ctx, repository.StampAt(r.At.TID.Time()))
+	}
+	return r.namedUntil(ctx, r.Until)
+}
+
+func (r *recovery) namedUntil(ctx context.Context, until repository.Stamp) []repository.Increment {
 	repo, err := repository.Open(ctx, r.Source)
 	if err != nil {
 		return nil
 	}
-	files, until := repo.Files(), r.Until
-	if until == "" && r.At.TID != 0 {
-		until = repository.StampAt(r.At.TID.Time())
-	}
+	files := repo.Files()
 	for i, inc := range slices.Backward(files) {
 		if until != "" && inc.Stamp > until {
 			files = files[:i]
@@ -87,7 +93,7 @@ func (r *recovery) copyUnverified(ctx context.Context, out *streams.Sink,
 	scan.check.OnRecord = onRecord
 	salvage.Continue(scan.check)
 	for _, inc := range r.increments {
-		undecoded, err := r.decode(ctx, inc, io.MultiWriter(out, &scan))
+		undecoded, err := r.decode(ctx, inc, io.MultiWriter(out, &scan), 0)
 		if err != nil {
 			return filestorage.Extent{}, r.blame(inc, err)
 		}
@@ -107,7 +113,9 @@ func (r *recovery) copyUnverified(ctx context.Context, out *streams.Sink,
 }
 
 // decode writes the content of a file to w. undecoded is a fault of its format, and err one of reading or writing.
-func (r *recovery) decode(ctx context.Context, inc repository.Increment, w io.Writer) (undecoded, err error) {
+// depth is the number of patches that w applies.
+func (r *recovery) decode(ctx context.Context, inc repository.Increment, w io.Writer, depth int) (undecoded,
+	err error) {
 	format, err := codec.ByName(inc.Codec())
 	if err != nil {
 		return nil, err
@@ -118,15 +126,36 @@ func (r *recovery) decode(ctx context.Context, inc repository.Increment, w io.Wr
 	}
 	defer stored.Close()
 	in, out := &streams.Meter{Ctx: ctx, R: stored}, &streams.Sink{W: w}
-	raw, undecoded := format.NewReader(in, 1)
-	if undecoded == nil {
+	content, isPatch := patch.Detect(in)
+	var raw codec.Reader
+	if isPatch && inc.Kind == history.Full {
+		undecoded, err = r.decodePatch(ctx, inc, content, out, depth+1)
+	} else if raw, undecoded = format.NewReader(content, 1); undecoded == nil {
 		_, undecoded = io.Copy(out, raw)
 		raw.Close()
 	}
 	if errors.Is(in.Err, fault.Corrupt) { // it cannot be decrypted
 		return in.Err, out.Err
 	}
-	return undecoded, cmp.Or(in.Err, out.Err, ctx.Err())
+	return undecoded, cmp.Or(in.Err, out.Err, err, ctx.Err())
+}
+
+// decodePatch is decode for a patch. Its base is the chain before it by the names.
+func (r *recovery) decodePatch(ctx context.Context, full repository.Increment, content io.Reader, w io.Writer,
+	depth int) (undecoded, err error) {
+	into, undecoded := patch.NewStack(w, content)
+	if undecoded != nil || depth > patch.MaxDepth {
+		return cmp.Or(undecoded, patch.ErrMisfit), nil
+	}
+	defer into.Flush() // decode has the errors of w
+	for _, inc := range r.namedUntil(ctx, repository.StampAt(full.Stamp.Time().Add(-time.Second))) {
+		if undecoded, err = r.decode(ctx, inc, into, depth); errors.Is(err, patch.ErrMisfit) {
+			return err, nil
+		} else if undecoded != nil || err != nil {
+			return undecoded, err
+		}
+	}
+	return into.Next(), nil
 }
 
 // afterMagic gives a Checker the bytes after the magic, which may be damaged too.

@@ -39,6 +39,8 @@ type ContinueOptions struct {
 	Node history.Node
 	// TakeOver promotes this host in place of a master that is lost: Data.fs was recovered. See Prepare.
 	TakeOver bool
+	// Patches is that of ShipOptions. With it, or with a target that has the option, Prepare asks for patches.
+	Patches bool
 }
 
 func (o ContinueOptions) withDefaults() ContinueOptions {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -26,7 +27,9 @@ type file struct {
 	size  int64  // of a data file; 0 for others, which are not counted
 	entry []byte // the content of an entry; nil for a file of the repository
 	// check returns nil when a place has the file, whole, and an error of kind fault.Corrupt for other content.
-	check func(context.Context, backend.Source) error
+	check    func(context.Context, backend.Source) error
+	open     func(context.Context) (*os.File, error)
+	replaces bool // the target has the patch of this whole file under its name
 
 	ours          bool // the target has it: an earlier run has published it
 	sent, resumed int64
@@ -36,7 +39,8 @@ type file struct {
 // named returns a file. Its temporary name contains its hash and names this repository: so other bytes never mix with
 // these, also when another host ships to the target at the same time.
 func (s *shipment) named(name string, sum history.Hash) *file {
-	return &file{name: name, temp: backend.TransitName(name, sum, s.source())}
+	return &file{name: name, temp: backend.TransitName(name, sum, s.source()),
+		open: func(ctx context.Context) (*os.File, error) { return s.Repository.OpenAt(ctx, name) }}
 }
 
 func (s *shipment) entryFile(r history.Record) *file {
@@ -76,7 +80,15 @@ func (s *shipment) sendFiles(ctx context.Context, batch []history.Record) (n int
 	var wg sync.WaitGroup
 	files := make([][]*file, len(batch))
 	for i, r := range batch {
-		files[i] = append(s.filesOf(r), s.entryFile(r))
+		files[i] = s.filesOf(r)
+		if inc, _ := repository.IncrementOf(r); r.Kind == history.Full && r.Data.Patch != nil { // the first of them
+			if s.created().failed() {
+				return 0, nil
+			} else if err := s.chooseForm(ctx, inc, files[i][len(files[i])-1]); err != nil {
+				return 0, err
+			}
+		}
+		files[i] = append(files[i], s.entryFile(r))
 		for _, f := range files[i] {
 			wg.Go(func() { f.err = s.put(ctx, f, len(batch) == 1) })
 		}
@@ -132,7 +144,7 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 		_, err = s.target.Put(ctx, f.temp, bytes.NewReader(f.entry), int64(len(f.entry)), nil)
 		return err
 	}
-	if s.begun < 2*batchEntries {
+	if s.begun < 2*batchEntries && !f.replaces {
 		if f.ours, _, err = s.has(ctx, f); err != nil {
 			return err
 		}
@@ -141,7 +153,7 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 			return s.target.Remove(ctx, f.temp)
 		}
 	}
-	opened, err := s.Repository.OpenAt(ctx, f.name)
+	opened, err := f.open(ctx)
 	if err != nil {
 		return fault.New(errUnsendable, "").Because(cmp.Or(f.check(ctx, s.Repository), err)) // that has a next step
 	}
@@ -166,14 +178,18 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 
 // publish gives a file that was sent its name.
 func (s *shipment) publish(ctx context.Context, f *file) error {
+	rename := func() error { return s.target.Publish(ctx, f.temp, f.name) }
+	if f.replaces {
+		rename = func() error { return s.replacePatch(ctx, f) }
+	}
 	for !f.ours {
-		err := layers.Resending(func() error { return s.target.Publish(ctx, f.temp, f.name) }, func() error {
+		err := layers.Resending(rename, func() error {
 			f.sent = 0
 			err := s.put(ctx, f, false)
 			s.res.Sent += f.sent
 			return err
 		})
-		if !errors.Is(err, backend.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
+		if f.replaces || !errors.Is(err, backend.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		ours, other, herr := s.has(ctx, f)

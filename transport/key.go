@@ -46,7 +46,9 @@ func WithoutKey(where string) string {
 }
 
 // addKey appends the option to a URL or an absolute path.
-func addKey(where, file string) string {
+func addKey(where, file string) string { return addOption(where, "key="+escapePath(file)) }
+
+func addOption(where, option string) string {
 	if filepath.IsAbs(where) {
 		where = "file://" + escapePath(where)
 	}
@@ -54,7 +56,7 @@ func addKey(where, file string) string {
 	if strings.Contains(where, "?") {
 		separator = "&"
 	}
-	return where + separator + "key=" + escapePath(file)
+	return where + separator + option
 }
 
 func escapePath(path string) string {

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/patching"
 	"zodbrepl/internal/problem"
 )
 
@@ -55,9 +56,13 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 	if n := len(s.from.Epochs); n > 0 {
 		master = s.from.Epochs[n-1]
 	}
+	isMaster := func(a repository.StandbyStatus) bool { // its status from when it was a standby
+		return a.Node == master.Node || a.Host == master.Host && a.Data == master.Path
+	}
+	patching.NoteReaders(&s.hint, patching.Obstacle(s.target, statuses, problems, isMaster))
 	for _, a := range statuses {
-		if a.Node == master.Node || a.Host == master.Host && a.Data == master.Path {
-			continue // the master's own, from when it was a standby
+		if isMaster(a) {
+			continue
 		}
 		var lag Lag
 		if a.Lineage == s.from.Lineage && a.Role == "standby" {

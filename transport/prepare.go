@@ -25,6 +25,7 @@ import (
 func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
 	c = c.withDefaults()
 	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
+	o.Patches = c.mayPatch
 	if len(c.Targets) > 0 {
 		o.Targets = c.openBriefly
 		o.RestoreLog = func(ctx context.Context) error {
@@ -41,9 +42,11 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 	return c.takeOver(ctx, o)
 }
 
+const briefly = 10 * time.Second
+
 // openBriefly opens the targets for a question that must not hold up a backup.
 func (o ContinueOptions) openBriefly() (targets []backend.Place) {
-	o.Connect.Timeout = 10 * time.Second
+	o.Connect.Timeout = briefly
 	for _, where := range o.Targets {
 		if place, err := OpenWith(where, o.Connect); err == nil { // else the shipment fails
 			targets = append(targets, place)

@@ -46,6 +46,8 @@ type ShipOptions struct {
 	// Progress receives the progress of each target: one call at a time for a target, but several at once for
 	// different targets. nil: none.
 	Progress func(ShipProgress)
+	// Patches sends packs as patches to the targets whose URLs do not have that option.
+	Patches bool
 	// AfterBackup: the targets are those of the backups, and none is to become the repository. See RefuseTarget.
 	AfterBackup bool
 	// BeforePlain is called, with one of Targets and with Log, before a target without a key gets its first data from

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/internal/layers"
 	"zodbrepl/internal/legacy"
 	"zodbrepl/internal/origin"
+	"zodbrepl/internal/patching"
 	"zodbrepl/internal/problem"
 	"zodbrepl/internal/straykey"
 )
@@ -104,6 +105,7 @@ func (s *shipment) ship(ctx context.Context) error {
 			return err
 		}
 	}
+	patching.NoteWish(&s.hint, wantsPatches(s.where, s.Patches))
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
 	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {

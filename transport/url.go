@@ -114,6 +114,7 @@ type query struct {
 	limitRate int64
 	timeout   time.Duration
 	keep      retention.Keep
+	patches   *bool      // nil: the setting decides
 	key       string     // an absolute path, noKey, or ""
 	own       url.Values // those of the scheme
 }
@@ -160,12 +161,18 @@ func (q *query) set(kind scheme, option string) (err error) {
 		q.timeout = cmp.Or(q.timeout, timeout)
 	case name == "key":
 		err = q.setKey(value)
+	case name == "patches":
+		var isOn bool
+		if isOn, err = units.ParseSwitch(value); err == nil && q.patches != nil && *q.patches != isOn {
+			err = errors.New("is given twice")
+		}
+		q.patches = &isOn
 	case strings.HasPrefix(name, "keep-"):
 		err = q.keep.Set(name, value)
 	case slices.Contains(kind.options, name):
 		q.own.Add(name, value)
 	default:
-		names := slices.Concat(kind.options, []string{"key", "limit-rate", "patience"})
+		names := slices.Concat(kind.options, []string{"key", "limit-rate", "patches", "patience"})
 		err = fmt.Errorf("the options are %s and keep-...; a '?' in the path is written %%3F",
 			strings.Join(names, ", "))
 	}

@@ -52,6 +52,10 @@ time, so that prune can remove the old ones. The delta is written and shipped
 first. If the full backup fails, the run exits with an error, and the full
 backup is retried after 12 hours.
 
+With --patches, or patches=yes in the URL of a target, the full backup after
+a pack also gets a patch, which such a target receives in its place. A whole
+file follows after --full-every, by default after 30 days.
+
 With --prune, the first backup of a day that succeeds, also to all targets,
 runs zodbrepl prune on the repository. --prune-targets prunes each target
 that is up to date; a failure there is logged and does not change the result.
@@ -79,7 +83,7 @@ option asked for and no pack explains, it prints a warning on standard error.`,
 		unchanged:  "Data.fs and the earlier backups are unchanged",
 		settings: "data repository targets:ship blobs no-blobs blob-link codec level jobs nice full-every " +
 			"full-above full-at master-address:require-address http max-lag increment-every increment-size " +
-			"durable-every prune prune-targets" + placeSettings + httpSettings,
+			"durable-every patches prune prune-targets" + placeSettings + httpSettings,
 		unused: []unused{
 			{forHTTP, "requires --http", without("http")},
 			{"key", "requires --ship: the master's own repository is never encrypted",
@@ -97,7 +101,7 @@ type backupOptions struct {
 	fullOptions
 	liveOptions
 	deep, adopt, replaced   bool
-	takeOver                bool
+	takeOver, patches       bool
 	codec, nice             string
 	level                   int
 	requireAddress, targets []string
@@ -127,6 +131,7 @@ func (o *backupOptions) flags() []cli.Flag {
 		listFlag(&o.requireAddress, "require-address",
 			"refuse unless this host has the master's `ADDRESS`, an IP address or a name"),
 		listFlag(&o.targets, "ship", "then send the increments to `TARGET`, as zodbrepl ship does"),
+		patchesFlag(&o.patches),
 		boolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the retention "+
 			"policy comes from the configuration or the environment"),
 		pruneTargetsFlag(&o.pruneTargets),
@@ -224,7 +229,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, er
 	}
 	b.base.OtherCopies = b.openOtherCopies
 	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
-		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState})
+		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState, Patches: o.patches})
 	if err = node.RequireAddresses(ctx, o.requireAddress); err == nil && st.Role == node.Promoted {
 		err = b.succeed(ctx, st)
 	}

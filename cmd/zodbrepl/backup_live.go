@@ -110,7 +110,7 @@ func (b *backup) liveShipments(where string) func(context.Context, bool) error {
 	return func(ctx context.Context, known bool) error {
 		res, err := transport.Ship(ctx, transport.ShipOptions{Repository: b.base.Repository, Targets: []string{where},
 			Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known,
-			AfterBackup: true, BeforePlain: b.warnOfPlainText(b.db.Targets...)})
+			AfterBackup: true, Patches: b.patches, BeforePlain: b.warnOfPlainText(b.db.Targets...)})
 		if b.audit.shipped(res, err); err != nil && !errors.Is(err, transport.ErrNames) {
 			return err
 		}

@@ -94,7 +94,7 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 	err = b.patiently(ctx, func() (err error) {
 		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
 			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true,
-			BeforePlain: b.warnOfPlainText(b.db.Targets...)})
+			Patches: b.patches, BeforePlain: b.warnOfPlainText(b.db.Targets...)})
 		b.audit.shipped(results, err)
 		return err
 	})
@@ -161,6 +161,9 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 		units.Bytes(r.Position-r.Start), units.Bytes(r.StoredSize))
 	if r.BlobBytes > 0 {
 		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
+	}
+	if r.PatchSize > 0 {
+		plain.Fprintf(w, "its patch has %s\n", units.Bytes(r.PatchSize))
 	}
 	if r.OldFile != "" {
 		plain.Fprintf(w, "delta %s before it: the transactions committed before the pack, from Data.fs.old\n",

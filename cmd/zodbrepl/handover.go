@@ -56,7 +56,7 @@ again.`,
 		selectedBy: "target blobs",
 		unchanged:  noLoss,
 		grace:      3, // it withdraws its offer
-		settings:   "data repository targets:target blobs no-blobs blob-link" + placeSettings,
+		settings:   "patches data repository targets:target blobs no-blobs blob-link" + placeSettings,
 		options:    func() options { return &handoverOptions{} },
 		run:        eachWithResult(runHandover),
 	}
@@ -65,10 +65,10 @@ again.`,
 type handoverOptions struct {
 	common
 	blobOptions
-	to, standby string
-	targets     []string
-	wait        time.Duration
-	cancel      bool
+	to, standby     string
+	targets         []string
+	wait            time.Duration
+	cancel, patches bool
 }
 
 func (o *handoverOptions) flags() []cli.Flag {
@@ -83,7 +83,7 @@ func (o *handoverOptions) flags() []cli.Flag {
 		timeFlag(&o.wait, "wait", handover.DefaultWait,
 			"wait at most `TIME` for the standby, then withdraw the offer"),
 		boolFlag(&o.cancel, "cancel", "withdraw an offer that the standby has not accepted yet"),
-		o.dryRunFlag(), o.jsonFlag(), o.verboseFlag(),
+		patchesFlag(&o.patches), o.dryRunFlag(), o.jsonFlag(), o.verboseFlag(),
 	), o.blobFlags(&o.blobs)...)
 }
 
@@ -142,7 +142,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
 				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log,
-				BeforePlain: o.warnOfPlainText(where)})
+				Patches: o.patches, BeforePlain: o.warnOfPlainText(where)})
 			return keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}

@@ -164,7 +164,7 @@ func (s *setup) plan(ctx context.Context) (change configChange, err error) {
 					"if it is a standby, give the directory that receives the backups with --target")
 		}
 	}
-	return s.planConfig()
+	return s.planConfig(ctx)
 }
 
 func (s *setup) print(w io.Writer) {

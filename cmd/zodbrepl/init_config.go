@@ -49,6 +49,7 @@ func (db *initDatabase) isEquivalent(name string, inFile site.Settings) bool {
 	switch name {
 	case "targets":
 		return slices.EqualFunc(inFile.Targets, db.targets, func(has, want site.Address) bool {
+			has, want = has.WithPatches(), want.WithPatches()
 			return keepsKey(has, want) && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
 		})
 	case "from":
@@ -72,7 +73,7 @@ func (db *initDatabase) pathSettings() []pathSetting {
 }
 
 // planConfig returns the change after which the configuration has exactly the databases of the site.
-func (s *setup) planConfig() (c configChange, err error) {
+func (s *setup) planConfig(ctx context.Context) (c configChange, err error) {
 	var file config.File
 	if c.old, err = durable.ReadFile(s.Config, maxConfigBytes); !errors.Is(err, fs.ErrNotExist) {
 		if c.exists = true; err == nil {
@@ -84,6 +85,7 @@ func (s *setup) planConfig() (c configChange, err error) {
 		}
 	}
 	if len(file.Storages) == 0 {
+		s.optInToPatches(ctx)
 		if c.added, file, err = s.addition(c.old); err != nil {
 			return c, fault.New(fault.Usage, "cannot add the databases to %s", s.Config).Because(err).
 				Remedy("give a new file with -o, or write the configuration yourself")

@@ -25,6 +25,7 @@ func listCommand() *command {
 		usage: "list the chains and increments of a repository",
 		text: `Lists every chain, the oldest first: a full backup and the deltas that
 continue it. recover can restore the state after each of their transactions.
+A chain that is stored as a patch shows the chain that it rests on.
 Then it lists the names that backup --name has given, each with the chain
 that has its recovery point. list reads no increment.`,
 		example:  "zodbrepl list -r /var/backups/zodb",
@@ -168,12 +169,20 @@ func printChain(table io.Writer, c repository.ListedChain) {
 		stored += i.StoredSize
 		blobs += i.BlobBytes
 	}
-	plain.Fprintf(table, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, entries, len(c.Increments),
-		units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at)
+	plain.Fprintf(table, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s%s\n", c.Chain, entries, len(c.Increments),
+		units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at, baseText(c))
+}
+
+// baseText ends the line of a chain that is stored as a patch.
+func baseText(c repository.ListedChain) string {
+	if base := c.Increments[0].Base; base != "" {
+		return "  patch on " + string(base)
+	}
+	return ""
 }
 
 func printIncrements(w io.Writer, c repository.ListedChain) error {
-	plain.Fprintf(w, "chain %s\n", c.Chain)
+	plain.Fprintf(w, "chain %s%s\n", c.Chain, baseText(c))
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(t, "  FILE\tENTRY\tEND\tRAW\tSTORED\tTRANSACTIONS\tLAST TID\tLAST TIME")
 	for _, i := range c.Increments {

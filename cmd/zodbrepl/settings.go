@@ -53,6 +53,7 @@ var plainSettings = []setting{
 	{"full-every", isAge},
 	{"full-above", nil},
 	{"full-at", func(times string) error { _, err := incremental.ParseTimeOfDay(times); return err }},
+	{"patches", nil},
 	{"master-address", nil},
 	{"accept-handover", nil},
 	{"exec", nil},

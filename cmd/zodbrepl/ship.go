@@ -62,7 +62,7 @@ environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		use:       site.Ships,
 		is:        forEach | hooked | notifies | pings | overlaps,
 		unchanged: "the repository and every increment already on a target are unchanged",
-		settings:  "repository targets:to prune-targets" + placeSettings,
+		settings:  "repository targets:to patches prune-targets" + placeSettings,
 		unused: []unused{{"all anew prune-targets", "cannot be used with --begin, which sends no backup",
 			func(v *values) bool { return v.isOn("begin") }}},
 		options: func() options { return &shipOptions{} },
@@ -74,7 +74,7 @@ type shipOptions struct {
 	common
 	targets                 []string
 	all, anew, pruneTargets bool
-	begin                   bool
+	begin, patches          bool
 }
 
 func (o *shipOptions) flags() []cli.Flag {
@@ -87,9 +87,14 @@ func (o *shipOptions) flags() []cli.Flag {
 			"if a target holds another history, start it again: its contents are moved to quarantine"),
 		boolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: once, "+
 			"before the first recover --if-missing of a new site"),
-		pruneTargetsFlag(&o.pruneTargets),
+		patchesFlag(&o.patches), pruneTargetsFlag(&o.pruneTargets),
 		o.jsonFlag(), o.verboseFlag(),
 	)
+}
+
+func patchesFlag(on *bool) cli.Flag {
+	return boolFlag(on, "patches", "send a pack as a patch to each target whose URL has no patches=no; repozo cannot "+
+		"read such a target")
 }
 
 // With --begin nothing is shipped, so no ping may report that.
@@ -114,7 +119,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return beginTargets(ctx, o.db.Targets, to, out)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, BeforePlain: o.warnOfPlainText(o.db.Targets...)}
+		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...)}
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err

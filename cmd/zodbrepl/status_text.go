@@ -78,6 +78,18 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 			rows = append(rows, row{text: found})
 		}
 	}
+	return append(rows, packRows(s, "  ", now)...)
+}
+
+// packRows show what the last pack has cost, and why the next one would get no patch.
+func packRows(s monitor.Status, indent string, now time.Time) (rows []row) {
+	p := s.LastPack
+	if p != nil {
+		rows = append(rows, row{label: indent + "pack", text: timeWithAge(p.Created, now) + ": " + p.String()})
+	}
+	if why := s.PatchObstacle; why != "" && (p == nil || p.Obstacle != why) {
+		rows = append(rows, row{label: indent + "patches", text: "none is made: " + why})
+	}
 	return rows
 }
 
@@ -212,6 +224,7 @@ func nodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []row) {
 	if runs := runsText(s, now); runs != "" {
 		add("last run", "%s", runs)
 	}
+	rows = append(rows, packRows(s, "", now)...)
 	if d := s.Drill; d != nil && d.OK {
 		add("drill", "%s, of %s: recovered in %s", timeWithAge(d.Started, now), d.Repository,
 			units.Seconds(d.Moments[0].Seconds))

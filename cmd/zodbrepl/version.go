@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/patch"
 	"zodbrepl/internal/plain"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
@@ -107,7 +108,7 @@ type fileFormat struct {
 func fileFormats() []fileFormat {
 	both := func(kind string, format int) fileFormat { return fileFormat{kind, []int{format}, format} }
 	return []fileFormat{
-		{"entry", []int{history.MigratedFormat, history.Format}, history.Format},
+		{"entry", []int{history.MigratedFormat, history.Format, history.PatchFormat}, history.Format},
 		both("journal", journal.Format),
 		both("state", node.StateFormat),
 		both("standby-status", repository.StandbyStatusFormat),
@@ -118,6 +119,7 @@ func fileFormats() []fileFormat {
 		both("bucket", s3.Format),
 		both("encrypted-target", encrypted.Format),
 		both("faulty-entries", evidence.ChangesFormat),
+		both("patch", patch.Format),
 	}
 }
 

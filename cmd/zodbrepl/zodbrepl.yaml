@@ -32,6 +32,9 @@ full:
   # above: 100 # the size of the deltas, in percent of the last full backup
   at: 02:00-05:00
 
+# Send packs to all targets as patches, which repozo cannot read. For one target, add patches=yes to its URL.
+# patches: true
+
 # Addresses that only the master has: backup refuses to run on a host without them, and watch on a host with them.
 # master-address: [10.0.0.5]
 

@@ -56,7 +56,7 @@ import (
 //	closed     closes the epoch in this repository, for the promotion that it names. It is never copied.
 //	promoted   number 0 of every later epoch; previous is the fork point: what the promoted node had applied
 const (
-	// Format is the version of the format that this package writes. It also reads MigratedFormat.
+	// Format is the version of the format of an entry, except for MigratedFormat and PatchFormat.
 	Format = 1
 	// MaxEntry bounds an entry, in bytes.
 	MaxEntry = 64 << 10
@@ -138,6 +138,7 @@ type Data struct {
 	Blobs  *BlobList `json:"blobs,omitempty"`  // absent: the transactions name none
 	Reason string    `json:"reason,omitempty"` // why a full was made
 	Source *Source   `json:"source,omitempty"` // the Data.fs that was read; absent when it is not known
+	Patch  *Patch    `json:"patch,omitempty"`  // of a full backup after a pack
 }
 
 // Empty reports whether it is a delta without transactions. It lists blobs of earlier ones, or makes another host the
@@ -288,8 +289,8 @@ func Decode(name Name, b []byte) (*Entry, error) {
 
 // refusal returns why bytes are not the entry of that name.
 func refusal(name Name, b []byte) error {
-	if format := strictjson.Format(b); format > Format {
-		return fault.Later(fault.Corrupt, name.Path()+": an entry", format, Format)
+	if format := strictjson.Format(b); format > PatchFormat {
+		return fault.Later(fault.Corrupt, name.Path()+": an entry", format, PatchFormat)
 	}
 	var e Entry
 	err := strictjson.Decode(b, &e)

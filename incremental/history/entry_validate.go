@@ -16,10 +16,10 @@ import (
 
 // Validate checks that the entry is within its bounds and does not contradict itself.
 func (e *Entry) Validate() error {
-	if e.Format > Format {
-		return fault.Later(nil, "an entry", e.Format, Format)
+	if e.Format > PatchFormat {
+		return fault.Later(nil, "an entry", e.Format, PatchFormat)
 	}
-	if e.Format != Format && !e.IsMigrated() {
+	if e.Format < MigratedFormat {
 		return fmt.Errorf("format %d, this program knows %d", e.Format, Format)
 	}
 	if err := e.Name.Validate(); err != nil {
@@ -29,14 +29,23 @@ func (e *Entry) Validate() error {
 		text("version", e.Version)); err != nil {
 		return err
 	}
-	if e.Created.Nanosecond() != 0 || e.Created.Location() != time.UTC || e.Created.Year() < 1970 ||
-		e.Created.Year() > 9999 {
-		return errors.New("created_at: want a time in UTC, in whole seconds")
+	if err := wholeSeconds("created_at", e.Created); err != nil {
+		return err
 	}
 	if err := e.validatePrevious(); err != nil {
 		return err
 	}
-	return e.validateParts()
+	if err := e.validateParts(); err != nil {
+		return err
+	}
+	return e.validatePatch()
+}
+
+func wholeSeconds(name string, t time.Time) error {
+	if t.Nanosecond() != 0 || t.Location() != time.UTC || t.Year() < 1970 || t.Year() > 9999 {
+		return errors.New(name + ": want a time in UTC, in whole seconds")
+	}
+	return nil
 }
 
 func (e *Entry) validatePrevious() error {

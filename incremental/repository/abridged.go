@@ -31,8 +31,9 @@ func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repos
 	r = newRepository(src)
 	listed := make(chan error)
 	go func() {
-		var err error
-		r.listing, err = listPacked(ctx, src)
+		entries, err := refusingEncrypted{src}.List(ctx, "")
+		r.storedFulls = fullsOf(entries)
+		r.listing = packed(entries)
 		listed <- err
 	}()
 	err = r.begin(ctx)
@@ -145,7 +146,7 @@ func (r *Repository) view(abridged []ends) *Repository {
 
 func (r *Repository) sibling() *Repository {
 	v := newRepository(r.src)
-	v.Jobs, v.log, v.begun = r.Jobs, r.log, r.begun
+	v.Jobs, v.log, v.begun, v.storedFulls = r.Jobs, r.log, r.begun, r.storedFulls
 	return v
 }
 
@@ -179,7 +180,7 @@ func (r *Repository) Alone(chain Stamp) *Repository {
 	e, v, begun := r.endsAround(chain), r.sibling(), *r.begun
 	full, _ := slices.BinarySearchFunc(begun.Listing.Entries, e.full, history.Name.Compare)
 	v.entries = begun.Listing.Entries[full:][:1+e.last.Number-e.full.Number]
-	begun.Listing.Entries, v.begun = v.entries, &begun
+	begun.Listing.Entries, v.begun, v.isPart = v.entries, &begun, true
 	v.setListed(r.listing.Entries(r.listing.Search(string(e.from)), r.after(e.to)))
 	return v
 }
@@ -242,7 +243,11 @@ func ListFiles(ctx context.Context, src backend.Source) (iter.Seq[string], error
 
 func listPacked(ctx context.Context, src backend.Source) (*dirlimit.Listing, error) {
 	entries, err := refusingEncrypted{src}.List(ctx, "")
+	return packed(entries), err
+}
+
+func packed(entries []fs.DirEntry) *dirlimit.Listing {
 	var l dirlimit.Listing
 	l.Add(entries)
-	return l.Sort(), err
+	return l.Sort()
 }

@@ -31,6 +31,13 @@ func (c Chain) Last() Increment { return c.Increments[len(c.Increments)-1] }
 // Chains returns the chains, oldest first: those of the log's timeline, and those that repozo alone has written.
 // Faults of a chain are in its Problems; faults of files outside every chain are in others. err is that of Past.
 func (r *Repository) Chains(ctx context.Context) (chains []Chain, others []Problem, err error) {
+	chains, others, err = r.chains(ctx)
+	chains, baseless := r.withBases(ctx, chains)
+	return chains, append(others, baseless...), err
+}
+
+// chains is Chains, also with the patches whose bases are incomplete.
+func (r *Repository) chains(ctx context.Context) (chains []Chain, others []Problem, err error) {
 	p, err := r.Past(ctx)
 	if err != nil {
 		return nil, nil, err

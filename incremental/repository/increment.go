@@ -24,6 +24,10 @@ type Increment struct {
 	codec codec.Codec
 	raw   []byte // of a journal: see InJournal
 	blobs []blob.Blob
+
+	own        *earlier // see Reuse
+	form       form
+	isUnhashed bool // another hash covers the raw bytes
 }
 
 // IncrementOf returns the increment that an entry names. It returns an error when the entry carries no data.

@@ -49,6 +49,8 @@ type ListedIncrement struct {
 	Reason       string          `json:"reason,omitempty"`
 	Blobs        int64           `json:"blob_count"` // that it lists
 	BlobBytes    int64           `json:"blob_bytes"` // of those that the repository has
+	// Base is the chain that a full backup rests on, if it is stored as a patch.
+	Base Stamp `json:"base_chain,omitempty"`
 }
 
 // ListedName is a name of a Listing. Chain or Absence is set, unless a problem hides which.
@@ -109,7 +111,10 @@ func (r *Repository) List(ctx context.Context, each func(*ListedChain)) (Listing
 			if e := i.Entry; e != nil {
 				l.Lineage = e.Lineage
 				li.Entry, li.Host, li.Reason = e.Ref(), e.Host, e.Data.Reason
-				li.StoredSize, li.Transactions = e.Data.StoredSize, e.Data.Transactions
+				li.StoredSize, li.Transactions = i.StoredSize(), e.Data.Transactions
+				if i.IsPatch() {
+					li.Base = i.Base()
+				}
 				li.FirstTID, li.LastTID = e.Data.FirstTID, e.Data.LastTID
 				if e.Data.Blobs != nil {
 					li.Blobs, li.BlobBytes = e.Data.Blobs.Count, e.Data.Blobs.Bytes

@@ -209,7 +209,7 @@ func (r *Repository) Past(ctx context.Context) (*Past, error) {
 			return nil, err
 		case removed: // the run that removes it has died
 		case p.Timeline.Has(name):
-			p.Increments = append(p.Increments, inc)
+			p.Increments = append(p.Increments, r.withForm(inc))
 		case name.Epoch < forked: // it is not known to be stale
 		default:
 			p.Stale = append(p.Stale, inc)

@@ -89,7 +89,7 @@ func dataOfTemporary(ctx context.Context, src backend.Source, name history.Name,
 		err = inc.VerifyStored(ctx, src)
 	}
 	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
-		if err = nil; !sealed.Is(e.Data.StoredSHA256) {
+		if err = nil; !sealed.Is(e.Data.StoredSHA256) && (inc.patch() == nil || !sealed.Is(inc.patch().StoredSHA256)) {
 			return "", nil
 		}
 	}

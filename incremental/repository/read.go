@@ -2,6 +2,7 @@ package repository
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/sha256"
@@ -25,7 +26,8 @@ import (
 // Copy decodes the increment, writes its raw bytes to w and verifies them: the raw size, their tree hash or else the
 // md5, and with an entry the stored size. It detects damage only after w has received the bytes, so on an error the
 // caller must discard them. It returns an error of kind fault.Corrupt when the stored increment is damaged, of kind
-// fault.Gap when its file is missing, and otherwise the error of src or w.
+// fault.Gap when its file is missing, and otherwise the error of src or w. For a patch it reads the base too, and the
+// error may be about a file of that.
 func (r *Repository) Copy(ctx context.Context, inc Increment, w io.Writer) error {
 	return inc.Copy(ctx, r.src, w, r.Jobs)
 }
@@ -55,11 +57,19 @@ func (i Increment) copy(ctx context.Context, src backend.Source, w io.Writer, jo
 		_, err := w.Write(i.raw)
 		return err
 	}
-	file, err := i.open(ctx, src)
+	if i.own != nil && !i.own.isBase {
+		return i.own.copyIncrement(ctx, i, w)
+	} else if i.own == nil {
+		src = cmp.Or(i.soleSource(ctx, src), src)
+	}
+	file, err := i.openForm(ctx, src)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+	if file.isPatch {
+		return i.copyPatched(ctx, src, file, w, jobs)
+	}
 	if i.End-i.Start <= small { // another goroutine would cost more than it saves
 		jobs = 1
 	}
@@ -228,6 +238,9 @@ func copyRaw(raw codec.Reader, most int64, out, sum io.Writer) (n int64, err err
 
 // rawSum returns a hash for the raw bytes, and the check of its sum.
 func (i Increment) rawSum() (io.Writer, func() error) {
+	if i.isUnhashed {
+		return io.Discard, func() error { return nil }
+	}
 	if !i.HasTree() {
 		sum := md5.New()
 		return sum, func() error {
@@ -252,18 +265,21 @@ func (i Increment) checkStored(where string, n int64, sum hash.Hash) error {
 	if i.Entry == nil {
 		return nil
 	}
-	d := i.Entry.Data
-	if n > d.StoredSize {
-		return i.CorruptError(where, fmt.Errorf("is longer than the %d bytes that its entry records", d.StoredSize))
+	if form := i.formOf(n); form != unknownForm {
+		i.form = form
 	}
-	if n != d.StoredSize {
-		return i.CorruptError(where, fmt.Errorf("is %d bytes long, its entry records %d", n, d.StoredSize))
+	size, want := i.stored()
+	if n > size {
+		return i.CorruptError(where, fmt.Errorf("is longer than the %d bytes that its entry records", size))
+	}
+	if n != size {
+		return i.CorruptError(where, fmt.Errorf("is %d bytes long, its entry records %d", n, size))
 	}
 	if sum == nil {
 		return nil
 	}
-	if got := hex.EncodeToString(sum.Sum(nil)); got != d.StoredSHA256.String() {
-		return i.CorruptError(where, fmt.Errorf("has SHA-256 %s, its entry records %s", got, d.StoredSHA256))
+	if got := hex.EncodeToString(sum.Sum(nil)); got != want.String() {
+		return i.CorruptError(where, fmt.Errorf("has SHA-256 %s, its entry records %s", got, want))
 	}
 	return nil
 }
@@ -283,16 +299,20 @@ func (i Increment) readError(where string, in *streams.Meter, err error) error {
 }
 
 // VerifyStored checks the stored size and the SHA-256 of an increment with an entry, without decoding. Errors have the
-// kinds that Copy returns.
+// kinds that Copy returns. It accepts a patch without looking at its base.
 func (i Increment) VerifyStored(ctx context.Context, src backend.Source) error {
 	if i.Empty() {
 		return nil
 	}
-	stored, err := i.open(ctx, src)
+	i.own, i.form = nil, wholeForm
+	stored, err := i.openForm(ctx, src)
 	if err != nil {
 		return err
 	}
 	defer stored.Close()
+	if stored.isPatch {
+		i.form = patchForm
+	}
 	in := &streams.Meter{Ctx: ctx, R: stored, Sum: sha256.New()}
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return fmt.Errorf("%s: %w", fault.Path(src, i.File), err)

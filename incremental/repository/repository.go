@@ -31,6 +31,9 @@ type Repository struct {
 	fulls []int           // indexes in files
 	odd   map[string]bool // those that are directories, links or the like
 
+	storedFulls listing // for their sizes
+	isPart      bool    // see Alone
+
 	quarantined []string // directories: see QuarantineDir
 	begun       *Past    // what the listing of the log and its newest entries tell; nil until begin
 	past        *Past    // nil until the log was read
@@ -83,6 +86,7 @@ func Open(ctx context.Context, src backend.Source) (*Repository, error) {
 	}
 	r := newRepository(src)
 	r.setListed(entries)
+	r.storedFulls = fullsOf(entries)
 	return r, nil
 }
 

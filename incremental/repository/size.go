@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"sync"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -14,6 +15,10 @@ import (
 // chain, however many increments there are. The chains share their blobs, so those of the chain that has most count:
 // what a pack has removed since, and only an older chain names, may be missing in the sum.
 func SizeOf(ctx context.Context, src backend.Source) (bytes int64, err error) {
+	files := sync.OnceValue(func() listing {
+		entries, _ := src.List(ctx, "") // patches then count as whole files
+		return entries
+	})
 	log := ReadLog(src)
 	listing, err := log.Listing(ctx)
 	if err != nil {
@@ -34,6 +39,14 @@ func SizeOf(ctx context.Context, src backend.Source) (bytes int64, err error) {
 		}
 		if e.Data != nil {
 			bytes, blobs, before = bytes+e.Data.ChainStored, max(blobs, e.Data.ChainBlobs), e.Data.Chain
+		}
+		if e.Format != history.PatchFormat {
+			continue
+		}
+		if full, ok, _ := log.FullOf(ctx, e); ok && full.Data.Patch != nil { // verify reports a lost entry
+			if d := full.Data; files().size(d.File) == d.Patch.StoredSize {
+				bytes -= d.StoredSize - d.Patch.StoredSize
+			}
 		}
 	}
 	return bytes + blobs, nil

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -41,6 +42,9 @@ type StandbyStatus struct {
 	// have found no fault.
 	Complete time.Time `json:"complete_since,omitzero"`
 	Verified time.Time `json:"verified_since,omitzero"`
+	// ReadsPatches is stored as an empty line after the object: a master of release 10db72c refuses another member,
+	// and another file would outlast a downgrade of the standby.
+	ReadsPatches bool `json:"-"`
 }
 
 // StandbyStatusFormat is the format of the statuses that this program reads and writes. A status without the member
@@ -81,6 +85,9 @@ func WriteStandbyStatus(ctx context.Context, p backend.Place, a StandbyStatus) e
 	b, err := json.MarshalIndent(a, "", "  ")
 	if err != nil {
 		return err
+	}
+	if a.ReadsPatches {
+		b = append(b, '\n')
 	}
 	if err := backend.WriteFile(ctx, p, a.name(), append(b, '\n')); err != nil {
 		return err
@@ -138,5 +145,6 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).
 			Remedy("remove the file: a running watch writes it again")
 	}
+	a.ReadsPatches = bytes.HasSuffix(b, []byte("}\n\n"))
 	return a, nil
 }

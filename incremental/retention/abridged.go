@@ -32,7 +32,7 @@ func (d *digest) add(inc repository.Increment) {
 	m := momentOf(inc)
 	d.steps = binary.AppendVarint(binary.AppendVarint(d.steps, m.stamp-d.last.stamp), m.created-d.last.created)
 	if d.count, d.last = d.count+1, m; inc.Entry != nil {
-		d.stored, d.hasBlobs = d.stored+inc.Entry.Data.StoredSize, d.hasBlobs || inc.Entry.Data.Blobs != nil
+		d.stored, d.hasBlobs = d.stored+inc.StoredSize(), d.hasBlobs || inc.Entry.Data.Blobs != nil
 	}
 }
 
@@ -137,6 +137,9 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 	if err := p.understand(c.Others); err != nil {
 		return err
 	}
+	if err := p.findBases(ctx, c); err != nil {
+		return err
+	}
 	err = c.Arrange(ctx, catalog.Options{Skim: p.skims, Jobs: p.Jobs})
 	p.history, p.decisive = partsOf(c.Chains, p.chains), c.Decisive
 	return err
@@ -175,10 +178,14 @@ func (p *prune) digestOf(c repository.Chain) (d digest) {
 }
 
 // nextBatch returns the oldest of the abridged chains that are to lose increments, and that no batch has had.
-// It ends with the chain that makes it longer than the recent part of a log.
+// It ends with the chain that makes it longer than the recent part of a log. Where there are patches it returns
+// the newest, which must go before their bases.
 func (p *prune) nextBatch() (batch []repository.Stamp) {
-	n := 0
-	for _, c := range p.abridged {
+	n, chains := 0, slices.All(p.abridged)
+	if len(p.bases) > 0 {
+		chains = slices.Backward(p.abridged)
+	}
+	for _, c := range chains {
 		if c.loses() && n <= catalog.Recent && !slices.Contains(p.batched, c.Stamp) {
 			batch, n = append(batch, c.Stamp), n+c.count
 		}

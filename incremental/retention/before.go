@@ -126,7 +126,8 @@ func (r *removal) findBefore(ctx context.Context, keep repository.Increment) err
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(kept.addDecisive(ctx, c), kept.addNamed(ctx), kept.addForks(ctx, r.past, c.Stored)); err != nil {
+	if err := cmp.Or(kept.addDecisive(ctx, c), kept.addNamed(ctx), kept.addForks(ctx, r.past, c.Stored),
+		kept.addBases(ctx, c)); err != nil {
 		return err
 	}
 	r.keepBlobs = r.keepBlobs || kept.unlisted

@@ -41,7 +41,7 @@ func (p *prune) isNewest(i int) bool {
 
 // decide fills keep and the result.
 func (p *prune) decide(standbys []repository.StandbyStatus) {
-	kept := p.kept()
+	kept, needs := p.kept(), p.neededByOrphans()
 	var good history.Name // the oldest chain with good records of a damaged one that stays; zero: there is none
 	for i, c := range slices.Backward(p.chains) {
 		digest := p.digestOf(c)
@@ -93,6 +93,9 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		if good != (history.Name{}) && (good.Number == 0 || first != nil && first.Compare(good) >= 0) {
 			because("good records of a damaged chain", count)
 		}
+		if patch := needs[c.Stamp]; patch != "" {
+			because(baseReason(patch), count)
+		}
 		if file := p.unlisted[c.Stamp]; file != "" && cuts() {
 			because("unlisted "+file, count)
 		}
@@ -102,6 +105,9 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		older, isDamaged := c.Increments[0].GoodChain()
 		if isDamaged && p.keep[i] > 0 && (good == history.Name{} || older.Compare(good) < 0) {
 			good = older
+		}
+		if p.keep[i] > 0 {
+			needs.Add(p.bases, c.Stamp)
 		}
 		if p.keep[i] > 0 && !p.CutChains {
 			p.keep[i] = count

@@ -42,7 +42,7 @@ func (o orphans) result(now time.Time) PrunedChain {
 	c := PrunedChain{Chain: first.Stamp, First: first.Made(now), Last: last.Made(now), Increments: len(o.incs),
 		Reasons: []string{}}
 	for _, inc := range o.incs {
-		c.Stored += inc.Entry.Data.StoredSize
+		c.Stored += inc.StoredSize()
 	}
 	if o.stays == "" {
 		c.Removed = c.Increments
@@ -111,6 +111,13 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end
 				return "", err
 			}
 			there = err == nil
+		}
+		if there && inc.IsPatch() { // it is an orphan only if its base is really incomplete
+			if _, err := inc.CheckBase(ctx, p.repo.Source()); err != nil && !errors.Is(err, fault.Gap) {
+				return "", err
+			} else if err != nil && !p.isStayingOrphan(inc.Base()) {
+				continue
+			}
 		}
 		if there && inc.Start <= end || inc.End <= end { // a link, or it overlaps, or it brings blobs of the others
 			strange = append(strange, inc.File)

@@ -31,7 +31,7 @@ type Needs struct {
 
 // Needed returns what a bucket must keep for the chain with the full backup from, for all later chains, and for the
 // newest and the named recovery points. It omits the files of those increments up to the entry known, which may be
-// zero. It reads no transaction and no blob.
+// zero. The bases of patches are included. It reads no transaction and no blob.
 func Needed(ctx context.Context, src backend.Source, from, known history.Name) (n Needs, err error) {
 	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
 	if err != nil {
@@ -53,9 +53,16 @@ func Needed(ctx context.Context, src backend.Source, from, known history.Name) (
 	var needed, omitted []repository.Increment
 	skipped := map[history.Name]bool{}
 	var unread []history.Range // the abridged chains that are not needed
-	for _, chain := range repository.ByChain(past.Increments) {
+	chains, bases, needs := repository.ByChain(past.Increments), catalog.BasesOf(past), catalog.Needs{}
+	isWanted := func(full history.Name) bool { return full.Compare(from) >= 0 || named[full] }
+	for _, chain := range chains {
+		if isWanted(chain[0].Entry.Data.Chain) {
+			needs.Add(bases, chain[0].Stamp)
+		}
+	}
+	for _, chain := range chains {
 		first, last := chain[0].Entry, chain[len(chain)-1].Entry
-		isOld := first.Data.Chain.Compare(from) < 0 && !named[first.Data.Chain]
+		isOld := !isWanted(first.Data.Chain) && needs[chain[0].Stamp] == ""
 		if isOld && repo.IsAbridged(chain[0].Stamp) {
 			unread = append(unread, history.Range{First: first.Name, Last: last.Name})
 			continue

@@ -79,6 +79,9 @@ func (p *prune) judge(ctx context.Context) error {
 // choose finds all that is to be removed.
 func (p *prune) choose(ctx context.Context, r *removal) error {
 	defer func() { p.res.Freed, p.res.Blobs = r.bytes, r.blobs }()
+	if !p.DryRun {
+		p.deferBases()
+	}
 	r.repo, r.past, r.keepBlobs = p.repo, p.past, p.keepsUnlisted()
 	for _, c := range p.abridged {
 		if !p.DryRun { // only a later round removes anything from it
@@ -124,7 +127,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 				return err
 			}
 			for _, inc := range incs[c.stay:] {
-				r.bytes += inc.Entry.Data.StoredSize
+				r.bytes += inc.StoredSize()
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/legacy"
@@ -141,7 +142,7 @@ func (p *prune) round(ctx context.Context, place backend.Place) (isNews bool, er
 		kept := "nothing was removed"
 		switch {
 		case p.batched != nil:
-			kept = "only the oldest of the expired increments were removed"
+			kept = "only some of the expired increments were removed"
 		case len(p.dropped) > 0 && !p.DryRun:
 			kept = "the names were dropped, and " + kept
 		}
@@ -283,7 +284,8 @@ type prune struct {
 
 	history  []part                    // of chains, as a recovery orders them
 	decisive map[repository.Stamp]bool // see catalog.Catalog
-	skims    bool                      // no increment is read
+	bases    catalog.Bases
+	skims    bool // no increment is read
 
 	proven   []repository.Stamp // the newest chains, once they are verified
 	heirs    []repository.Stamp // see proveHeirs
@@ -310,11 +312,15 @@ func (p *prune) newest() (stamps []repository.Stamp) {
 	return stamps
 }
 
-// proveNewest returns the first fault of the newest chain and its blobs, by stored sizes and hashes.
+// proveNewest returns the first fault of the newest chain, its bases and their blobs, by stored sizes and hashes.
 func (p *prune) proveNewest(ctx context.Context) error {
 	var newest []repository.Chain
+	needs := catalog.Needs{}
+	for _, stamp := range p.newest() {
+		needs.Add(p.bases, stamp)
+	}
 	for i, c := range p.chains {
-		if p.isNewest(i) {
+		if p.isNewest(i) || needs[c.Stamp] != "" {
 			newest = append(newest, c)
 		}
 	}

@@ -75,8 +75,11 @@ func (r *removal) find(ctx context.Context, goes func(history.Name) bool, loose 
 			if err != nil {
 				return err
 			}
+			if listed, ok := r.onTimeline(name); ok {
+				inc = listed
+			}
 			r.listed = append(r.listed, inc)
-			r.bytes += e.Data.StoredSize
+			r.bytes += inc.StoredSize()
 		}
 	}
 	if err := r.refuseMarkedNewest(); err != nil {
@@ -106,13 +109,20 @@ func (r *removal) unlessDamagedList(err error) error {
 
 // entry returns an entry of the log, without a request if it is one of an increment on the timeline.
 func (r *removal) entry(ctx context.Context, name history.Name) (history.Record, error) {
+	if inc, ok := r.onTimeline(name); ok {
+		return *inc.Entry, nil
+	}
+	return r.repo.Log().Read(ctx, name)
+}
+
+func (r *removal) onTimeline(name history.Name) (inc repository.Increment, found bool) {
 	i, found := slices.BinarySearchFunc(r.past.Increments, name, func(inc repository.Increment, n history.Name) int {
 		return inc.Entry.Name.Compare(n)
 	})
 	if found {
-		return *r.past.Increments[i].Entry, nil
+		inc = r.past.Increments[i]
 	}
-	return r.repo.Log().Read(ctx, name)
+	return inc, found
 }
 
 // findUnreadable finds the lists of blobs that cannot be read, after a search that failed. It returns what another
@@ -275,6 +285,9 @@ func (r *removal) filesOf(inc repository.Increment) (names []string) {
 	}
 	if inc.Kind == history.Full {
 		names = append(names, string(inc.Stamp)+layout.DatExt)
+	}
+	if inc.Kind == history.Full && r.repo.Has(layout.PatchesDir) {
+		names = append(names, inc.PatchFile())
 	}
 	if list := inc.Entry.Data.Blobs; list != nil {
 		names = append(names, list.File)

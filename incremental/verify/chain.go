@@ -20,6 +20,7 @@ type visit struct {
 	check  *filestorage.Checker
 	tail   *repository.EndHasher
 	err    error
+	isLost bool  // err is damage in the data file or its base
 	header error // the first damaged one, in bytes that have their hashes
 }
 
@@ -75,11 +76,12 @@ func (v *verifier) chain(ctx context.Context, c repository.Chain) error {
 // before it.
 func (v *verifier) read(ctx context.Context, r *visit, jobs int) {
 	defer func() {
-		if r.err == nil {
+		if r.isLost = fault.IsDamage(r.err); r.err == nil {
 			r.err = repository.CheckBlobs(ctx, v.repo.Source(), r.Increment)
 		}
 	}()
-	if v.Quick && r.Entry != nil {
+	// The newest patch of a stack applies all those below it. To rebuild each would read the base again and again.
+	if v.Quick && r.Entry != nil || r.IsPatch() && v.bases[r.Stamp] != "" {
 		if r.err = v.verifyStored(ctx, r.Increment); v.Progress != nil {
 			v.advance(r.End - r.Start)
 		}
@@ -124,6 +126,11 @@ type judge struct {
 func (j *judge) increment(ctx context.Context, r *visit) IncrementResult {
 	ir := IncrementResult{Stamp: r.Stamp, File: r.File, Start: r.Start, End: r.End}
 	j.behind = j.behind[1:]
+	if r.err == nil && r.IsPatch() && j.damaged[r.Base()] {
+		r.err = r.CorruptError(j.repo.Source().String(), fmt.Errorf("its base, the chain %s, is damaged", r.Base()))
+		r.isLost = true
+	}
+	j.damaged[j.stamp] = j.damaged[j.stamp] || r.isLost
 	err := r.err
 	if !j.Quick {
 		err = j.continues(r)
@@ -154,6 +161,10 @@ func (j *judge) madeOfDamage(ctx context.Context, r *visit) error {
 // continues returns nil when an increment that was read is whole and continues those before it. It adds a warning when
 // tids do not grow.
 func (j *judge) continues(r *visit) error {
+	if r.check == nil { // only its stored bytes were read
+		j.from, j.last = r.End, r.Entry.Data.LastTID
+		return r.err
+	}
 	ext := r.check.Extent()
 	before := j.last
 	j.last = max(ext.Last, before)

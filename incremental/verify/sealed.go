@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
 )
 
 // sealedWarning is in the result for a repository whose key decrypts only entries and lists.
@@ -41,7 +42,7 @@ func (v *verifier) listSealed(ctx context.Context) (err error) {
 // verifyStored checks the size and the hash of a stored increment. Of a sealed one it checks the size, and that it was
 // stored for that hash, and of a full backup every stored byte.
 func (v *verifier) verifyStored(ctx context.Context, inc repository.Increment) error {
-	src, want := v.repo.Source(), inc.Entry.Data
+	src, want := v.repo.Source(), heal.DataOf(inc)
 	err := inc.VerifyStored(ctx, src)
 	sealed, ok := errors.AsType[*backend.SealedError](err)
 	if !ok {
@@ -56,10 +57,10 @@ func (v *verifier) verifyStored(ctx context.Context, inc repository.Increment) e
 	switch fi, err := v.sealedFiles[i].Info(); {
 	case err != nil:
 		return err
-	case fi.Size() != want.StoredSize:
+	case fi.Size() != want.As(fi.Size()).Size:
 		return inc.CorruptError(src.String(),
-			fmt.Errorf("is %d bytes long, its entry records %d", fi.Size(), want.StoredSize))
-	case !sealed.Is(want.StoredSHA256):
+			fmt.Errorf("is %d bytes long, its entry records %d", fi.Size(), want.Size))
+	case !sealed.Is(want.As(fi.Size()).SHA256):
 		return inc.CorruptError(src.String(), errors.New("is another file than its entry records"))
 	case sealed.Verify != nil:
 		return sealed.Verify(ctx)

@@ -337,11 +337,13 @@ type verifier struct {
 	jobs  int                 // number of jobs that the increments share
 	free  *semaphore.Weighted // the jobs that are not in use
 
-	chains      []repository.Chain      // to verify; some may be abridged
-	history     *catalog.Catalog        // see arranged
-	withBlobs   []repository.Increment  // of the chains so far
-	families    map[codec.Family]string // the last file of each
-	sealedFiles []fs.DirEntry           // see listSealed
+	chains      []repository.Chain        // to verify; some may be abridged
+	history     *catalog.Catalog          // see arranged
+	bases       catalog.Needs             // of the chains
+	damaged     map[repository.Stamp]bool // the chains so far with a data file that has failed
+	withBlobs   []repository.Increment    // of the chains so far
+	families    map[codec.Family]string   // the last file of each
+	sealedFiles []fs.DirEntry             // see listSealed
 
 	mu    sync.Mutex // guards done
 	done  int64
@@ -353,8 +355,13 @@ func newVerifier(repo *repository.Repository, past *repository.Past, chains []re
 	jobs := codec.Jobs(o.Jobs, maxJobs)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	v := &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs, free: semaphore.NewWeighted(int64(jobs)),
-		chains: chains, families: map[codec.Family]string{}}
+		chains: chains, families: map[codec.Family]string{}, bases: catalog.Needs{},
+		damaged: map[repository.Stamp]bool{}}
+	bases := catalog.BasesOf(past)
 	for _, c := range chains {
+		if c.Increments[0].IsPatch() {
+			v.bases.Add(bases, c.Stamp)
+		}
 		v.total += c.End()
 	}
 	return v

@@ -161,6 +161,8 @@ func (r *run) download(s *survey, f heal.File) int64 {
 		return 0
 	} else if f.Size < 0 {
 		return max(s.size(f.Name), 0)
+	} else if f.PatchSize > 0 {
+		f = f.As(s.size(f.Name))
 	}
 	return f.Size
 }

@@ -48,7 +48,7 @@ func (r *run) isRecent(entries []fs.DirEntry, name string) bool {
 	return fi != nil && fi.ModTime().After(r.record.Since.Add(-time.Minute))
 }
 
-// locked yields the files that must be locked: those of the newest chain.
+// locked yields the files that must be locked: those of the newest chain and its bases.
 func (s *survey) locked(ctx context.Context, unread *error) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if s.Catalog == nil || s.hasOtherEnd {

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/heal"
 )
@@ -49,6 +50,33 @@ func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 		obstacle = cmp.Or(obstacle, c.Err)
 	}
 	return cmp.Or(obstacle, errNoCopy)
+}
+
+// unstack replaces the patches that rest on damage which is left: see heal.Run.Unstack.
+func (r *run) unstack(ctx context.Context, s *survey) error {
+	var lost []string
+	for name, damage := range r.verdicts {
+		if _, isData := repository.ParseFileName(name); isData && damage != nil {
+			lost = append(lost, name)
+		}
+	}
+	if len(lost)+len(s.problems) == 0 || !r.MayWrite || s.hasOtherEnd || s.Catalog == nil ||
+		len(catalog.BasesOf(s.Past)) == 0 {
+		return nil
+	}
+	lock, err := r.lockHealing(ctx)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	for _, src := range r.sources(false) {
+		h := r.healer(src)
+		h.Restored = r.restored
+		err := h.Unstack(ctx, lost)
+		r.failed(src, err)
+		r.hinder(err)
+	}
+	return ctx.Err()
 }
 
 // mendLog puts back entries, names and .dat files.
@@ -118,7 +146,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 		}
 		if isTroubled || isForRepozo && !s.Repo.Has(repository.DatName(full.Stamp)) {
 			whole, problems, err := s.Repo.Logged(ctx, chain)
-			if err == nil && len(problems) == 0 && isContiguous(whole) && !s.isContinued(whole) {
+			if err == nil && len(problems) == 0 && heal.IsContiguous(whole) && !s.isContinued(whole) {
 				err = h.Dats(ctx, s.Repo, whole)
 			}
 			r.hinder(err)
@@ -145,15 +173,6 @@ func (s *survey) isContinued(chain []repository.Increment) bool {
 	files := s.Repo.Files()
 	i := slices.IndexFunc(files, func(f repository.Increment) bool { return f.Stamp > chain[len(chain)-1].Stamp })
 	return i >= 0 && files[i].Kind == history.Delta && !s.Past.Mentions(files[i].File)
-}
-
-func isContiguous(chain []repository.Increment) bool {
-	for i, inc := range chain[1:] {
-		if inc.Start != chain[i].End {
-			return false
-		}
-	}
-	return true
 }
 
 // entriesInDoubt returns the entries around those that may be damaged or missing; none if nothing shows any. A lost

@@ -50,7 +50,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			}
 		}
 		s, err := r.survey(ctx, func(s *survey, f heal.File) {
-			if size := s.size(f.Name); size < 0 || f.Size >= 0 && size != f.Size {
+			if size := s.size(f.Name); size < 0 || f.Size >= 0 && size != f.As(size).Size {
 				r.doubts[f.Name] = true
 			}
 			take(s, f)
@@ -73,6 +73,11 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			}
 		}
 		if len(r.doubts) == doubts && r.progress == progress {
+			if err := r.unstack(ctx, s); err != nil {
+				return nil, err
+			} else if r.progress > progress {
+				continue
+			}
 			if r.problem = nil; len(s.problems) > 0 {
 				r.problem = s.problems[0]
 			}
@@ -102,14 +107,18 @@ func (r *run) doubtProblems(s *survey) {
 	}
 }
 
-// mend judges the needed files, and puts back what is lost. The log comes first, since it describes the others.
-func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
-	var lock *backend.Lock
-	var err error
+// lockHealing waits a while for another run that heals the copy.
+func (r *run) lockHealing(ctx context.Context) (lock *backend.Lock, err error) {
 	_ = clock.Poll(ctx, time.Minute, 100*time.Millisecond, func() bool {
 		lock, err = r.of.Lock(ctx, "heal")
 		return !errors.Is(err, fault.Busy)
 	})
+	return lock, err
+}
+
+// mend judges the needed files, and puts back what is lost. The log comes first, since it describes the others.
+func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
+	lock, err := r.lockHealing(ctx)
 	if err != nil {
 		return err
 	}

@@ -34,8 +34,8 @@ type survey struct {
 	vanished         []evidence.Reach   // see findVanished
 	postponed        []evidence.Reach   // have vanished with the whole copy, which may be a mount point
 	lists            []blobs            // of all chains
-	newest           part
-	disputed         map[blob.ID]bool // see blobs
+	newest           part               // with the files of its bases
+	disputed         map[blob.ID]bool   // see blobs
 }
 
 // part is what one chain needs.
@@ -43,6 +43,7 @@ type part struct {
 	Files []heal.File // sorted by name
 	Blobs []blob.Blob // of its deltas; sorted
 
+	chain    repository.Stamp
 	position string // ascends from the newest chain to the oldest
 	full     blobs  // there may be millions
 }
@@ -84,6 +85,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		}
 	}
 	s.problems = append(s.problems, s.LostEnds(ctx)...)
+	bases, needs := catalog.BasesOf(s.Past), catalog.Needs{}
 	for p, err := range s.parts(ctx) {
 		if err != nil {
 			return nil, err
@@ -93,6 +95,9 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		}
 		if s.lists = append(s.lists, p.full, blob.Each(p.Blobs)); s.newest.Files == nil {
 			s.newest = p
+			needs.Add(bases, p.chain)
+		} else if needs[p.chain] != "" {
+			s.newest.Files = slices.Concat(p.Files, s.newest.Files)
 		}
 	}
 	s.checkEnds(ctx)
@@ -235,7 +240,7 @@ func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part
 			}
 		}
 	}
-	p.full = blob.Each(nil)
+	p.chain, p.full = first.Stamp, blob.Each(nil)
 	if s.addList(&p, first, repository.CheckBlobs(ctx, s.listed, first)) {
 		p.full = blob.InStore(repository.Blobs(ctx, s.listed, first))
 	}

@@ -202,3 +202,11 @@ func (f *namedFile) Name() string               { return f.name }
 func (f *namedFile) IsDir() bool                { return f.mode.IsDir() }
 func (f *namedFile) Type() fs.FileMode          { return f.mode }
 func (f *namedFile) Info() (fs.FileInfo, error) { return os.Lstat(*f.dir + "/" + f.name) }
+
+// Detached returns an entry that does not keep the rest of its listing in memory.
+func Detached(e fs.DirEntry) fs.DirEntry {
+	if f, ok := e.(*packedFile); ok {
+		return new(*f)
+	}
+	return e
+}

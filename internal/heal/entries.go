@@ -300,7 +300,7 @@ func (r *Run) hasData(ctx context.Context, entry history.Record) bool {
 		switch {
 		case inc.Empty():
 			return repository.CheckBlobs(ctx, r.Place, inc)
-		case backend.AbilitiesOf(r.Place).Has(backend.IsSealed):
+		case backend.AbilitiesOf(r.Place).Has(backend.IsSealed), entry.Data.Patch != nil: // its base may come later
 			return DataOf(inc).Check(ctx, r.Place)
 		}
 		return inc.Verify(ctx, r.Place, io.Discard, r.Jobs)

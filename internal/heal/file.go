@@ -1,6 +1,7 @@
 package heal
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 )
@@ -22,6 +24,9 @@ type File struct {
 	Name   string
 	Size   int64 // -1: not known
 	SHA256 history.Hash
+	// PatchSize and PatchSHA256 describe the other content that a full backup may have; 0: there is none.
+	PatchSize   int64
+	PatchSHA256 history.Hash
 
 	unlogged *repository.Increment // only a .dat describes it, by its raw bytes
 	examined *repository.Increment // see WithEntry
@@ -45,7 +50,25 @@ func DataOf(inc repository.Increment) File {
 		}
 		return f
 	}
-	return File{Name: inc.File, Size: inc.Entry.Data.StoredSize, SHA256: inc.Entry.Data.StoredSHA256}
+	f := File{Name: inc.File, Size: inc.Entry.Data.StoredSize, SHA256: inc.Entry.Data.StoredSHA256}
+	if p := inc.Entry.Data.Patch; p != nil {
+		f.PatchSize, f.PatchSHA256 = p.StoredSize, p.StoredSHA256
+	}
+	return f
+}
+
+// Whole returns a full backup whose check accepts no patch.
+func (f File) Whole() File { return File{Name: f.Name, Size: f.Size, SHA256: f.SHA256} }
+
+// Patch returns a full backup whose check accepts only its patch.
+func (f File) Patch() File { return File{Name: f.Name, Size: f.PatchSize, SHA256: f.PatchSHA256} }
+
+// As returns the content that a stored file of that size must have.
+func (f File) As(size int64) File {
+	if size > 0 && size == f.PatchSize {
+		return f.Patch()
+	}
+	return f
 }
 
 // BlobOf returns the file of a stored blob.
@@ -72,6 +95,11 @@ func (f File) read(ctx context.Context, src backend.Source) error {
 		return f.unlogged.Copy(ctx, src, io.Discard, 0)
 	}
 	if inc := f.examined; inc != nil {
+		if f.PatchSize > 0 { // damage in a base is none of this file
+			if isPatch, err := catalog.IsPatch(ctx, src, f.Name); isPatch || err != nil {
+				return cmp.Or(err, inc.VerifyStored(ctx, src))
+			}
+		}
 		_, err := Examine(ctx, src, *inc, filestorage.NewChecker(inc.File, inc.Start), io.Discard, 1)
 		return err
 	}
@@ -87,6 +115,7 @@ func (f File) read(ctx context.Context, src backend.Source) error {
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return err
 	}
+	f = f.As(in.N)
 	return f.compare(src, in.N, history.Hash(in.Sum.Sum(nil)) == f.SHA256)
 }
 
@@ -96,7 +125,7 @@ func (f File) checkSealed(ctx context.Context, src backend.Source, sealed *backe
 		return sealed.Of(src.String())
 	}
 	facts, err := place.Facts(ctx, f.Name)
-	if err == nil {
+	if f = f.As(facts.Size); err == nil {
 		err = f.compare(src, facts.Size, f.unlogged != nil || sealed.Is(f.SHA256))
 	}
 	if err != nil || sealed.Verify == nil {

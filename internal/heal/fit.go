@@ -48,7 +48,7 @@ func Fits(ctx context.Context, src backend.Source, e history.Record) error {
 	if err != nil {
 		return err
 	}
-	if !continues(e.Data, earlier) {
+	if !continues(e.Data, earlier) || len(earlier) > 0 && isPatched(e) != isPatched(*earlier[0].Entry) {
 		return misfit
 	}
 	if err := repository.CheckBlobs(ctx, src, inc); err != nil {
@@ -126,3 +126,5 @@ func continues(d *history.Data, earlier []repository.Increment) bool {
 	return d.Start == last.Position && d.Chain == last.Chain && (!d.Empty() || d.LastTID == last.LastTID) &&
 		d.ChainStored == want.ChainStored && d.ChainBlobs == want.ChainBlobs
 }
+
+func isPatched(e history.Record) bool { return e.Format == history.PatchFormat }

@@ -90,13 +90,15 @@ func (r *Run) File(ctx context.Context, name string, check func(backend.Source) 
 	if damage == nil || !IsLost(damage) || ctx.Err() != nil {
 		return damage == nil, cmp.Or(ctx.Err(), damage)
 	}
-	if err = check(r.From); IsLost(err) {
+	err = check(r.From)
+	isLost := IsLost(err)
+	if err == nil {
+		err = r.Replace(ctx, name, check)
+	}
+	if isLost || errors.Is(err, errOnlyPatch) {
 		r.Left(fault.New(nil, "%s; and in the other copy: %s", repository.Problem{File: name, Err: damage}, err).
 			Remedy("%s\notherwise %s", fault.FurtherCopy, WithoutCopy(r.Place.String(), name)))
 		return false, nil
-	}
-	if err == nil {
-		err = r.Replace(ctx, name, check)
 	}
 	return err == nil, err
 }
@@ -115,8 +117,12 @@ func WithoutCopy(where, name string) fault.Step {
 
 // Replace is File for one that is known to be lost, and good in From.
 func (r *Run) Replace(ctx context.Context, name string, check func(backend.Source) error) error {
+	return r.replace(ctx, name, true, check)
+}
+
+func (r *Run) replace(ctx context.Context, name string, orPatch bool, check func(backend.Source) error) error {
 	if !r.DryRun {
-		f, err := r.open(ctx, r.From, name) // no backup waits for a download
+		f, err := r.replacement(ctx, name, orPatch) // no backup waits for a download
 		if err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/origin"
+	"zodbrepl/internal/patching"
 	"zodbrepl/restore/node"
 )
 
@@ -159,6 +160,8 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			if repo = sight; sight.Known && p.Local != "" { // else it may not answer
 				s.readRuns(ctx, p, hints.Remembered...)
 				s.readLive(backend.Dir(p.Local))
+				s.LastPack = patching.LastPack(ctx, backend.Dir(p.Local))
+				s.wantsPatches = patching.IsWanted(ctx, backend.Dir(p.Local))
 			}
 			if s.Role == roleNone && st.Epoch() > 0 { // it has no state, but its log knows it
 				s.Role, s.Lineage, s.Epoch = roleMaster, st.Lineage, st.Epoch()
@@ -269,6 +272,10 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 	statuses, problems, err := repository.ReadStandbyStatuses(ctx, place)
 	if err != nil {
 		problems = append(problems, repository.Problem{File: "standby", Err: err})
+	}
+	if s.wantsPatches && s.PatchObstacle == "" {
+		isMaster := func(a repository.StandbyStatus) bool { return a.Host == host && a.Data == s.Data }
+		s.PatchObstacle = patching.Obstacle(place, statuses, problems, isMaster)
 	}
 	for _, p := range problems {
 		c := Copy{Where: fault.Path(place, p.File), Standby: true, Unknown: true}

@@ -50,7 +50,24 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 		}
 		f.Close()
 	}
+	if i, ok := slices.BinarySearchFunc(entries, full.Data.File, byName); ok && full.Data.Patch != nil {
+		return c.findBase(ctx, src, full, entries[i])
+	}
 	return nil
+}
+
+// findBase does the same for the chains on which the newest one rests, if its file is a patch.
+func (c *Copy) findBase(ctx context.Context, src backend.Source, full history.Record, file fs.DirEntry) error {
+	fi, err := file.Info()
+	if err != nil || fi.Size() != full.Data.Patch.StoredSize {
+		return err
+	}
+	inc, _ := repository.IncrementOf(full) // it has data
+	if _, err = inc.CheckBase(ctx, src); fault.IsUnusable(err) {
+		c.fail(err)
+		return nil
+	}
+	return err
 }
 
 // filesOf returns the data files of a chain. Its .dat has the names, so only the entries after the lines of that are

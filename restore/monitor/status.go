@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/patching"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -73,6 +74,10 @@ type Status struct {
 	Runs []hints.Run `json:"last_runs,omitempty"`
 	// Live tells whether a live backup of this master is running; nil: it is not known.
 	Live *bool `json:"live_backup_running,omitempty"`
+	// LastPack is the last one that this master has backed up; nil: none is recorded.
+	LastPack *patching.Pack `json:"last_pack,omitempty"`
+	// PatchObstacle is the standby for which the next pack would get no patch, in spite of an opt-in.
+	PatchObstacle string `json:"patch_obstacle,omitempty"`
 	// Findings are the faults that commands have recorded. Unread has the reasons why the list may be incomplete.
 	Findings []RecordedFinding `json:"recorded_findings,omitempty"`
 	Unread   []string          `json:"record_problems,omitempty"`
@@ -88,7 +93,8 @@ type Status struct {
 	found   condition // Condition, unless that is the recorded one
 	rival   condition // reports the first of the Others
 
-	masterSince time.Time // zero: it is not known
+	wantsPatches bool
+	masterSince  time.Time // zero: it is not known
 }
 
 // The roles of a Status without a state file. The log of its repository shows a master.

@@ -20,7 +20,7 @@ func StandbyStatusOf(st State, acceptance string) repository.StandbyStatus {
 	return repository.StandbyStatus{
 		Node: st.Node, Host: st.Host, Data: st.Data, Lineage: st.Lineage, Epoch: st.Epoch(), Role: string(st.Role),
 		Acceptance: acceptance, Boundary: st.Applied.Boundary, Applied: st.Applied.Time,
-		Condition: st.Condition.Name, Message: st.Condition.Message,
+		Condition: st.Condition.Name, Message: st.Condition.Message, ReadsPatches: true,
 	}
 }
 

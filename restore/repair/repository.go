@@ -38,6 +38,7 @@ type RepositoryOptions struct {
 type repositoryRepair struct {
 	o RepositoryOptions
 	*heal.Run
+	lost []string // the data files that this copy cannot repair
 }
 
 // Repository replaces the damaged or missing entries, increments, blob lists, blobs and names of a repository by those
@@ -65,6 +66,7 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	}
 	var unread error  // of the first copy, while none was read
 	var stopped error // damage that has ended the repair from the last copy that was read
+	var runs []*repositoryRepair
 	own, isRead := backend.Source(o.Place), false
 	for i, from := range append([]backend.Source{o.From}, o.Others...) {
 		if o.From = from; from == nil {
@@ -84,9 +86,10 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		}
 		res.Problems, res.left = nil, 0
 		recorded := cmp.Or(hints.Own(ctx, o.Place).Log.Head, hints.OfTarget(ctx, from, o.Place.String()).Log.Head)
-		r := &repositoryRepair{o, heal.New(own, heal.Options{Place: o.Place, From: from, Local: o.Local,
+		r := &repositoryRepair{o: o, Run: heal.New(own, heal.Options{Place: o.Place, From: from, Local: o.Local,
 			Spool: string(o.Local), Recorded: recorded, Ends: ends, EndsOfFrom: endsOfFrom, DryRun: o.DryRun,
 			Jobs: o.Jobs, Progress: o.Progress, Restored: res.restored, Left: res.leave})}
+		runs = append(runs, r)
 		for _, step := range []func(context.Context) error{r.Entries, r.files, r.Names} {
 			if stopped = step(ctx); stopped != nil {
 				break
@@ -107,6 +110,9 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			Keeping("nothing was changed").Remedy("%s\n%s",
 			cmp.Or(fault.Advice(unread), fault.Text("make that copy readable")), fault.FurtherCopy)
 	}
+	if err := unstack(ctx, runs); err != nil {
+		return Result{}, err
+	}
 	if !o.DryRun {
 		checked, err := verify.Repository(ctx, o.Place,
 			verify.Options{Local: o.Local, Jobs: o.Jobs, Progress: o.Progress, Record: true, Log: o.Log})
@@ -119,6 +125,20 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	}
 	err = res.end()
 	return res, err
+}
+
+// unstack asks each copy for the whole files of the patches that rest on what the last one has left damaged.
+func unstack(ctx context.Context, runs []*repositoryRepair) error {
+	last := runs[len(runs)-1]
+	if last.DryRun { // only its view has what the others would have repaired
+		runs = runs[len(runs)-1:]
+	}
+	for _, r := range runs {
+		if err := r.Unstack(ctx, last.lost); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // hasLostEnds reports whether entries may be missing that no other entry demands. A copy without them shows no fault.
@@ -149,12 +169,15 @@ func (r *repositoryRepair) files(ctx context.Context) error {
 	}
 	var listed []repository.Increment // whose blob lists can be read
 	for _, inc := range incs {
-		_, err := r.File(ctx, inc.File, func(src backend.Source) error {
+		isGood, err := r.File(ctx, inc.File, func(src backend.Source) error {
 			if inc.Entry == nil {
 				return inc.Copy(ctx, src, io.Discard, r.Jobs)
 			}
 			return inc.VerifyStored(ctx, src)
 		})
+		if !isGood {
+			r.lost = append(r.lost, inc.File)
+		}
 		if ok := false; err == nil && inc.Entry != nil && inc.Entry.Data.Blobs != nil {
 			check := func(src backend.Source) error { return repository.CheckBlobs(ctx, src, inc) }
 			if ok, err = r.File(ctx, inc.Entry.Data.Blobs.File, check); ok {

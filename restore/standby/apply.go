@@ -286,7 +286,8 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 
 // rebuild replaces Data.fs by a full.
 func (s *follower) rebuild(ctx context.Context, full repository.Increment) (err error) {
-	seg := segmentOf(ctx, s.src, full)
+	own, isOwn := s.fromOwn(ctx, full)
+	seg := segmentOf(ctx, s.src, own)
 	if seg.Zeros, err = s.zeros(ctx, *full.Entry); err != nil {
 		return err
 	}
@@ -298,6 +299,9 @@ func (s *follower) rebuild(ctx context.Context, full repository.Increment) (err 
 			return s.diverged(fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
 				z.Promotion.Boundary.LastTID, z.Host))
 		}
+	}
+	if isOwn {
+		return s.replaceFromOwn(ctx, seg, full)
 	}
 	return s.replace(ctx, seg)
 }

@@ -3,8 +3,11 @@ package standby
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -50,4 +53,33 @@ func (s *follower) warnOfLoss(ctx context.Context, seg segment, after *filestora
 	s.logger.Warn("the master's pack has removed more than half of the objects: check that the site is intact",
 		"data", s.data, "increment", seg.inc.File, "before", s.index.Len(), "after", after.Len())
 	return nil
+}
+
+// fromOwn returns a full backup that is built from Data.fs, if it has a patch whose base that file begins with.
+func (s *follower) fromOwn(ctx context.Context, full repository.Increment) (_ repository.Increment, ok bool) {
+	if full.Entry.Data.Patch == nil || s.file == nil {
+		return full, false
+	}
+	own, chain, _ := repository.Reuse(ctx, s.src, []repository.Increment{full}, s.file)
+	return own[0], chain != ""
+}
+
+// replaceFromOwn is replace for the result of fromOwn. If that gives wrong bytes, it reads all from the repository.
+func (s *follower) replaceFromOwn(ctx context.Context, seg segment, stored repository.Increment) error {
+	var unbuilt error
+	own := seg
+	own.Raw = func(ctx context.Context, w io.Writer) error {
+		unbuilt = seg.Raw(ctx, w)
+		return unbuilt
+	}
+	if err := s.replace(ctx, own); !fault.IsUnusable(unbuilt) && !errors.Is(unbuilt, filestorage.ErrNotFileStorage) {
+		return err
+	}
+	seg.Raw = stored.Fetch(ctx, s.src, 0)
+	err := s.replace(ctx, seg)
+	if err == nil {
+		s.logger.Warn("the packed file could not be built from the old Data.fs, and was read from the repository",
+			"data", s.data, "err", unbuilt)
+	}
+	return err
 }

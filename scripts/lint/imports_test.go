@@ -50,13 +50,15 @@ var allowed = []struct{ from, to string }{
 	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
 		"incremental/blob incremental/history internal/nodename"},
 	{"internal/salvage", "internal/fault filestorage"},
-	{"internal/catalog", "internal/clock internal/dirlimit " +
+	{"internal/catalog", "internal/clock internal/dirlimit internal/patch " +
 		"internal/durable internal/fault internal/intact internal/salvage " +
 		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
 		"incremental/backend incremental/history incremental/repository internal/continuity/revisions " +
 		"filestorage/objects"},
 	{"internal/continuity/revisions", "filestorage"},
+	{"internal/patching", "internal/fault internal/nodename internal/units incremental/backend incremental/hints " +
+		"incremental/repository"},
 	{"internal/steady", "internal/fault"},
 	{"internal/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
 		"incremental/history incremental/hints incremental/repository"},
@@ -94,6 +96,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/hints incremental/history incremental/repository incremental/internal/..."},
 	{"incremental/internal/dirstate", "incremental/backend incremental/repository incremental/history " +
 		"incremental/internal/layout"},
+	{"incremental/internal/patchmaker", "internal/... incremental/history"},
 	{"incremental/internal/idlist", "incremental/blob"},
 	{"incremental/internal/layout", ""},
 	{"incremental/backend", "internal/... filestorage incremental/blob incremental/history"},

@@ -11,6 +11,7 @@ package layout
 //	<stamp>.index              FileStorage's index at that increment; repozo writes it, zodbrepl never changes it
 //	<stamp>.blobs              of the increment with that stamp: the blobs that its transactions name
 //	log/<epoch>-<number>       the entries of the log
+//	patches/<file>             the patch of that full, for targets and standbys
 //	pruned/<first>_<last>      the entries that retention has removed
 //	readers/<stamp>.<id>       the lease of a reader on the chain of that increment
 //	zodbrepl.earlier-blobs     changes when blobs of chains that had ended were stored
@@ -38,6 +39,7 @@ const (
 	QuarantinePrefix = "quarantine-"
 	EarlierBlobs     = "zodbrepl.earlier-blobs"
 	ReadersDir       = "readers"
+	PatchesDir       = "patches"
 	PrunedDir        = "pruned"
 	StandbyDir       = "standby"
 	DrillsDir        = "drills"

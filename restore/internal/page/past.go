@@ -133,7 +133,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		for _, i := range c.Increments {
 			made := Made{At: i.Made(now)}
 			if e := i.Entry; e != nil {
-				made.Stored = e.Data.StoredSize
+				made.Stored = i.StoredSize()
 				if e.Data.Blobs != nil {
 					span.Blobs += e.Data.Blobs.Bytes
 				}
@@ -146,7 +146,11 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		}
 		if last := c.Last(); isOld && count > 2 && last.Entry != nil {
 			full, sums := span.Increments[0], last.Entry.Data
-			span.Increments = []Made{full, {last.Made(now), sums.ChainStored - full.Stored}}
+			deltas := sums.ChainStored
+			if first := c.Increments[0].Entry; first != nil {
+				deltas -= first.Data.StoredSize
+			}
+			span.Increments = []Made{full, {last.Made(now), deltas}}
 			span.Blobs, p.counts[len(p.Chains)] = sums.ChainBlobs, count
 		}
 		p.Chains = append(p.Chains, span)

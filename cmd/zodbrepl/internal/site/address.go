@@ -99,6 +99,9 @@ func (a Address) WithKeyFirst(key string) string {
 	return base + "?" + strings.Join(append([]string{first}, others...), "&")
 }
 
+// WithPatches returns the address of a URL or an absolute path with patches=yes, unless it has that option.
+func (a Address) WithPatches() Address { return Parse(transport.WithPatches(a.text)) }
+
 // WithoutKey returns the address without the option key.
 func (a Address) WithoutKey() Address { return Parse(a.bare) }
 

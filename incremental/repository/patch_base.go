@@ -1,0 +1,189 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/layers"
+)
+
+// baseMissing returns the error for a part of the base that a repository does not have.
+func (i Increment) baseMissing(src backend.Source, part string) error {
+	return backend.Damaged(src.String(), fault.New(fault.Gap, "%s is missing or incomplete, and the patch %s needs it",
+		part, fault.Path(src, i.File)).Remedy("%s", i.NextStep(src.String())))
+}
+
+// baseEnds returns the full backup and the last increment of the base, by the log.
+func (i Increment) baseEnds(ctx context.Context, src backend.Source) (full, last Increment, err error) {
+	p, log := i.patch(), ReadLog(src)
+	if p == nil {
+		return full, last, i.baseMissing(src, "the chain before it")
+	}
+	read := func(name history.Name, fits func(history.Record) bool) (Increment, error) {
+		r, err := log.Read(ctx, name)
+		if errors.Is(err, fs.ErrNotExist) || err == nil && (r.Data == nil || !fits(r)) {
+			err = i.baseMissing(src, name.Path())
+		}
+		if err != nil {
+			return Increment{}, err
+		}
+		return IncrementOf(r)
+	}
+	if last, err = read(p.Base.Name, func(r history.Record) bool { return r.Ref() == p.Base }); err == nil {
+		full, err = read(last.Entry.Data.Chain, func(r history.Record) bool {
+			return r.Kind == history.Full && StampOf(r.Data.File) == Stamp(p.BaseChain)
+		})
+	}
+	return full, last, err
+}
+
+// entriesAtOnce bounds the names that loggedBase holds: the numbers in an entry may be wrong.
+const entriesAtOnce = 4096
+
+// loggedBase returns the increments of the base, by the log. It reads many entries at once.
+func (i Increment) loggedBase(ctx context.Context, src backend.Source) (chain []Increment, _ error) {
+	full, last, err := i.baseEnds(ctx, src)
+	if err != nil {
+		return nil, err
+	}
+	next, first := last.Entry.Ref(), full.Entry.Name
+	for next.Compare(first) > 0 {
+		var names []history.Name
+		for n := next.Name; n.Number >= 0 && n != first && len(names) < entriesAtOnce; n.Number-- {
+			names = append(names, n)
+		}
+		for e := range ReadLog(src).Entries(ctx, names) {
+			if errors.Is(e.Err, fs.ErrNotExist) || e.Err == nil && e.Record.Ref() != next {
+				return nil, i.baseMissing(src, e.Name.Path())
+			} else if e.Err != nil {
+				return nil, e.Err
+			}
+			e.Record.Bytes, next = nil, *e.Record.Previous
+			if inc, err := IncrementOf(e.Record); err == nil {
+				chain = append(chain, inc)
+			}
+		}
+	}
+	chain = append(chain, full)
+	slices.Reverse(chain)
+	return chain, nil
+}
+
+// base returns the increments of the base. Where entries are lost or not written yet, the .dat files stand in for
+// them, as they do for any chain.
+func (i Increment) base(ctx context.Context, src backend.Source) ([]Increment, error) {
+	logged, unlogged := i.loggedBase(ctx, src)
+	if !fault.IsUnusable(unlogged) {
+		return logged, unlogged
+	}
+	r, err := Open(ctx, src)
+	if err != nil {
+		return nil, err
+	}
+	chains, _, err := r.chains(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range slices.Backward(chains) {
+		if i.Entry == nil && c.Stamp < i.Stamp {
+			return c.Increments, nil
+		} else if p := i.patch(); p != nil && isBase(c, p) {
+			return c.Increments, nil
+		}
+	}
+	return nil, unlogged
+}
+
+// baseFull returns the first increment of base, usually from two entries.
+func (i Increment) baseFull(ctx context.Context, src backend.Source) (Increment, error) {
+	full, _, err := i.baseEnds(ctx, src)
+	if !fault.IsUnusable(err) {
+		return full, err
+	}
+	chain, err := i.base(ctx, src)
+	if err != nil {
+		return full, err
+	}
+	return chain[0], nil
+}
+
+func isBase(c Chain, p *history.Patch) bool {
+	return c.Stamp == Stamp(p.BaseChain) && c.End() >= p.Boundary.Position
+}
+
+// CheckBase returns nil if a repository lists every entry and data file that the patch of a full backup needs there,
+// the files with their sizes. root is the whole file with which they begin. In a sound repository it reads two entries
+// of each chain. Errors have the kinds that Copy returns.
+func (i Increment) CheckBase(ctx context.Context, src backend.Source) (root history.Name, err error) {
+	log, err := ReadLog(src).Listing(ctx)
+	if err != nil {
+		return root, err
+	}
+	var files listing
+	if files, err = src.List(ctx, ""); err != nil {
+		return root, err
+	}
+	for top := i; ; {
+		full, last, err := top.baseEnds(ctx, src)
+		if err != nil {
+			return root, err
+		}
+		suspects := []Increment{full, last}
+		if !files.addsUp(full, last) || !hasAll(log, full.Entry.Name, last.Entry.Name) {
+			if suspects, err = top.loggedBase(ctx, src); err != nil {
+				return root, err
+			}
+		}
+		for _, inc := range suspects {
+			if log.Removed(inc.Entry.Name) || !inc.Empty() && inc.formOf(files.size(inc.File)) == unknownForm {
+				return root, i.baseMissing(src, inc.File)
+			}
+		}
+		if top = full; full.formOf(files.size(full.File)) == wholeForm {
+			return full.Entry.Name, nil
+		}
+	}
+}
+
+// hasAll reports whether a log lists all entries from one to another of the same epoch.
+func hasAll(log history.Listing, first, last history.Name) bool {
+	from, _ := slices.BinarySearchFunc(log.Entries, first, history.Name.Compare)
+	to, _ := slices.BinarySearchFunc(log.Entries, last.Next(), history.Name.Compare)
+	return first.Epoch == last.Epoch && int64(to-from) == last.Number-first.Number+1
+}
+
+// listing is the sorted directory of a repository.
+type listing []fs.DirEntry
+
+func (l listing) search(name string) (int, bool) {
+	return slices.BinarySearchFunc(l, name, func(e fs.DirEntry, name string) int {
+		return strings.Compare(e.Name(), name)
+	})
+}
+
+// size returns 0 for a file that is not known to be readable.
+func (l listing) size(name string) int64 {
+	if i, ok := l.search(name); ok {
+		if fi, err := l[i].Info(); err == nil && fi.Mode().IsRegular() && !layers.IsFrozen(fi) {
+			return fi.Size()
+		}
+	}
+	return 0
+}
+
+// addsUp reports whether the deltas between the ends of a chain have the sum of sizes that the last entry records.
+func (l listing) addsUp(full, last Increment) bool {
+	sum := full.Entry.Data.StoredSize
+	for i, _ := l.search(full.File); i < len(l) && l[i].Name() <= last.File; i++ {
+		if inc, ok := ParseFileName(l[i].Name()); ok && inc.Kind == history.Delta {
+			sum += l[i : i+1].size(inc.File)
+		}
+	}
+	return sum == last.Entry.Data.ChainStored
+}

@@ -1,0 +1,166 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
+	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/patching"
+)
+
+// wantsPatches reports whether a target gets packs as patches: by the option in its URL, or else by the setting.
+func wantsPatches(where string, setting bool) bool {
+	if q, _ := parseQuery(where); q.patches != nil {
+		return *q.patches
+	}
+	return setting
+}
+
+// WithPatches adds patches=yes to a URL or an absolute path, unless it has that option.
+func WithPatches(where string) string {
+	if q, _ := parseQuery(where); q.patches != nil {
+		return where
+	}
+	return addOption(where, "patches=yes")
+}
+
+// mayPatch is incremental.BackupOptions.Patches. The targets that other jobs of this host fill count too.
+func (o ContinueOptions) mayPatch(ctx context.Context) (isWanted bool, obstacle string) {
+	targets := patching.Remembered(ctx, o.Repository)
+	for _, where := range o.Targets {
+		maps.DeleteFunc(targets, func(other string, _ bool) bool { return TargetName(other) == TargetName(where) })
+		targets[where] = wantsPatches(where, o.Patches)
+	}
+	if !o.Patches && !slices.Contains(slices.Collect(maps.Values(targets)), true) {
+		return false, ""
+	}
+	host, _ := nodename.Get() // the backup has both
+	path, _ := incremental.ResolveData(o.Data)
+	isMaster := func(a repository.StandbyStatus) bool { return a.Host == host && a.Data == path }
+	obstacle = patching.Ask(ctx, o.Repository, o.Repository, isMaster)
+	o.Connect.Timeout = briefly
+	for _, where := range slices.Sorted(maps.Keys(targets)) {
+		if obstacle != "" {
+			break
+		} else if place, err := OpenWith(where, o.Connect); err != nil {
+			obstacle = patching.Recall(ctx, o.Repository, where, err)
+		} else {
+			obstacle = patching.Ask(ctx, o.Repository, place, isMaster)
+			place.Close()
+		}
+	}
+	return true, obstacle
+}
+
+// chooseForm decides whether the file f of a full backup with a patch is sent as that. The entries before it must have
+// been created. A run that died may have published either form: a whole file stays, and a patch only with its base.
+func (s *shipment) chooseForm(ctx context.Context, full repository.Increment, f *file) error {
+	patch := heal.DataOf(full).Patch()
+	there, err := s.target.Facts(ctx, f.name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	source, isOnlyPatch := patch, s.hasOnlyPatch(ctx, full)
+	if !isOnlyPatch {
+		source.Name = full.PatchFile()
+	}
+	if wantsPatches(s.where, s.Patches) && there.Size != f.size {
+		doubt := source.Check(ctx, s.Repository)
+		if doubt == nil {
+			doubt = s.doubtOfBase(ctx, full)
+		}
+		if doubt == nil {
+			f.temp, f.size = s.named(f.name, patch.SHA256).temp, patch.Size
+			f.open = func(ctx context.Context) (*os.File, error) { return s.Repository.OpenAt(ctx, source.Name) }
+			return nil
+		} else if errors.Is(doubt, fault.Unreachable) || ctx.Err() != nil {
+			return doubt
+		}
+		s.Log.Info("sending the whole file in place of its patch", "target", s.where, "increment", f.name,
+			"reason", fault.Line(doubt))
+	}
+	if isOnlyPatch {
+		f.open = func(ctx context.Context) (*os.File, error) { return s.rebuild(ctx, full) }
+	}
+	if there.Size == patch.Size {
+		if err := patch.Check(ctx, s.target); err == nil {
+			f.temp, f.replaces = f.name, true
+		} else if !heal.IsLost(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// replacePatch renames the whole file over a patch that has no entry yet.
+func (s *shipment) replacePatch(ctx context.Context, f *file) error {
+	err := s.target.Replace(ctx, f.name)
+	if errors.Is(err, fs.ErrPermission) {
+		return fault.New(errUnsendable, "an earlier shipment has left %s as a patch, and it cannot be replaced by the "+
+			"whole file", f.name).Because(err).
+			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
+	}
+	return err
+}
+
+// hasOnlyPatch reports whether the repository is itself a copy that has got a full backup as a patch.
+func (s *shipment) hasOnlyPatch(ctx context.Context, full repository.Increment) bool {
+	p := full.Entry.Data.Patch
+	if p == nil {
+		return false
+	}
+	here, err := s.Repository.Facts(ctx, full.File)
+	return err == nil && here.Size == p.StoredSize
+}
+
+// doubtOfBase returns why a patch might be of no use in the target, or nil.
+func (s *shipment) doubtOfBase(ctx context.Context, full repository.Increment) error {
+	record := finding.Open(ctx, "", s.target)
+	if _, isDamaged := record.Get(finding.DamagedRepository); isDamaged {
+		return errors.New("the target is known to be damaged")
+	} else if err := record.Err(); err != nil {
+		return err
+	}
+	_, err := full.CheckBase(ctx, s.target)
+	return err
+}
+
+// rebuild makes the whole file from the patch.
+func (s *shipment) rebuild(ctx context.Context, full repository.Increment) (*os.File, error) {
+	s.Log.Info("making the whole file from its patch", "target", s.where, "increment", full.File)
+	f, err := heal.Rebuild(ctx, s.Repository, full, s.Repository.String())
+	if errors.Is(err, heal.ErrOtherBytes) {
+		err = fault.New(nil, "").Because(err).Remedy("if the target may hold patches, add patches=yes to its URL\n" +
+			"otherwise ship from the master, or make a full backup there: zodbrepl backup --full")
+	}
+	return f, err
+}
+
+// rootFor returns the full backup with which a target that ends at head begins, if it is to get a chain. From a copy
+// with patches that is the whole file below them, which saves making another.
+func (s *shipment) rootFor(ctx context.Context, chain, head history.Name) history.Name {
+	if chain.Compare(head.Next()) <= 0 || !wantsPatches(s.where, s.Patches) {
+		return chain
+	}
+	r, err := s.own.Read(ctx, chain)
+	if err != nil { // the shipment reports that
+		return chain
+	}
+	if full, err := repository.IncrementOf(r); err == nil && s.hasOnlyPatch(ctx, full) {
+		root, err := full.CheckBase(ctx, s.Repository)
+		if err == nil && root.Compare(head) > 0 && root.Compare(s.lacks) > 0 {
+			return root
+		}
+	}
+	return chain
+}
