@@ -36,8 +36,8 @@ var damages = []struct {
 	{"it is of a later format", func(t *testing.T, path string) {
 		b, err := os.ReadFile(path)
 		require.NoError(t, err)
-		writeFile(t, path, strings.Replace(string(b), `"format": 1`, `"format": 2`, 1))
-	}, "format 2, this program knows 1", 4, 4},
+		writeFile(t, path, strings.Replace(string(b), `"format": 1`, `"format": 3`, 1))
+	}, "format 3, this program knows 2", 4, 4},
 	{"it is of another database", func(t *testing.T, path string) {
 		other := newWorld(t)
 		for range 4 {

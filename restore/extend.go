@@ -42,7 +42,7 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	r.Log.Info("comparing an earlier recovery with the repository", "data", r.Output, "bytes", old)
 	index := &filestorage.Index{}
 	there := &streams.Comparer{With: f, End: old, Rest: true}
-	news := newPending(r.Output, old, r.res.Size)
+	news := newPending(ctx, r.Output, old, r.res.Size)
 	defer news.close()
 	ext, err := r.copyTo(ctx, &streams.Sink{W: io.MultiWriter(there, news)}, index)
 	r.common = min(ext.End, old)
@@ -124,10 +124,11 @@ type pending struct {
 }
 
 // newPending returns one for the bytes from start to at most end, if they fit twice beside the output.
-func newPending(output string, start, end int64) *pending {
+func newPending(ctx context.Context, output string, start, end int64) *pending {
 	p, dir := &pending{skip: start}, filepath.Dir(output)
 	if end > start && space.Require(dir, 2*(end-start), "the new transactions") == nil {
-		p.file, _ = durable.CreateUnnamed(dir)
+		f, _ := durable.CreateUnnamed(dir)
+		p.file = crashpoint.Wrap(ctx, f)
 	}
 	return p
 }

@@ -170,6 +170,9 @@ func TestWeakness_ARecoveryThatFailsLeavesTheOldFile(t *testing.T) {
 	failure := errors.New("read error")
 	for _, how := range outputs {
 		for i, inc := range r.Increments() {
+			if how == "earlier" && i == 0 { // the output has it
+				continue
+			}
 			size := inc.Entry.Data.StoredSize
 			for _, after := range []int64{0, 1, size / 2, size - 1} {
 				t.Run(fmt.Sprintf("output %s, increment %d fails after %d bytes", how, i, after), func(t *testing.T) {
@@ -198,9 +201,9 @@ func TestAnAppendThatFailsIsTakenBack(t *testing.T) {
 		size := inc.Entry.Data.StoredSize
 		for _, after := range []int64{0, size / 2, size - 1} {
 			before := r.before("earlier")
-			_, err := r.recover(func(o *restore.RecoverOptions) {
-				o.Source = &flaky{Dir: r.Repo, file: inc.File, after: after, from: 2, err: failure}
-			})
+			withoutSpace := crashpoint.WithWrapper(t.Context(), func(f *os.File) *os.File { f.Close(); return f })
+			_, err := restore.Recover(withoutSpace, restore.RecoverOptions{Output: r.out,
+				Source: &flaky{Dir: r.Repo, file: inc.File, after: after, from: 2, err: failure}})
 			require.ErrorIs(t, err, failure, "increment %d", i)
 			requireUnchanged(t, before, filepath.Dir(r.out))
 		}

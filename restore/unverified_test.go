@@ -42,6 +42,8 @@ func TestAnUnverifiedRecoveryHasItsBlobsAndNeverPassesForSound(t *testing.T) {
 	require.NoError(t, os.WriteFile(o.Output, want, 0o600))
 	_, err = restore.MayStart(t.Context(), o.Output, "", noCopies)
 	require.NoError(t, err)
+	want = want[:len(got)/2] // without the damaged delta
+	require.NoError(t, os.WriteFile(o.Output, want, 0o600))
 	_, err = restore.Recover(t.Context(), o)
 	require.Contains(t, fault.Next(err), "new path")
 	restoretest.RequireSame(t, want, restoretest.Read(t, o.Output))

@@ -141,7 +141,7 @@ func (s *shipment) rebuild(ctx context.Context, full repository.Increment) (*os.
 	f, err := heal.Rebuild(ctx, s.Repository, full, s.Repository.String())
 	if errors.Is(err, heal.ErrOtherBytes) {
 		err = fault.New(nil, "").Because(err).Remedy("if the target may hold patches, add patches=yes to its URL\n" +
-			"otherwise ship from the master, or make a full backup there: zodbrepl backup --full")
+			"otherwise make a full backup on the master: zodbrepl backup --full")
 	}
 	return f, err
 }

@@ -116,7 +116,7 @@ func laterEntry(t *testing.T, back int, repos ...backend.Dir) {
 	for _, repo := range repos {
 		files, err := filepath.Glob(repo.Path(history.Dir + "/*-??????????"))
 		require.NoError(t, err)
-		old, new := `"format": 1`, `"format": 2, "term": 7`
+		old, new := `"format": 1`, `"format": 3, "term": 7`
 		for _, file := range files[len(files)-1-back:] {
 			before := history.HashOf(restoretest.Read(t, file))
 			rewrite(t, file, old, new)

@@ -30,7 +30,7 @@ func TestNoCommandTakesWhatPrecedesAnUnreadableEntryForTheNewest(t *testing.T) {
 	cut := func(t *testing.T, entry string) {
 		restoretest.Change(t, entry, func(b []byte) []byte { return b[:len(b)/2] })
 	}
-	later := func(t *testing.T, entry string) { rewrite(t, entry, `"format": 1`, `"format": 2`) }
+	later := func(t *testing.T, entry string) { rewrite(t, entry, `"format": 1`, `"format": 3`) }
 	unlist := func(t *testing.T, p *restoretest.Pair) { // as on a target before the end of a shipment
 		dats, err := filepath.Glob(p.Shipped.Path("*.dat"))
 		require.NoError(t, err)
@@ -112,13 +112,13 @@ func TestAFileOfALaterFormatAsksForAnUpgradeAndStays(t *testing.T) {
 			return node.StatePath(p.Data)
 		}, []string{"watch", "promote", "status", "rejoin"}},
 		"an entry in a state": {func(t *testing.T, p *restoretest.Pair) string {
-			rewrite(t, node.StatePath(p.Data), `      "format": 1`, `      "format": 2`)
+			rewrite(t, node.StatePath(p.Data), `      "format": 1`, `      "format": 3`)
 			return node.StatePath(p.Data)
 		}, []string{"watch", "status"}},
 		"an entry": {func(t *testing.T, p *restoretest.Pair) string {
 			p.Step(1)
-			rewrite(t, p.EntryFileOf(p.Newest()), `"format": 1`, `"format": 2`)
-			rewrite(t, p.Repo.Path(p.Newest().Entry.Path()), `"format": 1`, `"format": 2`)
+			rewrite(t, p.EntryFileOf(p.Newest()), `"format": 1`, `"format": 3`)
+			rewrite(t, p.Repo.Path(p.Newest().Entry.Path()), `"format": 1`, `"format": 3`)
 			return p.EntryFileOf(p.Newest())
 		}, []string{"watch", "status", "recover", "drill", "verify", "diff", "backup", "check"}},
 		"a journal": {func(t *testing.T, p *restoretest.Pair) string {

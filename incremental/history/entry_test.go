@@ -128,7 +128,7 @@ func TestEntriesThatContradictThemselvesAreRefused(t *testing.T) {
 		change func(e *Entry)
 		want   string
 	}{
-		{"a later format", Delta, func(e *Entry) { e.Format = 2 }, "format 2"},
+		{"a later format", Delta, func(e *Entry) { e.Format = 3 }, "format 3"},
 		{"no lineage", Delta, func(e *Entry) { e.Lineage = "" }, "lineage"},
 		{"a lineage in another form", Delta, func(e *Entry) { e.Lineage = "{" + lineageA + "}" }, "lineage"},
 		{"a lineage with control characters", Delta, func(e *Entry) { e.Lineage = "\x1b[2J" }, "lineage"},
@@ -209,7 +209,7 @@ func TestAnEntryOfAnotherNameIsRefused(t *testing.T) {
 }
 
 func TestAnEntryOfALaterFormatNamesTheWayOn(t *testing.T) {
-	_, err := Decode(Name{1, 42}, []byte(`{"format": 2, "seal": {}}`))
+	_, err := Decode(Name{1, 42}, []byte(`{"format": 3, "seal": {}}`))
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.Contains(t, fault.Next(err), "newer")
 }
