@@ -155,7 +155,7 @@ func (k *packing) remember(ctx context.Context, p plan, e *history.Entry, before
 	d, rec := e.Data, k.record
 	if rec.File, rec.Created, rec.Stored = d.File, e.Created, d.StoredSize; d.Patch != nil {
 		rec.Patch = d.Patch.StoredSize
-	} else if rec.Obstacle == "" {
+	} else if rec.Obstacle == "" && k.Patches != nil {
 		for t, err := range p.Backwards(d.Position) {
 			if err == nil && t.TID <= before.Entry.Data.LastTID {
 				rec.Saving = int64(float64(d.StoredSize) * float64(t.End()) / float64(d.Position))

@@ -35,13 +35,15 @@ func WithKey(where, file string) string {
 }
 
 // WithoutKey removes the option key from a URL.
-func WithoutKey(where string) string {
+func WithoutKey(where string) string { return withoutOption(where, "key") }
+
+func withoutOption(where, name string) string {
 	base, query, has := strings.Cut(where, "?")
 	if !has || !strings.Contains(base, "://") {
 		return where
 	}
 	options := slices.DeleteFunc(strings.Split(query, "&"),
-		func(o string) bool { return strings.HasPrefix(o, "key=") })
+		func(o string) bool { return strings.HasPrefix(o, name+"=") })
 	return strings.TrimSuffix(base+"?"+strings.Join(options, "&"), "?")
 }
 

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -33,6 +34,9 @@ func WithPatches(where string) string {
 	}
 	return addOption(where, "patches=yes")
 }
+
+// WithoutPatches removes that option from a URL.
+func WithoutPatches(where string) string { return withoutOption(where, "patches") }
 
 // mayPatch is incremental.BackupOptions.Patches. The targets that other jobs of this host fill count too.
 func (o ContinueOptions) mayPatch(ctx context.Context) (isWanted bool, obstacle string) {
@@ -131,7 +135,15 @@ func (s *shipment) doubtOfBase(ctx context.Context, full repository.Increment) e
 	} else if err := record.Err(); err != nil {
 		return err
 	}
-	_, err := full.CheckBase(ctx, s.target)
+	statuses, _, err := repository.ReadStandbyStatuses(ctx, s.target)
+	for _, a := range statuses { // only a whole file lets it pass an increment that it cannot apply
+		if a.IsStandby() && (a.Condition == "bad-increment" || a.Condition == "gap") {
+			return fmt.Errorf("the standby %s has the condition %s", a.Host, a.Condition)
+		}
+	}
+	if err == nil {
+		_, err = full.CheckBase(ctx, s.target)
+	}
 	return err
 }
 

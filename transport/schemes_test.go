@@ -109,9 +109,9 @@ func TestMessagesListTheRowsOfTheTable(t *testing.T) {
 	for where, says := range map[string]string{
 		"vault://":                   "no shelf is named",
 		"vault:/top":                 "a URL has two slashes",
-		"vault://top?zone=1":         "options are region, key, limit-rate, patience and keep-...",
+		"vault://top?zone=1":         "options are region, key, limit-rate, patches, patience and keep-...",
 		"vault://top?region=%zz":     "invalid URL escape",
-		"sftp://bms2/x?region=north": "options are key, limit-rate, patience and keep-...",
+		"sftp://bms2/x?region=north": "options are key, limit-rate, patches, patience and keep-...",
 	} {
 		err := CheckTarget(where)
 		require.ErrorIs(t, err, fault.Usage, where)

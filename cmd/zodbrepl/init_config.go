@@ -41,7 +41,7 @@ type pathSetting struct {
 }
 
 // isEquivalent reports whether a setting in the file is what init would write, apart from a key that was added to the
-// URL of a target, as init advises. from takes that key without naming it.
+// URL of a target, as init advises, and from its option patches. from takes that key without naming it.
 func (db *initDatabase) isEquivalent(name string, inFile site.Settings) bool {
 	keepsKey := func(has, want site.Address) bool {
 		return !want.DecidesKey() || has.DecidesKey() && has.Key == want.Key
@@ -49,7 +49,7 @@ func (db *initDatabase) isEquivalent(name string, inFile site.Settings) bool {
 	switch name {
 	case "targets":
 		return slices.EqualFunc(inFile.Targets, db.targets, func(has, want site.Address) bool {
-			has, want = has.WithPatches(), want.WithPatches()
+			has, want = has.WithoutPatches(), want.WithoutPatches()
 			return keepsKey(has, want) && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
 		})
 	case "from":

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/fault"
 	"zodbrepl/transport"
 )
 
@@ -30,5 +32,8 @@ func hasOnlyWholeFiles(ctx context.Context, target site.Address) bool {
 	}
 	defer place.Close()
 	c, err := catalog.Open(ctx, place)
-	return err == nil && len(c.Stored) > 0 && len(catalog.BasesOf(c.Past)) == 0
+	if err != nil {
+		return errors.Is(err, fault.Usage) // it is in use without this key
+	}
+	return len(c.Stored) > 0 && len(catalog.BasesOf(c.Past)) == 0
 }

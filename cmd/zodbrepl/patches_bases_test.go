@@ -39,6 +39,16 @@ func TestNoPatchIsSentOntoABaseInDoubt(t *testing.T) {
 			s.change(s.file(s.dir, 0, 1), flipMiddle)
 			s.run(4, "verify -r READ")
 		},
+		"a standby has met damage": func(s *packing) {
+			s.ship()
+			s.run(0, "watch --once B --node-name b --from READ")
+			s.commit(s.data, 2, 50, false)
+			s.backup()
+			s.change(newestOf(s.stored("deltafsz$")), flipMiddle)
+			s.run(4, "watch --once B --node-name b --from READ")
+			s.pack()
+			s.run(0, "backup A -r repo")
+		},
 		"the master's patch is damaged": func(s *packing) { s.change(newestOf(filesBelow(s.t, "repo/patches")), flipLast) },
 		"an earlier run has left the patch": func(s *packing) {
 			s.ship()
@@ -52,7 +62,7 @@ func TestNoPatchIsSentOntoABaseInDoubt(t *testing.T) {
 			s.run(0, "backup A -r repo")
 			harm(s)
 			s.ship()
-			require.Equal(t, s.read(s.file("repo", 2, 0)), s.read(newestOf(s.stored(`\.fsz$`))))
+			require.Equal(t, s.read(s.file("repo", len(s.chains("repo"))-1, 0)), s.read(newestOf(s.stored(`\.fsz$`))))
 			s.requireRecovered("-r READ")
 		})
 	}
@@ -192,6 +202,21 @@ func TestAPruneLeavesNoPatchWithoutItsBaseAtAnyPoint(t *testing.T) {
 		s.requireForms("READ", "Wpp")
 		s.run(0, "verify -r READ")
 	}
+}
+
+func TestAGapInAnOldBaseIsOneInEachChainOnIt(t *testing.T) {
+	defer func(usual int) { catalog.Recent = usual }(catalog.Recent)
+	s := newPacking(t, "directory", 3)
+	s.remove(s.file(s.dir, 0, 1))
+	catalog.Recent = 1
+	s.requireForms("READ", "W")
+	s.run(6, "recover --dry-run -r READ -o out/Data.fs")
+	s.run(0, "backup --full A -r repo")
+	s.ship()
+	planned := s.run(0, "prune --json --dry-run -r READ --keep-last 1")
+	require.Equal(t, 2, strings.Count(planned, `"increment_count": 3`), "orphans are known whole")
+	s.run(0, "prune -r READ --keep-last 1 --orphans")
+	require.Len(t, s.stored("fsz$"), 1)
 }
 
 func TestANameRetainsTheBasesOfItsChain(t *testing.T) {

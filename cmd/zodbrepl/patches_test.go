@@ -176,9 +176,9 @@ func TestTheOptionOfATargetOverridesTheSetting(t *testing.T) {
 
 func TestABackupKnowsTheOptInOfASeparateShipment(t *testing.T) {
 	s := newPacking(t, "directory", 0)
-	for range 2 {
+	for _, line := range []string{"backup A -r repo", "repozo --backup -z -f a/Data.fs -r repo --blobs a/blobs"} {
 		s.pack()
-		s.run(0, "backup A -r repo")
+		s.run(0, line)
 	}
 	s.run(0, "ship -r repo --to WRITE")
 	s.requireForms("WRITE", "Wpp")
@@ -300,4 +300,28 @@ func TestATargetThatBecomesTheRepositoryGetsAWholeFile(t *testing.T) {
 	s.run(0, "promote --data b/Data.fs --from READ --node-name b")
 	require.Contains(t, s.run(0, "backup B -r TARGET --node-name b"), "repozo cannot read")
 	s.requireForms("TARGET", "WpW")
+}
+
+func TestInitOptsInForNewBucketsAndEncryptedTargets(t *testing.T) {
+	for _, c := range []struct {
+		kind, before string
+		optsIn       bool
+	}{
+		{"bucket", "", true},
+		{"encrypted directory", "", true},
+		{"encrypted directory", "WRITE", false},
+		{"encrypted directory", "TARGET", false},
+		{"directory", "", false},
+	} {
+		t.Run(c.kind+" "+c.before, func(t *testing.T) {
+			s, code := newOffsite(t, c.kind), map[string]int{"TARGET": 1}[c.before]
+			if s.writeZEOConf(); c.before != "" {
+				s.run(0, "backup A -r repo --ship "+c.before)
+			}
+			for range 2 {
+				s.run(code, "init zeo.conf -r repo -o i.yaml --target WRITE")
+			}
+			require.Equal(t, c.optsIn, strings.Contains(string(s.read("i.yaml")), "patches=yes"))
+		})
+	}
 }

@@ -154,6 +154,11 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		}
 		return mayBeDamage(err) && len(site.ShippedFrom(ctx, r.dir)) > 0 && a.turn(ctx)
 	}
+	// A ship of this host may send patches.
+	o, err := transport.Prepare(ctx, transport.ContinueOptions{Repository: r.dir, Data: o.Data}, o)
+	if err != nil {
+		return err
+	}
 	damaged := error(nil)
 	if !r.full && !r.quick {
 		// Without -Q, the real repozo reads the repository too, and makes a full if it differs from Data.fs.

@@ -64,7 +64,7 @@ func OpenAbridged(ctx context.Context, src backend.Source, recent int) (r *Repos
 // files of both ends, among whose stamps no other chain begins, and that repozo has not continued. It reads two
 // entries of each.
 func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
-	p, dats, newer := r.begun, []Stamp(nil), Stamp("")
+	p, dats, newer, base := r.begun, []Stamp(nil), Stamp(""), Stamp("")
 	entries := p.Listing.Entries
 	if len(entries) <= recent {
 		return nil
@@ -105,13 +105,25 @@ func (r *Repository) abridgeable(ctx context.Context, recent int) (all []ends) {
 		}):
 		case dat < len(dats) && dats[dat] <= e.to || r.isBeforeDelta(e.to):
 		case !r.listing.Has(full.File) || !last.Empty() && !r.listing.Has(last.File):
+		case e.from == base && r.dataFiles(e) != at-i+1: // a gap here is one in the patch, too
 		default:
 			all = append(all, e)
 		}
+		base = r.withForm(full).Base()
 		newer = min(cmp.Or(newer, e.from), e.from)
 	}
 	slices.Reverse(all)
 	return all
+}
+
+// dataFiles counts those that the listing has from one end of a chain to the other.
+func (r *Repository) dataFiles(e ends) (n int) {
+	for name := range r.listing.Names(r.listing.Search(string(e.from)), r.after(e.to)) {
+		if _, ok := ParseFileName(name); ok {
+			n++
+		}
+	}
+	return n
 }
 
 // isBeforeDelta reports whether the first stored increment after a stamp is a delta.

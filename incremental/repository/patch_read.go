@@ -21,7 +21,7 @@ import (
 
 // patchMemory is how many bytes of the patches of a stack stay in memory. The others wait in temporary files: a server
 // would not keep all of them open while the base is read.
-const patchMemory = 16 << 20
+const patchMemory = 8 << 20
 
 // stack is a full backup that is stored as a patch, with the patches that it rests on.
 type stack struct {
@@ -142,7 +142,7 @@ func (s *stack) result(ctx context.Context, top Increment, w io.Writer) (wrong, 
 	raw, stop := streams.Produce(ctx, s.apply)
 	defer stop()
 	sum, check := top.rawSum()
-	if _, err = streams.FanOut(raw, slabsDecoded, w, sum); errors.Is(err, patch.ErrMisfit) {
+	if _, err = streams.FanOut(raw, slabsDecoded/2, w, sum); errors.Is(err, patch.ErrMisfit) {
 		return err, nil
 	} else if err != nil {
 		return nil, err

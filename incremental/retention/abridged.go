@@ -110,7 +110,7 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 	if err != nil {
 		return err
 	}
-	var irregular []repository.Stamp
+	irregular := c.Baseless()
 	for i, chain := range c.Stored {
 		if !repo.IsAbridged(chain.Stamp) {
 			continue

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"slices"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
@@ -45,6 +46,18 @@ func (c *Catalog) Bases(ctx context.Context) (Bases, error) {
 		}
 	}
 	return b, nil
+}
+
+// Baseless returns the abridged chains that are not in Stored, because their bases are incomplete. Nothing there would
+// stand for the increments between their ends.
+func (c *Catalog) Baseless() (chains []repository.Stamp) {
+	for stamp := range BasesOf(c.Past) {
+		isIt := func(chain repository.Chain) bool { return chain.Stamp == stamp }
+		if c.Repo.IsAbridged(stamp) && !slices.ContainsFunc(c.Stored, isIt) {
+			chains = append(chains, stamp)
+		}
+	}
+	return chains
 }
 
 // IsPatch reports whether a file begins as a patch does.

@@ -59,6 +59,9 @@ func Open(ctx context.Context, src backend.Source) (*Catalog, error) {
 		return nil, err
 	}
 	c, err := Of(ctx, repo)
+	if err == nil && c.Baseless() != nil {
+		c, err = Of(ctx, repo.Unabridged(c.Baseless()...))
+	}
 	for err == nil && len(c.Stored) > 0 && c.Repo.IsAbridged(newest(c.Stored).Stamp) { // the later ones are lost
 		c, err = Of(ctx, c.Repo.Unabridged(newest(c.Stored).Stamp))
 	}

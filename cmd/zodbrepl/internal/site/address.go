@@ -102,6 +102,9 @@ func (a Address) WithKeyFirst(key string) string {
 // WithPatches returns the address of a URL or an absolute path with patches=yes, unless it has that option.
 func (a Address) WithPatches() Address { return Parse(transport.WithPatches(a.text)) }
 
+// WithoutPatches returns the address without that option.
+func (a Address) WithoutPatches() Address { return Parse(transport.WithoutPatches(a.text)) }
+
 // WithoutKey returns the address without the option key.
 func (a Address) WithoutKey() Address { return Parse(a.bare) }
 
