@@ -110,8 +110,8 @@ func (s *shipment) chooseForm(ctx context.Context, full repository.Increment, f 
 func (s *shipment) replacePatch(ctx context.Context, f *file) error {
 	err := s.target.Replace(ctx, f.name)
 	if errors.Is(err, fs.ErrPermission) {
-		return fault.New(errUnsendable, "an earlier shipment has left %s as a patch, and it cannot be replaced by the "+
-			"whole file", f.name).Because(err).
+		return fault.New(errUnsendable, "an earlier shipment has left %s as a patch, and it cannot be replaced by "+
+			"the whole file", f.name).Because(err).
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	return err

@@ -142,7 +142,7 @@ func TestPromoteStartsNoServerOnAMasterWhoseRepositoryHasALaterEntry(t *testing.
 	s := newLaterSite(t, func(t *testing.T, p *restoretest.Pair) {
 		success(t, "promote", "-f", p.Data)
 		later := p.Shipped.Path(history.Name{Epoch: 2, Number: 1}.Path())
-		require.NoError(t, os.WriteFile(later, []byte(`{"format": 2}`), 0o644))
+		require.NoError(t, os.WriteFile(later, []byte(`{"format": 3}`), 0o644))
 	})
 	started := filepath.Join(s.Dir, "started")
 	require.Contains(t, failure(t, "promote", "-f", s.Data, "--exec", "touch "+started), saysLater)

@@ -72,7 +72,8 @@ func (j *Job) apply(ctx context.Context, base Base) error {
 	defer stop()
 	var tree streams.Tree
 	steps := sha256.New()
-	stack, err := patch.NewStack(&tree, io.MultiReader(bytes.NewReader(j.result.Bytes()), io.TeeReader(j.steps, steps)))
+	stored := io.MultiReader(bytes.NewReader(j.result.Bytes()), io.TeeReader(j.steps, steps))
+	stack, err := patch.NewStack(&tree, stored)
 	if err == nil {
 		_, err = io.CopyBuffer(stack, old, make([]byte, 256<<10))
 	}
