@@ -76,7 +76,9 @@ func walk(t *testing.T, cases int, prepare func(*site)) {
 		s.addSecond(seed)
 		s.begin()
 		histories++
-		s.outcomes = outcomes
+		if s.outcomes = outcomes; seed%2 == 1 {
+			s.beginPatches()
+		}
 		if s.hosts[0].blobs != "" {
 			outcomes["a history with blobs"]++
 		}
@@ -116,6 +118,23 @@ func (s *site) requireAll() {
 			reread(s, h, "readers", func() bool { s.requireOneNewest(h.repo); return true }, s.repositoryOf(h)...)
 		}
 	})
+}
+
+// beginPatches makes the database large enough for patches, and ships the first one.
+func (s *site) beginPatches() {
+	a := s.hosts[0]
+	tid, err := a.g.CommitRandom(s.rng, 40, 800)
+	require.NoError(s.t, err)
+	a.acked[tid], s.patches = true, true
+	for range 3 {
+		s.commit(a)
+	}
+	s.pack(a)
+	res, err := s.backup(a)
+	require.NoError(s.t, err)
+	require.NotZero(s.t, res.PatchSize)
+	_, err = s.ship(a, s.hosts[1], 0)
+	require.NoError(s.t, err)
 }
 
 // begin makes a master and two standbys that follow it.

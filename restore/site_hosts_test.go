@@ -36,14 +36,15 @@ import (
 // site is some hosts for one database, as its operator has them: each has a Data.fs and a repository, its own
 // increments or those that are shipped to it. A line leads from every host to the repository of every other.
 type site struct {
-	t      require.TestingT
-	test   *testing.T // of the live backups
-	dir    string
-	rng    *rand.Rand
-	clock  time.Time
-	hosts  []*siteHost
-	shared *sharedTarget // nil: the hosts ship to each other
-	second *secondTarget // nil: there is none
+	t       require.TestingT
+	test    *testing.T // of the live backups
+	dir     string
+	rng     *rand.Rand
+	clock   time.Time
+	hosts   []*siteHost
+	shared  *sharedTarget // nil: the hosts ship to each other
+	second  *secondTarget // nil: there is none
+	patches bool          // packs are shipped as patches
 	// histories has the hash of the bytes before the end of each increment that was ever made.
 	histories map[history.Boundary]map[[32]byte]bool
 	outcomes  map[string]int // how often what ended how
@@ -317,7 +318,8 @@ func (s *site) backup(
 	change ...func(*incremental.BackupOptions),
 ) (res incremental.BackupResult, err error) {
 	o := incremental.BackupOptions{Data: h.data, Repository: h.repo, Now: s.now(h),
-		Blobs: incremental.BlobOptions{Directory: h.blobs}}
+		Blobs:   incremental.BlobOptions{Directory: h.blobs},
+		Patches: func(context.Context) (bool, string) { return s.patches, "" }}
 	for _, c := range change {
 		c(&o)
 	}
@@ -326,7 +328,9 @@ func (s *site) backup(
 	if err == nil && res.Damage == nil {
 		h.ran(hints.Backups, after, s.clock.Add(h.skew), res.Action != "none")
 	}
-	s.remember(h, res)
+	if s.remember(h, res); res.PatchSize > 0 {
+		s.outcomes["a backup with a patch"]++
+	}
 	return res, err
 }
 
@@ -363,7 +367,7 @@ func (s *site) ship(from, to *siteHost, after int64, change ...func(*transport.S
 	res []transport.TargetResult, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	o := transport.ShipOptions{Repository: from.repo, Targets: []string{s.line(from, to)},
+	o := transport.ShipOptions{Repository: from.repo, Targets: []string{s.line(from, to)}, Patches: s.patches,
 		Progress: func(p transport.ShipProgress) {
 			if after > 0 && p.Done >= after {
 				cancel()

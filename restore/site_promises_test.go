@@ -2,9 +2,11 @@ package restore_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -14,10 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )
@@ -88,17 +92,27 @@ func (s *site) requireBlobs(h *siteHost) {
 // stored returns the transactions of the increments that a host has, stale ones and those in quarantine included.
 func (s *site) stored(h *siteHost) map[filestorage.TID]bool {
 	tids := map[filestorage.TID]bool{}
-	repo, err := repository.Open(context.Background(), h.repo)
-	require.NoError(s.t, err)
+	src := renamed{h.repo, map[string]string{}}
 	for _, inc := range s.increments(h) {
+		src.names[inc.Entry.Data.File] = inc.File // it may be in the base of a stale patch
 		check := filestorage.NewChecker(inc.File, inc.Start)
 		check.OnTransaction = func(_ int64, t filestorage.TxnHeader) error {
 			tids[t.TID] = true
 			return nil
 		}
-		require.NoError(s.t, repo.Copy(context.Background(), inc, check))
+		require.NoError(s.t, inc.Copy(context.Background(), src, check, 0))
 	}
 	return tids
+}
+
+// renamed opens files under the names that they have now.
+type renamed struct {
+	backend.Dir
+	names map[string]string
+}
+
+func (r renamed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return r.Dir.Open(ctx, cmp.Or(r.names[name], name))
 }
 
 // increments returns what the log of a host names, each with the name under which its data is stored now.
@@ -117,13 +131,13 @@ func (s *site) increments(h *siteHost) []repository.Increment {
 		if slices.Contains(files, inc.File) {
 			b, err := os.ReadFile(h.repo.Path(inc.File))
 			require.NoError(s.t, err)
-			if sha256.Sum256(b) == inc.Entry.Data.StoredSHA256 {
+			if sha256.Sum256(b) == heal.DataOf(inc).As(int64(len(b))).SHA256 {
 				continue
 			}
 		}
 		for _, name := range files {
 			b, _ := os.ReadFile(h.repo.Path(name))
-			if strings.HasPrefix(name, inc.File) && sha256.Sum256(b) == inc.Entry.Data.StoredSHA256 {
+			if strings.HasPrefix(name, inc.File) && sha256.Sum256(b) == heal.DataOf(inc).As(int64(len(b))).SHA256 {
 				all[i].File = name
 			}
 		}
@@ -179,7 +193,9 @@ func (s *site) keep(h *siteHost) {
 		require.True(s.t, there[sum], "the increment %s on %s was lost or changed", name, h.name)
 	}
 	for _, inc := range s.increments(h) {
-		if !inc.Empty() {
+		if p := inc.Entry.Data.Patch; p != nil && there[p.StoredSHA256] {
+			h.kept[inc.Entry.String()] = p.StoredSHA256
+		} else if !inc.Empty() {
 			h.kept[inc.Entry.String()] = inc.Entry.Data.StoredSHA256
 		}
 	}
