@@ -240,6 +240,7 @@ func TestTheBasesOfAPatchAreLocked(t *testing.T) {
 	s.day()
 	s.day()
 	s.words["WRITE"] += "&lock=1d"
+	s.run(0, "ship -r repo --to WRITE")
 	s.day()
 	s.requireLocked()
 	s.requireForms("PAST", "Wppp")
