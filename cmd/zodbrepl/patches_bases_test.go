@@ -49,7 +49,9 @@ func TestNoPatchIsSentOntoABaseInDoubt(t *testing.T) {
 			s.pack()
 			s.run(0, "backup A -r repo")
 		},
-		"the master's patch is damaged": func(s *packing) { s.change(newestOf(filesBelow(s.t, "repo/patches")), flipLast) },
+		"the master's patch is damaged": func(s *packing) {
+			s.change(newestOf(filesBelow(s.t, "repo/patches")), flipLast)
+		},
 		"an earlier run has left the patch": func(s *packing) {
 			s.ship()
 			s.remove(newestOf(s.stored("/log/")))
