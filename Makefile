@@ -42,6 +42,7 @@ BENCH_LONG  ?= 1000 5000
 BENCH_DIR   ?= bench-data
 # More arguments for scripts/bench/bench.py, such as --keep.
 BENCHFLAGS ?=
+PACKS_NEEDS := restic rsync sshd:openssh-server
 CLUSTER_NEEDS := sshd:openssh-server ip:iproute2 corosync pacemakerd:pacemaker crm_mon:pacemaker-cli-utils pcs \
 	ocf-tester:resource-agents
 # The tests of hosts with systemd, Pacemaker, keepalived, the packages and the image, which only make test-all runs.
@@ -214,7 +215,8 @@ demo: ## show everything in a minute, without Python and root
 	@CGO_ENABLED=0 $(GO) run ./scripts/demo
 
 .PHONY: bench
-bench: ## compare with the real repozo, ZODB, cp and rclone; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); an hour
+bench: ## compare with repozo, ZODB, cp, rclone, restic and rsync; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 90 minutes
+	$(if $(findstring --tables,$(BENCHFLAGS)),,scripts/debian.sh $(PACKS_NEEDS))
 	scripts/venv.sh .venv
 	$(MAKE) --no-print-directory build
 	$(BUILD) -o bin/ ./scripts/bench/limit ./scripts/bench/increments ./scripts/bench/loads ./scripts/bench/delay
@@ -229,6 +231,11 @@ bench-latency: ## only the tables of commits beside a backup, and of cached page
 bench-live: ## only the tables of a live backup: from a commit to the standby; needs sshd and rsync; 5 minutes
 	scripts/debian.sh sshd:openssh-server rsync:rsync
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables live $(BENCHFLAGS)'
+
+.PHONY: bench-packs
+bench-packs: ## only the table of packs that are sent as patches; needs sshd, restic and rsync; 25 minutes
+	scripts/debian.sh $(PACKS_NEEDS)
+	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables packs $(BENCHFLAGS)'
 
 .PHONY: bench-s3
 bench-s3: ## only the table of a bucket and of encryption; needs rclone; 11 minutes with BENCH_RUNS=1

@@ -1,8 +1,7 @@
 """Measures zodbrepl against the real repozo, ZODB and cp, in one run. See: make bench
 
     bench.py [--size MIB] [--sizes MIB,...] [--long INCREMENTS,...] [--runs N] [--dir DIR] [--bin DIR] [--keep]
-             [--tables commands,growth,history,year,latency,cache,blobs,s3,soundness,export,live,zeo,start,uplink]
-             [--year INCREMENTS] [--baseline FILE]
+             [--tables NAME,...] [--year INCREMENTS] [--baseline FILE]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
 growth     the same commands of zodbrepl alone on files of other sizes
@@ -17,6 +16,8 @@ export     exporting a deleted folder, against a recovery
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
 start      runs with nothing to do: against an earlier release, and with many databases
+packs      a month of daily packs that are sent as patches, against whole files, restic and rsync
+packs-memory   only the memory for one such pack, which is affordable at 10 GiB; only on request
 uplink     first copies to a bucket at 1 Mbit/s, against one TCP stream; one run; only on request, as it needs root
 
 Every number is the median of N runs; the contenders of a row take turns. The data is in the page cache. Written files
@@ -43,6 +44,7 @@ import export
 import history
 import latency
 import live
+import packs
 import s3
 import soundness
 import start
@@ -55,7 +57,8 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
 TABLES = ("commands", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export", "live",
-          "zeo", "start", "uplink")
+          "zeo", "start", "packs", "packs-memory", "uplink")
+ON_REQUEST = ("packs-memory", "uplink")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
@@ -125,9 +128,9 @@ def facts(tools):
     print(flush=True)
 
 
-def check_room(tools, size):
+def check_room(tools, size, times=6):
     """Refuses a size that the disk cannot hold."""
-    need = 6 * size + 300
+    need = times * size + 300
     free = shutil.disk_usage(tools.data).free >> 20
     if free < need:
         raise Failed("a Data.fs of %d MiB needs about %d MiB in %s, where %d are free; nothing was done" % (
@@ -195,6 +198,10 @@ def estimate(options, sizes):
         minutes += zeo.estimate(options.runs) / 60
     if "start" in options.tables:
         minutes += 1
+    if "packs" in options.tables:
+        minutes += packs.estimate(options.size, options.runs) / 60
+    if "packs-memory" in options.tables:
+        minutes += packs.estimate_memory(options.size) / 60
     if "uplink" in options.tables:
         minutes += uplink.SECONDS / 60
     return minutes
@@ -230,6 +237,14 @@ def measure(tools, options):
         print()
         table.head()
         blobs.table(tools, table, options.runs)
+    if "packs" in options.tables:
+        check_room(tools, options.size, 16)
+        print()
+        table.missed += packs.table(tools, generate(tools, options.size), options.size, options.runs)
+    if "packs-memory" in options.tables:
+        check_room(tools, options.size)
+        print()
+        table.missed += packs.memory_table(tools, generate(tools, min(options.size, packs.SAMPLE)), options.size)
     if "s3" in options.tables:
         check_room(tools, options.size)
         print()
@@ -278,7 +293,7 @@ def main():
     parser.add_argument("--dir", default=os.path.join(TOP, "bench-data"))
     parser.add_argument("--bin", default=os.path.join(TOP, "bin"), help="where zodbrepl, limit and increments are")
     parser.add_argument("--keep", action="store_true", help="leave the generated files for the next time")
-    parser.add_argument("--tables", type=lambda s: s.split(","), default=[t for t in TABLES if t != "uplink"])
+    parser.add_argument("--tables", type=lambda s: s.split(","), default=[t for t in TABLES if t not in ON_REQUEST])
     parser.add_argument("--baseline", help="a zodbrepl without S3; by default one is built from the git history")
     options = parser.parse_args()
     if unknown := set(options.tables) - set(TABLES):

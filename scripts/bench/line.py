@@ -18,10 +18,13 @@ def sshd():
 
 
 class Line:
-    """A way to a port of this host. Every byte arrives a delay later, in each direction; the rate is unchanged."""
+    """A way to a port of this host. Every byte arrives a delay later, in each direction.
+
+    rate, if it is set, limits the bytes a second of each direction of a connection.
+    """
 
     def __init__(self, port, delay):
-        self.port, self.delay, self.passed = port, delay, 0
+        self.port, self.delay, self.passed, self.rate = port, delay, 0, None
         self.loop = asyncio.new_event_loop()
         self.address = self.loop.run_until_complete(asyncio.start_server(self.accept, "127.0.0.1", 0)).sockets[
             0].getsockname()
@@ -34,7 +37,9 @@ class Line:
     async def carry(self, reader, writer):
         writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
-            while content := await reader.read(1 << 20):
+            while content := await reader.read(1 << 16 if self.rate else 1 << 20):
+                if rate := self.rate:
+                    await asyncio.sleep(len(content) / rate)
                 self.passed += len(content)
                 self.loop.call_later(self.delay, writer.write, content)
         except ConnectionError:

@@ -34,6 +34,24 @@ func bench(t *testing.T, arguments ...string) (cmd *exec.Cmd, dir string, out *b
 	return cmd, dir, out
 }
 
+// The bench itself fails if a pack is not sent as a patch, or if a copy differs from Data.fs.
+func TestTheBenchMeasuresPacks(t *testing.T) {
+	testkit.Long(t, "it runs the benchmarks")
+	t.Parallel()
+	said, err := exec.Command("../debian.sh", "restic", "rsync", "sshd:openssh-server").CombinedOutput()
+	require.NoError(t, err, string(said))
+	cmd, dir, out := bench(t, "--size", "4", "--tables", "packs,packs-memory")
+	require.NoError(t, cmd.Run(), out)
+	for _, row := range []string{
+		"bytes for a week", "commit after a pack", "backup after a pack", "recovery through 30 patches",
+		"refresh, across a patch", "memory, ship from patches", "memory, backup, no Data.fs.old",
+	} {
+		require.Contains(t, out.String(), "\n"+row, "a row is missing")
+	}
+	require.NoDirExists(t, dir, "the bench left something")
+	require.Empty(t, running(t, dir), "the bench left a process")
+}
+
 func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
 	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()

@@ -2,6 +2,7 @@
 // backup of about 5 KB every five minutes until now. See: make bench
 //
 //	increments DATA.FS                      commits one more transaction
+//	increments DATA.FS pack                 packs it to its last transaction, without garbage collection
 //	increments DATA.FS MIB                  makes only a Data.fs, of that size
 //	increments DATA.FS REPOSITORY COUNT     makes both, with so many increments
 //	increments DATA.FS REPOSITORY COUNT N   the same in chains of N, a minute apart, each of a new Data.fs
@@ -54,6 +55,9 @@ func run(args []string) error {
 		_, err = g.CommitRandom(rand.New(rand.NewPCG(rand.Uint64(), 1)), objects, size)
 		return errors.Join(err, g.Close())
 	case 2:
+		if args[1] == "pack" {
+			return pack(args[0])
+		}
 		mib, err := strconv.ParseInt(args[1], 10, 32)
 		if err != nil {
 			return err
@@ -71,7 +75,15 @@ func run(args []string) error {
 		}
 		return write(args[0], args[1], count, perChain, every)
 	}
-	return errors.New("usage: increments DATA.FS [MIB | REPOSITORY COUNT [N]]")
+	return errors.New("usage: increments DATA.FS [pack | MIB | REPOSITORY COUNT [N]]")
+}
+
+func pack(data string) error {
+	g, err := fixtures.Open(data, fixtures.Options{NoSync: true})
+	if err != nil {
+		return err
+	}
+	return errors.Join(g.Pack(g.LastTID()), g.Close())
 }
 
 // fill makes a large file in seconds, for measurements in which its content does not matter.
