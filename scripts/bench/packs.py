@@ -108,6 +108,7 @@ class Month:
         packsite.next_second()
         for n in range(2 * runs):
             has_patch = n % 4 in (1, 2)
+            remove(os.path.join(site.repository, "hints", "target-"))  # it remembers that the target wants patches
             seconds[has_patch].append(site.run(*site.backup, *["--patches"] * has_patch))
             full = newest_full(site.repository)
             if full == newest_full(before) or ("patch" in full) != has_patch:
