@@ -238,7 +238,7 @@ def measure(tools, options):
         table.head()
         blobs.table(tools, table, options.runs)
     if "packs" in options.tables:
-        check_room(tools, options.size, 16)
+        check_room(tools, options.size, 20)
         print()
         table.missed += packs.table(tools, generate(tools, options.size), options.size, options.runs)
     if "packs-memory" in options.tables:

@@ -95,7 +95,8 @@ class Month:
         self.site.run("backup", "--nice", "none", "-f", self.twin, "-r", self.twin_repository)
 
     def edit(self) -> None:
-        self.site.run("prune", "-r", self.site.repository, "--keep-last", "1")
+        if self.site.packs % 4 == 3:  # not each day, because it verifies a chain
+            self.site.run("prune", "-r", self.site.repository, "--keep-last", "1")
         self.site.edit()
         self.site.zodb("follow", self.twin, self.site.data)
         self.back_up_twin()
