@@ -213,6 +213,7 @@ class Month:
                 self.quick_pack()
             site.ship()
             if has_commits:
+                site.zodb("commit", self.staging)  # the size seeds the edits, which must not be those of the master
                 self.tools.grow(self.staging, 0.1)
             shutil.copy(self.staging, self.mirror)
             read = site.traffic("recover", "-r", site.url, "-o", self.staging, *["--discard"] * has_commits)
