@@ -15,7 +15,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testkit"
 	"zodbrepl/scripts/interop/built"
-	"zodbrepl/scripts/interop/runbook"
 	"zodbrepl/transport/encrypted"
 )
 
@@ -36,10 +35,7 @@ func TestTheRealAgeRecoversAnEncryptedTarget(t *testing.T) {
 		p.do("write blobs", call{"data": data, "directory": blobs, "keep_old": false, "seconds": 0.01, "packs": false})
 		zodbrepl(t, append([]string{"backup", "-f", data, "-r", repo, "--blobs", blobs, "--ship", url}, options...)...)
 	}
-	var script string
-	for _, step := range runbook.Steps(t, filepath.Join(root, "docs/encryption.md"), "Recovery without zodbrepl") {
-		script += step.Command + "\n"
-	}
+	script := rescueScript(t)
 	cmd := exec.Command("bash", "-c", script)
 	cmd.Dir = rescue
 	out, err := cmd.CombinedOutput()

@@ -117,6 +117,7 @@ type answer struct {
 	// write blobs, read blobs: the SHA-256 of each, by "<oid> <tid>"
 	Blobs   map[string]string `json:"blobs"`
 	Missing int               `json:"missing"` // read blobs
+	Events  map[string]int    `json:"events"`  // seeded history
 }
 
 type call map[string]any

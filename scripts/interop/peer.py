@@ -27,6 +27,8 @@ from ZODB.scripts import fstest
 from ZODB.scripts import repozo
 from ZODB.tests.hexstorage import HexStorage
 
+from packs import seeded_history
+
 module = sys.modules["ZODB.FileStorage.FileStorage"]
 todays_date = repozo.gen_filedate
 held = {}  # path -> FileStorage
@@ -69,6 +71,11 @@ def big(db, root, n):
     note("big")
 
 
+def ballast(db, root, n):
+    """Data that no pack removes and no codec shrinks: a pack of a smaller database gets no patch."""
+    root["ballast%d" % n] = PersistentMapping({"data": random.Random(n).randbytes(200 << 10)})
+
+
 def delete(db, root, n):
     for key in [k for k in root if k.startswith("obj")][:1]:
         del root[key]
@@ -101,7 +108,7 @@ def note(text):
     transaction.get().note(text)
 
 
-STEPS = {f.__name__: f for f in (plain, big, delete, empty, abort, undo, pack)}
+STEPS = {f.__name__: f for f in (plain, big, ballast, delete, empty, abort, undo, pack)}
 
 
 def grow(data, steps):
@@ -322,7 +329,7 @@ def save_index(data, to):
 
 CALLS = {"repozo": run_repozo, "grow": grow, "load": load, "hold": hold, "release": release, "fstest": fs_test,
          "write blobs": write_blobs, "read blobs": read_blobs, "blob history": blob_history,
-         "index": save_index, "commit": commit}
+         "index": save_index, "commit": commit, "seeded history": seeded_history}
 
 
 def main():
