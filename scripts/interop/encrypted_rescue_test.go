@@ -73,21 +73,21 @@ func TestTheRunbookRecoversThroughPatches(t *testing.T) {
 	}
 }
 
-// rescueFailsOnDamage needs an unencrypted target with a whole file and two patches, each with one delta.
+// rescueFailsOnDamage needs an unencrypted target with a whole file and two patches; a harm has them as $1 to $3.
 func rescueFailsOnDamage(t *testing.T, intact string) {
-	const overwrite = " | dd conv=notrunc bs=1 of=$5 "
+	const overwrite = " | dd conv=notrunc bs=1 of=$3 "
 	for _, c := range []struct{ name, harm, want string }{
 		{"no whole file", "rm $1", "no whole full backup"},
-		{"no delta of the base", "rm $2", "cannot apply"},
-		{"no patch of the base", "rm $3", "cannot apply"},
-		{"a truncated patch", "truncate -s -3 $5", "cannot apply"},
+		{"no delta of the base", "rm $(ls target/*.delta* | head -n 1)", "cannot apply"},
+		{"no patch of the base", "rm $2", "cannot apply"},
+		{"a truncated patch", "truncate -s -3 $3", "cannot apply"},
 		{"another size", "printf x" + overwrite + "seek=8", "wrong size"},
 		{"another hash", "printf xxxxxxxx" + overwrite + "seek=16", "wrong size or hash"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
 			copyTree(t, intact, dir)
-			out, err := runRescue(t, dir, "set -- target/*fsz*; "+c.harm+"\n"+unencrypted(rescueScript(t)))
+			out, err := runRescue(t, dir, "set -- target/*.fsz*; "+c.harm+"\n"+unencrypted(rescueScript(t)))
 			require.Error(t, err)
 			require.Contains(t, out, c.want)
 			require.NoFileExists(t, filepath.Join(dir, "Data.fs"))

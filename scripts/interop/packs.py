@@ -3,6 +3,7 @@
 import glob
 import os
 import random
+import traceback
 from collections import Counter
 from typing import Any
 
@@ -77,6 +78,10 @@ class History:
         FileStoragePacker.copyToPacktime = interrupted
         try:
             self.db.pack(TimeStamp(bytes.fromhex(tid)).timeTime() + 1e-5)
+        except AssertionError as error:  # ZODB cannot copy some undos after the pack time, and leaves Data.fs as it is
+            if traceback.extract_tb(error.__traceback__)[-1].name != "copyOne":
+                raise
+            self.events["failed pack"] += 1
         finally:
             FileStoragePacker.copyToPacktime = original
 

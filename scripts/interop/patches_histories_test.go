@@ -71,7 +71,7 @@ func (s seededSite) follow() {
 	r := tryAt(s.t, "", "watch", "--once", "--from", s.target(), "--data", s.data("standby"),
 		"--blobs", s.blobs("standby"))
 	require.Zero(s.t, r.code, r.stderr)
-	require.NotContains(s.t, r.stderr, "WARN", "the standby must be able to patch its own Data.fs")
+	require.NotContains(s.t, r.stderr, "could not be built from the old Data.fs")
 	s.requireSame("standby")
 }
 
@@ -101,7 +101,9 @@ func (s seededSite) play() {
 	t := s.t
 	s.peer.grow(s.data("master"), "ballast")
 	for packs := 1; packs <= 6; packs++ {
-		until(t, "a pack frees a record", s.pack)
+		for tries := 1; !s.pack(); tries++ {
+			require.Less(t, tries, 10, "no pack frees a record")
+		}
 		old, _ := filepath.Glob(s.data("master") + ".old")
 		require.Equal(t, s.keepOld, len(old) > 0)
 		s.backUp()

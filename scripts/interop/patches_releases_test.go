@@ -210,6 +210,23 @@ func (o outdated) promotes() {
 	}
 }
 
+func TestEarlierReleasesRecoverNoPatchThatAPromotionHasLeftBehind(t *testing.T) {
+	eachReleaseWithoutPatches(t, func(t *testing.T, release, program string) {
+		if release == firstRelease {
+			t.Skip("like repozo, it reads no log, with or without patches")
+		}
+		s := newPackedSite(t, newPeer(t, ".venv"), program)
+		o, standby, out := outdated{s, release, program, s.path(ownCopy)}, s.path("Standby.fs"), s.path("Out.fs")
+		zodbrepl(t, "watch", "--once", "--from", o.repo, "--data", standby)
+		s.backUp("plain pack plain")
+		require.Len(t, patchesIn(t, s.path(patchedCopy)), 3)
+		zodbrepl(t, "promote", "--no-drain", "--data", standby)
+		if o.leavesAlone("recover", "-r", o.repo, "-o", out).code == 0 {
+			sameBytes(t, bytesOf(t, standby), out, "recovered with code 0")
+		}
+	})
+}
+
 func TestAStandbyOfAnEarlierReleaseGetsWholeFiles(t *testing.T) {
 	eachReleaseWithoutPatches(t, func(t *testing.T, release, program string) {
 		p := newPeer(t, ".venv")

@@ -45,14 +45,14 @@ func (z zeo) commit(key string, size int) {
 func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	testkit.Long(t, "it sends a large file twice")
 	t.Parallel()
-	const size, rate = 32 << 20, 64 << 10 // at that rate, the whole file outlasts every watchdog
+	const size, rate = 16 << 20, 64 << 10 // at that rate, the whole file takes over four minutes
 	s := startSSHD(t, sshdOptions{})
 	p := sshtest.NewProxy(t, s.Addr)
 	h := s.home(p.Addr)
 	m, data := newMaster(t, h), filepath.Join(t.TempDir(), "Data.fs")
 	z := startZEO(t, m.data)
 	z.commit("ballast", size)
-	backup := start(t, command(h, "backup", "--live", "--increment-every", "1h", "--increment-size", "256KiB",
+	backup := start(t, command(h, "backup", "--live", "--increment-every", "1h", "--increment-size", "128KiB",
 		"--full-above", "1%", "-f", m.data, "-r", m.repo, "--ship", s.URLAt(p.Addr)+"?patches=yes"))
 	watch := start(t, command(h, "watch", "--from", s.URL(), "--data", data, "--interval", "200ms"))
 	arrives := func(what string) { until(t, what+" arrives", func() bool { return sameFile(m.data, data) }) }
@@ -80,7 +80,7 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 
 	p.Rate(rate)
 	z.commit("upload", size/90) // makes a full backup due
-	underWay(t, s.Dir, "*.fsz.tmp", 0)
+	underWay(t, s.Dir, "*.fsz*.tmp", 0)
 	for range 2 {
 		z.commit("page", 1000)
 		arrives("a commit during the upload")
