@@ -13,7 +13,7 @@ from persistent.mapping import PersistentMapping
 from persistent.TimeStamp import TimeStamp
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
-from ZODB.FileStorage.fspack import FileStoragePacker
+from ZODB.FileStorage.fspack import FileStoragePacker, PackError
 from ZODB.POSException import UndoError
 
 CHANGES = ["create", "change", "change", "delete", "blob"]
@@ -78,8 +78,9 @@ class History:
         FileStoragePacker.copyToPacktime = interrupted
         try:
             self.db.pack(TimeStamp(bytes.fromhex(tid)).timeTime() + 1e-5)
-        except AssertionError as error:  # ZODB cannot copy some undos after the pack time, and leaves Data.fs as it is
-            if traceback.extract_tb(error.__traceback__)[-1].name != "copyOne":
+        except (AssertionError, PackError) as error:
+            # ZODB cannot copy some undos after the pack time, and leaves Data.fs as it is
+            if all(frame.name != "copyOne" for frame in traceback.extract_tb(error.__traceback__)):
                 raise
             self.events["failed pack"] += 1
         finally:

@@ -86,7 +86,11 @@ func (s *packedSite) repozoContinues(dir, options string) {
 		require.FileExists(s.t, filepath.Join(dir, s.stamp()+".deltafsz"))
 		s.repozoReads(dir)
 	}
-	s.requireRecoverable(dir, s.stored(dir))
+	stamps := s.stored(dir)
+	if promoted, _ := filepath.Glob(filepath.Join(dir, "log/00002-*")); len(promoted) == 1 {
+		stamps = stamps[:len(stamps)-1] // right after a promotion, a backup without an entry may be the old master's
+	}
+	s.requireRecoverable(dir, stamps)
 	if dir == s.path(ownCopy) {
 		s.backUp("plain")
 		s.backUp("pack plain")
