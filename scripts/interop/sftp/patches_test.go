@@ -50,10 +50,14 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	p := sshtest.NewProxy(t, s.Addr)
 	h := s.home(p.Addr)
 	m, data := newMaster(t, h), filepath.Join(t.TempDir(), "Data.fs")
-	z := startZEO(t, m.data)
+	z, target := startZEO(t, m.data), s.URLAt(p.Addr)+"?patches=yes"
 	z.commit("ballast", size)
-	backup := start(t, command(h, "backup", "--live", "--increment-every", "1h", "--increment-size", "128KiB",
-		"--full-above", "1%", "-f", m.data, "-r", m.repo, "--ship", s.URLAt(p.Addr)+"?patches=yes"))
+	live := func(options ...string) *running {
+		return start(t, command(h, append([]string{"backup", "--live", "--increment-every", "1h", "--increment-size",
+			"128KiB", "--full-above", "1%", "-f", m.data, "-r", m.repo, "--ship", target}, options...)...))
+	}
+	good(t, h, "backup", "-f", m.data, "-r", m.repo, "--ship", target)
+	backup := live("--limit-rate", fmt.Sprint(rate))
 	watch := start(t, command(h, "watch", "--from", s.URL(), "--data", data, "--interval", "200ms"))
 	arrives := func(what string) { until(t, what+" arrives", func() bool { return sameFile(m.data, data) }) }
 	arePatches := func() (are []bool) {
@@ -78,7 +82,6 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	packs()
 	require.Equal(t, []bool{false, true}, arePatches())
 
-	p.Rate(rate)
 	z.commit("upload", size/90) // makes a full backup due
 	underWay(t, s.Dir, "*.fsz*.tmp", 0)
 	for range 2 {
@@ -87,7 +90,9 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	}
 	require.Equal(t, []bool{false, true}, arePatches(), "the commits have waited for the whole file")
 	before := entries(s.Dir)
-	p.Rate(0)
+	require.NoError(t, backup.Process.Kill())
+	backup.wait()
+	backup = live()
 	until(t, "the whole file arrives", func() bool { return entries(s.Dir) > before && len(arePatches()) == 3 })
 	packs()
 	require.Equal(t, []bool{false, true, false, true}, arePatches())
