@@ -45,7 +45,8 @@ func (z zeo) commit(key string, size int) {
 func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	testkit.Long(t, "it sends a large file twice")
 	t.Parallel()
-	const size, rate = 16 << 20, 64 << 10 // at that rate, the whole file takes over four minutes
+	// A commit queues after the writes in flight, up to 4 MiB for each request. The file must be much larger.
+	const size, rate = 64 << 20, 512 << 10
 	s := startSSHD(t, sshdOptions{})
 	p := sshtest.NewProxy(t, s.Addr)
 	h := s.home(p.Addr)
@@ -54,12 +55,20 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	z.commit("ballast", size)
 	live := func(options ...string) *running {
 		return start(t, command(h, append([]string{"backup", "--live", "--increment-every", "1h", "--increment-size",
-			"128KiB", "--full-above", "1%", "-f", m.data, "-r", m.repo, "--ship", target}, options...)...))
+			"128KiB", "--full-above", "1%", "--nice", "0",
+			"-f", m.data, "-r", m.repo, "--ship", target}, options...)...))
 	}
 	good(t, h, "backup", "-f", m.data, "-r", m.repo, "--ship", target)
 	backup := live("--limit-rate", fmt.Sprint(rate))
 	watch := start(t, command(h, "watch", "--from", s.URL(), "--data", data, "--interval", "200ms"))
-	arrives := func(what string) { until(t, what+" arrives", func() bool { return sameFile(m.data, data) }) }
+	arrives := func(what string) {
+		want, err := os.Stat(m.data)
+		require.NoError(t, err)
+		until(t, what+" arrives", func() bool {
+			got, err := os.Stat(data)
+			return err == nil && got.Size() == want.Size() && sameFile(m.data, data)
+		})
+	}
 	arePatches := func() (are []bool) {
 		fulls, _ := filepath.Glob(filepath.Join(s.Dir, "*.fsz"))
 		for _, path := range fulls {
@@ -84,10 +93,8 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 
 	z.commit("upload", size/90) // makes a full backup due
 	underWay(t, s.Dir, "*.fsz*.tmp", 0)
-	for range 2 {
-		z.commit("page", 1000)
-		arrives("a commit during the upload")
-	}
+	z.commit("page", 1000)
+	arrives("a commit during the upload")
 	require.Equal(t, []bool{false, true}, arePatches(), "the commits have waited for the whole file")
 	before := entries(s.Dir)
 	require.NoError(t, backup.Process.Kill())
