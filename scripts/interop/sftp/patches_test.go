@@ -55,7 +55,7 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	z.commit("ballast", size)
 	live := func(options ...string) *running {
 		return start(t, command(h, append([]string{"backup", "--live", "--increment-every", "1h", "--increment-size",
-			"128KiB", "--full-above", "1%", "--nice", "0",
+			"128KiB", "--full-above", "1%", "--nice", "none",
 			"-f", m.data, "-r", m.repo, "--ship", target}, options...)...))
 	}
 	good(t, h, "backup", "-f", m.data, "-r", m.repo, "--ship", target)
