@@ -45,8 +45,7 @@ func (z zeo) commit(key string, size int) {
 func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	testkit.Long(t, "it sends a large file twice")
 	t.Parallel()
-	// A commit queues after the writes in flight, up to 4 MiB for each request. The file must be much larger.
-	const size, rate = 64 << 20, 512 << 10
+	const size, rate = 64 << 20, 512 << 10 // two minutes for the whole file
 	s := startSSHD(t, sshdOptions{})
 	p := sshtest.NewProxy(t, s.Addr)
 	h := s.home(p.Addr)
