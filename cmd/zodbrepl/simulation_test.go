@@ -36,7 +36,35 @@ func simulatedProduct(t *testing.T) sitetest.Product {
 	}}
 }
 
-func TestASiteSurvivesEachHarm(t *testing.T) { simulatedProduct(t).Table(t) }
+func TestASiteSurvivesEachHarm(t *testing.T) {
+	simulatedProduct(t).Table(t, func(string) bool { return true })
+}
+
+var (
+	patchedTargets   = sitetest.Patches{Directory: true, Bucket: true}
+	patchedDirectory = sitetest.Patches{Directory: true}
+	patchedBucket    = sitetest.Patches{Bucket: true}
+
+	// stacked matches the harms to patches and their bases.
+	stacked = regexp.MustCompile(`/(root|base-|full|old-(full|delta|chain))`)
+)
+
+func TestASiteSurvivesEachHarmWithPatches(t *testing.T) {
+	quick := regexp.MustCompile(`all/root/removed|directory/full/short|bucket/root/unlocked`)
+	t.Run("both", func(t *testing.T) {
+		p := simulatedProduct(t)
+		p.Patches = patchedTargets
+		p.Table(t, func(name string) bool { return !testing.Short() || quick.MatchString(name) })
+	})
+	for name, patches := range map[string]sitetest.Patches{"directory": patchedDirectory, "bucket": patchedBucket} {
+		t.Run("only the "+name, func(t *testing.T) {
+			testkit.Long(t, "each site takes a second to prepare")
+			p := simulatedProduct(t)
+			p.Patches = patches
+			p.Table(t, stacked.MatchString)
+		})
+	}
+}
 
 func TestASiteSurvivesTwoHarmsToACopy(t *testing.T) {
 	wanted, seed := regexp.MustCompile(*sitePairs), testkit.Seed(t)
@@ -66,10 +94,15 @@ func TestASiteSurvivesEachChangedDigit(t *testing.T) {
 	}
 }
 
+// patchesOfYear gives patches to half of the odd seeds, and to half of the even ones.
+func patchesOfYear(seed uint64) sitetest.Patches {
+	return [6]sitetest.Patches{patchedTargets, patchedDirectory, patchedBucket}[seed/2%6]
+}
+
 func TestASiteSurvivesAnyYear(t *testing.T) {
 	p, first := simulatedProduct(t), testkit.Seed(t)
 	for i := range cmp.Or(*siteYears, testkit.Size[uint64](1, 30)) {
-		p.Uneven = (first+i)%2 == 1
+		p.Uneven, p.Patches = (first+i)%2 == 1, patchesOfYear(first+i)
 		if !t.Run(fmt.Sprint(first+i), func(t *testing.T) { p.History(t, first+i) }) {
 			t.Logf("to replay: make years YEARS=1 TEST_SEED=%d", first+i)
 		}

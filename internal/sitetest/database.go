@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"slices"
 	"time"
@@ -17,8 +18,19 @@ type transaction struct {
 }
 
 type record struct {
-	oid  uint64 // 0 is the root; the others are blobs
+	oid  uint64 // 0 is the root
 	data string
+}
+
+func (r record) isBlob() bool { return r.oid != 0 && r.oid != ballast }
+
+// ballast is the oid of an object that cannot be compressed: a patch must be much smaller than the whole file.
+const ballast = 9
+
+func ballastRecord() record {
+	noise := make([]byte, 0x800)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	return record{ballast, "\x80\x03csite\nImage\n.\x80\x03B\x00\x08\x00\x00" + string(noise) + "."}
 }
 
 // database is a state of the master. It is never changed in place.
@@ -35,7 +47,7 @@ func tidAt(t time.Time) uint64 {
 	return uint64(minutes)<<32 | uint64(t.Second())<<32/60
 }
 
-// commit adds a transaction that also writes the blobs with these oids.
+// commit adds a transaction that also writes the blobs with these oids, or the ballast.
 func (d database) commit(blobs ...uint64) database {
 	t := transaction{tid: tidAt(time.Now())}
 	if len(d) > 0 {
@@ -44,6 +56,10 @@ func (d database) commit(blobs ...uint64) database {
 	text := payload(0, t.tid)
 	root := fmt.Appendf(nil, "\x80\x03csite\nRoot\n.\x80\x03(C%c%s", len(text), text)
 	for _, oid := range blobs {
+		if oid == ballast {
+			t.records = append(t.records, ballastRecord())
+			continue
+		}
 		t.records = append(t.records, record{oid, "\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."})
 	}
 	seen := map[uint64]bool{0: true}
@@ -116,7 +132,7 @@ func (d database) blobs(name func(oid, tid uint64) string) map[string]string {
 	all := map[string]string{}
 	for _, t := range d {
 		for _, r := range t.records {
-			if r.oid != 0 {
+			if r.isBlob() {
 				all[name(r.oid, t.tid)] = payload(r.oid, t.tid)
 			}
 		}

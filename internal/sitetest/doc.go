@@ -3,7 +3,7 @@
 // The site has two hosts, a directory target that the standby follows, and an encrypted and locked bucket for which
 // the hosts have writer.key. The master runs the packaged cron file; the standby runs watch --once and verify.
 //
-//	sitetest.Product{Run: run, Cron: text}.Table(t)
+//	sitetest.Product{Run: run, Cron: text}.History(t, seed)
 //
 // A failure begins with the promise that is broken:
 //
@@ -12,6 +12,7 @@
 //	last copy  no command destroys the last copy of a retained commit or blob, or replaces a good file
 //	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
 //	healing    a repository or target gets a file back without a person, if the master can read another copy of it
+//	patches    only a target that has opted in has any; it keeps and locks their bases, and gets a whole file in time
 //
 // The package imports nothing of the product. It writes Data.fs and reads the copies by docs/format.md.
 package sitetest

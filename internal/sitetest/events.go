@@ -17,7 +17,7 @@ func (s *site) commit(blobs ...uint64) {
 	next, data := s.db.commit(blobs...), s.master+live+"Data.fs"
 	t := next[len(next)-1]
 	for _, r := range t.records {
-		if s.retained[payload(r.oid, t.tid)] = forEver; r.oid != 0 {
+		if s.retained[payload(r.oid, t.tid)] = forEver; r.isBlob() {
 			s.write(s.master+live+liveBlob(r.oid, t.tid), payload(r.oid, t.tid))
 		}
 	}

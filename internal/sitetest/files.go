@@ -26,7 +26,7 @@ func (f file) isDir() bool { return f.info != nil && f.info.IsDir() }
 // decoded is what stored bytes contain.
 type decoded struct {
 	plain    string // decrypted
-	raw      string // also decompressed
+	raw      string // also decompressed; of a patch, its steps
 	payloads []string
 }
 
@@ -41,6 +41,8 @@ func (s *site) decode(stored string) *decoded {
 	}
 	if d.raw = d.plain; strings.HasPrefix(d.plain, "\x1f\x8b") {
 		d.raw = readAll(gzip.NewReader(strings.NewReader(d.plain)))
+	} else if IsPatch(d.plain) {
+		d.raw = readAll(gzip.NewReader(strings.NewReader(d.plain[patchHeader:])))
 	}
 	d.payloads = payloads.FindAllString(d.raw, -1)
 	s.decoded[stored] = d

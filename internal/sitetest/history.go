@@ -3,6 +3,7 @@ package sitetest
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -20,7 +21,10 @@ func (p Product) History(t *testing.T, seed uint64) {
 			h.longer = pick(h, directory, bucket)
 			h.note("%s retains more", h.longer)
 		}
-		h.install()
+		if h.install(); p.Patches.any() {
+			h.note("patches: %+v", p.Patches)
+			h.work(true)
+		}
 		h.randomWork()
 		first := h.between(10*day, 170*day)
 		second := h.between(max(first, 170*day), first+180*day)
@@ -65,6 +69,11 @@ func (h history) episode() {
 	}
 	for range pick(h, 0, 1, 1, 2, 3) {
 		files := h.needs(pick(h, append(h.copies(), h.stores()...)...))
+		if h.Patches.any() && h.IntN(2) == 0 {
+			files = slices.DeleteFunc(h.needs(directory, bucket), func(n need) bool {
+				return !h.Patches.in(n.where) || !strings.HasSuffix(n.name, "fsz")
+			})
+		}
 		if injuries != nil && h.IntN(2) == 0 {
 			files = h.sources(injuries[0].need, h.copies()...)
 		}
@@ -101,7 +110,7 @@ func (h history) cleanUp() {
 // randomWork leaves a harmed Data.fs alone: the model cannot tell what ZODB would make of it.
 func (h history) randomWork() {
 	if h.harmOf(need{where: h.master + live, name: "Data.fs", plain: h.db.bytes()}) == "" {
-		h.work(h.IntN(3) == 0, h.randomBlobs()...)
+		h.work(h.IntN(3) == 0 || h.Patches.any() && h.IntN(2) == 0, h.randomBlobs()...)
 	}
 }
 

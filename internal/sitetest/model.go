@@ -16,14 +16,18 @@ type model struct {
 	states   map[string]database  // all that the master has had, by end hash
 	claims   map[string]claim     // by the path of the entry
 	retained map[string]time.Time // the payloads, and until when some file must have each
+	wholes   map[string]string    // the whole file for each patch that the master has made
+	patched  map[string]bool      // the targets that have had a patch
 }
 
 func newModel() model {
-	return model{states: map[string]database{}, claims: map[string]claim{}, retained: map[string]time.Time{}}
+	return model{states: map[string]database{}, claims: map[string]claim{}, retained: map[string]time.Time{},
+		wholes: map[string]string{}, patched: map[string]bool{}}
 }
 
 func (m model) clone() model {
-	return model{m.db, maps.Clone(m.states), maps.Clone(m.claims), maps.Clone(m.retained)}
+	return model{m.db, maps.Clone(m.states), maps.Clone(m.claims), maps.Clone(m.retained), maps.Clone(m.wholes),
+		maps.Clone(m.patched)}
 }
 
 // claim is an entry that has appeared in a copy. It lasts until the copy marks it as pruned, also if its file is lost.
@@ -36,6 +40,8 @@ type claim struct {
 
 type position struct{ Epoch, Number int }
 
+func (p position) path() string { return fmt.Sprintf("log/%05d-%010d", p.Epoch, p.Number) }
+
 type entry struct {
 	position
 	Previous position
@@ -46,6 +52,12 @@ type entry struct {
 		Start, Position int
 		EndHash         string `json:"end_hash"`
 		Blobs           struct{ File string }
+		Patch           *struct {
+			Base position `json:"base_entry"`
+			End  struct {
+				Hash string `json:"end_hash"`
+			} `json:"base_end"`
+		}
 	}
 }
 
@@ -60,8 +72,8 @@ func (s *site) observe() {
 	s.scan()
 	for _, c := range s.claims {
 		for name, plain := range c.needs {
-			old, now := was[c.where+name].decoded, s.files[c.where+name].decoded
-			if !c.isOver && old != nil && now != nil && old.plain == plain && now.plain != plain {
+			old, now := was[c.where+name], s.files[c.where+name]
+			if !c.isOver && s.holds(old, plain) && now.decoded != nil && now.plain != plain && now.plain != old.plain {
 				s.fail("last copy: the good %s was replaced by other bytes", c.where+name)
 			}
 		}
@@ -72,7 +84,7 @@ func (s *site) observe() {
 			s.fail("last copy: no file has %s any more", p)
 		}
 	}
-	for path := range s.files {
+	for _, path := range slices.Sorted(maps.Keys(s.files)) { // the repositories first, which have the whole files
 		if _, isKnown := s.claims[path]; !isKnown && strings.Contains(path, "/log/") {
 			if m := entryPath.FindStringSubmatch(path); m != nil {
 				s.claims[path] = s.newClaim(m[1], m[2])
@@ -92,6 +104,7 @@ func (s *site) observe() {
 		}
 	}
 	s.requireSources(was)
+	s.requireBases()
 }
 
 // requireSources fails if a file that the copy with the longer retention lacks has just left all the others. The
@@ -103,8 +116,7 @@ func (s *site) requireSources(was map[string]file) {
 	for _, n := range s.harmed(s.longer) {
 		isIn := func(files map[string]file) bool {
 			return slices.ContainsFunc(s.stores(), func(where string) bool {
-				f, ok := files[where+n.name]
-				return ok && f.plain == n.plain
+				return s.holds(files[where+n.name], n.plain)
 			})
 		}
 		isHidden := (injury{need: n, harm: s.harmOf(n)}).noticed() == byKeyHolder
@@ -159,6 +171,9 @@ func (s *site) newClaim(where, name string) claim {
 	if !ok || in.Start < in.Position && need(in.File) != want[in.Start:] {
 		s.fail("truth: the new entry %s has bytes that were never committed", where+name)
 	}
+	if in.Patch != nil {
+		s.notePatch(c, want)
+	}
 	if in.Blobs.File != "" {
 		need(in.Blobs.File)
 	}
@@ -171,7 +186,7 @@ func (s *site) notePruned(where, first, last string) {
 	s.endClaims(func(c claim) bool {
 		isPruned := c.where == where && first <= c.name && c.name <= last
 		if !isPruned && c.where == where && c.Content != nil && s.files[where+c.name].Content == "" {
-			full := fmt.Sprintf("log/%05d-%010d", c.Content.Full.Epoch, c.Content.Full.Number)
+			full := c.Content.Full.path()
 			isPruned = first <= full && full <= last // no mark names an entry that was lost before
 		}
 		if isPruned && c.Content != nil {
@@ -217,7 +232,7 @@ func (s *site) increments(where string) (all []claim) {
 // need is a file that a copy must have.
 type need struct {
 	where, name, plain string
-	isLocked           bool // the locks of the newest chain are promised
+	isLocked           bool // the locks of the newest chain and its bases are promised
 }
 
 func (n need) path() string { return n.where + n.name }
@@ -265,6 +280,12 @@ func (s *site) needs(copies ...string) (all []need) {
 				}
 			}
 		}
+		if where == bucket && s.patched[bucket] {
+			stack, _ := s.stack(increments[len(increments)-1])
+			for _, c := range stack {
+				locked[c.name], locked[c.Content.File] = c.needs[c.name], c.needs[c.Content.File]
+			}
+		}
 		for _, name := range slices.Sorted(maps.Keys(files)) {
 			all = append(all, need{where, name, files[name], locked[name] != ""})
 		}
@@ -277,9 +298,9 @@ func (s *site) harmOf(n need) harm {
 	switch f, ok := s.files[n.path()]; {
 	case !ok:
 		return removed
-	case f.plain != n.plain && len(f.Content) < len(n.plain):
+	case !s.holds(f, n.plain) && len(f.Content) < len(n.plain):
 		return cutShort
-	case f.plain != n.plain:
+	case !s.holds(f, n.plain):
 		return changed
 	case f.Frozen:
 		return frozen
@@ -305,6 +326,6 @@ func (s *site) isDispensable(n need) bool {
 func (s *site) sources(of need, copies ...string) []need {
 	return slices.DeleteFunc(s.needs(copies...), func(n need) bool {
 		isSame := n.plain == of.plain && (n.name == of.name || isLive(n.where) != isLive(of.where))
-		return !isSame || s.harmOf(n) != "" && s.harmOf(n) != unlocked
+		return !isSame || s.harmOf(n) != "" && s.harmOf(n) != unlocked || n.where != of.where && s.isBaseless(n)
 	})
 }

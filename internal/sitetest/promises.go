@@ -36,6 +36,9 @@ func (s *site) settle(injuries ...injury) {
 	fromTape := map[string]bool{}
 	for _, i := range injuries {
 		isNeeded := slices.ContainsFunc(s.needs(i.where), func(n need) bool { return n.name == i.name })
+		if _, ok := s.heir(i.need); ok && (i.where != bucket || s.policy == nil) {
+			continue // the steps must give up the file, which takes a prune
+		}
 		if isNeeded && i.name != "Data.fs" && len(s.sources(i.need, s.copies()...)) == 0 {
 			s.note("no copy has %s: it comes back from a tape", i.path())
 			s.put(i.path(), i.was)
@@ -78,6 +81,12 @@ func (s *site) judge(n need, suffered harm, e examination) {
 	if s.Small && s.hasForgotten && isTie.MatchString(n.name+string(suffered)) {
 		return
 	}
+	if heir, ok := s.heir(n); ok {
+		if _, err := s.rebuild(heir); err != nil {
+			s.t.Errorf("healing: the master has %s whole, but in %s it needs a base: %v", heir.Content.File, n.where,
+				err)
+		}
+	}
 	if slices.ContainsFunc(s.harmed(n.where), func(o need) bool {
 		return o != n && o.describesOthers() && len(s.sources(o, s.stores()...)) == 0
 	}) {
@@ -99,6 +108,9 @@ func (s *site) requireWhole() {
 	for _, where := range s.stores() {
 		if all := s.increments(where); all == nil || all[len(all)-1].Content.EndHash != endHash(s.db.bytes()) {
 			s.fail("truth: check is OK, but %s does not have the newest state", where)
+		}
+		if s.Patches.in(where) {
+			s.requirePoints(where)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package sitetest
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -25,14 +26,16 @@ type Product struct {
 	Uneven bool
 	Small  bool // the site has no bucket and no standby, so no copy outvotes another
 	// Packed: before a single harm the database was packed, and unless the site is Small, its standby was promoted.
-	Packed bool
-	Trace  bool // log the trace also without a failure
+	Packed  bool
+	Patches Patches
+	Trace   bool // log the trace also without a failure
 }
 
 const (
 	day        = 24 * time.Hour
 	keepWithin = 40 * day
 	keepLonger = 190 * day
+	fullEvery  = 200 * day
 	lockLength = 200 * day // longer than any stretch of the schedule that is skipped
 
 	// The paths of the copies. Those of a host follow its name.
@@ -50,7 +53,7 @@ var beginning = time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC)
 
 const configuration = `keep-within: %dd
 prune-targets: true
-full-every: 200d
+full-every: %dd
 max-audit-age: 3d
 max-copy-verify-age: 30d
 min-free: 1M
@@ -123,7 +126,7 @@ func (s *site) install() {
 	var err error
 	s.identities, err = age.ParseIdentities(strings.NewReader(s.read("keys/recovery.key")))
 	s.must(err)
-	text := fmt.Sprintf(configuration, keepWithin/day, s.target(directory))
+	text := fmt.Sprintf(configuration, keepWithin/day, fullEvery/day, s.target(directory))
 	if !s.Small {
 		text += "      - " + s.target(bucket) + "\n"
 	}
@@ -136,20 +139,30 @@ func (s *site) install() {
 		}
 	}
 	s.write(s.master+live+"Data.fs", s.db.bytes())
-	s.commit(1, 2)
+	if s.Patches.any() {
+		s.commit(1, 2, ballast)
+	} else {
+		s.commit(1, 2)
+	}
 	s.pass(time.Minute)
 }
 
 // target returns the line of a target in the configuration.
 func (s *site) target(where string) string {
-	address, policy := s.address(where, "writer.key"), fmt.Sprintf("keep-within=%dd", keepLonger/day)
+	address, options := s.address(where, "writer.key"), url.Values{}
+	if where == s.longer {
+		options.Set("keep-within", fmt.Sprintf("%dd", keepLonger/day))
+	}
+	if s.Patches.in(where) {
+		options.Set("patches", "yes")
+	}
 	switch {
-	case where != s.longer:
+	case len(options) == 0:
 		return address
 	case where == bucket:
-		return address + "&" + policy
+		return address + "&" + options.Encode()
 	}
-	return "file://" + address + "?" + policy
+	return "file://" + address + "?" + options.Encode()
 }
 
 // keeps returns how long the policy of a copy retains a recovery point.

@@ -12,10 +12,13 @@ import (
 	"time"
 )
 
-// Table has a subtest COPY/FILE/HARM for each single harm. The copy "all" stands for the repository and both targets
-// at once, and "plain" leaves the file in the bucket alone.
-func (p Product) Table(t *testing.T) {
-	p.play(t, func(s *site) [][]row { return slices.Collect(slices.Chunk(s.rows(), 1)) })
+// Table has a subtest COPY/FILE/HARM for each single harm, if the name is wanted. The copy "all" stands for the
+// repository and both targets at once, and "plain" leaves the file in the bucket alone.
+func (p Product) Table(t *testing.T, isWanted func(name string) bool) {
+	p.play(t, func(s *site) [][]row {
+		rows := slices.DeleteFunc(s.rows(), func(r row) bool { return !isWanted(r.name) })
+		return slices.Collect(slices.Chunk(rows, 1))
+	})
 }
 
 // stopsBucket matches the harms that look like a forgery: nothing heals in that target until a person has seen them.
@@ -138,7 +141,7 @@ func nameOf(rows []row) string {
 var copyNames = []string{"repository", "directory", "bucket", "master", "standby"}
 
 func (s *site) rows() (rows []row) {
-	all := s.increments(directory)
+	all := s.increments(s.master + repository)
 	old, full, delta, last := all[0], all[len(all)-3], all[len(all)-2], all[len(all)-1]
 	first, newer := s.db[0].tid, s.db[len(s.db)-2].tid
 	kinds := [][2]string{
@@ -151,6 +154,9 @@ func (s *site) rows() (rows []row) {
 		{"dat", strings.TrimSuffix(full.Content.File, "fsz") + "dat"}, {"pruned", "pruned/*"},
 		{"checksum", "meta/" + full.Content.File + ".*"}, {"marker", "zodbrepl.bucket"},
 		{"key-marker", "zodbrepl.encrypted"},
+	}
+	if s.Patches.any() {
+		kinds = append(kinds, s.kindsWithPatches(all[1], full)...)
 	}
 	for _, kind := range kinds {
 		var paths []string
@@ -174,6 +180,10 @@ func (s *site) rows() (rows []row) {
 		switch kind[0] {
 		case "old-last-entry":
 			rows = append(rows, row{"all/old-last-entry/removed", paths, removed})
+		case "root", "base-delta", "base-last-entry":
+			if len(paths) > 1 {
+				rows = append(rows, row{path.Join("all", kind[0], string(removed)), paths, removed})
+			}
 		case "old-blob", "delta":
 			for _, h := range []harm{removed, changed} {
 				name := path.Join(kind[0], string(h))
@@ -192,6 +202,21 @@ func (s *site) rows() (rows []row) {
 		rows = append(rows, r)
 	}
 	return rows
+}
+
+// kindsWithPatches returns the further files of a site with patches. There "full" is a patch on the old chain, and
+// "old-full" is one on the chain that the master has pruned.
+func (s *site) kindsWithPatches(oldDelta, full claim) [][2]string {
+	where := s.stores()[slices.IndexFunc(s.stores(), s.Patches.in)]
+	stack, _ := s.stack(s.claims[where+full.name])
+	if !s.claims[s.master+repository+stack[0].name].isOver {
+		s.fail("patches: the newest chain of %s does not rest on one that the master has pruned", where)
+	}
+	return [][2]string{
+		{"root", stack[0].Content.File}, {"root-entry", stack[0].name},
+		{"base-delta", stack[1].Content.File}, {"base-last-entry", stack[1].name},
+		{"old-delta", oldDelta.Content.File}, {"full-entry", full.name}, {"patch", "patches/" + full.Content.File},
+	}
 }
 
 // find returns the file that matches a pattern, whether a recovery needs it or not.
