@@ -13,11 +13,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strings"
 	"syscall"
 
 	"github.com/klauspost/compress/zstd"
+
+	"zodbrepl/internal/sitetest"
 )
 
 // What is checked here is read with nothing of zodbrepl's own: the format of a Data.fs, and how repozo reads a
@@ -149,6 +152,9 @@ type entry struct {
 		Position int64
 		SHA256   string `json:"stored_sha256"`
 		Blobs    struct{ File, SHA256 string }
+		Patch    struct {
+			SHA256 string `json:"stored_sha256"`
+		}
 	}
 }
 
@@ -198,6 +204,11 @@ func readLog(dir string, target bool) (entries map[string]string, newest string,
 				if b, err = os.ReadFile(filepath.Join(dir, file)); err != nil {
 					return nil, "", fmt.Errorf("entry %s: %w", name, err)
 				}
+				if sitetest.IsPatch(string(b)) {
+					if want = e.Content.Patch.SHA256; !continued {
+						return nil, "", fmt.Errorf("entry %s has a patch, and its base has no entries", name)
+					}
+				}
 				if sum := sha256.Sum256(b); hex.EncodeToString(sum[:]) != want {
 					return nil, "", fmt.Errorf("entry %s: %s has other bytes", name, file)
 				}
@@ -211,37 +222,55 @@ func readLog(dir string, target bool) (entries map[string]string, newest string,
 
 // asRepozo returns the Data.fs that repozo -R gives: the newest full in the directory and all deltas after it,
 // whatever the .dat and the log say. ok is false when there is no full. Of a repository of zstd, which repozo does not
-// see, it gives what the same rule would.
+// see, it gives what the same rule would. A patch, on which repozo fails, is applied to the files before it.
 func asRepozo(dir string) (raw []byte, ok bool, err error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, false, err
-	}
-	var names []string
-	for _, e := range entries {
-		switch filepath.Ext(e.Name()) {
-		case ".fs", ".fsz", ".deltafs", ".deltafsz", ".fszst", ".deltafszst":
-			names = append(names, e.Name())
-		}
-	}
-	sort.Sort(sort.Reverse(sort.StringSlice(names)))
-	for i, name := range names {
-		if e := filepath.Ext(name); e == ".fs" || e == ".fsz" || e == ".fszst" {
-			names, ok = names[:i+1], true
+	names, err := increments(dir)
+	for i, name := range slices.Backward(names) {
+		if ok = isFull(name) && !isPatch(filepath.Join(dir, name)); ok {
+			names = names[i:]
 			break
 		}
 	}
 	if !ok {
-		return nil, false, nil
+		return nil, false, err
 	}
-	for i := len(names) - 1; i >= 0; i-- {
-		part, err := stored(filepath.Join(dir, names[i]))
-		if err != nil {
-			return nil, false, fmt.Errorf("%s: %w", names[i], err)
+	for _, name := range names {
+		if raw, err = apply(raw, filepath.Join(dir, name)); err != nil {
+			return nil, false, fmt.Errorf("%s: %w", name, err)
 		}
-		raw = append(raw, part...)
 	}
 	return raw, true, nil
+}
+
+// increments returns the names of the data files in a directory, the oldest first.
+func increments(dir string) (names []string, _ error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		switch filepath.Ext(e.Name()) {
+		case ".fs", ".fsz", ".deltafs", ".deltafszst", ".deltafsz", ".fszst":
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+func isFull(name string) bool { return strings.HasPrefix(filepath.Ext(name), ".fs") }
+
+func isPatch(path string) bool {
+	b, _ := os.ReadFile(path) // stored reports that
+	return sitetest.IsPatch(string(b))
+}
+
+// apply returns the Data.fs that a data file makes of the one before it.
+func apply(raw []byte, path string) ([]byte, error) {
+	if b, _ := os.ReadFile(path); sitetest.IsPatch(string(b)) {
+		return sitetest.Unpatch(raw, b)
+	}
+	part, err := stored(path)
+	if isFull(path) {
+		return part, err
+	}
+	return append(raw, part...), err
 }
 
 func stored(path string) ([]byte, error) {

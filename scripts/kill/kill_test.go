@@ -28,7 +28,7 @@ var givenRounds = flag.Int("kill.rounds", 0, "how many rounds, by default 100, a
 	"processes and sometimes the writer are killed")
 
 const (
-	worlds        = 2  // at the same time
+	worlds        = 2  // at the same time; the target of the second gets patches
 	roundsOfWorld = 20 // then a new one begins: a repository's first moments are killed too, and files stay small
 )
 
@@ -59,6 +59,8 @@ func play(t *testing.T, k kind, rounds int) {
 		for i := range worlds {
 			t.Run(fmt.Sprint(i), func(t *testing.T) {
 				t.Parallel()
+				k := k
+				k.patches = i == 1
 				rng := rand.New(rand.NewPCG(seed, uint64(i)))
 				for left := (rounds + worlds - 1) / worlds; left > 0; left -= roundsOfWorld {
 					t.Run("world", func(t *testing.T) {
@@ -67,6 +69,7 @@ func play(t *testing.T, k kind, rounds int) {
 							w.round()
 						}
 						w.settle()
+						w.countPatches()
 					})
 					if t.Failed() {
 						return
@@ -78,6 +81,7 @@ func play(t *testing.T, k kind, rounds int) {
 	t.Logf("%d rounds in %s, %d worlds: killed %d runs of zodbrepl and %d writers; %d runs ended before",
 		n.rounds.Load(), time.Since(began).Round(time.Second), n.worlds.Load(), n.killed.Load(), n.writers.Load(),
 		n.ended.Load())
+	t.Logf("%d patches were shipped during the rounds", n.patches.Load())
 }
 
 // round runs some commands at once and kills each at a random moment, then looks at what they left.
@@ -175,6 +179,7 @@ func (w *world) afterKill(before []byte) {
 	t := w.t
 	w.copyTarget()
 	for _, dir := range []string{"repo", "shared"} {
+		w.checkPatches(dir)
 		raw, ok, err := asRepozo(w.path(dir))
 		require.NoError(t, err, "%s, as repozo reads it", dir)
 		if ok {
@@ -288,7 +293,7 @@ func (w *world) master() (ino uint64, committed int64) {
 // nothingLeft requires that no temporary file of a killed run outlives the runs after it. A probe may: another host
 // could be using it.
 func (w *world) nothingLeft(dir string) {
-	for _, pattern := range []string{"*.tmp", "log/*.tmp", "*-full"} {
+	for _, pattern := range []string{"*.tmp", "log/*.tmp", "patches/*.tmp", "*-full"} {
 		names, err := filepath.Glob(filepath.Join(w.path(dir), pattern))
 		require.NoError(w.t, err)
 		require.Empty(w.t, names, "left behind")

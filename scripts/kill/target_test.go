@@ -15,16 +15,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/s3test"
+	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
 )
 
-// kind is a kind of shared target. The zero value is the directory "shared". For every other kind, that directory is a
+// kind is a kind of shared target. The plain one is the directory "shared". For every other kind, that directory is a
 // plain copy, which the test makes with an S3 client and age.
-type kind struct{ inBucket, encrypted bool }
+type kind struct{ inBucket, encrypted, patches bool }
 
 const prefix = "site"
 
-func (k kind) plain() bool { return k == kind{} }
+func (k kind) plain() bool { return !k.inBucket && !k.encrypted }
 
 func (w *world) makeTarget() {
 	if w.encrypted {
@@ -58,7 +59,13 @@ func unreliable(seed uint64, mayDelete bool) s3test.Interceptor {
 }
 
 // target names the shared target for the master, and source for a host that reads it.
-func (w *world) target() string { return w.sharedWith(encrypted.WriterFile) }
+func (w *world) target() string {
+	if w.patches {
+		return transport.WithPatches(w.sharedWith(encrypted.WriterFile))
+	}
+	return w.sharedWith(encrypted.WriterFile)
+}
+
 func (w *world) source() string { return w.sharedWith(encrypted.RecoveryFile) }
 
 func (w *world) sharedWith(keyFile string) string {
@@ -85,7 +92,7 @@ func (w *world) verify(dir string) {
 
 // forRepozo reports whether the real repozo is there, and can read a directory.
 func (w *world) forRepozo(dir string) bool {
-	return realRepozo != nil && w.codecs[0] != "zstd" && (dir == "repo" || w.plain())
+	return realRepozo != nil && w.codecs[0] != "zstd" && (dir == "repo" || w.plain() && !w.patches)
 }
 
 // published matches entries, holes, increments and blob lists.

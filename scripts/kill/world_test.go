@@ -52,7 +52,7 @@ type world struct {
 }
 
 // tally counts what happened, for the log.
-type tally struct{ rounds, killed, ended, writers, worlds atomic.Int64 }
+type tally struct{ rounds, killed, ended, writers, worlds, patches atomic.Int64 }
 
 func newWorld(t *testing.T, bin string, k kind, rng *rand.Rand, n *tally) *world {
 	w := &world{kind: k, t: t, rng: rng, bin: bin, dir: t.TempDir(), usual: map[string]time.Duration{}, tally: n}
@@ -62,7 +62,9 @@ func newWorld(t *testing.T, bin string, k kind, rng *rand.Rand, n *tally) *world
 	}
 	require.NoError(t, os.WriteFile(w.path("master/Data.fs"), fixtures.Plain(), 0o666))
 	require.NoError(t, filestorage.MakeBlobDir(w.path("master/blobs"), filestorage.Bushy))
-	w.makeTarget()
+	if w.makeTarget(); w.patches {
+		w.beginPatches()
+	}
 	n.worlds.Add(1)
 	w.startWriter()
 	t.Cleanup(func() {
