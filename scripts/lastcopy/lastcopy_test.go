@@ -34,13 +34,21 @@ type trial struct {
 	ifBroken *trial
 	// until reports that a service has done its work. It is nil for a command that exits by itself.
 	until func() bool
+	// isDone, if set, must hold after loss when no read fails.
+	isDone func() bool
 	// always selects failures that each sample has.
 	always func(tracer) bool
 }
 
-func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
+func TestNoFailingReadCostsTheLastCopy(t *testing.T) { tryEach(t, trials, 1) }
+
+func TestNoFailingReadCostsTheLastCopyWithPatches(t *testing.T) { tryEach(t, patchTrials, 6) }
+
+// tryEach runs the trials; under -short, one in so many.
+func tryEach(t *testing.T, trials map[string]func(*site) trial, oneIn uint64) {
 	for name, prepare := range trials {
 		t.Run(name, func(t *testing.T) {
+			testkit.OneIn(t, oneIn)
 			t.Parallel()
 			s := newSite(t)
 			c := prepare(s)
@@ -50,6 +58,7 @@ func TestNoFailingReadCostsTheLastCopy(t *testing.T) {
 			code, output := s.trace(sound, c.line)
 			require.Equal(t, c.code, code, output)
 			require.NoError(t, c.loss(code), output)
+			require.True(t, c.isDone == nil || c.isDone(), output)
 
 			all := plan(sound, rand.New(rand.NewPCG(testkit.Seed(t), 0)))
 			var first []tracer
