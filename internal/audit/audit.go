@@ -27,6 +27,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/clock"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/durable"
@@ -99,15 +100,16 @@ type run struct {
 	doubts     map[string]bool
 	verdicts   map[string]error
 	disputed   map[blob.ID]bool
-	problem    error          // of the log or a chain, as the last survey has it
-	obstacle   error          // the first one to healing
-	unlocked   error          // why the locks are not known to hold; the round goes on
-	uncompared error          // see compareEntries; the round goes on
-	vanished   error          // see unrestored; the round goes on
-	formerHint string         // of the donor that has kept a vanished chain from being given up
-	unnoted    error          // see noteChanges
-	written    map[string]int // how often each file was restored
-	progress   int            // grows with each of those that may help
+	problem    error            // of the log or a chain, as the last survey has it
+	heir       repository.Stamp // see findHeir
+	obstacle   error            // the first one to healing
+	unlocked   error            // why the locks are not known to hold; the round goes on
+	uncompared error            // see compareEntries; the round goes on
+	vanished   error            // see unrestored; the round goes on
+	formerHint string           // of the donor that has kept a vanished chain from being given up
+	unnoted    error            // see noteChanges
+	written    map[string]int   // how often each file was restored
+	progress   int              // grows with each of those that may help
 	firstFile  string
 	unreadable sync.Map              // the copies that are not asked again
 	unasked    atomic.Pointer[error] // see handOver

@@ -62,6 +62,13 @@ func (r *run) damage() error {
 	switch {
 	case r.obstacle != nil:
 		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
+	case r.heir != "" && !errors.Is(cause, layers.ErrFrozen):
+		prune := heal.GiveUp(where)
+		if r.isSealed() {
+			prune = heal.GiveUp(where, "--key", "RECOVERY.KEY")
+		}
+		text += fmt.Sprintf("; no other copy can repair that, but the chains from %s on are not affected", r.heir)
+		next = fault.Stepf("unless you have a further copy, give up the part after a missing file: %s", prune)
 	case count == 0 && r.isAlone():
 		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))
 	case count > 0 && !errors.Is(cause, layers.ErrFrozen):

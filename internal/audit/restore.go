@@ -79,6 +79,35 @@ func (r *run) unstack(ctx context.Context, s *survey) error {
 	return ctx.Err()
 }
 
+// findHeir returns the oldest chain of a target that has the whole file in place of its patch, and begins after all
+// damage that is left. It returns "" if there is none, or if prune would refuse the log.
+func (r *run) findHeir(s *survey) repository.Stamp {
+	var damaged []string
+	for name, damage := range r.verdicts {
+		if damage != nil {
+			damaged = append(damaged, name)
+		}
+	}
+	for _, p := range s.problems {
+		damaged = append(damaged, p.File)
+	}
+	if damaged == nil || r.IsOwn || s.Catalog == nil || len(s.Past.Problems) > 0 {
+		return ""
+	}
+	for _, full := range s.Past.Increments {
+		mayNeed := func(name string) bool {
+			if isEntry(name) {
+				return name >= full.Entry.Name.Path()
+			}
+			return cmp.Or(repository.StampOf(name), full.Stamp) >= full.Stamp
+		}
+		if full.Entry.Data.Patch != nil && full.Base() == "" && !slices.ContainsFunc(damaged, mayNeed) {
+			return full.Stamp
+		}
+	}
+	return ""
+}
+
 // mendLog puts back entries, names and .dat files.
 func (r *run) mendLog(ctx context.Context, s *survey) {
 	recorded := s.recorded

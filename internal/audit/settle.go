@@ -84,7 +84,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.awaitsRefill(ctx) {
 				r.record.Round.AwaitsChains, r.record.IsPostponed = true, r.depth == evidence.Present
 			}
-			r.unnoted = r.noteChanges(ctx, s)
+			r.heir, r.unnoted = r.findHeir(s), r.noteChanges(ctx, s)
 			return s, nil
 		}
 	}

@@ -112,7 +112,14 @@ func WithoutCopy(where, name string) fault.Step {
 	}
 	return fault.Stepf("make a new full backup on the master, unless there is a later one: %s\n"+
 		"verify and repair report the file until prune has removed its chain; to give up the part after a missing "+
-		"file: %s", fault.Run("backup", "--full"), fault.Run("prune", "-r", where, "--orphans"))
+		"file: %s", fault.Run("backup", "--full"), GiveUp(where))
+}
+
+// GiveUp returns the prune that removes damaged chains. Its path turns the configured policy off, and the daily prune
+// of a damaged target refuses to work with writer.key.
+func GiveUp(where string, options ...any) fault.Step {
+	return fault.Stepf("%s; to remove the expired chains too, add --storage or the --keep options of that copy",
+		fault.Run("prune", "-r", where, "--orphans").With(options...))
 }
 
 // Replace is File for one that is known to be lost, and good in From.

@@ -121,6 +121,11 @@ func (r *Run) Unstack(ctx context.Context, lost []string) error {
 			}
 		}
 		isIts := func(name string) bool { return full.File <= name && name <= last.File && !r.view.has(name) }
+		// A changed entry is a problem of the one after it.
+		breaksLog := func(p repository.Problem) bool {
+			return full.Entry.Name.Path() < p.File && p.File <= last.Entry.Next().Path()
+		}
+		isWhole = isWhole && !slices.ContainsFunc(c.Past.Problems, breaksLog)
 		if isWhole && !slices.ContainsFunc(lost, isIts) && (c.Repo.IsAbridged(full.Stamp) || IsContiguous(chain)) {
 			ends[full.Stamp] = last.End
 		}
