@@ -63,6 +63,7 @@ var (
 	// sequel matches a line that is no alternative, but follows each of them.
 	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
 	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)
+	asksForKey  = regexp.MustCompile(`next: (give the path of recovery.key with --key|run prune with recovery.key)`)
 	markerLine  = regexp.MustCompile(`store this line as that file: (.*)`)
 	undecided   = regexp.MustCompile(`directory\b[^/\n]*/?(log/[\d-]+): it has "` + unconfirmed + `".* either may be`)
 	objectName  = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
@@ -77,12 +78,16 @@ func (s *site) typeStep(host, printed string) (failure string) {
 	}
 	isDone := false
 	for line := range strings.Lines(firstStep.FindString(printed)) {
-		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) {
+		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) ||
+			s.expendable != nil && strings.Contains(line, "unless there is a later one") {
 			continue
 		}
 		commands := command.FindAllString(line, -1)
 		isDone = s.useConsole(line, printed) || isDone || commands != nil
 		for _, c := range commands {
+			if strings.Contains(line, "add --storage or") {
+				c += " --storage main"
+			}
 			if code, printed := s.typeCommand(s.hostIn(line, host), c); code != 0 {
 				return printed
 			}
@@ -115,7 +120,7 @@ func (s *site) typeCommand(host, line string) (code int, printed string) {
 	}
 	s.note("the operator types:")
 	code, printed = s.run(host, words[1:]...)
-	if code != 0 && strings.Contains(printed, "next: give the path of recovery.key with --key") {
+	if code != 0 && asksForKey.MatchString(printed) {
 		return s.run(host, append(words[1:], "--key", s.path("keys/recovery.key"))...)
 	}
 	return code, printed

@@ -130,7 +130,7 @@ func (s *site) isBaseless(n need) bool {
 	})
 }
 
-// heir returns the oldest full backup that the policy retains, if a file is an entry or a data file before it in a
+// heir returns the oldest full backup that the policy retains, if a file belongs to an earlier increment of a
 // target with patches, and the master has that full backup whole. With it, the target can do without the file.
 func (s *site) heir(n need) (heir claim, ok bool) {
 	if !s.patched[n.where] {
@@ -141,8 +141,32 @@ func (s *site) heir(n need) (heir claim, ok bool) {
 		if c.Content.Start == 0 && time.Since(c.Created) > s.keeps(n.where) {
 			heir, ok = c, isBefore
 		}
-		isBefore = isBefore || c.Content.File == n.name || c.name == n.name
+		isBefore = isBefore || slices.Contains([]string{c.name, c.Content.File, c.Content.Blobs.File}, n.name)
 	}
 	return heir, ok && heir.Content.Patch != nil &&
 		s.holds(s.files[s.master+repository+heir.Content.File], heir.needs[heir.Content.File])
+}
+
+// isExpendable reports whether the steps must lead to OK even if no copy has a file. That takes a prune, which needs
+// the right to delete. It refuses a log with a damaged entry, and in a bucket keeps a full backup that has none.
+func (s *site) isExpendable(n need) bool {
+	if _, hasHeir := s.heir(n); !hasHeir || n.where == bucket && s.policy != nil {
+		return false
+	}
+	c, isEntry := s.claims[n.path()]
+	return !isEntry || s.harmOf(n) == removed && (n.where != bucket || c.Content.Start > 0 || s.isGone(c))
+}
+
+// isGone reports whether a copy has neither the entry nor the data file of an increment.
+func (s *site) isGone(c claim) bool {
+	return s.files[c.where+c.name].decoded == nil && s.files[c.where+c.Content.File].decoded == nil
+}
+
+// giveUp ends the claims to expendable entries after the steps. No mark names an entry that was lost before a prune.
+func (s *site) giveUp() {
+	for _, n := range s.expendable {
+		if c, isEntry := s.claims[n.path()]; isEntry && s.isGone(c) {
+			s.notePruned(n.where, n.name, n.name)
+		}
+	}
 }

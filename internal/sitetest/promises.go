@@ -36,8 +36,9 @@ func (s *site) settle(injuries ...injury) {
 	fromTape := map[string]bool{}
 	for _, i := range injuries {
 		isNeeded := slices.ContainsFunc(s.needs(i.where), func(n need) bool { return n.name == i.name })
-		if _, ok := s.heir(i.need); ok && (i.where != bucket || s.policy == nil) {
-			continue // the steps must give up the file, which takes a prune
+		if s.isExpendable(i.need) {
+			s.expendable = append(s.expendable, i.need)
+			continue
 		}
 		if isNeeded && i.name != "Data.fs" && len(s.sources(i.need, s.copies()...)) == 0 {
 			s.note("no copy has %s: it comes back from a tape", i.path())
@@ -47,6 +48,7 @@ func (s *site) settle(injuries ...injury) {
 		}
 	}
 	s.followSteps()
+	s.giveUp()
 	// The next audit may restore a dispensable file, and must renew the old lock that a file has on the tape.
 	awaitsAudit := func(n need) bool { return s.isDispensable(n) || fromTape[n.path()] && s.harmOf(n) == unlocked }
 	if slices.ContainsFunc(s.needs(s.stores()...), awaitsAudit) {
@@ -57,7 +59,7 @@ func (s *site) settle(injuries ...injury) {
 		s.pass(time.Minute) // one of the skipped backups would learn that the standby is whole again
 	}
 	s.requireWhole()
-	s.isDisturbed = false
+	s.isDisturbed, s.expendable = false, nil
 }
 
 // judge is for a file that is still harmed after its examination.
@@ -82,9 +84,9 @@ func (s *site) judge(n need, suffered harm, e examination) {
 		return
 	}
 	if heir, ok := s.heir(n); ok {
-		if _, err := s.rebuild(heir); err != nil {
-			s.t.Errorf("healing: the master has %s whole, but in %s it needs a base: %v", heir.Content.File, n.where,
-				err)
+		stack, _ := s.stack(heir)
+		if slices.ContainsFunc(stack, func(c claim) bool { return c.name == n.name || c.Content.File == n.name }) {
+			s.t.Errorf("healing: a patch still needs %s, although the master has %s", n.path(), heir.Content.File)
 		}
 	}
 	if slices.ContainsFunc(s.harmed(n.where), func(o need) bool {

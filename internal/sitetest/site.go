@@ -88,6 +88,7 @@ type site struct {
 	damagedFulls    []string // that have bytes of a harmed Data.fs
 	hasForgotten    bool     // the master has lost its hints
 	hasOrphans      bool     // a list or an entry was harmed, so a prune may have left blobs behind
+	expendable      []need   // the harmed files of which isExpendable holds
 	isDisturbed     bool     // since the last time that all was well
 	awaitsAllClear  bool
 }

@@ -301,6 +301,6 @@ func (s *site) restore(saved snapshot) {
 		}
 	}
 	s.model, s.isDisturbed, s.awaitsAllClear = saved.model.clone(), false, false
-	s.hasOrphans, s.hasForgotten = false, false
+	s.hasOrphans, s.hasForgotten, s.expendable = false, false, nil
 	s.scan()
 }
