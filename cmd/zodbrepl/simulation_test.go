@@ -50,18 +50,14 @@ var (
 )
 
 func TestASiteSurvivesEachHarmWithPatches(t *testing.T) {
-	quick := regexp.MustCompile(`all/root/removed|directory/full/short|bucket/root/unlocked`)
-	t.Run("both", func(t *testing.T) {
-		p := simulatedProduct(t)
-		p.Patches = patchedTargets
-		p.Table(t, func(name string) bool { return !testing.Short() || quick.MatchString(name) })
-	})
-	for name, patches := range map[string]sitetest.Patches{"directory": patchedDirectory, "bucket": patchedBucket} {
-		t.Run("only the "+name, func(t *testing.T) {
-			testkit.Long(t, "each site takes a second to prepare")
+	testkit.Long(t, "the first year has patches too")
+	for name, patches := range map[string]sitetest.Patches{
+		"both": patchedTargets, "only the directory": patchedDirectory, "only the bucket": patchedBucket,
+	} {
+		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)
 			p.Patches = patches
-			p.Table(t, stacked.MatchString)
+			p.Table(t, func(name string) bool { return patches == patchedTargets || stacked.MatchString(name) })
 		})
 	}
 }

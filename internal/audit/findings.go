@@ -63,12 +63,14 @@ func (r *run) damage() error {
 	case r.obstacle != nil:
 		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
 	case r.heir != "" && !errors.Is(cause, layers.ErrFrozen):
-		prune := heal.GiveUp(where)
+		var key []any
 		if r.isSealed() {
-			prune = heal.GiveUp(where, "--key", "RECOVERY.KEY")
+			key = []any{"--key", "RECOVERY.KEY"}
 		}
 		text += fmt.Sprintf("; no other copy can repair that, but the chains from %s on are not affected", r.heir)
-		next = fault.Stepf("unless you have a further copy, give up the part after a missing file: %s", prune)
+		next = fault.Stepf("if you can put the file back into any copy, do so, and run: %s\n"+
+			"otherwise give up the part after a missing file: %s",
+			fault.Run("repair", "-r", where).With(key...), heal.GiveUp(where, key...))
 	case count == 0 && r.isAlone():
 		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))
 	case count > 0 && !errors.Is(cause, layers.ErrFrozen):

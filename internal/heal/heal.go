@@ -116,9 +116,10 @@ func WithoutCopy(where, name string) fault.Step {
 }
 
 // GiveUp returns the prune that removes damaged chains. Its path turns the configured policy off, and the daily prune
-// of a damaged target refuses to work with writer.key.
+// of a damaged target refuses to work with writer.key. --storage would apply the general policy to a target that has
+// its own.
 func GiveUp(where string, options ...any) fault.Step {
-	return fault.Stepf("%s; to remove the expired chains too, add --storage or the --keep options of that copy",
+	return fault.Stepf("%s; to remove the expired chains too, add the --keep options of that copy",
 		fault.Run("prune", "-r", where, "--orphans").With(options...))
 }
 

@@ -1,6 +1,7 @@
 package sitetest
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -78,15 +79,14 @@ func (s *site) typeStep(host, printed string) (failure string) {
 	}
 	isDone := false
 	for line := range strings.Lines(firstStep.FindString(printed)) {
-		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) ||
-			s.expendable != nil && strings.Contains(line, "unless there is a later one") {
+		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) || s.isFutile(line) {
 			continue
 		}
 		commands := command.FindAllString(line, -1)
 		isDone = s.useConsole(line, printed) || isDone || commands != nil
 		for _, c := range commands {
-			if strings.Contains(line, "add --storage or") {
-				c += " --storage main"
+			if strings.Contains(line, "add the --keep options of that copy") {
+				c += fmt.Sprintf(" --keep-within %dd", s.keeps(targetIn(c))/day)
 			}
 			if code, printed := s.typeCommand(s.hostIn(line, host), c); code != 0 {
 				return printed
@@ -94,6 +94,22 @@ func (s *site) typeStep(host, printed string) (failure string) {
 		}
 	}
 	return ""
+}
+
+// isFutile reports whether an alternative does not apply because the operator gives up an expired base.
+func (s *site) isFutile(line string) bool {
+	return slices.ContainsFunc(s.expendable, func(n need) bool {
+		return strings.Contains(line, "unless there is a later one") ||
+			strings.Contains(line, "if you can put the file back") && n.where == targetIn(line)
+	})
+}
+
+// targetIn returns the target of a command that works on one.
+func targetIn(command string) string {
+	if strings.Contains(command, "s3://") {
+		return bucket
+	}
+	return directory
 }
 
 func (s *site) hostIn(step, otherwise string) string {
