@@ -160,13 +160,19 @@ func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding)
 	return found
 }
 
-// policy returns what to keep and to remove. The words of the repository's URL take precedence.
+// policy returns what to keep and to remove. The words of the repository's URL take precedence. Those of its
+// URL in the configuration replace the general policy, but not a typed one.
 func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
 		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local())}
 	p.IgnoreDamage, p.Data = o.ignoreDamage, o.db.Configured.Data
 	p.Origin = backend.Dir(cmp.Or(o.origin, o.db.Configured.Repository).Local())
-	if p.Keep, err = transport.KeepOf(o.repository); err == nil && p.Keep == (retention.Keep{}) {
+	p.Keep, err = transport.KeepOf(o.repository)
+	isGeneral := !o.isKeepTyped && (o.keep != retention.Keep{} || o.keepWithin.given)
+	if err == nil && p.Keep == (retention.Keep{}) && isGeneral {
+		p.Keep, err = transport.KeepOf(o.db.Repository.Among(o.db.Configured.Targets...).String())
+	}
+	if err == nil && p.Keep == (retention.Keep{}) {
 		if p.Keep = o.keep; o.keepWithin.given {
 			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)
 		}

@@ -116,8 +116,7 @@ func WithoutCopy(where, name string) fault.Step {
 }
 
 // GiveUp returns the prune that removes damaged chains. Its path turns the configured policy off, and the daily prune
-// of a damaged target refuses to work with writer.key. --storage would apply the general policy to a target that has
-// its own.
+// of a damaged target refuses to work with writer.key.
 func GiveUp(where string, options ...any) fault.Step {
 	return fault.Stepf("%s; to remove the expired chains too, add the --keep options of that copy",
 		fault.Run("prune", "-r", where, "--orphans").With(options...))
