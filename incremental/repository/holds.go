@@ -21,6 +21,18 @@ type Held struct {
 // it: it is stale, was packed or pruned away, or did not arrive yet. The newest increments are read first, and only
 // those whose entry does not exclude the tid.
 func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TID) (held Held, ok bool, err error) {
+	return findTransaction(ctx, src, history.Name{}, tid)
+}
+
+// HasTransactionAfter reports whether an increment after an entry has a transaction, or the journal has.
+func HasTransactionAfter(ctx context.Context, src backend.Source, entry history.Name,
+	tid filestorage.TID) (bool, error) {
+	_, ok, err := findTransaction(ctx, src, entry, tid)
+	return ok, err
+}
+
+func findTransaction(ctx context.Context, src backend.Source, after history.Name,
+	tid filestorage.TID) (held Held, ok bool, err error) {
 	repo, err := OpenAbridged(ctx, src, dirlimit.Recent)
 	if err != nil {
 		return held, false, err
@@ -42,6 +54,9 @@ func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TI
 			return held, false, err
 		}
 		for _, inc := range slices.Backward(chain) {
+			if inc.Entry.Compare(after) <= 0 {
+				return held, false, nil
+			}
 			d := inc.Entry.Data
 			held.Epoch = inc.Entry.Epoch
 			if d.LastTID == tid {

@@ -306,6 +306,13 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err != nil {
 		return err
 	}
+	isAhead, err := s.isAheadOf(ctx, seg)
+	if isAhead {
+		seg, err = s.carryOver(ctx, seg, full, index)
+	}
+	if err != nil {
+		return err
+	}
 	if err := full.Finish(nil, 0); err != nil { // the index is saved at the end
 		return s.unwritable(err)
 	}
@@ -313,8 +320,10 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err := s.unchanged(); err != nil { // it may have taken long
 		return err
 	}
-	if err := s.keeps(ctx, seg, index); err != nil {
-		return err
+	if !isAhead {
+		if err := s.keeps(ctx, seg, index); err != nil {
+			return err
+		}
 	}
 	if err := s.bringBlobs(ctx, true, seg.inc); err != nil {
 		return err
@@ -365,11 +374,7 @@ func (s *follower) keepSound(ctx context.Context) error {
 // build writes a full to into while it verifies it, and returns its index.
 func (s *follower) build(ctx context.Context, seg segment, into io.Writer) (*filestorage.Index, error) {
 	index := &filestorage.Index{}
-	check := filestorage.NewChecker(seg.inc.File, 0)
-	check.OnRecord = func(r filestorage.Record, _ []byte) error {
-		index.Set(r.OID, r.Pos)
-		return nil
-	}
+	check := indexing(seg.inc.File, 0, index)
 	out := &streams.Sink{W: into}
 	var hash repository.EndHasher
 	err := seg.check(ctx, check, &hash, out)
