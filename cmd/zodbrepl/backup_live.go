@@ -122,14 +122,16 @@ func (b *backup) liveShipments(where string) func(context.Context, bool) error {
 	}
 }
 
-// liveIncrements returns the function that makes an increment, and a full backup if one is due then. service is the
-// context of the command: the daily prune outlives the call that starts it.
+// liveIncrements returns the function that makes an increment, and asks for another call if a full backup is due then.
+// service is the context of the command: the daily prune outlives the call that starts it.
 func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(context.Context,
 	history.Boundary) error {
+	due := b.base.Due
 	var pruning sync.Mutex
 	var begun atomic.Bool // --replaced and --adopt are the consent to what the first backup finds
 	return func(ctx context.Context, delivered history.Boundary) error {
 		o := b.base
+		o.Due, due = due, o.Due
 		for o.Delivered = delivered; ; {
 			if begun.Load() {
 				o.Replaced, o.Adopt = false, false
@@ -149,7 +151,10 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 			begun.Store(true)
 			tellFull(o.Log, res)
 			if o.Due.Reason == "" {
-				if o.Due = cmp.Or(res.Due, transport.Bridge(ctx, o.Repository)); o.Due.Reason != "" {
+				if due = res.Due; due.Reason != "" {
+					return live.ErrFullIsDue
+				}
+				if o.Due = transport.Bridge(ctx, o.Repository); o.Due.Reason != "" {
 					continue
 				}
 			}

@@ -26,7 +26,7 @@ type Options struct {
 	Repository backend.Dir
 	Targets    []Target
 	// Backup makes an increment of everything that was committed, if there is something. It is told the end of what
-	// the journal has brought.
+	// the journal has brought. See ErrFullIsDue.
 	Backup func(context.Context, history.Boundary) error
 	// Every is the longest time between two backups; 0 is DefaultEvery. Size is the number of bytes of Data.fs behind
 	// the last increment from which on the next one is made; 0 is DefaultSize.
@@ -177,6 +177,10 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
+// ErrFullIsDue is returned by Options.Backup after a delta, if its next call makes a full backup. That call follows
+// at once. A journal begins between the two, so that readers who have the delta get commits while the full is sent.
+var ErrFullIsDue = errors.New("a full backup is due")
+
 // IsFinal reports whether time alone does not heal an error.
 func IsFinal(err error) bool {
 	return errors.Is(err, fault.Refused) || errors.Is(err, fault.Diverged) || errors.Is(err, fault.Usage)
@@ -186,7 +190,11 @@ func IsFinal(err error) bool {
 func (m *master) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
 	defer cancel()
-	switch err := m.Backup(ctx, m.brought); {
+	err := m.Backup(ctx, m.brought)
+	if errors.Is(err, ErrFullIsDue) {
+		err = m.Backup(ctx, m.brought)
+	}
+	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		m.Log.Warn("the final increment timed out; the next run will make it", "data", m.Data)
 		return nil
@@ -244,6 +252,10 @@ func (m *master) run(ctx context.Context) error {
 		begun := time.Now()
 		m.named = repository.NamesChanged(m.Repository)
 		err := m.backup(ctx)
+		if errors.Is(err, ErrFullIsDue) {
+			_ = m.begin(ctx) // a failure comes again below
+			err = m.backup(ctx)
+		}
 		if m.failing = err != nil; ctx.Err() == nil {
 			m.Observer.BackedUp(err)
 		}

@@ -25,18 +25,26 @@ func (s *sender) stepInSegments(ctx context.Context, now streamed) (wait <-chan 
 		s.tidied = s.increments
 		s.sweeper.ask(s.increments)
 	}
-	h, before, current := &s.has, now.before, now
+	h, current := &s.has, now
+	before, next := now.earlier(h.entry)
 	s.live, s.held = now.entry == h.entry && !h.isTaken, false
-	switch leads := before != nil && before.entry == h.entry; {
-	case now.entry != h.entry && s.shipped == now.ships, leads && h.sent == len(before.bytes):
+	switch leads := before != nil; {
+	case now.entry != h.entry && s.shipped == now.ships,
+		next.entry == now.entry && leads && h.sent == len(before.bytes):
 		s.has = has{entry: now.entry}
 		if now.commits == 0 { // else with the first segment
 			s.hasAll(now)
 		}
 		return nil, nil
+	case s.increments.Compare(h.entry) > 0: // its readers are past that journal
+		s.has = has{entry: s.increments}
+		return nil, nil
+	case leads && h.sent == len(before.bytes):
+		s.has = has{entry: next.entry}
+		return nil, nil
 	case s.live && now.commits > h.sent:
 	case leads && !h.isTaken && len(before.bytes)-h.sent <= journal.MaxSegment &&
-		(before.commits > h.sent || now.commits > 0):
+		(before.commits > h.sent || next.commits > 0 || now.commits > 0):
 		current = *before
 	default:
 		return now.changed, nil

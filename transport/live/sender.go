@@ -163,7 +163,7 @@ func (s *sender) step(ctx context.Context) (wait <-chan struct{}, err error) {
 	if s.sweeper != nil {
 		return s.stepInSegments(ctx, now)
 	}
-	before := now.before
+	before, next := now.earlier(s.has.entry)
 	s.live = now.entry == s.has.entry
 	switch h := &s.has; {
 	case s.live:
@@ -184,10 +184,13 @@ func (s *sender) step(ctx context.Context) (wait <-chan struct{}, err error) {
 	case s.shipped == now.ships:
 		s.has = has{entry: now.entry}
 		return nil, nil
-	case before != nil && before.entry == h.entry && len(before.bytes)-h.sent <= journal.MaxFrame:
+	case s.increments.Compare(h.entry) > 0: // its readers are past that journal
+		s.has = has{entry: s.increments}
+		return nil, nil
+	case before != nil && len(before.bytes)-h.sent <= journal.MaxFrame:
 		all := len(before.bytes)
 		if h.durable == all {
-			s.has = has{entry: now.entry}
+			s.has = has{entry: next.entry}
 			return nil, nil
 		}
 		end, err := s.bring(ctx, *before)
@@ -233,6 +236,7 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 	}
 	if err == nil {
 		s.shipped, s.increments, s.beside = s.asked.number, s.asked.entry, true
+		return s.ship(ctx, now) // another one may have been asked for meanwhile
 	}
 	return err
 }

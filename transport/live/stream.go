@@ -63,12 +63,34 @@ func (s *stream) begin(entry history.Name, begin []byte) {
 	s.change(func() {
 		before := s.streamed
 		if s.before = nil; before.leads { // the repository has its increment
-			before.before, before.kept, s.before = nil, len(before.bytes), &before
+			before.before, before.kept, s.before = before.remembered(), len(before.bytes), &before
 		}
 		s.entry, s.bytes, s.last, s.named, s.kept, s.leads = entry, begin, 0, nil, 0, false
 		s.commits = 0
 		s.ships++
 	})
+}
+
+// remembered returns what stays of the journal before this one, when this one ends. A short journal may end before a
+// place has reached it, as that between a delta and a full backup that is due.
+func (s streamed) remembered() *streamed {
+	if s.before == nil || len(s.bytes) > journal.MaxFrame {
+		return nil
+	}
+	before := *s.before
+	before.before = nil
+	return &before
+}
+
+// earlier returns the journal of an entry if it leads to this one, and the next journal on that way. Otherwise it
+// returns nil and this one.
+func (s streamed) earlier(entry history.Name) (before, next *streamed) {
+	for next = &s; next.before != nil; next = next.before {
+		if next.before.entry == entry {
+			return next.before, next
+		}
+	}
+	return nil, &s
 }
 
 // keep notes what the repository has of a journal.
