@@ -8,8 +8,8 @@ import (
 	"zodbrepl/internal/patch"
 )
 
-// PatchFormat is the format of a full backup with a Patch, and of its deltas. A program that does not know it refuses
-// the log, and so removes no base.
+// PatchFormat is the format of a full backup with a Patch, of its deltas, and of a promotion that makes one of them
+// stale. A program that does not know it refuses the log, and so removes no base and recovers nothing stale.
 const PatchFormat = 2
 
 // Patch describes the second content that the file of a full backup may have: its difference from the chain before
@@ -32,8 +32,9 @@ type Patch struct {
 // validatePatch checks that an entry has PatchFormat only where that belongs, and its Patch.
 func (e *Entry) validatePatch() error {
 	if e.Data == nil || e.Data.Patch == nil {
-		if e.Format == PatchFormat && e.Kind != Delta {
-			return fmt.Errorf("format %d: only allowed in a full backup with a patch, and in a delta", e.Format)
+		if e.Format == PatchFormat && e.Kind != Delta && e.Kind != Promoted {
+			return fmt.Errorf("format %d: only allowed in a full backup with a patch, a delta or a promotion",
+				e.Format)
 		}
 		return nil
 	}

@@ -40,7 +40,7 @@ func SizeOf(ctx context.Context, src backend.Source) (bytes int64, err error) {
 		if e.Data != nil {
 			bytes, blobs, before = bytes+e.Data.ChainStored, max(blobs, e.Data.ChainBlobs), e.Data.Chain
 		}
-		if e.Format != history.PatchFormat {
+		if e.Data == nil || e.Format != history.PatchFormat {
 			continue
 		}
 		if full, ok, _ := log.FullOf(ctx, e); ok && full.Data.Patch != nil { // verify reports a lost entry

@@ -34,7 +34,8 @@ func (s *follower) carryOver(ctx context.Context, full segment, into io.Writer,
 	}
 	at, out := s.state.Applied, &streams.Sink{W: into}
 	check := indexing(s.data, full.Position, index)
-	_, err := io.Copy(io.MultiWriter(check, out), io.NewSectionReader(s.file, full.Position, at.Position-full.Position))
+	later := io.NewSectionReader(s.file, full.Position, at.Position-full.Position)
+	_, err := io.Copy(io.MultiWriter(check, out), later)
 	if out.Err != nil {
 		return full, s.unwritable(out.Err)
 	}

@@ -105,7 +105,7 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 		view := s.view(sight)
 		view.NoDrain = false
 		drained := view.Node.Role == history.Standby && history.Judge(history.Promote, view).Step == v.Step
-		return s.keepEntry(ctx, v.Entry.Name, drained)
+		return s.keepEntry(ctx, v.Entry.Name, drained, s.staleFormat(ctx, sight))
 	}
 	if err := s.publish(ctx, s.state.Promoting.Entry); err != nil {
 		return err
@@ -114,11 +114,30 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 	return nil
 }
 
+// staleFormat returns the greatest format of the increments that a promotion leaves behind, if they can be read.
+// Release 10db72c takes a chain whose entries it does not understand for one of repozo, and would recover it.
+func (s *follower) staleFormat(ctx context.Context, sight history.Sight) int {
+	format, fork := history.Format, s.state.Applied.Entry.Name
+	for at := sight.Line().At; at.Compare(fork) > 0; {
+		last, ok, _ := s.log.NewestIncrement(ctx, at)
+		if !ok || last.Compare(fork) <= 0 {
+			break
+		}
+		format = max(format, last.Format)
+		full, ok, _ := s.log.FullOf(ctx, last)
+		if !ok {
+			break
+		}
+		at = *full.Previous
+	}
+	return format
+}
+
 // mostLed is how many promotions a promoted entry may list.
 const mostLed = 32
 
 // keepEntry puts the promoted entry into the state.
-func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool) error {
+func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool, format int) error {
 	if s.file != nil {
 		if err := s.saveIndex(ctx); err != nil {
 			s.logger.Warn("the index could not be written: the ZEO server builds it when it starts", "data", s.data,
@@ -127,6 +146,7 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 	}
 	st := s.state
 	e := st.NewEntry(history.Promoted, name, st.Applied.Entry, s.now(), s.version)
+	e.Format = format
 	e.Promotion = &history.Promotion{ID: st.Promoting.ID, Boundary: &st.Applied.Boundary.Boundary, Drained: drained,
 		NewestStamp: string(st.Applied.Stamp)}
 	for _, t := range st.Line().Turns {
@@ -180,7 +200,7 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 		}
 		e = r.Entry
 	case e == nil:
-		return s.keepEntry(ctx, v.Entry.Name, false)
+		return s.keepEntry(ctx, v.Entry.Name, false, history.Format)
 	}
 	st, p := s.state, report()
 	p.Time, p.Host, p.Boundary = s.now().UTC(), st.Host, st.Applied.Boundary
