@@ -126,3 +126,20 @@ func TestARefreshKeepsPackedCommitsThatTheRepositoryHasLost(t *testing.T) {
 	require.ErrorIs(t, s.refresh(restore.RecoverOptions{}), fault.Diverged)
 	s.requireRefreshed(true)
 }
+
+func TestARefreshKeepsPackedCommitsWhoseBackupItHasNotRead(t *testing.T) {
+	for _, discard := range []bool{false, true} {
+		s := newStaging(t)
+		first, old := s.opened[0], restoretest.Read(t, s.output)
+		for range 4 {
+			s.backUp(true)
+		}
+		restoretest.Overwrite(t, s.Repo.Path(first), 1000, []byte("damage"))
+		s.requireRefreshed(discard)
+		if kept := s.output + ".replaced"; discard {
+			require.NoFileExists(t, kept)
+		} else {
+			restoretest.RequireSame(t, old, restoretest.Read(t, kept))
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,8 @@ func (r *recovery) mayReplace(ctx context.Context, built string) (doubt string, 
 		return "", r.uncompared(err)
 	case len(s.tids) > 0:
 		return "", r.refuseSurplus(ctx, old, s)
+	case s.isUnverified:
+		return cmp.Or(s.doubt, doubtOfPacked), nil
 	default:
 		return s.doubt, nil
 	}

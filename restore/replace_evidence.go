@@ -21,11 +21,14 @@ type surplus struct {
 	doubt string
 	// unread is the failure to read an increment that may have some of the tids.
 	unread error
+	// isUnverified tells that tids were removed whose backups are listed, but were not read.
+	isUnverified bool
 }
 
 const (
 	doubtOfOutput = "it has damaged bytes, which may be from commits that no backup has"
 	doubtOfBackup = "its backup has damaged records, which may be intact in it"
+	doubtOfPacked = "a pack has removed some of its commits, and their backups were not read; --discard keeps no file"
 )
 
 // surplusOf compares an old output with the verified result of the recovery, and then with the other increments.
