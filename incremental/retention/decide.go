@@ -176,7 +176,7 @@ func (p *prune) goes(name history.Name) bool {
 		next := firstEntry(c.Increments[p.keep[i]:])
 		return next != nil && name.Compare(next.Name) >= 0
 	}
-	return false // before every chain
+	return slices.Contains(p.damagedEntries, name) // before every chain
 }
 
 // loose returns the files of the increments that go and have no entry: repozo made them.

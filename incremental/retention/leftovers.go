@@ -63,7 +63,7 @@ func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbySt
 			}
 		}
 	}
-	strange := p.repo.Unpublished(ctx, p.chains)
+	strange := p.withoutExpiredFulls(p.repo.Unpublished(ctx, p.chains))
 	for _, incs := range repository.ByChain(p.past.Increments) {
 		o := orphans{incs: slices.DeleteFunc(slices.Clone(incs), func(inc repository.Increment) bool {
 			return whole[inc.Entry.Name]

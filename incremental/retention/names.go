@@ -74,12 +74,13 @@ func findPins(ctx context.Context, repo *repository.Repository, chains []reposit
 	return pins, nil
 }
 
-// pinNames sets pins.
+// pinNames sets named and pins.
 func (p *prune) pinNames(ctx context.Context) error {
 	names, err := readNames(ctx, p.repo.Source(), p.dropped)
 	if err != nil {
 		return err
 	}
+	p.named = names
 	if p.pins, err = findPins(ctx, p.repo, p.chains, names); err != nil || !p.CutChains {
 		return err
 	}

@@ -59,6 +59,9 @@ func (p *prune) judge(ctx context.Context) error {
 		err = p.findUnlisted(ctx)
 	}
 	if err == nil {
+		err = p.pinNames(ctx)
+	}
+	if err == nil {
 		err = p.findOrphans(ctx, standbys)
 	}
 	if err == nil {
@@ -68,10 +71,8 @@ func (p *prune) judge(ctx context.Context) error {
 		p.readers, err = findReaders(ctx, p.repo.Source(), "")
 	}
 	if err == nil {
-		err = p.pinNames(ctx)
-	}
-	if err == nil {
 		p.decide(standbys)
+		err = p.refuseRetainedDamage()
 	}
 	return err
 }
@@ -142,8 +143,8 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 // ones may be the last that are good then.
 func (p *prune) understand(others []repository.Problem) error {
 	past := p.past
-	if len(past.Problems) > 0 {
-		return past.Problems[0]
+	if err := p.findDamagedEntries(); err != nil {
+		return err
 	}
 	if p.inLog = p.newestOfLog(); len(past.Increments) == 0 {
 		for _, problem := range others {

@@ -25,7 +25,8 @@ type Options struct {
 	// CutChains also removes the deltas behind the last moment that is kept of a chain. Without it a chain stays or
 	// goes as a whole.
 	CutChains bool
-	// Orphans also removes increments whose chain others have removed in part, and blobs that nothing lists.
+	// Orphans also removes increments whose chain others have removed in part, blobs that nothing lists, and expired
+	// chains with damaged entries.
 	Orphans bool
 	// Quarantine is the time after which files in quarantine are removed; zero: never.
 	Quarantine Age
@@ -273,6 +274,7 @@ type prune struct {
 	chains  []repository.Chain
 	orphans []orphans
 	readers readers
+	named   []repository.NamedMoment
 	pins    []pin
 	forks   []fork
 	dropped []string         // ids of the names that this run drops
@@ -297,6 +299,7 @@ type prune struct {
 
 	provenRetained  bool                  // see proveRetained
 	quarantined     map[history.Name]bool // see findStale
+	damagedEntries  []history.Name        // one for each of past.Problems
 	damage          damage
 	unlisted        map[repository.Stamp]string // by chain, a retained delta that neither an entry nor the .dat lists
 	hidesIncrements bool                        // damage may leave increments outside all chains

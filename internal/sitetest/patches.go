@@ -148,18 +148,18 @@ func (s *site) heir(n need) (heir claim, ok bool) {
 }
 
 // isExpendable reports whether the steps must lead to OK even if no copy has a file. That takes a prune, which needs
-// the right to delete. It refuses a log with a damaged entry, and in a bucket keeps a full backup that has none.
+// the right to delete.
 func (s *site) isExpendable(n need) bool {
-	if _, hasHeir := s.heir(n); !hasHeir || n.where == bucket && s.policy != nil {
-		return false
-	}
-	c, isEntry := s.claims[n.path()]
-	return !isEntry || s.harmOf(n) == removed && (n.where != bucket || c.Content.Start > 0 || s.isGone(c))
+	_, hasHeir := s.heir(n)
+	return hasHeir && (n.where != bucket || s.policy == nil)
 }
 
-// isGone reports whether a copy has neither the entry nor the data file of an increment.
+// isGone reports whether a copy has neither the entry nor the data file of an increment. In a bucket, a file
+// without an entry counts as quarantined once the rest of its chain is pruned.
 func (s *site) isGone(c claim) bool {
-	return s.files[c.where+c.name].decoded == nil && s.files[c.where+c.Content.File].decoded == nil
+	isOfChain := func(o claim) bool { return o.name != c.name && o.Content.Full == c.Content.Full }
+	return s.files[c.where+c.name].decoded == nil && (s.files[c.where+c.Content.File].decoded == nil ||
+		c.where == bucket && !slices.ContainsFunc(s.increments(bucket), isOfChain))
 }
 
 // giveUp ends the claims to expendable entries after the steps. No mark names an entry that was lost before a prune.

@@ -1,0 +1,66 @@
+package incremental
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/fault"
+)
+
+func withOrphans(o *retention.Options) { o.Orphans = true }
+
+func TestADamagedEntryGoesOnlyWithAnExpiredChain(t *testing.T) {
+	for harm, change := range map[string]func([]byte) []byte{
+		"truncated": func(b []byte) []byte { return b[:9] },
+		"backdated": func(b []byte) []byte {
+			return regexp.MustCompile(`("created_at": ?")\d{4}`).ReplaceAll(b, []byte("${1}2001"))
+		},
+	} {
+		for damaged := range 7 {
+			t.Run(fmt.Sprint(harm, damaged), func(t *testing.T) {
+				w, incs := threeChains(t)
+				entry := w.repo.Path(incs[damaged].Entry.Name.Path())
+				b, err := os.ReadFile(entry)
+				require.NoError(t, err)
+				require.NoError(t, os.WriteFile(entry, change(b), 0o600))
+				before := snapshot(t, w.repo)
+				_, err = w.keepLast(1)
+				require.ErrorIs(t, err, fault.Corrupt)
+				_, err = w.keepLast(9-damaged, withOrphans)
+				require.ErrorIs(t, err, fault.Corrupt)
+				require.Equal(t, before, snapshot(t, w.repo))
+				if damaged == 6 {
+					return
+				}
+				_, err = w.keepLast(6-damaged/3*3, withOrphans)
+				require.NoError(t, err)
+				require.NoFileExists(t, entry)
+				require.Len(t, incrementsOf(t, w.repo), 6-damaged/3*3)
+				_, err = verify.Repository(t.Context(), w.repo, verify.Options{})
+				require.NoError(t, err)
+			})
+		}
+	}
+}
+
+func TestANameRetainsAChainWhoseEntryIsDamaged(t *testing.T) {
+	w, incs := threeChains(t)
+	full := incs[0]
+	_, err := repository.WriteName(t.Context(), w.repo, repository.NamedMoment{Name: "launch", Chain: full.Stamp,
+		TID: full.Entry.Data.LastTID, Lineage: full.Entry.Lineage, Epoch: 1, Host: "bms1", Created: time.Now()})
+	require.NoError(t, err)
+	require.NoError(t, os.Truncate(w.repo.Path(full.Entry.Name.Path()), 9))
+	require.NoError(t, os.Remove(w.repo.Path(repository.DatName(full.Stamp))))
+	before := snapshot(t, w.repo)
+	_, err = w.keepLast(1, withOrphans)
+	require.ErrorIs(t, err, fault.Corrupt)
+	require.Equal(t, before, snapshot(t, w.repo))
+}

@@ -1,0 +1,88 @@
+package retention
+
+import (
+	"errors"
+	"path"
+	"slices"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// An entry that no copy can restore must not stop retention for ever. With Options.Orphans it goes with its chain, once
+// that has expired. The names of the files must confirm that, because the entry cannot.
+
+// maxDamagedEntries is far below the number from which the log no longer reports each one.
+const maxDamagedEntries = 100
+
+// findDamagedEntries sets damagedEntries, or returns the first problem of the log that no prune can remove.
+func (p *prune) findDamagedEntries() error {
+	p.damagedEntries = nil
+	for i, problem := range p.past.Problems {
+		name, err := history.ParseName(path.Base(problem.File))
+		if err != nil || !p.Orphans || name.Number == 0 || i == maxDamagedEntries ||
+			!errors.Is(problem, fault.Corrupt) || errors.Is(problem, fault.LaterFormat) {
+			return problem
+		}
+		p.damagedEntries = append(p.damagedEntries, name)
+	}
+	return nil
+}
+
+// refuseRetainedDamage returns the problem of a damaged entry that may belong to an increment which stays.
+func (p *prune) refuseRetainedDamage() error {
+	for i, name := range p.damagedEntries {
+		from, to := p.chainsAround(name)
+		stays := func(c PrunedChain) bool { return from <= c.Chain && c.Chain < to && c.Removed < c.Increments }
+		if to <= from || slices.ContainsFunc(p.res.Chains, stays) || !p.hasExpired(from, to) {
+			return p.past.Problems[i]
+		}
+	}
+	return nil
+}
+
+// chainsAround returns the last chain that begins before an entry, and the next full backup; "" if there is none. That
+// may be the entry itself: a changed entry is reported as a problem of the one after it.
+func (p *prune) chainsAround(name history.Name) (from, to repository.Stamp) {
+	for _, chain := range repository.ByChain(p.past.Increments) {
+		if first := chain[0]; first.Entry.Name.Compare(name) < 0 {
+			from = first.Stamp
+		} else if first.Kind == history.Full {
+			return from, first.Stamp
+		}
+	}
+	return from, ""
+}
+
+// hasExpired reports whether neither the policy nor a named moment retains a data file from one stamp up to, but not
+// including, another. It goes by the names of the files.
+func (p *prune) hasExpired(from, to repository.Stamp) bool {
+	for _, m := range p.named {
+		if m.Chain == "" || from <= m.Chain && m.Chain < to {
+			return false
+		}
+	}
+	files := filesIn(p.repo.AllNames())
+	kept := p.Keep.keepsFiles(files)
+	for i, f := range files {
+		if kept[len(files)-1-i] != 0 && (from == "" || f.stamp >= from.Time().Unix()) && f.stamp < to.Time().Unix() {
+			return false
+		}
+	}
+	return p.Keep != (Keep{}) && from < to
+}
+
+// withoutExpiredFulls returns the files without entries, except the full backups whose chains have expired.
+func (p *prune) withoutExpiredFulls(files []string) []string {
+	for _, chain := range repository.ByChain(p.past.Increments) {
+		if chain[0].Kind == history.Full {
+			continue
+		}
+		full := p.lostFull(chain[0])
+		if _, to := p.chainsAround(chain[0].Entry.Name); full != "" && p.hasExpired(full, to) {
+			files = slices.DeleteFunc(files, func(file string) bool { return repository.StampOf(file) == full })
+		}
+	}
+	return files
+}
