@@ -38,8 +38,9 @@ func WithPatches(where string) string {
 // WithoutPatches removes that option from a URL.
 func WithoutPatches(where string) string { return withoutOption(where, "patches") }
 
-// mayPatch is incremental.BackupOptions.Patches. The targets that other jobs of this host fill count too.
-func (o ContinueOptions) mayPatch(ctx context.Context) (isWanted bool, obstacle string) {
+// MayPatch is incremental.BackupOptions.Patches. The targets that other jobs of this host fill count too.
+func (o ContinueOptions) MayPatch(ctx context.Context) (isWanted bool, obstacle string) {
+	o = o.withDefaults()
 	targets := patching.Remembered(ctx, o.Repository)
 	for _, where := range o.Targets {
 		maps.DeleteFunc(targets, func(other string, _ bool) bool { return TargetName(other) == TargetName(where) })

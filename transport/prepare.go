@@ -25,7 +25,7 @@ import (
 func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
 	c = c.withDefaults()
 	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
-	o.Patches = c.mayPatch
+	o.Patches = c.MayPatch
 	if len(c.Targets) > 0 {
 		o.Targets = c.openBriefly
 		o.RestoreLog = func(ctx context.Context) error {

@@ -138,14 +138,17 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 			return release, keeping(err, "nothing was handed over")
 		},
 		Standby: o.standby, Wait: o.wait, DryRun: o.dryRun, Version: version, Log: log}
+	last := transport.ContinueOptions{Repository: dir, Data: o.data, Connect: to, Patches: o.patches}
 	if !site.IsSamePath(repo, where.Local()) {
+		last.Targets = []string{where.String()}
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
-				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log,
+				Targets: last.Targets, Connect: to, Blobs: blobs.Directory, Log: log,
 				Patches: o.patches, BeforePlain: o.warnOfPlainText(where)})
 			return keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}
+	h.Patches = last.MayPatch
 	do := handover.Run
 	if o.cancel {
 		do = handover.Cancel

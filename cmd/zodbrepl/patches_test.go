@@ -325,3 +325,13 @@ func TestInitOptsInForNewBucketsAndEncryptedTargets(t *testing.T) {
 		})
 	}
 }
+
+func TestAHandoverSendsAPackAsAPatch(t *testing.T) {
+	s := newPacking(t, "directory", 0)
+	s.start("watch B --from READ --accept-handover --interval 50ms --node-name b")
+	s.run(0, "wait --from WRITE -f a/Data.fs")
+	s.pack()
+	s.run(0, "handover A -r repo --to WRITE")
+	s.requireForms("WRITE", "Wp")
+	require.True(t, same(t, s.data, "b/Data.fs"))
+}

@@ -26,6 +26,8 @@ type Options struct {
 	Data       string // path of the master's Data.fs
 	Repository backend.Dir
 	Blobs      incremental.BlobOptions // of the last backup
+	// Patches is incremental.BackupOptions.Patches of the last backup.
+	Patches func(context.Context) (isWanted bool, obstacle string)
 	// Place is what the standby follows; it may be the repository itself.
 	Place backend.Place
 	// PlaceName identifies Place in the offer, which other hosts read: without a key or other options of this host.

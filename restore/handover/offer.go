@@ -84,7 +84,7 @@ func (h *handover) backUp(ctx context.Context) error {
 	blobs := h.Blobs
 	blobs.Required = true // the new master would lack them for ever
 	res, err := node.Backup(ctx, incremental.BackupOptions{Data: h.Data, Repository: h.Repository, Blobs: blobs,
-		Version: h.Version, Log: h.Log, Now: h.Now})
+		Patches: h.Patches, Version: h.Version, Log: h.Log, Now: h.Now})
 	if err != nil {
 		return err
 	}
