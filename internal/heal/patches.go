@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
@@ -40,6 +41,8 @@ func Rebuild(ctx context.Context, src backend.Source, full repository.Increment,
 	if codec.CheckLevel(format, d.Patch.Level) != nil {
 		return nil, other
 	}
+	rebuilding.Lock()
+	defer rebuilding.Unlock()
 	if err := space.Require(dir, d.StoredSize, "the whole file "+d.File); err != nil {
 		return nil, err
 	}
@@ -62,6 +65,9 @@ func Rebuild(ctx context.Context, src backend.Source, full repository.Increment,
 
 // rebuildJobs bounds the memory of compressing beside a stack of patches.
 const rebuildJobs = 3
+
+// rebuilding makes that the bound of a process, however many targets wait for a whole file.
+var rebuilding sync.Mutex
 
 // replacement opens the file of From. In place of a patch it returns the whole file. Only if that cannot be made, and
 // with orPatch, does a repository that has patches and this one's base get the patch.
