@@ -11,8 +11,8 @@ import (
 	"zodbrepl/internal/streams"
 )
 
-// isAheadOf reports whether Data.fs continues a full backup with commits that a journal has brought while that backup
-// was on its way. The source has them after the full backup, which tells this from a master that went back.
+// isAheadOf reports whether Data.fs continues a full backup with commits that a journal delivered while that backup
+// was being shipped. The source has them after the full backup, which rules out a rollback of the master.
 func (s *follower) isAheadOf(ctx context.Context, full segment) (bool, error) {
 	at := s.state.Applied
 	if at.Position <= full.Position {
@@ -25,7 +25,7 @@ func (s *follower) isAheadOf(ctx context.Context, full segment) (bool, error) {
 	return has, unreadable(ctx, err)
 }
 
-// carryOver appends those commits to a staged full backup and its index, so that the standby never goes back, and
+// carryOver appends those commits to a staged full backup and its index, so that the standby never rolls back, and
 // returns the segment with the new end. Nothing is taken from a damaged Data.fs: the next steps read the source.
 func (s *follower) carryOver(ctx context.Context, full segment, into io.Writer,
 	index *filestorage.Index) (segment, error) {

@@ -1,11 +1,14 @@
 package standby_test
 
 import (
+	"errors"
 	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/restoretest"
 )
@@ -17,6 +20,7 @@ func passed(t *testing.T) (p *restoretest.Pair, journal string) {
 	j.Commit(1)
 	p.Backup(restoretest.AsFull)
 	p.Grow(2)
+	p.Enlarge(200 << 10) // beyond the end hash
 	j.Lead()
 	journal, end, _ := restoretest.WriteJournal(t, p.Repo, p.G.Path(), p.MasterBlobs(), p.Shipped)
 	_, err := p.Watch()
@@ -59,5 +63,35 @@ func TestCommitsAfterAFullBackupThatOnlyTheStandbyHasAreADivergence(t *testing.T
 	p.Ship()
 	_, err := p.Watch()
 	require.ErrorIs(t, err, fault.Diverged)
+	restoretest.RequireSame(t, want, p.StandbyBytes())
+}
+
+func TestCommitsThatHavePassedAFullBackupKeepTheirBlobs(t *testing.T) {
+	p := restoretest.Following(t)
+	p.StepBlobs(5001)
+	j := p.Journal()
+	j.Commit(1)
+	p.Backup(restoretest.AsFull, p.BackingUpBlobs)
+	p.CommitBlobs(5002)
+	j.Lead()
+	_, end, _ := restoretest.WriteJournal(t, p.Repo, p.G.Path(), p.MasterBlobs(), p.Shipped)
+	for _, next := range []func(){func() {}, p.Ship, func() { p.Step(0, p.BackingUpBlobs) }} {
+		next()
+		_, err := p.Watch(p.WithBlobs)
+		require.NoError(t, err)
+		require.Equal(t, end, p.State().Applied.Boundary.Boundary)
+		p.RequireBlobs()
+	}
+}
+
+func TestNoCommitIsCarriedOverFromAnAlteredFile(t *testing.T) {
+	p, _ := passed(t)
+	want := p.StandbyBytes()
+	restoretest.Overwrite(t, p.Data, p.Newest().Position+filestorage.TxnHeaderSize, []byte("?"))
+	require.NoError(t, finding.Open(t.Context(), p.Data, nil).
+		Add(t.Context(), finding.New(finding.AlteredData, finding.Broad, p.Data, errors.New("a bad sector"))))
+	p.Ship()
+	_, err := p.Watch()
+	require.NoError(t, err)
 	restoretest.RequireSame(t, want, p.StandbyBytes())
 }

@@ -17,10 +17,12 @@ import (
 	"zodbrepl/scripts/interop/built"
 )
 
-func eachReleaseWithoutPatches(t *testing.T, test func(t *testing.T, release, program string)) {
+var releasesWithoutPatches = []string{firstRelease, "10db72c", "bc646894"}
+
+func eachOfReleases(t *testing.T, releases []string, test func(t *testing.T, release, program string)) {
 	testkit.Long(t, "it builds each release from the history")
 	t.Parallel()
-	for _, release := range []string{firstRelease, "10db72c", "bc646894"} {
+	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			test(t, release, built.Release(t, root, release))
@@ -35,7 +37,7 @@ type outdated struct {
 }
 
 func TestEarlierReleasesDoNoHarmToPatches(t *testing.T) {
-	eachReleaseWithoutPatches(t, func(t *testing.T, release, program string) {
+	eachOfReleases(t, releasesWithoutPatches, func(t *testing.T, release, program string) {
 		for state, reach := range packedStates {
 			t.Run(state, func(t *testing.T) {
 				s := newPackedSite(t, newPeer(t, ".venv"), program)
@@ -211,10 +213,8 @@ func (o outdated) promotes() {
 }
 
 func TestEarlierReleasesRecoverNoPatchThatAPromotionHasLeftBehind(t *testing.T) {
-	eachReleaseWithoutPatches(t, func(t *testing.T, release, program string) {
-		if release == firstRelease {
-			t.Skip("like repozo, it reads no log, with or without patches")
-		}
+	withLog := releasesWithoutPatches[1:] // the first, like repozo, knows nothing of a promotion
+	eachOfReleases(t, withLog, func(t *testing.T, release, program string) {
 		s := newPackedSite(t, newPeer(t, ".venv"), program)
 		o, standby, out := outdated{s, release, program, s.path(ownCopy)}, s.path("Standby.fs"), s.path("Out.fs")
 		zodbrepl(t, "watch", "--once", "--from", o.repo, "--data", standby)
@@ -228,7 +228,7 @@ func TestEarlierReleasesRecoverNoPatchThatAPromotionHasLeftBehind(t *testing.T) 
 }
 
 func TestAStandbyOfAnEarlierReleaseGetsWholeFiles(t *testing.T) {
-	eachReleaseWithoutPatches(t, func(t *testing.T, release, program string) {
+	eachOfReleases(t, releasesWithoutPatches, func(t *testing.T, release, program string) {
 		p := newPeer(t, ".venv")
 		a, b := installPair(t, program, false)
 		backUp := func(target string, steps ...string) {
@@ -263,7 +263,7 @@ func TestAStandbyOfAnEarlierReleaseGetsWholeFiles(t *testing.T) {
 }
 
 func TestAMasterOfAnEarlierReleaseReadsTheStatusOfTodaysStandby(t *testing.T) {
-	eachReleaseWithoutPatches(t, func(t *testing.T, release, program string) {
+	eachOfReleases(t, releasesWithoutPatches, func(t *testing.T, release, program string) {
 		p := newPeer(t, ".venv")
 		a, b := installPair(t, program, false)
 		for _, step := range []string{"ballast", "pack"} {
