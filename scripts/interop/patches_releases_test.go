@@ -215,14 +215,23 @@ func (o outdated) promotes() {
 func TestEarlierReleasesRecoverNoPatchThatAPromotionHasLeftBehind(t *testing.T) {
 	withLog := releasesWithoutPatches[1:] // the first, like repozo, knows nothing of a promotion
 	eachOfReleases(t, withLog, func(t *testing.T, release, program string) {
-		s := newPackedSite(t, newPeer(t, ".venv"), program)
-		o, standby, out := outdated{s, release, program, s.path(ownCopy)}, s.path("Standby.fs"), s.path("Out.fs")
-		zodbrepl(t, "watch", "--once", "--from", o.repo, "--data", standby)
-		s.backUp("plain pack plain")
-		require.Len(t, patchesIn(t, s.path(patchedCopy)), 3)
-		zodbrepl(t, "promote", "--no-drain", "--data", standby)
-		if o.leavesAlone("recover", "-r", o.repo, "-o", out).code == 0 {
-			sameBytes(t, bytesOf(t, standby), out, "recovered with code 0")
+		for _, isOffline := range []bool{false, true} {
+			s := newPackedSite(t, newPeer(t, ".venv"), program)
+			o, standby, out := outdated{s, release, program, s.path(ownCopy)}, s.path("Standby.fs"), s.path("Out.fs")
+			zodbrepl(t, "watch", "--once", "--from", o.repo, "--data", standby)
+			s.backUp("plain pack plain")
+			require.Len(t, patchesIn(t, s.path(patchedCopy)), 3)
+			if isOffline {
+				require.NoError(t, os.Rename(o.repo, s.path("unmounted")))
+			}
+			zodbrepl(t, "promote", "--no-drain", "--data", standby)
+			if isOffline {
+				require.NoError(t, os.Rename(s.path("unmounted"), o.repo))
+				zodbrepl(t, "backup", "-f", standby, "-r", mkdir(t, s.dir, "new"), "--ship", o.repo)
+			}
+			if o.leavesAlone("recover", "-r", o.repo, "-o", out).code == 0 {
+				sameBytes(t, bytesOf(t, standby), out, "recovered with code 0")
+			}
 		}
 	})
 }
