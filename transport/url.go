@@ -68,8 +68,8 @@ func locate(where string) (at location, q query, err error) {
 		return at, q, fmt.Errorf("the name is empty")
 	case strings.ContainsRune(where, 0):
 		return at, q, fmt.Errorf("contains a NUL byte")
-	case !isURL && strings.Contains(where, "?key=") && !isDirectory(where):
-		return at, q, &fault.Error{What: "a path has no options", Next: "write it as file:///path?key=FILE"}
+	case !isURL && optionIn(where) != "" && !isDirectory(where):
+		return at, q, &fault.Error{What: "a path has no options", Next: "write it as file:///path?" + optionIn(where)}
 	case !isURL:
 		dir, err := localPath(where)
 		return localDirectory(dir), q, err
@@ -77,6 +77,10 @@ func locate(where string) (at location, q query, err error) {
 		return at, q, fmt.Errorf("unknown scheme %q", strings.ToLower(name))
 	case strings.Contains(where, "#"):
 		return at, q, fmt.Errorf("a '#' in the path must be written %%23")
+	}
+	// Only for this option: with another one, an earlier release may have stored backups under that name.
+	if place, _, _ := strings.Cut(where, "?"); strings.Contains(place, "&patches=") {
+		return at, q, wrongOption(errors.New("the first option follows a '?'; a '&' in the path is written %26"))
 	}
 	if q, err = parseQuery(where); err != nil {
 		return at, q, wrongOption(err)
@@ -101,6 +105,17 @@ func locate(where string) (at location, q query, err error) {
 		}
 	}
 	return at, q, err
+}
+
+// optionIn returns the form of an option that a path seems to have, or "".
+func optionIn(path string) string {
+	for _, form := range []string{"key=FILE", "limit-rate=RATE", "patches=yes", "patience=TIME", "keep-..."} {
+		name := form[:strings.LastIndexAny(form, "=-")+1]
+		if strings.Contains(path, "?"+name) || strings.Contains(path, "&"+name) {
+			return form
+		}
+	}
+	return ""
 }
 
 // wrongOption gives an error in the options of a URL a next step, unless it has one.
