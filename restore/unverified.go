@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -81,7 +82,7 @@ func (r *recovery) rescue(ctx context.Context, damage error) error {
 	}
 	used := r.res.Increments
 	return fault.New(nil, "").Because(r.unverified).
-		Keeping("the output was written from %d of %s, up to the backup %s",
+		Keeping("the output was written from %d of %s, up to the backup %s, which may be incomplete",
 			len(used), fault.Count(len(files), "file"), used[len(used)-1])
 }
 
@@ -140,6 +141,8 @@ func (r *recovery) decode(ctx context.Context, inc repository.Increment, w io.Wr
 	return undecoded, cmp.Or(in.Err, out.Err, err, ctx.Err())
 }
 
+var errOfBase = errors.New("its base")
+
 // decodePatch is decode for a patch. Its base is the chain before it by the names.
 func (r *recovery) decodePatch(ctx context.Context, full repository.Increment, content io.Reader, w io.Writer,
 	depth int) (undecoded, err error) {
@@ -151,6 +154,8 @@ func (r *recovery) decodePatch(ctx context.Context, full repository.Increment, c
 	for _, inc := range r.namedUntil(ctx, repository.StampAt(full.Stamp.Time().Add(-time.Second))) {
 		if undecoded, err = r.decode(ctx, inc, into, depth); errors.Is(err, patch.ErrMisfit) {
 			return err, nil
+		} else if undecoded != nil && !errors.Is(undecoded, errOfBase) {
+			return fmt.Errorf("%w %s: %w", errOfBase, inc.File, undecoded), err
 		} else if undecoded != nil || err != nil {
 			return undecoded, err
 		}

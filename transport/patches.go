@@ -136,6 +136,11 @@ func (s *shipment) doubtOfBase(ctx context.Context, full repository.Increment) e
 	} else if err := record.Err(); err != nil {
 		return err
 	}
+	if drill, _, err := repository.ReadDrills(ctx, s.target); err != nil {
+		return err
+	} else if drill != nil && !drill.OK {
+		return errors.New("the last drill of the target has failed")
+	}
 	statuses, _, err := repository.ReadStandbyStatuses(ctx, s.target)
 	for _, a := range statuses { // only a whole file lets it pass an increment that it cannot apply
 		if a.IsStandby() && (a.Condition == "bad-increment" || a.Condition == "gap") {

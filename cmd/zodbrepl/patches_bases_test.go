@@ -70,6 +70,30 @@ func TestNoPatchIsSentOntoABaseInDoubt(t *testing.T) {
 	}
 }
 
+func TestNoPatchIsSentAfterAFailedDrill(t *testing.T) {
+	s := newPacking(t, "encrypted directory", 1)
+	s.change(s.stored("deltafsz$")[0], flipMiddle)
+	s.run(4, "drill -r READ")
+	s.day()
+	s.requireForms("READ", "WpW")
+	s.requireRecovered("-r READ")
+}
+
+func TestVerifyHasAStepForTheLostEntryOfAPatch(t *testing.T) {
+	s := newPacking(t, "directory", 2)
+	s.remove(s.dir + "/log/*04")
+	require.Regexp(t, "(?s)its full backup is unusable.*next: .*zodbrepl repair", s.run(6, "verify -r READ"))
+}
+
+func TestAnUnverifiedRecoveryNamesTheBaseInWhichItEnds(t *testing.T) {
+	s := newPacking(t, "directory", 2)
+	delta := s.file(s.dir, 0, 1)
+	s.change(delta, flipLast)
+	printed := s.run(4, "recover -r READ -o out/Data.fs --unverified")
+	require.Contains(t, printed, "its base "+filepath.Base(delta))
+	require.Contains(t, printed, "which may be incomplete")
+}
+
 func TestAPatchWithoutItsEntryIsKeptOrReplacedWithWriterKey(t *testing.T) {
 	for option, forms := range map[string]string{"patches=yes": "Wp", "patches=no": "WW"} {
 		s := newPacking(t, "encrypted directory", 1)

@@ -190,7 +190,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	res.Unpublished = slices.Compact(res.Unpublished)
 	if v.first != nil {
 		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first).
-			Remedy("%s", fault.InRepository(v.first, src.String()))
+			Remedy("%s", cmp.Or(fault.InRepository(v.first, src.String()), v.firstStep))
 	}
 	if len(chains) == 0 {
 		return res, fault.New(fault.Gap, "repository %s holds no increment", src).
@@ -327,15 +327,16 @@ func (v *verifier) logged(p *repository.Past) {
 
 type verifier struct {
 	Options
-	repo  *repository.Repository
-	past  *repository.Past // of repo
-	res   *Result
-	turn  turn
-	found found
-	first error
-	count int
-	jobs  int                 // number of jobs that the increments share
-	free  *semaphore.Weighted // the jobs that are not in use
+	repo      *repository.Repository
+	past      *repository.Past // of repo
+	res       *Result
+	turn      turn
+	found     found
+	first     error
+	firstStep fault.Step // of any fault
+	count     int
+	jobs      int                 // number of jobs that the increments share
+	free      *semaphore.Weighted // the jobs that are not in use
 
 	chains      []repository.Chain        // to verify; some may be abridged
 	history     *catalog.Catalog          // see arranged
@@ -389,7 +390,7 @@ func (v *verifier) failBlobs(err error) {
 }
 
 func (v *verifier) note(err error) {
-	v.first = cmp.Or(v.first, err)
+	v.first, v.firstStep = cmp.Or(v.first, err), cmp.Or(v.firstStep, fault.NextStep(err))
 	v.count++
 }
 

@@ -62,8 +62,8 @@ func Shortened(ctx context.Context, repo *repository.Repository,
 			isMeant, err := isMarkedFirst(ctx, src, before, hole.Last.Next())
 			if err == nil && !isMeant {
 				err = fault.New(fault.Gap, "missing, although %s is there", repo.Names()[orphan]).
-					Remedy("%s\notherwise let its chain expire: %s", fault.FromCopy(src.String()),
-						fault.Run("prune", "-r", src, "--orphans"))
+					Remedy("%s\notherwise let its chain expire: %s; for that, add the --keep options of that copy",
+						fault.FromCopy(src.String()), fault.Run("prune", "-r", src, "--orphans"))
 			}
 			if err != nil && !yield(incs[i-1], repository.Problem{File: hole.First.Path(), Err: err}) {
 				return

@@ -66,6 +66,7 @@ func (s *follower) fromOwn(ctx context.Context, full repository.Increment) (_ re
 
 // replaceFromOwn is replace for the result of fromOwn. If that gives wrong bytes, it reads all from the repository.
 func (s *follower) replaceFromOwn(ctx context.Context, seg segment, stored repository.Increment) error {
+	s.logger.Info("applying the patch of a pack to the own Data.fs", "data", s.data, "increment", stored.File)
 	var unbuilt error
 	own := seg
 	own.Raw = func(ctx context.Context, w io.Writer) error {
