@@ -215,7 +215,7 @@ demo: ## show everything in a minute, without Python and root
 	@CGO_ENABLED=0 $(GO) run ./scripts/demo
 
 .PHONY: bench
-bench: ## compare with repozo, ZODB, cp, rclone, restic and rsync; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 90 minutes
+bench: ## compare with repozo, ZODB, cp, rclone, restic and rsync; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 2 hours
 	$(if $(findstring --tables,$(BENCHFLAGS)),,scripts/debian.sh $(PACKS_NEEDS))
 	scripts/venv.sh .venv
 	$(MAKE) --no-print-directory build
@@ -233,7 +233,7 @@ bench-live: ## only the tables of a live backup: from a commit to the standby; n
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables live $(BENCHFLAGS)'
 
 .PHONY: bench-packs
-bench-packs: ## only the table of packs that are sent as patches; needs sshd, restic and rsync; 25 minutes
+bench-packs: ## only the table of packs that are sent as patches; needs sshd, restic and rsync; up to an hour
 	scripts/debian.sh $(PACKS_NEEDS)
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables packs $(BENCHFLAGS)'
 

@@ -8,6 +8,7 @@ whole files, which no row reads.
 import os
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from statistics import median
@@ -25,7 +26,7 @@ SMALL_BLOCKS = "--block-size=512"  # a pack changes the header of each record, s
 
 
 def estimate(size: int, runs: int) -> float:
-    return 100 + (1200 + 50 * runs) * size / 1024
+    return 100 + (2400 + 150 * runs) * size / 1024
 
 
 def estimate_memory(size: int) -> float:
@@ -133,6 +134,7 @@ class Month:
         """Returns the seconds of a backup without patches, and the bytes of the better peer for a day."""
         site, out, sent, backups, mirrored = self.site, self.out, 0, [], []
         for day in range(WEEK):
+            print(f"day {day + 1} of {WEEK}", end="\r", file=sys.stderr, flush=True)
             self.edit()
             site.zodb("pack", site.data)
             if day == WEEK - 1:
