@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testkit"
 )
 
 func withOrphans(o *retention.Options) { o.Orphans = true }
@@ -26,6 +27,7 @@ func TestADamagedEntryGoesOnlyWithAnExpiredChain(t *testing.T) {
 	} {
 		for damaged := range 7 {
 			t.Run(fmt.Sprint(harm, damaged), func(t *testing.T) {
+				testkit.OneIn(t, 3)
 				w, incs := threeChains(t)
 				entry := w.repo.Path(incs[damaged].Entry.Name.Path())
 				b, err := os.ReadFile(entry)

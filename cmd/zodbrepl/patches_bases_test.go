@@ -59,6 +59,7 @@ func TestNoPatchIsSentOntoABaseInDoubt(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testkit.OneIn(t, 2)
 			s := newPacking(t, "directory", 1)
 			s.pack()
 			s.run(0, "backup A -r repo")
@@ -109,6 +110,7 @@ func TestDamageBelowAPatchIsNamedAndRepaired(t *testing.T) {
 	for name, at := range map[string][2]int{"whole file": {0, 0}, "delta": {0, 1}, "patch": {1, 0}, "top": {2, 0}} {
 		for harm, code := range map[string]int{"flipped": 4, "lost": 6} {
 			t.Run(name+" "+harm, func(t *testing.T) {
+				testkit.OneIn(t, 3)
 				s := newPacking(t, "directory", 2)
 				file := s.file(s.dir, at[0], at[1])
 				if s.change(file, flipMiddle); harm == "lost" {

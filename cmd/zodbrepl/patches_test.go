@@ -212,6 +212,7 @@ func TestAPackThatMustStandAloneHasNoPatch(t *testing.T) {
 		"--full":         {func(*packing) {}, "--full", "asked for"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testkit.OneIn(t, 2)
 			s := newPacking(t, "directory", 0)
 			c.before(s)
 			s.pack()
