@@ -251,11 +251,16 @@ func TestWeakness_ATruncatedGzipIsAClearError(t *testing.T) {
 					before := r.before(how)
 					require.NoError(t, os.WriteFile(path, c.damage(append([]byte{}, good...)), 0o644))
 					_, err := r.recover()
+					require.NoError(t, os.WriteFile(path, good, 0o644))
+					if how == "earlier" && row == 0 { // the output has that increment, so it is not fetched
+						require.NoError(t, err)
+						r.whole()
+						continue
+					}
 					require.ErrorIs(t, err, fault.Corrupt)
 					require.ErrorContains(t, err, inc.File)
 					require.NotEmpty(t, fault.Next(err))
 					requireUnchanged(t, before, filepath.Dir(r.out))
-					require.NoError(t, os.WriteFile(path, good, 0o644))
 				}
 			}
 		})

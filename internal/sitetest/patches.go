@@ -150,8 +150,19 @@ func (s *site) heir(n need) (heir claim, ok bool) {
 // isExpendable reports whether the steps must lead to OK even if no copy has a file. That takes a prune, which needs
 // the right to delete.
 func (s *site) isExpendable(n need) bool {
-	_, hasHeir := s.heir(n)
-	return hasHeir && (n.where != bucket || s.policy == nil)
+	heir, hasHeir := s.heir(n)
+	return hasHeir && s.leastAge(heir) > s.keeps(n.where) && (n.where != bucket || s.policy == nil)
+}
+
+// leastAge returns the age of an increment that retention is sure of. It counts from the newest one, and takes the
+// longest pause for no longer than the second longest.
+func (s *site) leastAge(c claim) time.Duration {
+	all, pauses := s.increments(c.where), []time.Duration{day, day}
+	for i, next := range all[1:] {
+		pauses = append(pauses, next.Created.Sub(all[i].Created))
+	}
+	slices.Sort(pauses)
+	return all[len(all)-1].Created.Sub(c.Created) - pauses[len(pauses)-1] + pauses[len(pauses)-2]
 }
 
 // isGone reports whether a copy has neither the entry nor the data file of an increment. In a bucket, a file

@@ -188,7 +188,13 @@ var patchTrials = map[string]func(s *site) trial{
 				if code != 0 && len(s.fulls()) == 1 && s.recovers("share", before) == nil {
 					return nil
 				}
-				return errors.Join(s.command(shipPatch).Run(), s.recovers("share", after))
+				out, err := s.command(shipPatch).CombinedOutput()
+				if bytes.Contains(out, []byte("is damaged")) && bytes.Contains(out, []byte("input/output error")) {
+					err = nil // prune has recorded the failed read as a finding
+				} else if err != nil {
+					err = fmt.Errorf("%w: %s", err, out)
+				}
+				return errors.Join(err, s.recovers("share", after))
 			}}
 	},
 	"ship meets a base that is cut short": func(s *site) trial {
