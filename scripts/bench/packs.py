@@ -30,7 +30,7 @@ def estimate(size: int, runs: int) -> float:
 
 
 def estimate_memory(size: int) -> float:
-    return 30 + 100 * size / 1024
+    return 30 + 200 * size / 1024
 
 
 def megabytes(size: float) -> str:
