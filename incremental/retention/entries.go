@@ -10,8 +10,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// An entry that no copy can restore must not stop retention for ever. With Options.Orphans it goes with its chain, once
-// that has expired. The names of the files must confirm that, because the entry cannot.
+// An entry that no copy can restore must not stop retention for ever. With Options.Orphans it goes with its chain,
+// once that has expired. The names of the files must confirm that, because the entry cannot.
 
 // maxDamagedEntries is far below the number from which the log no longer reports each one.
 const maxDamagedEntries = 100
