@@ -107,13 +107,14 @@ func locate(where string) (at location, q query, err error) {
 	return at, q, err
 }
 
-// optionIn returns the form of an option that a path seems to have, or "".
+// optionIn returns the form of an option that a path seems to have, or "". Releases have accepted the other options
+// as a part of a path.
 func optionIn(path string) string {
-	for _, form := range []string{"key=FILE", "limit-rate=RATE", "patches=yes", "patience=TIME", "keep-..."} {
-		name := form[:strings.LastIndexAny(form, "=-")+1]
-		if strings.Contains(path, "?"+name) || strings.Contains(path, "&"+name) {
-			return form
-		}
+	switch {
+	case strings.Contains(path, "?key="):
+		return "key=FILE"
+	case strings.Contains(path, "?patches="), strings.Contains(path, "&patches="):
+		return "patches=yes"
 	}
 	return ""
 }
