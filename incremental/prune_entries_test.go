@@ -1,9 +1,11 @@
 package incremental
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -65,4 +67,41 @@ func TestANameRetainsAChainWhoseEntryIsDamaged(t *testing.T) {
 	_, err = w.keepLast(1, withOrphans)
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.Equal(t, before, snapshot(t, w.repo))
+}
+
+func TestAPruneOfADamagedEntryThatDiesIsContinued(t *testing.T) {
+	for damaged := range 6 {
+		t.Run(fmt.Sprint(damaged), func(t *testing.T) {
+			testkit.OneIn(t, 3)
+			for nth, died := 1, true; died; nth += testkit.Size(4, 1) {
+				w, incs := threeChains(t)
+				kept := moments(t, w.repo)[6:]
+				entry := w.repo.Path(incs[damaged].Entry.Name.Path())
+				require.NoError(t, os.Truncate(entry, 9))
+				n := nth
+				dies(func(string) bool { n--; return n == 0 }, func(ctx context.Context) {
+					_, err := retention.Prune(ctx, w.repo, retention.Options{Local: w.repo, Orphans: true,
+						Keep: retention.Keep{Last: 3}})
+					require.NoError(t, err)
+				})
+				died = n <= 0
+				require.True(t, died || nth > 1)
+				require.Subset(t, moments(t, w.repo), kept, "point %d", nth)
+
+				_, err := w.keepLast(3, withOrphans)
+				require.NoError(t, err, "point %d", nth)
+				require.NoFileExists(t, entry, "point %d", nth)
+				require.Equal(t, kept, moments(t, w.repo), "point %d", nth)
+				res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
+				require.NoError(t, err, "point %d", nth)
+				for i, inc := range incs[:6] {
+					// A full backup without an entry and a .dat may be anyone's.
+					if died && i == damaged && i%3 == 0 && slices.Contains(res.Unpublished, inc.File) {
+						continue
+					}
+					require.NoFileExists(t, w.repo.Path(inc.File), "point %d", nth)
+				}
+			}
+		})
+	}
 }

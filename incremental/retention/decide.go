@@ -181,12 +181,7 @@ func (p *prune) goes(name history.Name) bool {
 
 // loose returns the files of the increments that go and have no entry: repozo made them.
 func (p *prune) loose(ctx context.Context) (files []string) {
-	add := func(file string) {
-		files = append(files, file)
-		if index := string(repository.StampOf(file)) + layout.IndexExt; p.repo.Has(index) {
-			files = append(files, index)
-		}
-	}
+	add := func(file string) { files = append(files, p.withIndex(file)...) }
 	for i, c := range p.chains {
 		going := c.Increments[p.keep[i]:]
 		for _, inc := range going {
@@ -209,6 +204,14 @@ func (p *prune) loose(ctx context.Context) (files []string) {
 		}
 	}
 	return files
+}
+
+// withIndex returns a data file, and its index if it has one.
+func (p *prune) withIndex(file string) []string {
+	if index := string(repository.StampOf(file)) + layout.IndexExt; p.repo.Has(index) {
+		return []string{file, index}
+	}
+	return []string{file}
 }
 
 // keepsUnlisted reports whether an increment stays that has no list, so that it may name any blob: repozo made it, or

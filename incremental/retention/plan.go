@@ -114,6 +114,7 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 	if err := r.find(ctx, p.goes, p.loose(ctx)); err != nil {
 		return err
 	}
+	p.addUnlistedDeltas(ctx, r)
 	for i, c := range p.chains {
 		for _, inc := range c.Increments[p.keep[i]:] {
 			r.bytes += p.sizes[inc.File]

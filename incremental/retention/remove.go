@@ -27,6 +27,8 @@ import (
 //	marked     everything; pruned/ names the entries, and nobody reads them any more
 //	removing   a part of the files, and no .dat that lists one that is gone; then blobs that no list of the others
 //	           has; then lists; and at last the entries, which tell what they are
+//
+// A full backup without an entry that outlives its .dat is not removed by the next run. Verify lists it.
 type removal struct {
 	place backend.Place
 	repo  *repository.Repository

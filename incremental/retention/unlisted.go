@@ -82,3 +82,37 @@ func (p *prune) lostFull(first repository.Increment) repository.Stamp {
 	}
 	return full.Stamp
 }
+
+// addUnlistedDeltas makes a removal take the expired deltas of its full backups that neither an entry nor a .dat lists.
+// A run that died may have removed their lines. Without their full backup, repozo would append them to another chain.
+func (p *prune) addUnlistedDeltas(ctx context.Context, r *removal) {
+	if r.empty() || isBucket(r.place) { // see findStale
+		return
+	}
+	names := p.repo.Unpublished(ctx, p.chains)
+	if len(names) == 0 {
+		return
+	}
+	going, _ := r.files()
+	var full string
+	var deltas []string
+	for _, name := range p.repo.Names() {
+		f, isData := repository.ParseFileName(name)
+		if isData && f.Kind == history.Delta {
+			if _, isUnlisted := slices.BinarySearch(names, name); isUnlisted {
+				deltas = append(deltas, name)
+			}
+			continue
+		}
+		stamp := repository.StampOf(name)
+		if !isData && name != repository.DatName(stamp) { // a .dat also begins a chain whose full backup is lost
+			continue
+		}
+		if len(deltas) > 0 && slices.Contains(going, full) && p.hasExpired(repository.StampOf(full), stamp) {
+			for _, delta := range deltas {
+				r.loose = append(r.loose, p.withIndex(delta)...)
+			}
+		}
+		full, deltas = name, nil
+	}
+}
