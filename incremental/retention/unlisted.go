@@ -83,7 +83,7 @@ func (p *prune) lostFull(first repository.Increment) repository.Stamp {
 	return full.Stamp
 }
 
-// addUnlistedDeltas makes a removal take the expired deltas of its full backups that neither an entry nor a .dat lists.
+// addUnlistedDeltas adds to a removal the expired deltas of its full backups that neither an entry nor a .dat lists.
 // A run that died may have removed their lines. Without their full backup, repozo would append them to another chain.
 func (p *prune) addUnlistedDeltas(ctx context.Context, r *removal) {
 	if r.empty() || isBucket(r.place) { // see findStale
