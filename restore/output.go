@@ -27,7 +27,15 @@ import (
 // copyTo decodes the increments up to the moment into out, and verifies every byte that it reads.
 func (r *recovery) copyTo(
 	ctx context.Context, out *streams.Sink, index *filestorage.Index,
-) (ext filestorage.Extent, err error) {
+) (filestorage.Extent, error) {
+	return r.copyAfter(ctx, filestorage.Extent{}, r.increments, out, index)
+}
+
+// copyAfter is copyTo for the last increments. ext is the extent of those before them.
+func (r *recovery) copyAfter(
+	ctx context.Context, ext filestorage.Extent, incs []repository.Increment, out *streams.Sink,
+	index *filestorage.Index,
+) (filestorage.Extent, error) {
 	r.named, r.header = repository.BlobNames{Evidence: r.evidence(ctx)}, nil
 	onRecord := func(rec filestorage.Record, head []byte) error {
 		index.Set(rec.OID, rec.Pos)
@@ -43,8 +51,8 @@ func (r *recovery) copyTo(
 	fetch := func(ctx context.Context, inc repository.Increment) func(context.Context, io.Writer) error {
 		return inc.Fetch(ctx, r.Source, r.Jobs)
 	}
-	ahead := repository.FetchAheadOf(r.Source, r.increments)
-	for inc, raw := range streams.Ahead(ctx, slices.Values(r.increments), ahead, fetch) {
+	ahead := repository.FetchAheadOf(r.Source, incs)
+	for inc, raw := range streams.Ahead(ctx, slices.Values(incs), ahead, fetch) {
 		check := filestorage.NewChecker(r.Source.String(), inc.Start)
 		check.StopAfter = r.At.TID
 		check.OnRecord = onRecord

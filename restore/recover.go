@@ -49,7 +49,7 @@ type RecoverResult struct {
 	Chain        repository.Stamp   `json:"chain"`
 	Increments   []repository.Stamp `json:"used_stamps"`
 	At           Moment             `json:"at"`       // requested
-	LastTID      filestorage.TID    `json:"last_tid"` // recovered; 0 with DryRun if only reading can determine it
+	LastTID      filestorage.TID    `json:"last_tid"` // recovered; 0 if a DryRun has not determined it
 	LastTime     time.Time          `json:"last_time,omitzero"`
 	Size         int64              `json:"size_bytes"` // bytes of Data.fs; with DryRun an upper bound
 	Transactions int64              `json:"transaction_count"`
@@ -218,57 +218,4 @@ func newRecovery(o RecoverOptions, scratch string) *recovery {
 		o.Progress = func(int64, int64) {}
 	}
 	return &recovery{RecoverOptions: o, scratch: scratch}
-}
-
-// foresee fills in the result of a dry run from the entries, the lists of blobs and the journal, without reading the
-// increments.
-func (r *recovery) foresee(ctx context.Context) error {
-	incs := r.increments
-	last := incs[len(incs)-1]
-	var live filestorage.Extent
-	if catalog.IsJournal(last) { // it is in memory
-		check := filestorage.NewChecker(last.File, last.Start)
-		check.StopAfter = r.At.TID
-		if err := r.catalog.Repo.Copy(ctx, last, check); err != nil {
-			return err
-		}
-		live, incs = check.Extent(), incs[:len(incs)-1]
-		r.res.Size, last = live.End, incs[len(incs)-1]
-	}
-	if last.Entry == nil {
-		return nil
-	}
-	r.res.Transactions = live.Transactions
-	for _, inc := range incs {
-		if inc.Entry != nil {
-			r.res.Transactions += inc.Entry.Data.Transactions
-		}
-	}
-	tid := max(last.Entry.Data.LastTID, live.Last)
-	if r.At.TID == 0 || tid <= r.At.TID {
-		r.res.LastTID, r.res.LastTime = tid, tid.Time()
-	}
-	if r.Blobs.Directory == "" {
-		return nil
-	}
-	blobs := func(yield func(blob.Blob, error) bool) {
-		for b, err := range repository.AllBlobs(ctx, r.Source, r.chain) {
-			if err == nil && (b.TID > tid || r.At.TID != 0 && b.TID > r.At.TID) {
-				continue
-			}
-			if !yield(b, err) {
-				return
-			}
-		}
-	}
-	n := 0
-	for _, err := range blobs {
-		if err != nil {
-			return err
-		}
-		n++
-	}
-	_, size, err := repository.FindLackingBlobs(ctx, r.Source, nil, blobs, n, r.lacks)
-	r.res.Blobs, r.res.BlobBytes = int64(n)-r.res.LackingBlobs, size
-	return err
 }

@@ -376,14 +376,14 @@ func TestADryRunChangesNothing(t *testing.T) {
 	for _, c := range []struct {
 		at           filestorage.TID
 		increments   int
-		transactions int64 // at most
+		transactions int64
 		last         filestorage.TID
 	}{
 		{0, 2, 6, all[5].tid},
 		{all[5].tid, 2, 6, all[5].tid},
-		{all[4].tid, 2, 6, 0}, // only reading would tell
+		{all[4].tid, 2, 5, all[4].tid},
 		{all[2].tid, 1, 3, all[2].tid},
-		{all[1].tid, 1, 3, 0},
+		{all[1].tid, 1, 2, all[1].tid},
 	} {
 		res, err := restore.Recover(
 			t.Context(),
