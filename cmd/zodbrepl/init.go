@@ -31,9 +31,10 @@ host and for the standby. Without a file, it looks where buildout,
 cookieplone and Plone's images put one. At a terminal it asks for what is
 missing. As root, it prepares and tests the host for the owner of Data.fs.
 
-It overwrites nothing: it appends to a configuration without databases, and
-refuses one with other databases. If the preflight is CRITICAL or UNKNOWN,
-it exits with code 1; correct the problem, and run it again.`,
+It overwrites nothing: it appends to a configuration without databases, adds
+each new --target to one with the same databases, and refuses one with other
+databases. If the preflight is CRITICAL or UNKNOWN, it exits with code 1;
+correct the problem, and run it again.`,
 		example: "zodbrepl init etc/zeo.conf -r /var/backups/zodb --target /mnt/zodb",
 		usual:   "repository target output",
 		use:     site.Configures,
@@ -96,9 +97,11 @@ type initDatabase struct {
 type setup struct {
 	*initOptions
 	initDocument
-	dialog    *dialog // nil: nobody can be asked
-	serverDir string  // the working directory of the server; "": no path has needed it
-	retention string  // the policy by which backups prune; "": they do not
+	dialog      *dialog  // nil: nobody can be asked
+	serverDir   string   // the working directory of the server; "": no path has needed it
+	retention   string   // the policy by which backups prune; "": they do not
+	patches     string   // the notice that this run has opted in to patches
+	sameTargets []string // the values of --target for a standby; nil unless they add to an existing configuration
 
 	addresses      map[string]site.Address // of targets, parsed
 	isKeyInherited bool                    // key is from the environment
@@ -181,6 +184,7 @@ func (s *setup) print(w io.Writer) {
 		line("unchanged", s.Config)
 	}
 	line("retention", s.retention)
+	line("patches", s.patches)
 	for _, warning := range s.Warnings {
 		line("warning", warning)
 	}

@@ -29,8 +29,8 @@ const maxConfigBytes = 1 << 20
 
 // configChange is what init does to the configuration.
 type configChange struct {
-	exists     bool
-	old, added []byte // added is nil if the file has the databases already
+	exists    bool
+	old, text []byte // text is nil if the file stays as it is
 }
 
 // pathSetting is a setting that init derives from the site and from its options.
@@ -43,21 +43,24 @@ type pathSetting struct {
 // isEquivalent reports whether a setting in the file is what init would write, apart from a key that was added to the
 // URL of a target, as init advises, and from its option patches. from takes that key without naming it.
 func (db *initDatabase) isEquivalent(name string, inFile site.Settings) bool {
-	keepsKey := func(has, want site.Address) bool {
-		return !want.DecidesKey() || has.DecidesKey() && has.Key == want.Key
-	}
 	switch name {
 	case "targets":
-		return slices.EqualFunc(inFile.Targets, db.targets, func(has, want site.Address) bool {
-			has, want = has.WithoutPatches(), want.WithoutPatches()
-			return keepsKey(has, want) && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
-		})
+		return slices.EqualFunc(inFile.Targets, db.targets, isSameTarget)
 	case "from":
 		return slices.ContainsFunc(db.targets, func(want site.Address) bool {
 			return inFile.From.Is(want) && (!inFile.From.DecidesKey() || keepsKey(inFile.From, want))
 		})
 	}
 	return false
+}
+
+func keepsKey(has, want site.Address) bool {
+	return !want.DecidesKey() || has.DecidesKey() && has.Key == want.Key
+}
+
+func isSameTarget(has, want site.Address) bool {
+	has, want = has.WithoutPatches(), want.WithoutPatches()
+	return keepsKey(has, want) && has.WithKeyFirst(site.NoKey) == want.WithKeyFirst(site.NoKey)
 }
 
 func (db *initDatabase) pathSettings() []pathSetting {
@@ -86,17 +89,20 @@ func (s *setup) planConfig(ctx context.Context) (c configChange, err error) {
 	}
 	if len(file.Storages) == 0 {
 		s.optInToPatches(ctx)
-		if c.added, file, err = s.addition(c.old); err != nil {
+		if c.text, file, err = s.addition(c.old); err != nil {
 			return c, fault.New(fault.Usage, "cannot add the databases to %s", s.Config).Because(err).
 				Remedy("give a new file with -o, or write the configuration yourself")
 		}
-		if err := mayCreate(filepath.Dir(s.configTarget())); err != nil {
-			return c, fault.New(nil, "cannot write %s", s.Config).Because(err).
-				Remedy("run init as root, or give another file with -o")
-		}
-	} else if err := s.compareWith(file); err != nil {
+	} else if err = s.compareWith(file); err != nil && len(s.targets) > 0 {
+		c.text, file, err = s.addToTargets(ctx, c.old, file)
+	}
+	if err != nil {
 		return c, fault.New(fault.Usage, "%s already has databases", s.Config).Because(err).
 			Remedy("edit that file, or give a new one with -o")
+	}
+	if err := mayCreate(filepath.Dir(s.configTarget())); err != nil && c.text != nil {
+		return c, fault.New(nil, "cannot write %s", s.Config).Because(err).
+			Remedy("run init as root, or give another file with -o")
 	}
 	s.retention = retentionOf(file.Storages[0])
 	for _, db := range s.Databases {
@@ -117,8 +123,8 @@ func (s *setup) configTarget() string {
 	return s.Config
 }
 
-// addition returns the text to append to a file without databases, and the result as every command will read it.
-func (s *setup) addition(old []byte) (added []byte, file config.File, err error) {
+// addition returns a file without databases with those of the site appended, also as every command will read it.
+func (s *setup) addition(old []byte) (text []byte, file config.File, err error) {
 	if s.configTarget() == "" {
 		return nil, file, errors.New("it is a symbolic link to nothing")
 	}
@@ -128,8 +134,8 @@ func (s *setup) addition(old []byte) (added []byte, file config.File, err error)
 		heading = "\n" + heading
 	}
 	parse := func(policy string) error {
-		added = textfile.EncodeLike(old, heading+policy+s.storagesText())
-		if file, err = config.Parse(s.Config, slices.Concat(old, added), settingNames()); err != nil {
+		text = slices.Concat(old, textfile.EncodeLike(old, heading+policy+s.storagesText()))
+		if file, err = config.Parse(s.Config, text, settingNames()); err != nil {
 			return err
 		}
 		return cmp.Or(expandFile(file), checkValues(file), s.compareWith(file))
@@ -137,7 +143,7 @@ func (s *setup) addition(old []byte) (added []byte, file config.File, err error)
 	if err = parse(""); err == nil {
 		err = parse(s.policyText(file.Storages[0]))
 	}
-	return added, file, err
+	return text, file, err
 }
 
 // policyText returns the settings for monitoring, full backups and retention that a database does not inherit.
@@ -219,13 +225,16 @@ func yamlPath(path string) string {
 }
 
 // compareWith returns the first difference between the databases of the site and those of a configuration.
-func (s *setup) compareWith(file config.File) error {
+func (s *setup) compareWith(file config.File, except ...string) error {
 	for _, db := range s.Databases {
 		i := slices.IndexFunc(file.Storages, func(st config.Storage) bool { return st.Name == db.Name })
 		if i < 0 {
 			return fmt.Errorf("%s is not one of them", db.Name)
 		}
 		for _, p := range db.pathSettings() {
+			if slices.Contains(except, p.name) {
+				continue
+			}
 			if p.name == "key" && (db.Key == "" || s.isKeyInherited) { // the file may have one for all databases
 				continue
 			}
@@ -252,10 +261,10 @@ func retentionOf(st config.Storage) string {
 	return strings.Join(rules, ", ")
 }
 
-// writeConfig replaces the file by its old bytes and the added ones. A crash leaves the old file or the new one, and
-// perhaps a temporary file, which the next run replaces.
+// writeConfig replaces the file. A crash leaves the old file or the new one, and perhaps a temporary file, which
+// the next run replaces.
 func (s *setup) writeConfig(ctx context.Context, c configChange) error {
-	if c.added == nil {
+	if c.text == nil {
 		return nil
 	}
 	path := s.configTarget()
@@ -278,9 +287,9 @@ func (s *setup) writeConfig(ctx context.Context, c configChange) error {
 	case busy || c.exists != (err == nil) || !bytes.Equal(now, c.old):
 		return fault.New(nil, "another program is changing %s", s.Config).Remedy("run init again")
 	case c.exists:
-		err = durable.WriteFile(path, path, slices.Concat(c.old, c.added))
+		err = durable.WriteFile(path, path, c.text)
 	default:
-		err = durable.WritePublic(path, c.added)
+		err = durable.WritePublic(path, c.text)
 	}
 	if err != nil {
 		return fault.Unwritable(s.Config, err, "run init again")

@@ -27,7 +27,9 @@ import (
 
 // choosePlaces gives each database its repository and its targets.
 func (s *setup) choosePlaces(ctx context.Context) (err error) {
-	if s.dialog != nil && !s.given["repository"] {
+	if dir := s.configuredRepository(); dir != "" && !s.given["repository"] && len(s.targets) > 0 {
+		err = s.setRepository(dir)
+	} else if s.dialog != nil && !s.given["repository"] {
 		err = s.dialog.ask(ctx, "In which directory are the backups kept? ["+defaultRepository+"]", s.setRepository)
 	} else {
 		err = s.setRepository(s.repository)

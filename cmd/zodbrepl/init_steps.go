@@ -67,6 +67,10 @@ func (s *setup) unitObstacle() string {
 
 // addSteps adds the next steps for both hosts. units says whether the host has the systemd units.
 func (s *setup) addSteps(units bool) {
+	if s.sameTargets != nil {
+		s.addTargetSteps()
+		return
+	}
 	if obstacle := s.unitObstacle(); units && obstacle != "" {
 		s.warn("the systemd units need systemctl edit before you use them: %s", obstacle)
 		units = false
