@@ -141,7 +141,8 @@ type common struct {
 	db        site.Database   // data, repository, from and the targets, parsed; the texts of the options have its keys
 
 	// These options are on the command line.
-	isDataTyped, isRepositoryTyped, areTargetsTyped, isKeyTyped, isKeepTyped bool
+	isDataTyped, isRepositoryTyped, areTargetsTyped, isKeyTyped bool
+	typedKeeps                                                  []string // see givenKeeps
 
 	moment        *sharedMoment // nil: --at is for this database alone
 	exactAt       string        // --at as a suggested command repeats it; "": as it was given

@@ -59,6 +59,7 @@ type diffOptions struct {
 
 func (o *diffOptions) flags() []cli.Flag {
 	return o.withPlace(
+		textFlag(&o.data, "data f", "", "compare A with `DATA.FS`; the same as B"),
 		&cli.Uint64Flag{Destination: &o.count, Name: "count", Aliases: []string{"n"}, Value: diffCount,
 			Usage: "show at most `N` transactions of each side, and N objects; 0 means all"},
 		boolFlag(&o.json, "json",

@@ -64,6 +64,7 @@ type inspectOptions struct {
 
 func (o *inspectOptions) flags() []cli.Flag {
 	return []cli.Flag{
+		textFlag(&o.data, "data f", "", "read `DATA.FS`; the same as FILE"),
 		boolFlag(&o.tail, "tail", "list from the end, the newest first"),
 		&cli.Uint64Flag{Destination: &o.count, Name: "count", Aliases: []string{"n"},
 			Usage: "list at most `N` transactions; 0 means all", DefaultText: "all; 10 with --tail"},

@@ -81,13 +81,28 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 
 func noCommand(c *cli.Context) error {
 	if c.NArg() > 0 {
-		return fault.New(fault.Usage, "unknown command %q", c.Args().First()).
-			Remedy("zodbrepl --help lists the commands")
+		return unknownCommand(c.Args().First())
 	}
 	if _, err := io.WriteString(c.App.Writer, programHelp()); err != nil {
 		return err
 	}
 	return &shownError{fault.Usage}
+}
+
+// foreignCommands are the names that other backup tools have for our commands.
+const foreignCommands = "restore:recover forget:prune expire:prune snapshots:list failover:promote switchover:handover"
+
+// unknownCommand returns the error about a word that is no command, with the one that may be meant.
+func unknownCommand(word string) error {
+	names := make([]string, len(allCommands))
+	for i, c := range allCommands {
+		names[i] = c.name
+	}
+	e, name := fault.New(fault.Usage, "unknown command %q", word), strings.ToLower(word)
+	if like := cmp.Or(pairsIn(foreignCommands)[name], config.Closest(name, names)); like != "" {
+		return e.Remedy("did you mean %s?\notherwise zodbrepl --help lists the commands", like)
+	}
+	return e.Remedy("zodbrepl --help lists the commands")
 }
 
 // errParsed ends the work of cli when a command line is read.

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -127,6 +129,9 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 		p.KnownDamage = o.askTargets(ctx)
 	}
 	shown := o.dryRun || out.isShown() // else cron would mail it
+	if o.dryRun && !o.json || isTerminal(out.stderr) {
+		o.warnOfConfiguredRules(out.logger())
+	}
 	tell, done := out.progress("verify")
 	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
 	p.Veto = o.veto(place, p, p.Log)
@@ -168,7 +173,7 @@ func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p.IgnoreDamage, p.Data = o.ignoreDamage, o.db.Configured.Data
 	p.Origin = backend.Dir(cmp.Or(o.origin, o.db.Configured.Repository).Local())
 	p.Keep, err = transport.KeepOf(o.repository)
-	isGeneral := !o.isKeepTyped && (o.keep != retention.Keep{} || o.keepWithin.given)
+	isGeneral := len(o.typedKeeps) == 0 && (o.keep != retention.Keep{} || o.keepWithin.given)
 	if err == nil && p.Keep == (retention.Keep{}) && isGeneral {
 		p.Keep, err = transport.KeepOf(o.db.Repository.Among(o.db.Configured.Targets...).String())
 	}
@@ -181,6 +186,24 @@ func (o *pruneOptions) policy() (p retention.Options, err error) {
 		p.Quarantine, err = retention.ParseAge(o.quarantineAge.text)
 	}
 	return p, err
+}
+
+// givenKeeps returns the sorted names of the retention rules that are set so far.
+func (c *common) givenKeeps() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.given)), func(name string) bool {
+		return !strings.HasPrefix(name, "keep-")
+	})
+}
+
+// warnOfConfiguredRules tells a person who has typed a rule that it is not the whole policy.
+func (o *pruneOptions) warnOfConfiguredRules(log *slog.Logger) {
+	others := slices.DeleteFunc(o.givenKeeps(), func(name string) bool { return slices.Contains(o.typedKeeps, name) })
+	if inURL, _ := transport.KeepOf(o.repository); len(o.typedKeeps) > 0 && len(others) > 0 &&
+		inURL == (retention.Keep{}) {
+		log.Warn("the --keep options add to the configured policy, so more may be kept",
+			"reason", "the settings also have "+strings.Join(others, ", "),
+			"next", "to keep less, change those settings, or give their options with smaller values")
+	}
 }
 
 // pruneOptionsFor returns the options that zodbrepl prune would have now for a repository or a target of the database

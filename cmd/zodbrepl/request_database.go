@@ -53,10 +53,17 @@ func (c *common) connectAs(db *statusOptions) {
 	}
 }
 
-// completeArguments gives a command the Data.fs of the selected database as its last argument, if that is omitted.
+// completeArguments gives a command the Data.fs of -f, or else of the selected database, as its last argument.
 func (c *common) completeArguments(line commandLine) error {
 	n := len(line.command.arguments)
 	last := strings.Trim(line.command.arguments[n-1], "[]")
+	switch {
+	case !c.isDataTyped:
+	case len(c.arguments) == n || line.hasStorage():
+		return fault.New(fault.Usage, "%s: give only one of %s, -f and --storage", c.command, last)
+	case len(c.arguments) == n-1:
+		c.arguments, c.data = append(c.arguments, c.data), ""
+	}
 	if len(c.arguments) == n && line.hasStorage() {
 		return fault.New(fault.Usage, "%s: give either %s or --storage", c.command, last).
 			Remedy("omit one of them; a value with spaces needs quotes")

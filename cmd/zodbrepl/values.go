@@ -44,9 +44,7 @@ func (c *command) newValues(given ...givenOption) (*values, error) {
 	}
 	shared.isRepositoryTyped, shared.isDataTyped = v.isSet("repository"), v.isSet("data")
 	shared.isKeyTyped, shared.areTargetsTyped = v.isSet("key"), len(v.targets()) > 0
-	for name := range shared.given {
-		shared.isKeepTyped = shared.isKeepTyped || strings.HasPrefix(name, "keep-")
-	}
+	shared.typedKeeps = shared.givenKeeps()
 	if err := checkKeyPath(shared.key); err != nil && shared.isKeyTyped {
 		shared.key = ""
 		return v, fault.New(fault.Usage, "%s: --key", c.name).Because(err)
