@@ -57,12 +57,12 @@ func (s *setup) addToTargets(ctx context.Context, old []byte, file config.File) 
 // newTarget returns a target as it is to be written into the settings of a database, "" if they have it.
 func (s *setup) newTarget(ctx context.Context, db *initDatabase, target site.Address, st config.Storage) (string,
 	error) {
-	key := first(st, "key")
-	if db.Key != "" && db.Key != key && !target.DecidesKey() { // as a setting, it would be for the other targets too
-		target = site.Parse(target.WithKeyFirst(db.Key))
+	key, typed := first(st, "key"), target
+	if db.Key != key { // as a setting, it would be for the other targets too
+		target = target.WithOwnKey(db.Key)
 	}
 	for _, has := range site.Of(st).Targets {
-		if isSameTarget(has, target) {
+		if isSameTarget(has, target) || s.isKeyInherited && isSameTarget(has, typed) {
 			return "", nil
 		} else if has.LeadsTo(target) {
 			return "", errors.New("it is there with other options, or under another name")

@@ -87,6 +87,14 @@ func (a Address) WithKey(key string) Address {
 	return Parse(transport.WithKey(a.text, key))
 }
 
+// WithOwnKey is WithKey, but also puts NoKey into the URL, so that no setting applies to it.
+func (a Address) WithOwnKey(key string) Address {
+	if key == "" || a.DecidesKey() {
+		return a
+	}
+	return Parse(a.WithKeyFirst(key))
+}
+
 // WithKeyFirst returns a URL for a person to copy. Its first option is a key file or NoKey, so that a shell that cuts
 // it at an & does not cut off the key.
 func (a Address) WithKeyFirst(key string) string {
