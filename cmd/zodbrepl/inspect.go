@@ -33,7 +33,8 @@ length, user, description. Position and length are in bytes; their sum is the
 position of the next transaction. With --records, a line for each data record
 follows: position, oid, size, and a note if it belongs to a blob, points back
 to an older record (after an undo) or deletes the object. The last line
-reports any bytes after the last commit.
+reports any bytes after the last commit. A terminal gets shorter lines,
+without the position, and with the time in seconds.
 
 With --oid or --description, it lists the transactions that changed an
 object, or anything under a path. It reads the headers and skips the data.
@@ -88,7 +89,7 @@ func (o *inspectOptions) advisor() advisor { return o.advisorFor(cmp.Or(o.argume
 
 func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 	in := inspection{json: o.json, records: o.records, description: o.description,
-		out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count)}
+		out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count), isTerminal: isTerminal(out.stdout)}
 	if o.tail && !o.given["count"] {
 		in.limit = tailCount
 	}

@@ -17,12 +17,14 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
 	"zodbrepl/restore/diff"
 )
 
 // inspection prints transactions one by one: its memory does not depend on the file.
 type inspection struct {
 	json, records bool
+	isTerminal    bool
 	description   string // only transactions whose description contains it
 	file          *filestorage.File
 	out           *bufio.Writer
@@ -176,7 +178,9 @@ func (in *inspection) show(t filestorage.Transaction) error {
 	s.User, s.UserHex = textOf(user)
 	s.Description, s.DescriptionHex = textOf(description)
 	asJSON := in.json
-	if !asJSON {
+	if !asJSON && in.isTerminal {
+		in.printBriefly(s)
+	} else if !asJSON {
 		// All nine digits, so that --at and --to with this time include this transaction.
 		plain.Fprintf(in.out, "%12d  %s  %s%s  %-9s %9d  %s  %s\n", s.Position, s.TID,
 			s.Time.Format("2006-01-02T15:04:05.000000000Z"), fault.LocalTime(s.Time),
@@ -203,6 +207,22 @@ func (in *inspection) show(t filestorage.Transaction) error {
 		return printLine(in.out, s)
 	}
 	return nil
+}
+
+// printBriefly prints a transaction for a terminal. A text that does not fit gets a line of its own, and is never cut.
+func (in *inspection) printBriefly(s shownTransaction) {
+	line := fmt.Sprintf("%s  %s  %10s", s.TID, localTime(s.Time), units.Bytes(s.Length))
+	if s.Status != statusText(filestorage.StatusCommitted) {
+		line += "  " + s.Status
+	}
+	for _, text := range []string{strconv.Quote(s.User), strconv.Quote(s.Description)} {
+		if utf8.RuneCountInString(line+text)+2 > terminalWidth {
+			plain.Fprintf(in.out, "%s\n", line)
+			line = "  "
+		}
+		line += "  " + text
+	}
+	plain.Fprintf(in.out, "%s\n", line)
 }
 
 func (in *inspection) record(rec filestorage.Record) (shownRecord, error) {

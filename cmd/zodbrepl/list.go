@@ -27,7 +27,9 @@ func listCommand() *command {
 continue it. recover can restore the state after each of their transactions.
 A chain that is stored as a patch shows the chain that it rests on.
 Then it lists the names that backup --name has given, each with the chain
-that has its recovery point. list reads no increment.`,
+that has its recovery point. list reads no increment.
+
+A terminal gets the main columns; a pipe gets all, with exact times.`,
 		example:  "zodbrepl list -r /var/backups/zodb",
 		codes:    []int{4},
 		usual:    "repository increments json storage",
@@ -75,8 +77,10 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
 	all, n := o.increments || o.chain != "", 0
+	style := tableStyle{isTerminal(out.stdout)}
 	if !all {
-		fmt.Fprintln(table, "CHAIN\tENTRIES\tINCREMENTS\tRAW\tSTORED\tBLOBS\tLAST TID\tLAST TIME")
+		style.row(table, "CHAIN", detail{"ENTRIES"}, "INCREMENTS", "RAW", "STORED", "BLOBS", detail{"LAST TID"},
+			"LAST TIME")
 	}
 	listing, err := c.Repo.List(ctx, func(chain *repository.ListedChain) {
 		defer func() { chain.Increments = nil }()
@@ -86,9 +90,9 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 		case out.json:
 			spoolList(&increments, piece{n, "increments"}, chain.Increments, listingOf)
 		case all:
-			increments.put(piece{chain: n}, func(w io.Writer) error { return printIncrements(w, *chain) })
+			increments.put(piece{chain: n}, func(w io.Writer) error { return style.printIncrements(w, *chain) })
 		default:
-			printChain(table, *chain)
+			style.printChain(table, *chain)
 		}
 		n++
 	})
@@ -111,14 +115,14 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 	if out.json {
 		return cmp.Or(printSpooled(out.stdout, listing, &increments), listing.Later())
 	}
-	return cmp.Or(printListing(out.resultWriter(), listing, &text, &increments), listing.Later())
+	return cmp.Or(style.printListing(out.resultWriter(), listing, &text, &increments), listing.Later())
 }
 
 func listingOf(increments []repository.ListedIncrement) any {
 	return repository.Listing{Chains: []repository.ListedChain{{Increments: increments}}}
 }
 
-func printListing(w io.Writer, l repository.Listing, table *bytes.Buffer, increments *spool) error {
+func (s tableStyle) printListing(w io.Writer, l repository.Listing, table *bytes.Buffer, increments *spool) error {
 	if l.Lineage != "" {
 		plain.Fprintf(w, "lineage %s\n", l.Lineage)
 	}
@@ -133,7 +137,7 @@ func printListing(w io.Writer, l repository.Listing, table *bytes.Buffer, increm
 		}
 	}
 	if len(l.Names) > 0 {
-		printNames(w, l.Names)
+		s.printNames(w, l.Names)
 	}
 	for _, p := range l.Problems {
 		plain.Fprintf(w, "problem: %s\n", p)
@@ -147,30 +151,38 @@ var absenceTexts = map[repository.Absence]string{
 	repository.OtherLineage: "of another history",
 }
 
-func printNames(w io.Writer, names []repository.ListedName) {
+func (s tableStyle) printNames(w io.Writer, names []repository.ListedName) {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(t, "\nNAME\tTID\tTIME\tNAMED AT\tCHAIN")
+	fmt.Fprintln(t)
+	s.row(t, "NAME", "TID", "TIME", detail{"NAMED AT"}, "CHAIN")
 	for _, n := range names {
-		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", n.Name, n.TID, timeText(n.Time), timeText(n.Named),
+		s.row(t, n.Name, n.TID, s.time(n.Time), detail{s.time(n.Named)},
 			cmp.Or(string(n.Chain), absenceTexts[n.Absence], "unknown"))
 	}
 	t.Flush()
 }
 
-func printChain(table io.Writer, c repository.ListedChain) {
+func (s tableStyle) printChain(table io.Writer, c repository.ListedChain) {
 	first, last := c.Increments[0], c.Increments[len(c.Increments)-1]
 	entries, tid, at := "-", "-", "made by repozo"
 	if last.Entry != (history.Ref{}) {
 		entries = fmt.Sprintf("%s to %s", first.Entry.Name, last.Entry.Name)
-		tid, at = last.LastTID.String(), tidTimeText(last.LastTID)
+		tid, at = last.LastTID.String(), s.tidTime(last.LastTID)
 	}
 	stored, blobs := int64(0), int64(0)
 	for _, i := range c.Increments {
 		stored += i.StoredSize
 		blobs += i.BlobBytes
 	}
-	plain.Fprintf(table, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s%s\n", c.Chain, entries, len(c.Increments),
-		units.Bytes(last.End), units.Bytes(stored), units.Bytes(blobs), tid, at, baseText(c))
+	base := baseText(c)
+	if !s.isTerminal {
+		at, base = at+base, ""
+	}
+	s.row(table, c.Chain, detail{entries}, len(c.Increments), units.Bytes(last.End), units.Bytes(stored),
+		units.Bytes(blobs), detail{tid}, at)
+	if base != "" {
+		s.row(table, "", "", "", "", "", base)
+	}
 }
 
 // baseText ends the line of a chain that is stored as a patch.
@@ -181,18 +193,21 @@ func baseText(c repository.ListedChain) string {
 	return ""
 }
 
-func printIncrements(w io.Writer, c repository.ListedChain) error {
+func (s tableStyle) printIncrements(w io.Writer, c repository.ListedChain) error {
 	plain.Fprintf(w, "chain %s%s\n", c.Chain, baseText(c))
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(t, "  FILE\tENTRY\tEND\tRAW\tSTORED\tTRANSACTIONS\tLAST TID\tLAST TIME")
+	counted := "TRANSACTIONS"
+	if s.isTerminal {
+		counted = "COMMITS"
+	}
+	s.row(t, "  FILE", detail{"ENTRY"}, detail{"END"}, detail{"RAW"}, "STORED", counted, "LAST TID", "LAST TIME")
 	for _, i := range c.Increments {
-		if i.Entry == (history.Ref{}) {
-			plain.Fprintf(t, "  %s\t-\t%d\t%s\t%s\t-\t-\tmade by repozo\n", i.File, i.End, units.Bytes(i.End-i.Start),
-				units.Bytes(i.StoredSize))
-			continue
+		var entry, count, tid, at any = "-", "-", "-", "made by repozo"
+		if i.Entry != (history.Ref{}) {
+			entry, count, tid, at = i.Entry.Name, i.Transactions, i.LastTID, s.time(i.LastTID.Time())
 		}
-		plain.Fprintf(t, "  %s\t%s\t%d\t%s\t%s\t%d\t%s\t%s\n", i.File, i.Entry.Name, i.End, units.Bytes(i.End-i.Start),
-			units.Bytes(i.StoredSize), i.Transactions, i.LastTID, timeText(i.LastTID.Time()))
+		s.row(t, "  "+i.File, detail{entry}, detail{i.End}, detail{units.Bytes(i.End - i.Start)},
+			units.Bytes(i.StoredSize), count, tid, at)
 	}
 	return t.Flush()
 }
