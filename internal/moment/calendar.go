@@ -36,6 +36,7 @@ var (
 type date struct {
 	year, month, day int
 	none             bool // no date was given
+	weekday          int  // from 1 for Sunday on: the last such day up to that relative day; 0: any
 }
 
 // written is a date and a time of day, before a zone makes an instant of them.
@@ -80,7 +81,7 @@ func split(s string) (date string, c clockText, zone string) {
 	if m := withClock(s); m != nil {
 		return strings.TrimSpace(m[1] + " " + m[8]), clockText{m[2], m[3], m[4], m[5], m[6]}, m[7]
 	}
-	if m := withZone(s); m != nil && monthOf(m[2]) == 0 {
+	if m := withZone(s); m != nil && monthOf(m[2]) == 0 && weekdayOf(m[2]) == 0 {
 		return m[1], c, m[2]
 	}
 	return cmp.Or(s, "nothing"), c, ""
@@ -113,6 +114,11 @@ func parseClock(c clockText) (w written, err error) {
 func parseDate(s string) (dates []date, err error) {
 	if offset, ok := dayOffsets[strings.ToLower(s)]; ok || s == "" {
 		return []date{{day: offset, none: s == ""}}, nil
+	}
+	if name, isLast := cutPrefixFold(s, "last "); weekdayOf(name) != 0 && isLast {
+		return []date{{day: -1, weekday: weekdayOf(name)}}, nil
+	} else if weekdayOf(name) != 0 {
+		return []date{{weekday: weekdayOf(name)}}, nil
 	}
 	add := func(year string, month int, day string) {
 		d := date{year: number(year), month: month, day: number(day)}
@@ -152,6 +158,16 @@ func monthOf(word string) int {
 	return 0
 }
 
+// weekdayOf is monthOf for a day of the week.
+func weekdayOf(word string) int {
+	for d := time.Sunday; d <= time.Saturday && len(word) >= 3; d++ {
+		if _, ok := cutPrefixFold(d.String(), word); ok {
+			return int(d) + 1
+		}
+	}
+	return 0
+}
+
 func (d date) exists() bool {
 	t := time.Date(cmp.Or(d.year, 2000), time.Month(d.month), d.day, 0, 0, 0, 0, time.UTC) // 2000 is a leap year
 	return int(t.Month()) == d.month && t.Day() == d.day
@@ -174,6 +190,9 @@ func (w written) wall(now time.Time) (wall time.Time, yesterday bool) {
 		return at(year, w.month, w.day), false
 	}
 	wall = at(now.Year(), int(now.Month()), now.Day()+w.day)
+	for w.weekday != 0 && (int(wall.Weekday())+1 != w.weekday || !hasCome(wall, now)) {
+		wall = wall.Add(-day)
+	}
 	if w.none && !hasCome(wall, now) {
 		return wall.Add(-day), true
 	}
