@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"log/slog"
 	"slices"
 
@@ -14,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/space"
@@ -34,6 +34,10 @@ type SnapshotOptions struct {
 	Announce func(chain repository.Stamp, size int64)
 	// Seen, unless it is nil, skips the chains that earlier calls have given in whole.
 	Seen *Seen
+	// Earlier continues with the earlier chains for any moment, not only for the newest one.
+	Earlier bool
+	// Beside, unless it is nil, skips the chains with which this Data.fs begins.
+	Beside *filestorage.File
 }
 
 // Snapshot is a verified Data.fs of a repository, without blobs, in a temporary file.
@@ -66,16 +70,22 @@ func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more
 	if r.At.TID == 0 {
 		earlier = slices.Clone(r.catalog.Chains[:len(r.catalog.Chains)-1])
 	}
+	isChosen := func(c repository.Chain) bool { return c.Stamp == r.chain[0].Stamp }
+	if i := slices.IndexFunc(r.catalog.Chains, isChosen); o.Earlier && i >= 0 {
+		earlier = slices.Clone(r.catalog.Chains[:i])
+	}
 	more, seen := true, cmp.Or(o.Seen, &Seen{})
 	for {
-		if last := r.increments[len(r.increments)-1]; !seen.has(last) {
+		if last := r.increments[len(r.increments)-1]; o.Beside != nil && continues(o.Beside, r.increments) {
+			seen.add(r.increments...)
+		} else if !seen.has(last) {
 			err = r.snapshot(ctx, o, func(s *Snapshot) (err error) {
 				more, err = use(s)
 				if err == nil {
 					seen.add(r.increments...)
 				}
 				for _, c := range earlier {
-					if err == nil && s.continues(c) {
+					if err == nil && continues(s.File, c.Increments) {
 						seen.add(c.Last())
 					}
 				}
@@ -120,13 +130,16 @@ func (s *Seen) add(incs ...repository.Increment) {
 	}
 }
 
-// continues reports whether the snapshot is known to begin with the Data.fs of a chain.
-func (s *Snapshot) continues(chain repository.Chain) bool {
-	last := chain.Last()
+// continues reports whether a file is known to begin with the Data.fs of a chain, without its journal.
+func continues(f *filestorage.File, chain []repository.Increment) bool {
+	last := chain[len(chain)-1]
+	if catalog.IsJournal(last) {
+		last = chain[len(chain)-2]
+	}
 	if last.Entry == nil {
 		return false
 	}
-	holds, _ := repository.Boundary{Boundary: last.Entry.Data.Boundary}.Holds(s.File)
+	holds, _ := repository.Boundary{Boundary: last.Entry.Data.Boundary}.Holds(f)
 	return holds
 }
 
@@ -170,27 +183,5 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 // Describe adds to sorted blobs what the repository records of their content. It reads lists, and no blob. The state
 // of a blob that no list has is blob.Elsewhere.
 func (s *Snapshot) Describe(ctx context.Context, blobs []blob.Blob) error {
-	isUnknown := func(b blob.Blob) bool { return b.State != blob.Stored }
-	for i := range blobs {
-		blobs[i].State = blob.Elsewhere
-	}
-	// The lists of a later chain may have the content of a blob that those of this one do not.
-	for _, listed := range []iter.Seq2[blob.Blob, error]{s.r.lists(ctx, s.r.chain),
-		s.r.listsOf(ctx, s.r.catalog.Chains)} {
-		if !slices.ContainsFunc(blobs, isUnknown) {
-			break
-		}
-		for b, err := range listed {
-			if err != nil {
-				return err
-			}
-			i, found := slices.BinarySearchFunc(blobs, b.ID, func(one blob.Blob, id blob.ID) int {
-				return one.Compare(id)
-			})
-			if found && isUnknown(blobs[i]) {
-				blobs[i] = b
-			}
-		}
-	}
-	return nil
+	return s.r.catalog.DescribeBlobs(ctx, s.r.chain, blobs)
 }

@@ -90,7 +90,7 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 		return suggested
 	}
 	d, k := newDraft(c, suggested.Args()), a.known()
-	if len(c.arguments) > 0 { // they say what it works on
+	if len(c.arguments) > 0 && !d.takes("path") { // they say what it works on
 		for i, o := range d.options {
 			if o.spelled == "DATA.FS" && k.Data != "" {
 				d.options[i].spelled = k.Data

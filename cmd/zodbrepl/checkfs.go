@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/look"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/transport"
@@ -78,6 +79,7 @@ func (o *checkFSOptions) flags() []cli.Flag {
 type checkFSDocument struct {
 	filestorage.FileReport
 	ObjectCheck *objects.Report `json:"object_check,omitempty"`
+	Places      []look.Place    `json:"damaged_objects,omitempty"`
 }
 
 func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
@@ -116,19 +118,28 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	} else {
 		record.SettleCheck(ctx, out.logger(), data, doc.FileReport, err)
 	}
+	var damaged damagedObjects
+	if doc.IsDamaged() {
+		damaged.addReported(nil, data, err)
+	}
 	if index != nil {
 		report, failed := o.checkObjects(ctx, objects.StateOf(f, doc.End, index), out)
 		if failed != nil {
 			return o.failed(ctx, out, failed)
 		}
 		doc.ObjectCheck = &report
+		for _, p := range report.Problems {
+			damaged.Add(p.OID)
+		}
 		if problem := o.settleObjects(ctx, out, record, data, report); problem != nil {
 			doc.OK, doc.Problem, err = false, cmp.Or(doc.Problem, problem.Error()), cmp.Or(err, problem)
 		}
 	}
+	doc.Places = damaged.places(ctx, o.newProgress(out), data, nil)
 	return cmp.Or(err, out.report(doc, func(w io.Writer) {
 		printHealth(w, doc.FileReport)
 		printObjects(w, doc.ObjectCheck)
+		printPlaces(w, doc.Places)
 	}))
 }
 

@@ -87,6 +87,7 @@ func init() {
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
 		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), verifyCommand(),
 		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
+		lsCommand(), showCommand(), dumpCommand(), duCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
 		initCommand(), keygenCommand(), configCommand(), versionCommand(),
 	}

@@ -10,13 +10,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/moment"
 	"zodbrepl/restore"
 	"zodbrepl/restore/export"
-	"zodbrepl/transport"
 )
 
 func exportCommand() *command {
@@ -38,7 +36,8 @@ it is wrong, the error lists the nearest names.
 
 If references lead from the object to one of its containers, the export would
 have the whole container. Then export shows the references, and writes
-nothing without --with-parents.`,
+nothing. --cut-parents exports the object alone, and lists what to set after
+the import. For a file or a text as itself, use dump.`,
 		example:  "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
 		codes:    []int{4, 5, 6, 75},
 		usual:    "repository path output at",
@@ -46,7 +45,8 @@ nothing without --with-parents.`,
 		is:       portable,
 		settings: "repository blobs jobs scratch" + placeSettings,
 		unused: []unused{
-			{"repository scratch jobs", "cannot be used with --data, which is read as it is", with("data")},
+			unusedWithData,
+			{"with-parents", "cannot be used with --cut-parents", func(v *values) bool { return v.isOn("cut-parents") }},
 			{"path removed-in", "cannot be used with --oid, which names the object", with("oid")},
 			{"at", "cannot be used with --removed-in, which takes the state before that transaction",
 				with("removed-in")},
@@ -57,53 +57,38 @@ nothing without --with-parents.`,
 }
 
 type exportOptions struct {
-	common
-	path, oid, removedIn          string
-	output, at, scratch           string
-	withParents, skipMissingBlobs bool
+	objectOptions
+	removedIn, output                         string
+	withParents, cutParents, skipMissingBlobs bool
 }
 
 func (o *exportOptions) flags() []cli.Flag {
-	return o.withPlace(
-		textFlag(&o.repository, "repository r", "", "the `REPOSITORY`: a directory, or "+transport.RemoteForms()),
-		textFlag(&o.data, "data f", "", "read `DATA.FS` instead of a repository; a server may be using it"),
-		textFlag(&o.path, "path", "", "the `PATH` of the object, such as /Plone/news"),
-		textFlag(&o.oid, "oid", "", "the `OID` of the object, in hexadecimal, instead of a path"),
+	return o.objectFlags(
 		textFlag(&o.removedIn, "removed-in", "", "the object that the transaction `TID` removed; "+
 			"if there are several, --path selects one"),
 		textFlag(&o.output, "output o", "", "write `FILE`. It replaces only another .zexp file"),
-		atFlag(&o.at, "export takes the newest that has the object"),
+		boolFlag(&o.cutParents, "cut-parents", "leave out the references to the containers of the object"),
 		boolFlag(&o.withParents, "with-parents", "export an object even if it refers to one of its containers"),
-		textFlag(&o.scratch, "scratch", "/var/tmp",
-			"keep the temporary Data.fs in `DIR`, which needs free space for the database without its blobs"),
-		textFlag(&o.blobs, "blobs", "",
-			"the blob directory `DIR` of DATA.FS; for a repository, of the blobs that are missing there"),
 		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs", "export missing and damaged blobs as empty files"),
-		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+		o.dryRunFlag(),
 	)
 }
 
 // request returns what the options say about the object and the output.
 func (o *exportOptions) request() (e export.Options, err error) {
 	e = export.Options{Scratch: o.scratch, Blobs: o.blobs, Path: strings.TrimSpace(o.path), Output: o.output,
-		WithParents: o.withParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.dryRun, Jobs: o.jobs}
-	switch {
+		WithParents: o.withParents, CutParents: o.cutParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.dryRun,
+		Jobs: o.jobs}
+	switch e.OID, err = o.object(); {
 	case o.repository == "" && o.data == "":
 		return e, fault.New(fault.Usage, "export: --repository or --data is required")
 	case e.Path == "" && o.oid == "" && o.removedIn == "":
 		return e, fault.New(fault.Usage, "export: --path, --oid or --removed-in is required").
 			Remedy("name the object, for example with --path /Plone/news")
-	case strings.Contains(e.Path, "://"):
-		return e, fault.New(fault.Usage, "export: --path %q is a URL", e.Path).
-			Remedy("give the path in the database, which begins with the id of the site: --path /Plone/news")
+	case err != nil:
+		return e, err
 	case o.output == "-" || o.output == "" && !o.dryRun:
 		return e, fault.New(fault.Usage, "export: --output must name a file").Remedy("name the file: -o FILE.zexp")
-	case o.oid != "":
-		oid, err := filestorage.ParseOID(strings.ToLower(strings.TrimSpace(o.oid)))
-		if err != nil {
-			return e, fault.New(fault.Usage, "export: --oid").Because(err)
-		}
-		e.OID = &oid
 	case o.removedIn != "":
 		if e.RemovedIn, err = moment.ParseTID(o.removedIn); err != nil {
 			return e, fault.New(fault.Usage, "export: --removed-in").Because(err).
@@ -118,7 +103,7 @@ func runExport(ctx context.Context, o *exportOptions, out *console) error {
 	if err != nil {
 		return err
 	}
-	progress := &exportProgress{out: out}
+	progress := o.newProgress(out)
 	e.Log, e.Progress, e.Tell = out.logger(), progress.set, progress.tell
 	o.hasOneAttempt = o.skipMissingBlobs
 	var res export.Result
@@ -143,40 +128,13 @@ func runExport(ctx context.Context, o *exportOptions, out *console) error {
 		err = o.withMoment(ctx, o.at, out, run)
 	default:
 		e.Seen = &restore.Seen{}
-		err = o.exportFromAny(ctx, progress, run)
+		err = o.fromAnyCopy(ctx, progress, run)
 	}
 	if res.Objects == 0 {
 		return err
 	}
+	if ext := filepath.Ext(o.output); ext != "" && ext != ".zexp" && !out.json {
+		progress.tell("note: the output is a .zexp file for Zope; for a file or a text as itself, use zodbrepl dump")
+	}
 	return cmp.Or(out.report(res, func(w io.Writer) { printExport(w, res, o.at == "") }), err)
-}
-
-// momentInFile returns the moment of --at for a Data.fs.
-func (o *exportOptions) momentInFile(ctx context.Context, out *console) (at restore.Moment, err error) {
-	v, err := o.readMoment(ctx, o.at, out)
-	switch {
-	case err != nil || v.Latest && !v.Before:
-		return at, err
-	case !v.HasTIDs():
-		return at, fault.New(fault.Usage, "export: --at %q needs a repository", o.at).
-			Remedy("with --data, give a tid or a time")
-	}
-	return momentOf(v), nil
-}
-
-// blobsOfData returns the blob directory of --data by the configuration, or else by the usual layouts; "" if there is
-// none. A wrong one does no harm: a blob's name has its oid and its tid.
-func (o *exportOptions) blobsOfData() string {
-	all, _ := o.anyFile().databases()
-	for _, s := range all {
-		if site.IsSamePath(s.Data, strings.TrimSuffix(o.data, ".old")) {
-			return s.Blobs
-		}
-	}
-	for _, usual := range []string{"../blobstorage", "blobstorage", "blobs"} {
-		if dir := filepath.Join(filepath.Dir(o.data), usual); isDirectory(dir) {
-			return dir
-		}
-	}
-	return ""
 }

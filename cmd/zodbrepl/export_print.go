@@ -9,46 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/export"
 )
-
-// exportProgress shows a bar for each chain that is read, and lines between the bars.
-type exportProgress struct {
-	out  *console
-	bar  backend.Progress
-	done func() // nil: there is no bar
-}
-
-func (p *exportProgress) set(n, total int64) {
-	if p.done == nil {
-		p.bar, _, p.done = p.out.siteProgress("export")
-	}
-	if p.bar != nil {
-		p.bar(n, total)
-	}
-	if n >= total {
-		p.end()
-	}
-}
-
-func (p *exportProgress) end() {
-	if p.done != nil {
-		p.done()
-		p.done = nil
-	}
-}
-
-func (p *exportProgress) tell(line string) {
-	if p.end(); p.out.logFormat == "json" {
-		p.out.serviceLogger().Info("exporting", "reason", line)
-		return
-	}
-	fmt.Fprintln(p.out.stderr, plain.Line(line))
-}
 
 // printExport prints a result. isNewest says that no moment was given.
 func printExport(w io.Writer, r export.Result, isNewest bool) {
@@ -81,7 +46,36 @@ func printExport(w io.Writer, r export.Result, isNewest bool) {
 	}
 	if !r.DryRun && r.Unimportable == 0 {
 		printImport(w, r)
+		if r.Removal == nil {
+			printReplacing(w, r)
+		}
 	}
+	if r.Cut != nil {
+		printCut(w, r)
+	}
+}
+
+// printReplacing is for an object that may still exist.
+func printReplacing(w io.Writer, r export.Result) {
+	fmt.Fprintln(w, "\nIf this object still exists in the site, make a backup and delete it before the import.")
+	if r.IsZope {
+		fmt.Fprintln(w, "Do not rename it instead: its UID would exist twice, and links to it would break.")
+	}
+}
+
+func printCut(w io.Writer, r export.Result) {
+	name := func(o export.Object) string {
+		if o.IsPart {
+			return fmt.Sprintf("the %s in %s", o.Class[strings.LastIndex(o.Class, ".")+1:], o.Path)
+		}
+		return o.Path
+	}
+	var lines []string
+	for _, c := range r.Cut.References {
+		lines = append(lines, fmt.Sprintf("%s of %s to %s", cmp.Or(c.Attribute, "an entry"), name(c.From), name(c.To)))
+	}
+	plain.Fprintf(w, "\nThe export leaves out %s. After the import:\n", fault.Count(r.Cut.Count, "reference"))
+	printSome(w, "  set", lines, r.Cut.Count)
 }
 
 // printFate prints what has happened to an object for which no moment was given.

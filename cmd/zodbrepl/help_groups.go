@@ -14,6 +14,7 @@ type group struct{ title, names string }
 var commandGroups = []group{
 	{"Back up", "backup ship prune"},
 	{"Recover and verify", "recover export list log verify drill repair"},
+	{"Look inside", "ls show dump du"},
 	{"Standby and failover", "watch wait promote handover rejoin"},
 	{"Monitor", "status check serve"},
 	{"Work with a Data.fs", "inspect diff check-fs index"},

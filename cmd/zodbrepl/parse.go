@@ -90,7 +90,8 @@ func noCommand(c *cli.Context) error {
 }
 
 // foreignCommands are the names that other backup tools have for our commands.
-const foreignCommands = "restore:recover forget:prune expire:prune snapshots:list failover:promote switchover:handover"
+const foreignCommands = "restore:recover forget:prune expire:prune snapshots:list failover:promote " +
+	"switchover:handover stats:du analyze:du cat:dump"
 
 // unknownCommand returns the error about a word that is no command, with the one that may be meant.
 func unknownCommand(word string) error {
@@ -190,7 +191,7 @@ func (c *command) takes(n int) bool {
 // checkArguments returns an error unless the command has its arguments and its needed options.
 func (l commandLine) checkArguments(v *values) error {
 	name := l.command.name
-	if !l.command.takes(len(l.arguments)) {
+	if !l.command.takes(len(l.arguments)) || l.splitsMoment() {
 		got := make([]string, len(l.arguments))
 		for i, argument := range l.arguments {
 			got[i] = plain.WithoutPassword(argument)

@@ -5,8 +5,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
+	"zodbrepl/internal/moment"
 	"zodbrepl/internal/plain"
 )
 
@@ -22,7 +24,7 @@ type typedOption struct {
 func (l commandLine) corrected(v *values) string {
 	options, arguments := l.split()
 	n := len(l.command.arguments)
-	for i := len(options) - 1; i >= 0 && len(arguments) < n; i-- {
+	for i := len(options) - 1; i >= 0 && len(arguments) < n && !l.command.takes(len(arguments)); i-- {
 		if o := &options[i]; len(o.stray) > 0 {
 			last := len(o.stray) - 1
 			arguments, o.stray = append(arguments, o.stray[last]), o.stray[:last]
@@ -69,9 +71,21 @@ func (l commandLine) split() (options []typedOption, arguments []string) {
 	return options, arguments
 }
 
+// splitsMoment reports whether an optional argument would take the end of a moment: "du --since yesterday 14:00".
+func (l commandLine) splitsMoment() bool {
+	if len(l.arguments) == 0 || !l.command.takes(0) {
+		return false
+	}
+	options, _ := l.split()
+	return slices.ContainsFunc(options, func(o typedOption) bool {
+		_, err := moment.Parse(o.words[len(o.words)-1]+" "+strings.Join(o.stray, " "), time.Now())
+		return hasWord("at since", o.name) && o.stray != nil && err == nil
+	})
+}
+
 // takesSpaces reports whether the value of an option often has several words.
 func (c *command) takesSpaces(option string) bool {
-	return slices.Contains([]string{"at", "name", "drop-name", "path", "description"}, option) ||
+	return slices.Contains([]string{"at", "since", "name", "drop-name", "path", "description"}, option) ||
 		c.is.has(spansMoments) && (option == "from" || option == "to")
 }
 

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/heal"
+	"zodbrepl/internal/look"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/internal/units"
@@ -122,6 +123,7 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		if data.Repository != "" {
 			data.Files, data.FileCount = append(res.Files, data.Files...), res.FileCount+data.FileCount
 			data.Problems, data.OK = append(res.Problems, data.Problems...), data.OK && err == nil
+			data.OIDs = append(res.OIDs, data.OIDs...)
 			res = data
 		}
 		res.OK, err = res.OK && failed == nil, cmp.Or(failed, err)
@@ -141,7 +143,20 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	if res.Repository == "" {
 		return err
 	}
-	return cmp.Or(err, out.report(res, func(w io.Writer) { printRepair(w, res) }))
+	var damaged damagedObjects
+	damaged.addReported(res.Found, o.data, err)
+	damaged.Add(res.OIDs...)
+	doc := repairDocument{res, damaged.places(ctx, o.newProgress(out), o.data, places[0])}
+	return cmp.Or(err, out.report(doc, func(w io.Writer) {
+		printRepair(w, res)
+		printPlaces(w, doc.Places)
+	}))
+}
+
+// repairDocument is the result of repair in JSON.
+type repairDocument struct {
+	repair.Result
+	Places []look.Place `json:"damaged_objects,omitempty"`
 }
 
 func isBlobDirectory(ctx context.Context, dir string) bool {

@@ -21,12 +21,12 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/look"
 	"zodbrepl/restore"
 	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/rejoin"
-	"zodbrepl/restore/repair"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
@@ -51,6 +51,8 @@ var documents = map[string][]any{
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
 	"drill":    {repository.Drill{}},
+	"du":       {look.Usage{}},
+	"dump":     {look.Dumped{}},
 	"export":   {export.Result{}},
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
@@ -60,12 +62,14 @@ var documents = map[string][]any{
 	"keygen":   {keygenDocument{}},
 	"list":     {repository.Listing{}},
 	"log":      {logDocument{}},
+	"ls":       {look.Listing{}},
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
 	"prune":    {retention.Result{}},
 	"recover":  {restore.RecoverResult{}},
 	"rejoin":   {rejoin.Result{}},
-	"repair":   {repair.Result{}},
+	"repair":   {repairDocument{}},
+	"show":     {look.Object{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},
 	"ship":     {[]transport.TargetResult{}},
@@ -118,6 +122,7 @@ func (r *reflection) value(t reflect.Type) object {
 
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
+	"main.repairDocument", "repair.Result",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
 	"catalog.Moment", "restore.Moment",

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/look"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 )
@@ -61,6 +62,7 @@ files, and clears no finding.`,
 
 type verifyOptions struct {
 	common
+	damaged     damagedObjects
 	quick       bool
 	maxTime     time.Duration
 	maxDownload string
@@ -128,6 +130,9 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
 	}
 	err = cmp.Or(damage, err, whole.complete(ctx, own, &doc))
+	if err != nil {
+		doc.Places = o.damagedPlaces(ctx, source, own, out)
+	}
 	switch isPrinted := doc.Repository != "" && (!onlyData || doc.Data != nil); {
 	case out.json && isPrinted:
 		return cmp.Or(err, printSpooled(out.stdout, doc, &checks.spool))
@@ -137,6 +142,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 		printCopyChecks(out.resultWriter(), doc.Copies, verbose)
 		return err
 	}
+	defer printPlaces(out.resultWriter(), doc.Places)
 	printComparison(out.resultWriter(), doc.Data, verbose)
 	if onlyData {
 		return err
@@ -149,6 +155,7 @@ type verifyDocument struct {
 	verify.Result
 	Data   *scrub.Report `json:"data_check,omitempty"`
 	Copies []copyCheck   `json:"copy_checks,omitempty"`
+	Places []look.Place  `json:"damaged_objects,omitempty"`
 }
 
 // ownCheck is the verification of Data.fs, the blob directory and one repository.
@@ -170,7 +177,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 		tell, done := out.progress("verify")
 		defer done()
 		v := verify.Options{Quick: o.quick, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local()), Progress: tell,
-			Record: true, Each: checks.take, Log: out.logger()}
+			Record: true, Each: checks.take, Damaged: o.damaged.add, Log: out.logger()}
 		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
 		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // a next step is typed in another directory
 		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.data, o.db.Configured.Data), source)

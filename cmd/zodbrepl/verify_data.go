@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/look"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/node"
@@ -79,6 +80,16 @@ func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alon
 	defer res.Close()
 	res.Settle(ctx, out.logger(), record, o.data)
 	return res, cmp.Or(res.Err(), res.Behind, res.Gap, err)
+}
+
+// damagedPlaces returns the paths of what is damaged. A run that is to be short recovers no chain for that.
+func (o *verifyOptions) damagedPlaces(ctx context.Context, source backend.Source, c ownCheck,
+	out *console) []look.Place {
+	if o.quick || o.maxTime > 0 {
+		source = nil
+	}
+	o.damaged.addReported(c.Data, o.data, c.data)
+	return o.damaged.places(ctx, o.newProgress(out), cmp.Or(o.data, o.configuredData()), source)
 }
 
 // printComparison prints the damage, and if verbose what was compared. r may be nil.

@@ -178,7 +178,8 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 	if known, ok := finding.Open(ctx, "", c.Place).Get(finding.DamagedRepository); ok {
 		res.Damage = fault.New(fault.Corrupt, "").Because(known.Err())
 		if res.IsWhole && backend.RequireUnsealed(c.Place) == nil {
-			_, err := verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.jobs, Record: true, Log: s.Log})
+			_, err := verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.jobs, Record: true, Log: s.Log,
+				Damaged: s.o.damaged.add})
 			if err == nil || fault.IsDamage(err) {
 				res.Damage = err
 			}

@@ -191,7 +191,14 @@ func nameSome(names []string, all int) string {
 	return text
 }
 
+func (c *blobCheck) noteDamage(id blob.ID) {
+	if c.Damaged != nil {
+		c.Damaged(id.OID)
+	}
+}
+
 func (c *blobCheck) report(id blob.ID, err error) {
+	c.noteDamage(id)
 	c.bad[id] = true
 	if len(c.bad) <= reportedBlobs {
 		c.problems([]repository.Problem{{File: blob.Store.Path(id.OID, id.TID), Err: err}})
@@ -268,7 +275,10 @@ func (c *blobCheck) readDirectory(ctx context.Context, b blob.Blob) {
 	defer c.mu.Unlock()
 	if c.Live != nil && errors.Is(err, fs.ErrPermission) {
 		c.Live.Unread, c.found.compared = err, c.found.blobSizes != nil
-	} else if c.damaged++; c.firstErr == nil {
+		return
+	}
+	c.noteDamage(b.ID)
+	if c.damaged++; c.firstErr == nil {
 		c.firstErr = fmt.Errorf("the first is %s: %w", c.directory.Path(b.ID), err)
 	}
 }
@@ -290,6 +300,7 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 	}
 	count, onlyGone := 0, true
 	var first error
+	var lost []blob.ID
 	for b, err := range repository.AllBlobs(ctx, c.repo.Source(), newest.Increments) {
 		if err != nil {
 			return err
@@ -305,6 +316,9 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 		if !has {
 			_, err := os.Lstat(c.directory.Path(b.ID))
 			onlyGone = onlyGone && errors.Is(err, fs.ErrNotExist)
+			if count < reportedBlobs {
+				lost = append(lost, b.ID)
+			}
 			if count++; first == nil {
 				first = fmt.Errorf("the first is %s", c.directory.Path(b.ID))
 			}
@@ -323,6 +337,9 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 			return nil // this shows neither damage nor that there is none
 		}
 		c.found.blobSizes = err
+		for _, id := range lost {
+			c.noteDamage(id)
+		}
 	}
 	c.found.compared = true
 	return nil

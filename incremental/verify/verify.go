@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
@@ -60,6 +61,8 @@ type Options struct {
 	Log    *slog.Logger // for a finding that cannot be recorded; nil: discarded
 	// Faulty, unless it is nil, gets the names of the files in the repository that may have a fault.
 	Faulty func(name string)
+	// Damaged, unless it is nil, gets the object of each blob that is missing or damaged, also in Blobs.
+	Damaged func(filestorage.OID)
 	// Each, unless it is nil, gets the results of the increments of each chain, with its index in Result.Chains. The
 	// Result then has none of them, and does not grow with the history. After a prune the indexes may restart at 0.
 	Each func(chain int, increments []IncrementResult)

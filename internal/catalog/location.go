@@ -31,6 +31,7 @@ type Location struct {
 	chosen     *Plan        // of an inferred moment
 	size       int64        // of the increments that a recovery needs
 	at         Moment
+	witness    filestorage.TID
 	promotions []*history.Entry
 	fulls      []repository.Increment
 }
@@ -65,7 +66,7 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 		if inc.Entry != nil {
 			l.Entry = inc.Entry.Name
 		}
-		if l.Upto = s.Last; at.TID != 0 {
+		if l.Upto, l.witness = s.Last, s.Last; at.TID != 0 {
 			l.Upto, l.Ends = min(s.Last, at.TID), s.Last < at.TID && inc.End == p.End
 		}
 		break
@@ -77,6 +78,10 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 	}
 	return l, nil
 }
+
+// Witness returns the last transaction of the increments that have a moment, 0 if there is none. A Data.fs that has
+// this transaction has the same history up to it.
+func Witness(l Location) filestorage.TID { return l.witness }
 
 // Admits reports whether a copy may be used in place of the repository of l. If that has backups, the copy must have
 // its lineage. Where a lineage is unknown, as it is without a log, they must have a full backup in common.

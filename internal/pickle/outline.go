@@ -1,28 +1,48 @@
 package pickle
 
-import "strconv"
+import (
+	"hash/maphash"
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+)
 
-// An outline has the values nil, int64, string (for text and for bytes), Tuple and these.
+// An outline has the values nil, bool, int64, float64, string (for text and for bytes), Tuple, *Long and these.
 type (
 	// Persistent stands for a persistent id: it is the number of persistent ids before it.
 	Persistent int
-	// Object is a dict, an instance, or any other value that is not None.
+	// Global is the dotted name of a class or a function.
+	Global string
+	// Object is a dict, a list, a set, an instance, or any other value.
 	Object struct {
-		Items []any // keys and values in turn
-		State any   // of an instance
+		Class    Global // "dict", "list", "set", or what would be called; "": it is not known
+		Args     Tuple  // of that call
+		Items    []any  // keys and values in turn
+		Elements []any  // of a list or a set
+		Dropped  int    // further elements: see maxElements
+		State    any    // of an instance
 	}
 )
 
-// Outline returns the shape of each of the first n pickles in b, which share one memo: enough to follow keys and
-// attributes through objects of any classes. An outline may have cycles. Its memory is a small multiple of b.
+// maxElements is how many elements an outline keeps of all its lists and sets.
+const maxElements = 1 << 18
+
+// Outline returns the shape of each of the first n pickles in b, which share one memo: enough to follow and to show
+// the attributes of objects of any classes. An outline may have cycles. Its memory is a small multiple of b without its
+// long strings. dropped are those of Shorten, if b is its result.
 //
 // Outline does not validate: it accepts some pickles that Python refuses.
-func Outline(b []byte, n int) (all []any, err error) {
+func Outline(b []byte, n int, dropped ...Long) (all []any, err error) {
 	o := outliner{decoder: decoder{Reader: *NewReader(b), memo: map[uint32]any{}}}
 	for len(all) < n && o.err == nil {
-		if op, arg := o.Next(); op == OpStop {
+		switch op, arg := o.Next(); {
+		case op == OpStop:
 			all = append(all, o.pop())
-		} else {
+		case len(dropped) > 0 && dropped[0].standIn == o.Offset():
+			o.push(&dropped[0])
+			dropped = dropped[1:]
+		default:
 			o.scalar(op, arg)
 		}
 	}
@@ -31,18 +51,26 @@ func Outline(b []byte, n int) (all []any, err error) {
 
 type outliner struct {
 	decoder
-	ids Persistent // so far
+	ids      Persistent // so far
+	elements int
 }
 
 // scalar runs the opcodes of scalars and of the memo.
 func (o *outliner) scalar(op byte, arg []byte) {
 	switch op {
 	case OpProto, OpFrame, OpMark, OpNone, OpBinInt1, OpBinInt2, OpBinInt, OpEmptyTuple, OpTuple1, OpTuple2, OpTuple3,
-		OpTuple, OpBinGet, OpLongBinGet:
+		OpTuple, OpBinGet, OpLongBinGet, OpNewTrue, OpNewFalse, OpBinFloat:
 		o.do(op, arg)
 	case OpBinUnicode, OpShortBinUnicode, OpBinUnicode8, OpBinString, OpShortBinString, OpBinBytes, OpShortBinBytes,
 		OpBinBytes8:
-		o.push(string(arg))
+		if size := int64(len(arg)); size > longArgument {
+			o.push(&Long{Offset: o.Offset() - size, Size: size, Sum: maphash.Bytes(seed, arg),
+				Head: string(arg[:longHead])})
+		} else {
+			o.push(string(arg))
+		}
+	case OpGlobal:
+		o.push(global(arg))
 	case OpInt, OpLong, OpLong1:
 		o.push(integer(op, arg))
 	case OpBinPut, OpLongBinPut:
@@ -57,12 +85,15 @@ func (o *outliner) scalar(op byte, arg []byte) {
 			o.push(o.memo[uint32(n)])
 		}
 	default:
-		o.compose(op)
+		o.compose(op, arg)
 	}
 }
 
-// integer returns an int64, or an Object for a number that does not fit.
+// integer returns an int64, a bool of protocol 1, or an Object for a number that does not fit.
 func integer(op byte, arg []byte) any {
+	if op == OpInt && (string(arg) == "00" || string(arg) == "01") {
+		return arg[1] == '1'
+	}
 	if op == OpLong1 && len(arg) <= 8 {
 		return Int(arg)
 	}
@@ -72,8 +103,17 @@ func integer(op byte, arg []byte) any {
 	if n, err := strconv.ParseInt(string(arg), 10, 64); err == nil && op != OpLong1 {
 		return n
 	}
-	return &Object{}
+	if op != OpLong1 {
+		return &Object{Class: "int", Args: Tuple{string(arg)}}
+	}
+	n := big.NewInt(int64(int8(arg[len(arg)-1])))
+	for _, c := range slices.Backward(arg[:len(arg)-1]) {
+		n.Add(n.Lsh(n, 8), big.NewInt(int64(c)))
+	}
+	return &Object{Class: "int", Args: Tuple{n.String()}}
 }
+
+func global(lines []byte) Global { return Global(strings.Replace(string(lines), "\n", ".", 1)) }
 
 func (o *outliner) top() any {
 	v := o.pop()
@@ -89,8 +129,8 @@ func (o *outliner) object() *Object {
 	return &Object{}
 }
 
-// compose runs the opcodes of the stack, of containers and of instances.
-func (o *outliner) compose(op byte) {
+// compose runs the opcodes of the stack and of containers.
+func (o *outliner) compose(op byte, arg []byte) {
 	switch op {
 	case OpPop:
 		if n := len(o.marks); n > 0 && o.marks[n-1] == len(o.stack) {
@@ -98,10 +138,12 @@ func (o *outliner) compose(op byte) {
 		} else {
 			o.pop()
 		}
-	case OpPopMark, OpAppends, OpAddItems:
+	case OpPopMark:
 		o.popMark()
+	case OpAppends, OpAddItems:
+		o.add(o.popMark()...)
 	case OpAppend:
-		o.pop()
+		o.add(o.pop())
 	case OpDup:
 		o.push(o.top())
 	case OpReadOnlyBuffer:
@@ -112,7 +154,7 @@ func (o *outliner) compose(op byte) {
 	case OpSetItems, OpDict:
 		items := o.popMark()
 		if o.require(len(items)%2 == 0); op == OpDict {
-			o.push(&Object{})
+			o.push(&Object{Class: "dict"})
 		}
 		v := o.object()
 		v.Items = append(v.Items, items...)
@@ -123,17 +165,52 @@ func (o *outliner) compose(op byte) {
 		o.pop()
 		o.push(o.ids)
 		o.ids++
-	case OpList, OpFrozenSet, OpInst, OpObj:
-		o.popMark()
-		o.push(&Object{})
+	case OpEmptyDict, OpEmptyList, OpEmptySet:
+		o.push(&Object{Class: containers[op]})
+	case OpList, OpFrozenSet:
+		elements := o.popMark()
+		o.push(&Object{Class: containers[op]})
+		o.add(elements...)
+	default:
+		o.push(o.call(op, arg))
+	}
+}
+
+var containers = [256]Global{OpEmptyDict: "dict", OpEmptyList: "list", OpList: "list", OpEmptySet: "set",
+	OpFrozenSet: "set"}
+
+// add appends elements to the top of the stack.
+func (o *outliner) add(elements ...any) {
+	v, n := o.object(), min(len(elements), maxElements-o.elements)
+	v.Elements, v.Dropped, o.elements = append(v.Elements, elements[:n]...), v.Dropped+len(elements)-n, o.elements+n
+}
+
+// call returns the result of any other opcode.
+func (o *outliner) call(op byte, arg []byte) any {
+	v := &Object{}
+	switch op {
+	case OpStackGlobal:
+		name, _ := o.pop().(string)
+		module, _ := o.pop().(string)
+		return Global(module + "." + name)
+	case OpInst:
+		v.Class, v.Args = global(arg), o.popMark()
+	case OpObj:
+		v.Args = o.popMark()
 	case OpNewObjEx:
 		o.pop()
 		fallthrough
-	case OpReduce, OpNewObj, OpStackGlobal:
-		o.pop()
-		o.pop()
-		fallthrough
+	case OpReduce, OpNewObj:
+		v.Args, _ = o.pop().(Tuple)
+		v.Class, _ = o.pop().(Global)
 	default:
-		o.push(&Object{})
+		v.Args = Tuple{string(arg)}
 	}
+	isIndirect := op == OpObj || strings.HasSuffix(string(v.Class), "reg._reconstructor") ||
+		strings.HasSuffix(string(v.Class), "reg.__newobj__")
+	if isIndirect && len(v.Args) > 0 { // the class is the first argument
+		v.Class, _ = v.Args[0].(Global)
+		v.Args = v.Args[1:]
+	}
+	return v
 }

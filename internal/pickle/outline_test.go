@@ -19,20 +19,25 @@ func TestAnOutlineHasKeysAttributesAndReferences(t *testing.T) {
 	state := all[1].(*Object)
 	require.Same(t, state, state.Items[3])
 	state.Items[3] = nil
-	require.Equal(t, []any{"list", &Object{}, "self", nil, "to", Persistent(0),
-		"in", &Object{State: &Object{Items: []any{int64(7), Persistent(1)}}}}, state.Items)
+	require.Equal(t, []any{"list", &Object{Class: "list", Elements: []any{int64(1)}}, "self", nil, "to", Persistent(0),
+		"in", &Object{Class: "m.C", Args: Tuple{},
+			State: &Object{Class: "dict", Items: []any{int64(7), Persistent(1)}}}}, state.Items)
 }
 
 func TestShortenDropsLongStringsAndFrames(t *testing.T) {
 	long := "X\x00\x00\x01\x00" + strings.Repeat("x", 1<<16)
 	const frame = "\x95\x09\x00\x01\x00\x00\x00\x00\x00"
-	short, err := Shorten(strings.NewReader("\x80\x04"+frame+"("+long+"U\x01aQt.rest"), 1, 20)
+	whole := "\x80\x04" + frame + "(" + long + "U\x01aQt.rest"
+	short, dropped, err := Shorten(strings.NewReader(whole), 1, 20)
 	require.NoError(t, err)
 	require.Equal(t, "\x80\x04(NU\x01aQt.", string(short))
+	want, _ := Outline([]byte(whole), 1)
+	got, _ := Outline(short, 1, dropped...)
+	require.EqualExportedValues(t, want[0].(Tuple)[0], got[0].(Tuple)[0], "both describe the same long string")
 
-	_, err = Shorten(strings.NewReader(twoPickles), 2, 20)
+	_, _, err = Shorten(strings.NewReader(twoPickles), 2, 20)
 	require.ErrorIs(t, err, ErrTooLong)
-	_, err = Shorten(strings.NewReader(long[:100]), 1, 20)
+	_, _, err = Shorten(strings.NewReader(long[:100]), 1, 20)
 	require.ErrorIs(t, err, ErrTruncated)
 }
 
@@ -42,7 +47,7 @@ func FuzzOutline(f *testing.F) {
 		if _, err := Outline(b, 2); err != nil {
 			return
 		}
-		short, err := Shorten(bytes.NewReader(b), 2, len(b))
+		short, _, err := Shorten(bytes.NewReader(b), 2, len(b))
 		require.NoError(t, err)
 		_, err = Outline(short, 2)
 		require.NoError(t, err)

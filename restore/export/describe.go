@@ -5,16 +5,16 @@ import (
 	"errors"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/restore/internal/graph"
+	"zodbrepl/internal/graph"
 )
 
 // describe fills in what the result says about the object and its moment.
-func (e *exporter) describe(ctx context.Context, h history, found *graph.Found, p *plan) error {
+func (e *exporter) describe(ctx context.Context, found *graph.Found, p *plan) error {
 	last, _, err := found.View.Last()
 	if err != nil {
 		return err
 	}
-	magic, err := h.file.Magic()
+	magic, err := found.View.File().Magic()
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (e *exporter) describe(ctx context.Context, h history, found *graph.Found, 
 		return nil
 	}
 	if e.path == nil {
-		t, err := h.file.TransactionAt(p.lastChange)
+		t, err := found.View.File().TransactionAt(p.lastChange)
 		if err == nil {
 			r.LastChange, err = changeOf(t)
 		}

@@ -10,8 +10,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/graph"
+	"zodbrepl/internal/timeline"
 	"zodbrepl/restore"
-	"zodbrepl/restore/internal/graph"
 )
 
 // Options say what to export, from where and to where. They need Source or Data; Path, OID or RemovedIn; and Output
@@ -34,6 +35,8 @@ type Options struct {
 	Output string
 	// WithParents exports an object that refers to one of its containers, and so to all that they contain.
 	WithParents bool
+	// CutParents exports such an object alone, with None in place of the references that lead to a container.
+	CutParents bool
 	// SkipMissingBlobs exports a blob that is missing or damaged as an empty one.
 	SkipMissingBlobs bool
 	DryRun           bool
@@ -67,6 +70,8 @@ type Result struct {
 	// LastChange wrote the newest record of an export by oid without a moment. An object keeps its oid after it was
 	// deleted, and Plone changes it then: that transaction may be its deletion.
 	LastChange *Change `json:"last_change,omitempty"`
+	// Cut is nil unless references were cut.
+	Cut *Cut `json:"cut,omitempty"`
 
 	Size      int64 `json:"size_bytes"` // with DryRun without the blobs whose size no list has
 	Objects   int64 `json:"object_count"`
@@ -116,11 +121,8 @@ func Run(ctx context.Context, o Options) (Result, error) {
 		e.path = nil
 	}
 	err := cmp.Or(backend.RequireUnsealed(o.Source), e.checkOutput())
-	if err == nil && o.Source != nil {
-		e.res.Repository = o.Source.String()
-		err = e.fromRepository(ctx)
-	} else if err == nil {
-		err = e.fromFile(ctx)
+	if err == nil {
+		err = e.search(ctx)
 	}
 	switch {
 	case err != nil:
@@ -143,13 +145,6 @@ type exporter struct {
 	res      Result
 }
 
-// history is a Data.fs in which to look for the object.
-type history struct {
-	file     *filestorage.File
-	view     graph.View
-	snapshot *restore.Snapshot // nil: the file is Options.Data
-}
-
 // moment returns how far a history is read.
 func (e *exporter) moment() restore.Moment {
 	if e.RemovedIn != 0 {
@@ -158,53 +153,42 @@ func (e *exporter) moment() restore.Moment {
 	return *cmp.Or(e.At, &restore.Moment{})
 }
 
-func (e *exporter) fromRepository(ctx context.Context) error {
+func (e *exporter) search(ctx context.Context) error {
+	s := timeline.Source{Data: e.Data, Blobs: e.Blobs, Repository: e.Source, At: e.moment(), Scratch: e.Scratch,
+		Jobs: e.Jobs, Seen: e.Seen, Log: e.Log, Progress: e.Progress, Tell: e.announce}
+	if e.Source != nil {
+		s.Data, e.res.Repository = "", e.Source.String()
+	}
 	done := false
-	o := restore.SnapshotOptions{Source: e.Source, At: e.moment(), Scratch: e.Scratch, Jobs: e.Jobs, Log: e.Log,
-		Progress: e.Progress, Announce: e.announce, Seen: e.Seen}
-	err := restore.Snapshots(ctx, o, func(s *restore.Snapshot) (more bool, err error) {
-		e.res.Chain, e.damage = s.Chain, s.Damage
-		done, err = e.exportFrom(ctx, history{s.File, graph.NewView(s.File, s.Index, s.End), s})
-		return !done && e.At == nil, err
+	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
+		e.res.Chain, e.damage = f.Chain, f.Damage
+		done, err = e.exportFrom(ctx, f)
+		return !done && e.At == nil && e.RemovedIn == 0, err
 	})
 	if err == nil && !done {
-		return e.notFound(e.Source.String())
-	}
-	return err
-}
-
-func (e *exporter) fromFile(ctx context.Context) error {
-	h, closer, err := openData(ctx, e.Data, e.moment().TID)
-	if err != nil {
-		return err
-	}
-	defer closer.Close()
-	done, err := e.exportFrom(ctx, h)
-	if err == nil && !done {
-		return e.notFound(e.Data)
+		return e.notFound(cmp.Or(e.res.Repository, e.Data))
 	}
 	return err
 }
 
 // exportFrom exports the object if the history has it.
-func (e *exporter) exportFrom(ctx context.Context, h history) (done bool, err error) {
-	found, err := e.find(ctx, h.view)
+func (e *exporter) exportFrom(ctx context.Context, f *timeline.File) (done bool, err error) {
+	found, err := e.find(ctx, f.View)
 	if found == nil || err != nil {
 		e.searched++
 		return false, err
 	}
 	p, err := e.makePlan(ctx, found)
 	if err == nil {
-		err = e.describe(ctx, h, found, p)
+		err = e.describe(ctx, found, p)
 	}
 	if err != nil {
 		return false, err
 	}
-	blobs, err := e.findBlobs(ctx, h.snapshot, p.blobs)
+	blobs, err := e.findBlobs(ctx, f, p.blobs)
 	if err != nil {
 		return false, err
 	}
-	defer blobs.close()
 	if e.res.Size = p.size + e.res.BlobBytes; e.DryRun {
 		return true, nil
 	}

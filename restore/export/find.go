@@ -5,17 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"strconv"
-	"strings"
 
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
-	"zodbrepl/restore/internal/graph"
+	"zodbrepl/internal/graph"
+	"zodbrepl/internal/timeline"
 )
 
 // ErrNotFound is matched by the error about an object that no moment of the search has.
-var ErrNotFound = errors.New("not found")
+var ErrNotFound = timeline.ErrNotFound
 
 // listed is how many removed objects an error names.
 const listed = 20
@@ -97,30 +94,11 @@ func (e *exporter) findRemoved(ctx context.Context, v graph.View) (*graph.Found,
 
 // announce tells of a chain before it is read. After a mistyped name each one is read in vain, so it also tells what
 // the search has found so far.
-func (e *exporter) announce(chain repository.Stamp, size int64) {
+func (e *exporter) announce(line string) {
 	if e.searched > 0 {
-		e.Tell(fmt.Sprintf("the chain %s does not have %s%s", e.res.Chain, e.subject(), e.nearest()))
+		e.Tell(fmt.Sprintf("the chain %s does not have %s%s", e.res.Chain, e.subject(), e.path.Hint()))
 	}
-	e.Tell(fmt.Sprintf("reading the chain %s into %s of scratch space in %s", chain, units.Bytes(size), e.Scratch))
-}
-
-// nearest returns the end of a sentence about how far the path leads.
-func (e *exporter) nearest() string {
-	p := e.path
-	if p == nil || p.Reached == "" {
-		return ""
-	}
-	names := p.Nearest()
-	for i, name := range names {
-		names[i] = strconv.Quote(name)
-	}
-	switch {
-	case p.Class == "Products.ZODBMountPoint.MountedObject.MountedObject":
-		return fmt.Sprintf("; %s is a mount point, whose objects are in another database", p.Reached)
-	case len(names) == 0:
-		return fmt.Sprintf("; %s has no children", p.Reached)
-	}
-	return fmt.Sprintf("; the nearest names in %s are %s", p.Reached, strings.Join(names, ", "))
+	e.Tell(line)
 }
 
 func (e *exporter) notFound(where string) error {
@@ -139,14 +117,14 @@ func (e *exporter) notFound(where string) error {
 			e.path.Holder).Remedy("export that object: --path %s", fault.Text(fault.Quote(e.path.Holder)))
 	case e.RemovedIn != 0:
 		return fault.New(ErrNotFound, "%s did not have %s before the transaction %s%s", where, e.subject(),
-			e.RemovedIn, e.nearest()).Remedy("%s", next)
+			e.RemovedIn, e.path.Hint()).Remedy("%s", next)
 	case e.At != nil:
-		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(), e.nearest()).
+		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(), e.path.Hint()).
 			Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
 	case e.Source == nil:
-		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.nearest()).
+		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.path.Hint()).
 			Remedy("%s\nif it was removed earlier, export from a repository with -r", next)
 	}
-	return fault.New(ErrNotFound, "no recovery point in %s has %s%s", where, e.subject(), e.nearest()).
+	return fault.New(ErrNotFound, "no recovery point in %s has %s%s", where, e.subject(), e.path.Hint()).
 		Remedy("%s\nif it was created after the last backup, make a backup first", next)
 }

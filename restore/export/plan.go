@@ -10,8 +10,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/graph"
 	"zodbrepl/internal/units"
-	"zodbrepl/restore/internal/graph"
 )
 
 // plan is the contents of an export. It takes about 24 bytes for each object.
@@ -23,13 +23,22 @@ type plan struct {
 	blobs      []blob.ID         // in their order
 	size       int64             // of the file, without the content of blobs
 	lastChange int64             // the position of the transaction of the newest record
+	// outside has the objects that are not exported with CutParents, and cuts the records that refer to them.
+	outside *outside
+	cuts    map[filestorage.OID]cutRecord
 }
 
-// makePlan follows the references from an object. It refuses one that leads to a container, unless WithParents is
-// set.
+// makePlan follows the references from an object. It refuses one that leads to a container, unless WithParents or
+// CutParents is set.
 func (e *exporter) makePlan(ctx context.Context, found *graph.Found) (*plan, error) {
 	p := &plan{view: found.View, order: []filestorage.OID{found.OID}, size: int64(len(magic) + len(endMark))}
 	p.referrer.Set(found.OID, int64(found.OID))
+	if e.CutParents {
+		var err error
+		if p.outside, err = findOutside(ctx, found); err != nil {
+			return nil, err
+		}
+	}
 	var unimportable, missing filestorage.OID // an example of each
 	for i := 0; i < len(p.order); i++ {
 		if err := ctx.Err(); err != nil {
@@ -43,6 +52,9 @@ func (e *exporter) makePlan(ctx context.Context, found *graph.Found) (*plan, err
 		if !r.Exists {
 			e.res.MissingObjects, missing = e.res.MissingObjects+1, oid
 			continue
+		}
+		if r, err = e.cut(ctx, p, r); err != nil {
+			return nil, err
 		}
 		if i == 0 {
 			e.res.Class = r.Class.String()
@@ -95,8 +107,7 @@ func (e *exporter) checkParents(p *plan, found *graph.Found) error {
 		return nil
 	}
 	return fault.New(nil, "%s; the references: %s", what, p.wayTo(parent.OID)).
-		Remedy("export the objects in it one by one, if they do not have such references\n" +
-			"otherwise recover a copy of the database, and copy the content from there\n" +
+		Remedy("to export the object alone, without those references, add --cut-parents\n" +
 			"to write this export, whose import would duplicate all those objects, add --with-parents")
 }
 

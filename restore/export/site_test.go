@@ -3,7 +3,6 @@ package export
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,57 +13,18 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
 
-// The values that encode knows besides int, string, nil and an OID, which is a reference.
 type (
-	tuple []any
-	dict  []any // keys and values in turn
-	raw   string
+	tuple = graphtest.Tuple
+	dict  = graphtest.Dict
+	raw   = graphtest.Raw
+	oid   = filestorage.OID
 )
 
-type oid = filestorage.OID
-
-func encode(v any) (b []byte) {
-	all := func(items []any) (b []byte) {
-		for _, item := range items {
-			b = append(b, encode(item)...)
-		}
-		return b
-	}
-	switch v := v.(type) {
-	case nil:
-		return []byte("N")
-	case int:
-		return binary.LittleEndian.AppendUint32([]byte("J"), uint32(v))
-	case string:
-		return append(binary.LittleEndian.AppendUint32([]byte("X"), uint32(len(v))), v...)
-	case oid:
-		return append(binary.BigEndian.AppendUint64([]byte("C\x08"), uint64(v)), 'Q')
-	case tuple:
-		return fmt.Appendf(nil, "(%st", all(v))
-	case dict:
-		return fmt.Appendf(nil, "}(%su", all(v))
-	}
-	return []byte(v.(raw))
-}
-
-func object(id oid, class string, state any) fixtures.Record {
-	return fixtures.Record{OID: id, Data: fmt.Appendf(nil, "\x80\x03c%s\n.\x80\x03%s.", class, encode(state))}
-}
-
-func mapping(id oid, items ...any) fixtures.Record {
-	return object(id, "persistent.mapping\nPersistentMapping", dict{"data", dict(items)})
-}
-
-func item(id oid, attributes ...any) fixtures.Record {
-	return object(id, "site\nItem", dict(attributes))
-}
-
-func smallTree(id oid, items ...any) fixtures.Record {
-	return object(id, "BTrees.OOBTree\nOOBTree", tuple{tuple{tuple{tuple(items)}}})
-}
+var object, mapping, item, smallTree = graphtest.Object, graphtest.Mapping, graphtest.Item, graphtest.SmallTree
 
 // The objects of newSite.
 const (

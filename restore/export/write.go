@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/timeline"
 )
 
 // A .zexp file (ZODB: ExportImport.py) has the records between a magic and an end mark. Numbers are big-endian.
@@ -84,8 +85,12 @@ func (e *exporter) fill(ctx context.Context, z *zexp, p *plan, b *blobs) error {
 		if !r.Exists {
 			continue
 		}
-		z.put("", uint64(oid), uint64(r.Size))
-		if _, err := r.WriteTo(z.out); err != nil {
+		size, write := r.Size, r.WriteTo
+		if c, isCut := p.cuts[oid]; isCut {
+			size, write = c.size, func(w io.Writer) (int64, error) { return p.writeCut(w, r, c) }
+		}
+		z.put("", uint64(oid), uint64(size))
+		if _, err := write(z.out); err != nil {
 			return err
 		}
 		if r.Class.IsBlob() {
@@ -115,7 +120,7 @@ func (e *exporter) putBlob(ctx context.Context, z *zexp, b *blobs, id blob.ID, c
 	var first error
 	for i, from := range sources {
 		z.put(blobMark, uint64(one.Size))
-		size, err := copyBlob(ctx, z.out, from, one)
+		size, err := timeline.CopyBlob(ctx, z.out, from, one)
 		if err == nil {
 			if first != nil {
 				e.Log.Warn("a blob is damaged: using that of the blob directory", "err", first)

@@ -123,6 +123,9 @@ func (r *dataRepair) damagedBlobs(ctx context.Context, tree *blob.Tree, incs []r
 	}
 	var done, bytes int64
 	for b, err := range blob.Parallel(ctx, repository.AllBlobs(ctx, src, incs), blobJobs, check) {
+		if err == errDamaged {
+			r.res.damaged(b.OID)
+		}
 		switch fi, _ := os.Stat(tree.Path(b.ID)); {
 		case err == nil:
 		case err != errDamaged:
@@ -207,6 +210,7 @@ func (r *dataRepair) checkNewBlobs(ctx context.Context, tree *blob.Tree, data *f
 			return err
 		}
 		if !has {
+			r.res.damaged(b.OID)
 			r.res.leave(unsaved(tree, b.ID))
 		}
 	}

@@ -185,6 +185,7 @@ func (r *dataRepair) checkRest(ctx context.Context, f *filestorage.File, end int
 		return nil
 	}
 	return eachBroken(ctx, f, end, structure.End, func(rec filestorage.Record, err error) {
+		r.res.damaged(rec.OID)
 		r.res.leave(fault.New(nil, "no backup has transaction %s, whose record of oid %s at position %d cannot "+
 			"be unpickled", rec.TID, rec.OID, rec.Pos).Because(err).Remedy("%s", r.findWhole()))
 	})

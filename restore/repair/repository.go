@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/hints"
@@ -38,7 +39,8 @@ type RepositoryOptions struct {
 type repositoryRepair struct {
 	o RepositoryOptions
 	*heal.Run
-	lost []string // the data files that this copy cannot repair
+	lost    []string // the data files that this copy cannot repair
+	damaged func(filestorage.OID)
 }
 
 // Repository replaces the damaged or missing entries, increments, blob lists, blobs and names of a repository by those
@@ -88,7 +90,7 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		recorded := cmp.Or(hints.Own(ctx, o.Place).Log.Head, hints.OfTarget(ctx, from, o.Place.String()).Log.Head)
 		r := &repositoryRepair{o: o, Run: heal.New(own, heal.Options{Place: o.Place, From: from, Local: o.Local,
 			Spool: string(o.Local), Recorded: recorded, Ends: ends, EndsOfFrom: endsOfFrom, DryRun: o.DryRun,
-			Jobs: o.Jobs, Progress: o.Progress, Restored: res.restored, Left: res.leave})}
+			Jobs: o.Jobs, Progress: o.Progress, Restored: res.restored, Left: res.leave}), damaged: res.damaged}
 		runs = append(runs, r)
 		for _, step := range []func(context.Context) error{r.Entries, r.files, r.Names} {
 			if stopped = step(ctx); stopped != nil {
@@ -221,6 +223,7 @@ func (r *repositoryRepair) blobs(ctx context.Context, incs []repository.Incremen
 		}
 	}
 	for _, b := range bad {
+		r.damaged(b.OID)
 		_, err := r.File(ctx, blob.Store.Path(b.OID, b.TID), func(src backend.Source) error { return check(src, b) })
 		if err != nil {
 			return err

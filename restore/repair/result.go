@@ -3,6 +3,7 @@ package repair
 import (
 	"slices"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
 )
@@ -24,6 +25,9 @@ type Result struct {
 	Problems  []string `json:"problems"` // the first ones that are left
 	OK        bool     `json:"ok"`
 
+	// OIDs are the first objects with damage outside Found, repaired or not.
+	OIDs []filestorage.OID `json:"-"`
+
 	left  int
 	first error
 }
@@ -34,6 +38,12 @@ func (r *Result) restored(file string) {
 	}
 	if r.FileCount++; r.FileCount <= listed {
 		r.Files = append(r.Files, file)
+	}
+}
+
+func (r *Result) damaged(oid filestorage.OID) {
+	if len(r.OIDs) < listed {
+		r.OIDs = append(r.OIDs, oid)
 	}
 }
 

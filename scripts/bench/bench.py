@@ -13,6 +13,7 @@ blobs      the first backup and the recovery of 20,000 blobs, and a backup of 10
 s3         shipping to a bucket against rclone, encryption, recovery, a live backup, and what S3 adds to the start
 soundness  finding and repairing damage in Data.fs, against fsrefs, SHA-256 and fsrecover
 export     exporting a deleted folder, against a recovery
+look       ls, dump and du, against Python, export and analyze
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
 start      runs with nothing to do: against an earlier release, and with many databases
@@ -44,6 +45,7 @@ import export
 import history
 import latency
 import live
+import look
 import packs
 import s3
 import soundness
@@ -56,8 +58,8 @@ from measure import Failed, Table, end_children, show
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export", "live",
-          "zeo", "start", "packs", "packs-memory", "uplink")
+TABLES = ("commands", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export", "look",
+          "live", "zeo", "start", "packs", "packs-memory", "uplink")
 ON_REQUEST = ("packs-memory", "uplink")
 SMALLEST = 4  # MiB; less than that is all start and end
 
@@ -192,6 +194,8 @@ def estimate(options, sizes):
         minutes += options.size * (GENERATING + 50 + 80 * options.runs) / 1024 / 60
     if "export" in options.tables:
         minutes += options.size * (GENERATING + 60 + 20 * options.runs) / 1024 / 60
+    if "look" in options.tables:
+        minutes += options.size * (GENERATING + 40 + 30 * options.runs) / 1024 / 60
     if "live" in options.tables:
         minutes += live.estimate(options.runs) / 60
     if "zeo" in options.tables:
@@ -249,7 +253,7 @@ def measure(tools, options):
         check_room(tools, options.size)
         print()
         table.missed += s3.table(tools, options.size, options.runs, options.baseline)
-    for name, module in (("soundness", soundness), ("export", export)):
+    for name, module in (("soundness", soundness), ("export", export), ("look", look)):
         if name in options.tables:
             check_room(tools, options.size)
             source = generate(tools, options.size)

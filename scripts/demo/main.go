@@ -42,6 +42,7 @@ func scenes(s *stage) {
 	d.proof()
 	d.pack()
 	d.past()
+	d.look()
 	d.promotion()
 	d.staleMaster()
 	d.newHistory()

@@ -52,7 +52,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/salvage", "internal/fault filestorage"},
 	{"internal/catalog", "internal/clock internal/dirlimit internal/patch " +
 		"internal/durable internal/fault internal/intact internal/salvage " +
-		"internal/streams filestorage incremental/backend incremental/history incremental/repository"},
+		"internal/streams filestorage incremental/backend incremental/blob incremental/history incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
 		"incremental/backend incremental/history incremental/repository internal/continuity/revisions " +
 		"filestorage/objects"},
@@ -67,6 +67,14 @@ var allowed = []struct{ from, to string }{
 	{"internal/layers", "incremental/backend"},
 	{"internal/evidence", "incremental/backend incremental/finding incremental/history incremental/repository " +
 		"internal/clock internal/crashpoint internal/dirlimit internal/durable internal/fault internal/nodename"},
+	{"internal/graph", "internal/fault internal/pickle internal/streams filestorage filestorage/objects"},
+	{"internal/graph/graphtest", "filestorage fixtures"},
+	{"internal/content", "internal/fault internal/graph internal/pickle internal/units filestorage " +
+		"filestorage/objects"},
+	{"internal/timeline", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
+		"restore"},
+	{"internal/look", "internal/... filestorage incremental/blob incremental/repository restore"},
+	{"internal/newfiles", "internal/crashpoint internal/durable internal/fault"},
 	{"internal/moment", "internal/fault filestorage"},
 	{"internal/s3test", "internal/testkit"},
 	{"internal/sitetest", "internal/s3test"}, // its model shares no code with the product
@@ -125,8 +133,7 @@ var allowed = []struct{ from, to string }{
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
 		"incremental/repository internal/catalog"},
 	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
-		"restore restore/internal/graph"},
-	{"restore/internal/graph", "internal/... filestorage filestorage/objects"},
+		"restore"},
 	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
 		"incremental/blob incremental/finding incremental/hints incremental/history " +
 		"incremental/repository incremental/scrub incremental/verify restore/node"},

@@ -1,6 +1,6 @@
 """Makes a Plone instance in DIRECTORY, or prints as JSON what its site has.
 
-Usage: plone_site.py make|facts DIRECTORY
+Usage: plone_site.py make|extend|facts DIRECTORY
 """
 
 import io
@@ -84,6 +84,36 @@ def make(app):
     transaction.commit()
 
 
+def extend(site):
+    """Adds the other types that have a file or a text, and a subsite."""
+    from five.localsitemanager import make_objectmanager_site
+    from OFS.DTMLMethod import addDTMLMethod
+    from OFS.Image import manage_addFile, manage_addImage
+    from plone.app.textfield.value import RichTextValue
+    from plone.dexterity.utils import createContentInContainer as create
+    from plone.namedfile.file import NamedBlobImage, NamedFile
+    from Products.PageTemplates.ZopePageTemplate import manage_addPageTemplate
+    from Products.PythonScripts.PythonScript import manage_addPythonScript
+
+    setSite(site)
+    noise, picture = random.Random(2), site["news"]["year-2"]["picture.png"].image.data
+    types, subsite = create(site, "Folder", title="Types"), create(site, "Folder", title="Subsite")
+    make_objectmanager_site(subsite)
+    create(subsite, "Document", title="Inner")
+    transaction.commit()
+    manage_addFile(types, "large.bin", io.BytesIO(noise.randbytes(20 << 20)))
+    manage_addImage(types, "small.png", picture)
+    manage_addPageTemplate(types, "template", text="<p>A template</p>")
+    addDTMLMethod(types, "method", file="<p>A method</p>")
+    manage_addPythonScript(types, "code", file="return 1")
+    create(types, "File", file=NamedFile(noise.randbytes(17 << 20), filename="chunks.bin"))
+    create(types, "Link", title="Link", remoteUrl="https://example.com")
+    create(types, "Document", title="Volto", blocks={"a": {"plaintext": "ü" * 2000}}, blocks_layout={"items": ["a"]})
+    text = RichTextValue("<p>A story</p>", "text/html", "text/x-html-safe")
+    create(types, "News Item", title="Story", text=text, image=NamedBlobImage(picture, filename="lead.png"))
+    transaction.commit()
+
+
 def facts(site):
     from plone.app.discussion.interfaces import IConversation
     from zc.relation.interfaces import ICatalog
@@ -126,6 +156,8 @@ def main(action, home):
     newSecurityManager(None, app.acl_users.getUser("admin").__of__(app.acl_users))
     if action == "make":
         make(app)
+    elif action == "extend":
+        extend(app["Plone"])
     print(json.dumps(facts(app["Plone"])))
     transaction.abort()
     Zope2.DB.close()

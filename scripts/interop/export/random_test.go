@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/look"
 	"zodbrepl/internal/testkit"
 )
 
@@ -40,6 +41,15 @@ func compareWithZODB(t *testing.T, python, kind string) {
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
 	outermost := slices.DeleteFunc(slices.Clone(all), func(e expected) bool { return !e.Outermost })
 	require.NotEmpty(t, outermost)
+	var listed []string
+	for _, r := range ask[look.Listing](t, "ls", "--deleted", "-r", repo, "--scratch", dir).Removed {
+		listed = append(listed, fmt.Sprint(r.Path, r.OID.String(), r.By.TID.String()))
+		require.NotZero(t, r.By.TID, r.Path)
+		require.False(t, r.IsMoved, r.Path)
+	}
+	for _, want := range outermost {
+		require.Contains(t, listed, want.Path+want.OID+want.TID)
+	}
 	some := testkit.Size(3, 40)
 	for _, want := range slices.Concat(outermost[:min(len(outermost), some)], all[:min(len(all), some)]) {
 		ways := [][]any{{"--path", want.Path}, {"--oid", want.OID, "--at", want.LastTID}}

@@ -27,6 +27,7 @@ type Record struct {
 
 	pickles []byte
 	whole   func() (io.Reader, error) // the data of which pickles is shortened; nil: it is not
+	dropped []pickle.Long
 }
 
 // Reference leads from a record to another object.
@@ -41,8 +42,16 @@ func (r Reference) IsStrong() bool { return !r.Weak && !r.Foreign }
 
 // Load reads an object.
 func (v View) Load(oid filestorage.OID) (Record, error) {
-	pos, _ := v.index.Get(oid)
-	return v.load(oid, pos)
+	return v.load(oid, current)
+}
+
+// LastState is Load, but returns a deleted object as it was before.
+func (v View) LastState(oid filestorage.OID) (Record, error) {
+	r, err := v.Load(oid)
+	for err == nil && !r.Exists && r.Prev != 0 {
+		r, err = v.load(oid, int64(r.Prev))
+	}
+	return r, err
 }
 
 func (v View) load(oid filestorage.OID, pos int64) (r Record, err error) {
@@ -101,8 +110,12 @@ func (s *store) parseLarge(r *Record, holder filestorage.Record) error {
 	if err != nil {
 		return err
 	}
+	limit := max(s.MaxExpanded, int64(holder.DataLen))
+	if s.MaxExpanded > 0 {
+		in = io.LimitReader(in, limit+1)
+	}
 	all := &streams.Sink{W: io.Discard}
-	short, err := pickle.Shorten(io.TeeReader(in, all), 2, objects.MaxRecord)
+	short, dropped, err := pickle.Shorten(io.TeeReader(in, all), 2, objects.MaxRecord)
 	if errors.Is(err, pickle.ErrTooLong) {
 		return fmt.Errorf("%w: without its long strings it is still larger than %d MiB", objects.ErrNotExamined,
 			objects.MaxRecord>>20)
@@ -110,10 +123,13 @@ func (s *store) parseLarge(r *Record, holder filestorage.Record) error {
 	if err == nil {
 		_, err = io.Copy(all, in)
 	}
+	if s.MaxExpanded > 0 && all.N > limit {
+		return fmt.Errorf("%w: it expands to more than %d MiB", objects.ErrNotExamined, limit>>20)
+	}
 	if err == nil {
 		err = s.parse(r, short)
 	}
-	r.Size = all.N
+	r.Size, r.dropped = all.N, dropped
 	return err
 }
 
@@ -127,13 +143,21 @@ func peek(in io.Reader) (io.Reader, string, error) {
 func unreadable(r Record, err error) error {
 	e := fault.New(nil, "cannot read the object with oid %s, written by transaction %s", r.OID, r.TID).Because(err)
 	if errors.Is(err, objects.ErrNotExamined) {
-		return e.Remedy("recover a copy of the database, and export the object there with Zope")
+		return e.Remedy("recover a copy of the database, and read the object there with Zope")
 	}
 	if errors.As(err, new(*fs.PathError)) {
 		return e
 	}
 	e.Kind = fault.Corrupt
 	return e.Remedy("the record is damaged: choose an earlier recovery point with --at before:%s", r.TID)
+}
+
+// Open returns the data as ZODB loads it.
+func (r Record) Open() (io.Reader, error) {
+	if r.whole == nil {
+		return bytes.NewReader(r.pickles), nil
+	}
+	return r.whole()
 }
 
 // WriteTo writes the data as ZODB loads it.

@@ -2,6 +2,7 @@ package graph
 
 import (
 	"cmp"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -21,7 +22,7 @@ import (
 const maxDepth = 64
 
 // branch returns the items of a bucket or the children of a tree; neither for another value.
-func (x value) branch() (items, children pickle.Tuple) {
+func (x Value) branch() (items, children pickle.Tuple) {
 	first := func(v any) pickle.Tuple {
 		if state, _ := v.(pickle.Tuple); len(state) == 1 || len(state) == 2 {
 			t, _ := state[0].(pickle.Tuple)
@@ -29,7 +30,7 @@ func (x value) branch() (items, children pickle.Tuple) {
 		}
 		return nil
 	}
-	t := first(x.v)
+	t := first(x.V)
 	if len(t) == 1 && first(t[0]) != nil {
 		t = first(t[0])
 	}
@@ -42,21 +43,24 @@ func (x value) branch() (items, children pickle.Tuple) {
 	return nil, nil
 }
 
-// entries calls each with the items of a BTree or a dict, until it returns false. With a key, it reads only the
+// Entries calls each with the items of a BTree or a dict, until it returns false. With a key, it reads only the
 // buckets that can have that key.
-func (w *walk) entries(x value, key any, each func(key any, v value) bool) error {
+func (w *Walk) Entries(x Value, key any, each func(key any, v Value) bool) error {
+	if _, isText := key.(string); isText && hasIntegerKeys(x.Class()) && x.IsBTree() {
+		return nil
+	}
 	_, err := w.descend(x, key, each, map[filestorage.OID]bool{}, 0)
 	return err
 }
 
-func (w *walk) descend(x value, key any, each func(any, value) bool, seen map[filestorage.OID]bool, depth int) (
+func (w *Walk) descend(x Value, key any, each func(any, Value) bool, seen map[filestorage.OID]bool, depth int) (
 	more bool, err error) {
 	items, children := x.branch()
 	if items == nil && children == nil {
-		items = x.items()
+		items = x.Items()
 	}
 	for i := 0; i+1 < len(items); i += 2 {
-		if !each(items[i], value{x.in, items[i+1]}) {
+		if !each(items[i], Value{x.in, items[i+1]}) {
 			return false, nil
 		}
 	}
@@ -64,14 +68,13 @@ func (w *walk) descend(x value, key any, each func(any, value) bool, seen map[fi
 		if i > 0 && compare(key, children[i-1]) < 0 || i+1 < len(children) && compare(key, children[i+1]) > 0 {
 			continue
 		}
-		child, err := w.follow(value{x.in, children[i]})
+		child, err := w.Follow(Value{x.in, children[i]})
 		if err != nil {
 			return false, err
 		}
-		r, _ := value{x.in, children[i]}.reference()
+		r, _ := Value{x.in, children[i]}.Reference()
 		if child.in == nil || seen[r.OID] || depth == maxDepth {
-			return false, fault.New(fault.Corrupt, "the BTree with oid %s is damaged: its part with oid %s is "+
-				"missing or repeated", x.in.OID, r.OID).Remedy("choose another recovery point with --at")
+			return false, damagedTree(x.in.OID, r.OID)
 		}
 		seen[r.OID] = true
 		if more, err := w.descend(child, key, each, seen, depth+1); !more || err != nil {
@@ -79,6 +82,16 @@ func (w *walk) descend(x value, key any, each func(any, value) bool, seen map[fi
 		}
 	}
 	return true, nil
+}
+
+func hasIntegerKeys(class string) bool {
+	family, ok := strings.CutPrefix(class, "BTrees.")
+	return ok && strings.IndexAny(family, "ILUQ") == 0
+}
+
+func damagedTree(tree, part filestorage.OID) error {
+	return fault.New(fault.Corrupt, "the BTree with oid %s is damaged: its part with oid %s is missing or repeated",
+		tree, part).Remedy("choose another recovery point with --at")
 }
 
 // compare returns -1 if key belongs before a separator, 1 if it belongs after it, and 0 if their order is not known.

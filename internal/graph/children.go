@@ -5,12 +5,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
-
-	"zodbrepl/internal/pickle"
 )
 
 // holders are the attributes in which a container keeps its children: that of Plone's folders and BTreeFolder2, those
@@ -18,8 +15,8 @@ import (
 var holders = []string{"_tree", "data", "_container", "_SampleContainer__data"}
 
 // collections returns the BTrees and dicts that have the children of a container, with its own attributes last.
-func (w *walk) collections(container value) (all []value, err error) {
-	x, err := w.follow(container)
+func (w *Walk) collections(container Value) (all []Value, err error) {
+	x, err := w.Follow(container)
 	if err == nil {
 		all, err = w.held(x, true)
 	}
@@ -27,17 +24,17 @@ func (w *walk) collections(container value) (all []value, err error) {
 }
 
 // held returns the BTrees and dicts in the holders of an object. With nested, a holder may be a PersistentMapping.
-func (w *walk) held(x value, nested bool) (all []value, err error) {
+func (w *Walk) held(x Value, nested bool) (all []Value, err error) {
 	names := holders
-	if _, isFolder := x.item("_objects"); isFolder { // its attribute "data" is a child of that name
+	if _, isFolder := x.Item("_objects"); isFolder { // its attribute "data" is a child of that name
 		names = holders[:1]
 	}
 	for _, name := range names {
-		holder, ok := x.item(name)
+		holder, ok := x.Item(name)
 		if !ok {
 			continue
 		}
-		if holder, err = w.follow(holder); err != nil {
+		if holder, err = w.Follow(holder); err != nil {
 			return nil, err
 		}
 		if items, children := holder.branch(); items != nil || children != nil || holder.in == x.in {
@@ -54,7 +51,7 @@ func (w *walk) held(x value, nested bool) (all []value, err error) {
 }
 
 // child returns the child with one of the spellings of a name, and that spelling.
-func (w *walk) child(container value, spellings []any) (child value, key any, err error) {
+func (w *Walk) child(container Value, spellings []any) (child Value, key any, err error) {
 	collections, err := w.collections(container)
 	if err != nil {
 		return child, nil, err
@@ -64,7 +61,7 @@ func (w *walk) child(container value, spellings []any) (child value, key any, er
 			if i > 0 && i == len(collections)-1 && key == "data" {
 				break // the holder of a mapping would be taken for a child of that name that was removed
 			}
-			err := w.entries(c, key, func(k any, v value) bool {
+			err := w.Entries(c, key, func(k any, v Value) bool {
 				if k == key {
 					child = v
 				}
@@ -110,16 +107,13 @@ func nameOf(key any) (name string, ok bool) {
 	case int64:
 		return strconv.FormatInt(k, 10), true
 	case string:
-		if !utf8.ValidString(k) {
-			k, _ = charmap.ISO8859_1.NewDecoder().String(k) // every byte has a character
-		}
-		return strings.ReplaceAll(k, "/", "%2F"), k != ""
+		return strings.ReplaceAll(Text(k), "/", "%2F"), k != ""
 	}
 	return "", false
 }
 
 // children calls each with the persistent children of a container, and with their names.
-func (w *walk) children(container value, each func(name string, child value)) error {
+func (w *Walk) children(container Value, each func(name string, child Value)) error {
 	collections, err := w.collections(container)
 	if err != nil {
 		return err
@@ -130,7 +124,7 @@ func (w *walk) children(container value, each func(name string, child value)) er
 			return err
 		}
 	}
-	return w.named(attributes, func(name string, child value) {
+	return w.named(attributes, func(name string, child Value) {
 		if len(held) == 0 || !slices.Contains(holders, name) {
 			each(name, child)
 		}
@@ -138,10 +132,10 @@ func (w *walk) children(container value, each func(name string, child value)) er
 }
 
 // named calls each with the entries of a collection that have a name and refer to an object.
-func (w *walk) named(collection value, each func(string, value)) error {
-	return w.entries(collection, nil, func(key any, v value) bool {
+func (w *Walk) named(collection Value, each func(string, Value)) error {
+	return w.Entries(collection, nil, func(key any, v Value) bool {
 		name, ok := nameOf(key)
-		if r, refers := v.reference(); ok && refers && r.IsStrong() {
+		if r, refers := v.Reference(); ok && refers && r.IsStrong() {
 			each(name, v)
 		}
 		return true
@@ -149,30 +143,22 @@ func (w *walk) named(collection value, each func(string, value)) error {
 }
 
 // contents is children for an object of Zope: only those that it lists as a folder, not its other attributes.
-func (w *walk) contents(container value, each func(name string, child value)) error {
-	x, err := w.follow(container)
+func (w *Walk) contents(container Value, each func(name string, child Value)) error {
+	x, err := w.Follow(container)
 	if err != nil {
 		return err
 	}
-	listed := map[string]bool{}
-	objects, _ := x.item("_objects")
-	descriptions, _ := objects.v.(pickle.Tuple)
-	for _, d := range descriptions {
-		if id, _ := (value{x.in, d}).item("id"); id.v != nil {
-			name, _ := nameOf(id.v)
-			listed[name] = true
-		}
-	}
-	err = w.named(x, func(name string, child value) {
+	listed := x.Listed()
+	err = w.named(x, func(name string, child Value) {
 		if listed[name] {
 			each(name, child)
 		}
 	})
-	tree, ok := x.item("_tree")
+	tree, ok := x.Item("_tree")
 	if err != nil || !ok {
 		return err
 	}
-	if tree, err = w.follow(tree); err != nil {
+	if tree, err = w.Follow(tree); err != nil {
 		return err
 	}
 	return w.named(tree, each)

@@ -36,7 +36,7 @@ func (v View) Removed(ctx context.Context, since *Found) (removed []Location, er
 			stays[child.OID] = true
 		}
 		for _, child := range before {
-			next := &container{Step{child.OID, join(c.Path, child.Path)}, c}
+			next := &container{Step{child.OID, Join(c.Path, child.Path)}, c}
 			if _, again := seen.Get(child.OID); !stays[child.OID] {
 				left = append(left, next)
 			} else if !again {
@@ -66,9 +66,9 @@ func (v View) Removed(ctx context.Context, since *Found) (removed []Location, er
 
 // list returns the children of an object, each with its name in the place of a path.
 func (v View) list(ctx context.Context, oid filestorage.OID, isZope bool) (children []Step, err error) {
-	w := &walk{View: v, ctx: ctx}
-	each := func(name string, child value) {
-		r, _ := child.reference()
+	w := &Walk{View: v, ctx: ctx}
+	each := func(name string, child Value) {
+		r, _ := child.Reference()
 		children = append(children, Step{r.OID, name})
 	}
 	if isZope {
@@ -125,7 +125,7 @@ func (v View) writesReference(t filestorage.Transaction, oid filestorage.OID) (b
 
 // pathOf returns a shortest path of an object through containers, "" if it has none.
 func (v View) pathOf(ctx context.Context, oid filestorage.OID) (string, error) {
-	_, top, err := (&walk{View: v, ctx: ctx}).top()
+	_, top, err := (&Walk{View: v, ctx: ctx}).top()
 	if top == nil || err != nil {
 		return "", err
 	}
@@ -136,7 +136,7 @@ func (v View) pathOf(ctx context.Context, oid filestorage.OID) (string, error) {
 			return "", err
 		}
 		for _, child := range children {
-			if child.Path = join(todo[0].Path, child.Path); child.OID == oid {
+			if child.Path = Join(todo[0].Path, child.Path); child.OID == oid {
 				return child.Path, nil
 			}
 			if _, again := seen.Get(child.OID); !again {

@@ -1,7 +1,10 @@
 package graph
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"math"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
@@ -16,6 +19,12 @@ type View struct {
 
 // store is a Data.fs with the index of its last boundary. Earlier records are found by their previous positions.
 type store struct {
+	// Reindex is set if the index is from a file, which may be damaged. It is called once, before any object is
+	// reported as missing or misplaced.
+	Reindex func() (*filestorage.Index, error)
+	// MaxExpanded is the size to which a compressed record may expand, in bytes; 0: any.
+	MaxExpanded int64
+
 	file   *filestorage.File
 	index  *filestorage.Index
 	parser objects.Parser
@@ -42,9 +51,74 @@ func (v View) Last() (t filestorage.Transaction, ok bool, err error) {
 	return t, false, nil
 }
 
+// End returns the commit boundary.
+func (v View) End() int64 { return v.end }
+
+// File returns the Data.fs.
+func (v View) File() *filestorage.File { return v.file }
+
+// UpTo returns the view without the transactions after a tid. ok is false if a pack has removed that state.
+func (v View) UpTo(ctx context.Context, tid filestorage.TID) (_ View, ok bool, err error) {
+	for t, err := range v.file.Backwards(v.end) {
+		if err = cmp.Or(err, ctx.Err()); err != nil || t.TID <= tid {
+			return v, err == nil, err
+		}
+		if t.Status == filestorage.StatusPacked {
+			return v, false, nil
+		}
+		v.end = t.Pos
+	}
+	return v, true, nil
+}
+
+// Rewind makes the index that of this view. Later views are invalid then.
+func (v View) Rewind(ctx context.Context) error {
+	for oid, ok := v.index.Next(0); ok; oid, ok = v.index.Next(oid + 1) {
+		if pos, _ := v.index.Get(oid); pos >= v.end {
+			r, _, err := v.header(oid, pos)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			v.index.Set(oid, r.Pos)
+		}
+		if oid == math.MaxUint64 {
+			break
+		}
+	}
+	return nil
+}
+
+// IsCurrent reports whether a record is the last one of its object in the index.
+func (v View) IsCurrent(r filestorage.Record) bool {
+	pos, _ := v.index.Get(r.OID)
+	return pos == r.Pos
+}
+
+// current stands for the position of an object in the index.
+const current int64 = -1
+
+// indexed is header from the position in the index.
+func (v View) indexed(oid filestorage.OID) (r filestorage.Record, data []byte, err error) {
+	pos, _ := v.index.Get(oid)
+	r, data, err = v.header(oid, pos)
+	if reindex := v.Reindex; reindex != nil && (pos == 0 || err != nil) {
+		v.Reindex = nil
+		index, failed := reindex()
+		if failed != nil {
+			return r, nil, cmp.Or(err, failed)
+		}
+		v.index = index
+		return v.indexed(oid)
+	}
+	return r, data, err
+}
+
 // header returns the record of an object in the view, and its data if that is small. It begins with the record at
 // pos, which is not an earlier one. The position of the result is 0 if the object was not created yet.
 func (v View) header(oid filestorage.OID, pos int64) (r filestorage.Record, data []byte, err error) {
+	if pos == current {
+		return v.indexed(oid)
+	}
 	for pos != 0 {
 		limit := uint64(objects.MaxRecord)
 		if pos >= v.end {

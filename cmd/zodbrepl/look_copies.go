@@ -8,13 +8,13 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/timeline"
 	"zodbrepl/restore"
-	"zodbrepl/restore/export"
 )
 
-// exportFromAny looks for the newest moment that has an object: in the newest copy, and then in the others, which may
+// fromAnyCopy looks for the newest moment that has an object: in the newest copy, and then in the others, which may
 // keep older chains. It returns the first error if no copy has the object, with the copies that cannot be read.
-func (c *common) exportFromAny(ctx context.Context, progress *exportProgress,
+func (c *common) fromAnyCopy(ctx context.Context, progress *stepProgress,
 	run func(backend.Place, restore.Moment) error) error {
 	s, err := c.newSearch(progress.out.logger())
 	if err != nil && (errors.Is(err, fault.Usage) || s.copies == nil) {
@@ -82,6 +82,6 @@ type unsearched struct{ error }
 func (u unsearched) Unwrap() error { return u.error }
 
 func mayBeElsewhere(err error) bool {
-	return errors.Is(err, export.ErrNotFound) || errors.As(err, new(unsearched)) ||
+	return errors.Is(err, timeline.ErrNotFound) || errors.As(err, new(unsearched)) ||
 		errors.Is(err, restore.ErrMomentMissing)
 }

@@ -3,8 +3,12 @@ package graph
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/xrash/smetrics"
 
@@ -30,17 +34,17 @@ type Location struct {
 // A Target is what a search looks for.
 type Target interface {
 	// locate returns nil if the view of the walk does not have the object.
-	locate(*walk) (*Location, error)
+	locate(*Walk) (*Location, error)
 }
 
 // top returns the object at which paths begin, and its location. The location is nil if the database has no root.
-func (w *walk) top() (value, *Location, error) {
+func (w *Walk) top() (Value, *Location, error) {
 	root, err := w.node(0)
 	if err != nil || !root.exists {
-		return value{}, nil, err
+		return Value{}, nil, err
 	}
 	application, _, err := w.child(root.whole(), []any{"Application"})
-	if r, ok := application.reference(); ok && r.IsStrong() {
+	if r, ok := application.Reference(); ok && r.IsStrong() {
 		return application, &Location{Step{r.OID, "/"}, []Step{{}}, true}, err
 	}
 	return referenceTo(0), &Location{Step: Step{Path: "/"}}, err
@@ -100,9 +104,42 @@ func (p *Path) Nearest() (names []string) {
 	return names
 }
 
-func join(path, name string) string { return strings.TrimSuffix(path, "/") + "/" + name }
+// MountPoint is the class of an object that stands for one of another database.
+const MountPoint = "Products.ZODBMountPoint.MountedObject.MountedObject"
 
-func (p *Path) locate(w *walk) (*Location, error) {
+// Hint returns the end of a sentence about how far the path leads. p may be nil.
+func (p *Path) Hint() string {
+	if p == nil || p.Reached == "" {
+		return ""
+	}
+	names := p.Nearest()
+	for i, name := range names {
+		names[i] = strconv.Quote(name)
+	}
+	switch {
+	case p.Class == MountPoint:
+		return fmt.Sprintf("; %s is a mount point, whose objects are in another database", p.Reached)
+	case len(names) == 0:
+		return fmt.Sprintf("; %s has no children", p.Reached)
+	}
+	return fmt.Sprintf("; the nearest names in %s are %s", p.Reached, strings.Join(names, ", "))
+}
+
+// Typable returns a path that NewPath reads as the same one, without the characters that a terminal does not show.
+func Typable(path string) string {
+	names := strings.Split(path, "/")
+	for i, name := range names {
+		if strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) || name != strings.TrimSpace(name) {
+			names[i] = url.PathEscape(strings.ReplaceAll(name, "%2F", "/"))
+		}
+	}
+	return strings.Join(names, "/")
+}
+
+// Join returns the path of a child.
+func Join(path, name string) string { return strings.TrimSuffix(path, "/") + "/" + name }
+
+func (p *Path) locate(w *Walk) (*Location, error) {
 	x, at, err := w.top()
 	if at == nil || err != nil {
 		return nil, err
@@ -112,21 +149,21 @@ func (p *Path) locate(w *walk) (*Location, error) {
 		if err != nil {
 			return nil, err
 		}
-		exists, err := w.exists(child, join(at.Path, p.names[i]))
+		exists, err := w.exists(child, Join(at.Path, p.names[i]))
 		if err != nil {
 			return nil, err
 		}
 		if !exists {
 			return nil, p.missed(w.ctx, w.View, x, at.Path, i)
 		}
-		if _, ok := x.reference(); ok {
+		if _, ok := x.Reference(); ok {
 			at.Parents = append(at.Parents, at.Step)
 		}
 		name, _ := nameOf(key)
-		r, _ := child.reference()
-		x, at.Step = child, Step{r.OID, join(at.Path, name)}
+		r, _ := child.Reference()
+		x, at.Step = child, Step{r.OID, Join(at.Path, name)}
 	}
-	if _, ok := x.reference(); !ok {
+	if _, ok := x.Reference(); !ok {
 		p.Holder = cmp.Or(p.Holder, at.Parents[len(at.Parents)-1].Path)
 		return nil, nil // an earlier view may have an object there
 	}
@@ -134,14 +171,14 @@ func (p *Path) locate(w *walk) (*Location, error) {
 }
 
 // exists reports whether there is a child, and the object to which it refers.
-func (w *walk) exists(child value, path string) (bool, error) {
-	r, ok := child.reference()
+func (w *Walk) exists(child Value, path string) (bool, error) {
+	r, ok := child.Reference()
 	if !ok {
 		return child.in != nil, nil
 	}
 	if r.Foreign {
 		return false, fault.New(nil, "%s is in another database, with oid %s", path, r.OID).
-			Remedy("export it from that database, with --oid %s", r.OID)
+			Remedy("read it from that database, with --oid %s", r.OID)
 	}
 	n, err := w.node(r.OID)
 	return err == nil && n.exists, err
@@ -149,9 +186,9 @@ func (w *walk) exists(child value, path string) (bool, error) {
 
 // missed records that a container does not have the name at a depth. It reads by a walk of its own, because a change
 // of the other children does not change the result.
-func (p *Path) missed(ctx context.Context, v View, container value, path string, depth int) error {
+func (p *Path) missed(ctx context.Context, v View, container Value, path string, depth int) error {
 	if p.depth < 0 && depth < len(p.names)-1 {
-		p.Gone = join(path, p.names[depth])
+		p.Gone = Join(path, p.names[depth])
 	}
 	if depth > p.depth {
 		p.depth, p.Reached, p.Class, p.nearest, p.listed = depth, path, "", nil, 0
@@ -159,8 +196,8 @@ func (p *Path) missed(ctx context.Context, v View, container value, path string,
 	if depth < p.depth || p.listed >= comparedNames {
 		return nil
 	}
-	w := &walk{View: v, ctx: ctx}
-	if r, ok := container.reference(); ok {
+	w := &Walk{View: v, ctx: ctx}
+	if r, ok := container.Reference(); ok {
 		n, err := w.node(r.OID)
 		if err != nil {
 			return err
@@ -169,7 +206,7 @@ func (p *Path) missed(ctx context.Context, v View, container value, path string,
 	}
 	want := strings.ToLower(p.names[depth])
 	p.listed += 100                                        // for the records that are read
-	_ = w.children(container, func(name string, _ value) { // a damaged sibling only shortens the list
+	_ = w.children(container, func(name string, _ Value) { // a damaged sibling only shortens the list
 		p.listed++
 		if name[0] == '_' && want[0] != '_' || slices.Contains(p.Nearest(), name) {
 			return
@@ -185,7 +222,7 @@ func (p *Path) missed(ctx context.Context, v View, container value, path string,
 // the folders in it, and its own __parent__.
 type OID filestorage.OID
 
-func (o OID) locate(w *walk) (*Location, error) {
+func (o OID) locate(w *Walk) (*Location, error) {
 	n, err := w.node(filestorage.OID(o))
 	if err != nil || !n.exists {
 		return nil, err
@@ -197,13 +234,13 @@ func (o OID) locate(w *walk) (*Location, error) {
 	}
 	at.IsZope, at.Parents = top.IsZope, append(top.Parents, top.Step)
 	if top.IsZope && n.OID != top.OID {
-		_ = w.contents(x, func(name string, child value) {
-			r, _ := child.reference()
-			at.Parents = append(at.Parents, Step{r.OID, join("/", name)})
+		_ = w.contents(x, func(name string, child Value) {
+			r, _ := child.Reference()
+			at.Parents = append(at.Parents, Step{r.OID, Join("/", name)})
 		})
 	}
-	parent, _ := n.whole().item("__parent__")
-	if r, ok := parent.reference(); ok && r.IsStrong() {
+	parent, _ := n.whole().Item("__parent__")
+	if r, ok := parent.Reference(); ok && r.IsStrong() {
 		at.Parents = append(at.Parents, Step{OID: r.OID})
 	}
 	at.Parents = slices.DeleteFunc(at.Parents, func(s Step) bool { return s.OID == n.OID })

@@ -16,7 +16,7 @@ type Found struct {
 
 // Locate returns a target in this view, nil if it is not there.
 func (v View) Locate(ctx context.Context, t Target) (*Found, error) {
-	at, err := t.locate(&walk{View: v, ctx: ctx})
+	at, err := t.locate(&Walk{View: v, ctx: ctx})
 	if at == nil || err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func (v View) Locate(ctx context.Context, t Target) (*Found, error) {
 func (v View) Newest(ctx context.Context, t Target) (*Found, error) {
 	var removal *filestorage.Transaction
 	for {
-		w := &walk{View: v, ctx: ctx}
+		w := &Walk{View: v, ctx: ctx}
 		at, err := t.locate(w)
 		switch {
 		case err != nil:
@@ -62,7 +62,7 @@ type otherThan struct {
 	oid filestorage.OID
 }
 
-func (t otherThan) locate(w *walk) (*Location, error) {
+func (t otherThan) locate(w *Walk) (*Location, error) {
 	at, err := t.Target.locate(w)
 	if at != nil && at.OID == t.oid {
 		return nil, nil

@@ -13,45 +13,51 @@ type node struct {
 	filestorage.Record
 	exists     bool
 	class      string
+	size       int64
 	state      any
 	references []Reference
+}
+
+// isSet reports whether the object is a set of BTrees, whose state can look like that of a bucket.
+func (n *node) isSet() bool {
+	return strings.HasPrefix(n.class, "BTrees.") && strings.HasSuffix(n.class, "Set")
 }
 
 // cachedBytes bounds the pickles of the cached nodes. An outline takes several times as much.
 const cachedBytes = 1 << 20
 
-// value is a part of the state of a node. The zero value is none.
-type value struct {
+// Value is a part of the state of a node. The zero value is none.
+type Value struct {
 	in *node
-	v  any
+	V  any // see pickle.Outline
 }
 
 // whole returns the state of a node.
-func (n *node) whole() value { return value{n, n.state} }
+func (n *node) whole() Value { return Value{n, n.state} }
 
 // referenceTo returns a value that refers to an object.
-func referenceTo(oid filestorage.OID) value {
-	return value{&node{references: []Reference{{OID: oid}}}, pickle.Persistent(0)}
+func referenceTo(oid filestorage.OID) Value {
+	return Value{&node{references: []Reference{{OID: oid}}}, pickle.Persistent(0)}
 }
 
-// reference returns the reference that the value is. ok is false if it is none.
-func (x value) reference() (r Reference, ok bool) {
-	id, ok := x.v.(pickle.Persistent)
+// Reference returns the reference that the value is. ok is false if it is none.
+func (x Value) Reference() (r Reference, ok bool) {
+	id, ok := x.V.(pickle.Persistent)
 	if !ok || int(id) >= len(x.in.references) {
 		return r, false
 	}
 	return x.in.references[id], true
 }
 
-// walk reads nodes of a view, and remembers on which record its results depend last.
-type walk struct {
+// Walk reads nodes of a view, and remembers on which record its results depend last.
+type Walk struct {
 	View
 	ctx    context.Context
 	newest filestorage.Record // position 0: none was read
 }
 
 // node reads an object. A search asks for the same ones in ever earlier views, so it continues where it was.
-func (w *walk) node(oid filestorage.OID) (*node, error) {
+func (w *Walk) node(oid filestorage.OID) (*node, error) {
 	if err := w.ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -63,7 +69,7 @@ func (w *walk) node(oid filestorage.OID) (*node, error) {
 }
 
 func (v View) cachedNode(oid filestorage.OID) (*node, error) {
-	pos, _ := v.index.Get(oid)
+	pos := current
 	if c, ok := v.nodes[oid]; ok && v.end <= c.end {
 		if c.Pos < v.end {
 			return c.node, nil
@@ -74,15 +80,23 @@ func (v View) cachedNode(oid filestorage.OID) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &node{Record: r.Record, exists: r.Exists, class: r.Class.String(), references: r.References}
-	if n.OID = oid; r.Exists {
-		both, err := pickle.Outline(r.pickles, 2)
+	r.OID = oid
+	n, err := outline(r)
+	if err == nil {
+		v.remember(n, int64(len(r.pickles)))
+	}
+	return n, err
+}
+
+func outline(r Record) (*node, error) {
+	n := &node{Record: r.Record, exists: r.Exists, class: r.Class.String(), size: r.Size, references: r.References}
+	if r.Exists {
+		both, err := pickle.Outline(r.pickles, 2, r.dropped...)
 		if err != nil {
 			return nil, unreadable(r, err)
 		}
 		n.state = both[1]
 	}
-	v.remember(n, int64(len(r.pickles)))
 	return n, nil
 }
 
@@ -94,33 +108,34 @@ type cachedNode struct {
 
 func (v View) remember(n *node, size int64) {
 	size += 256 // a node without pickles takes memory too
-	if v.cached += size - v.nodes[n.OID].size; v.cached > cachedBytes && len(v.nodes) > 32 {
+	if v.cached += size - v.nodes[n.OID].size; v.cached > cachedBytes && len(v.nodes) > 32 ||
+		v.cached > size+4*cachedBytes {
 		clear(v.nodes)
 		v.cached = size
 	}
 	v.nodes[n.OID] = cachedNode{n, v.end, size}
 }
 
-// follow returns the state of the object to which a value refers, and any other value as it is. It is none for an
+// Follow returns the state of the object to which a value refers, and any other value as it is. It is none for an
 // object that is missing or in another database.
-func (w *walk) follow(x value) (value, error) {
-	r, ok := x.reference()
+func (w *Walk) Follow(x Value) (Value, error) {
+	r, ok := x.Reference()
 	if !ok {
 		return x, nil
 	}
 	if r.Foreign {
-		return value{}, nil
+		return Value{}, nil
 	}
 	n, err := w.node(r.OID)
-	if err != nil || !n.exists || strings.HasPrefix(n.class, "BTrees.") && strings.HasSuffix(n.class, "Set") {
-		return value{}, err // the state of a set can look like that of a bucket
+	if err != nil || !n.exists || n.isSet() {
+		return Value{}, err
 	}
 	return n.whole(), nil
 }
 
-// items returns the keys and values of a dict, or the attributes of an instance, in turn.
-func (x value) items() []any {
-	v := x.v
+// Items returns the keys and values of a dict, or the attributes of an instance, in turn.
+func (x Value) Items() []any {
+	v := x.V
 	for range 3 { // an instance, a pair of its dict and its slots, the dict
 		switch s := v.(type) {
 		case pickle.Tuple:
@@ -140,13 +155,13 @@ func (x value) items() []any {
 	return nil
 }
 
-// item returns the value of a key in items.
-func (x value) item(key any) (_ value, ok bool) {
-	items := x.items()
+// Item returns the value of a key in items.
+func (x Value) Item(key any) (_ Value, ok bool) {
+	items := x.Items()
 	for i := 0; i+1 < len(items); i += 2 {
 		if items[i] == key { // key is comparable, and values of two types are unequal
-			return value{x.in, items[i+1]}, true
+			return Value{x.in, items[i+1]}, true
 		}
 	}
-	return value{}, false
+	return Value{}, false
 }

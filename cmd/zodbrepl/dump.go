@@ -1,0 +1,106 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/graph"
+	"zodbrepl/internal/look"
+	"zodbrepl/internal/plain"
+	"zodbrepl/internal/units"
+)
+
+func dumpCommand() *command {
+	return lookCommand(&command{
+		name:  "dump",
+		usage: "write a file, an image or the text of a page as itself",
+		text: `Writes the file, the image or the text of an item, byte for byte. A folder
+becomes a directory of such files. dump knows the types of Plone and Zope; for
+any other it lists the fields, of which --field selects one. To put an object
+back into the site, use export.
+
+It verifies the content with the hashes of the backups, and says so if they
+have none. It never replaces a file. Without --at it searches the chains and
+the targets for the last state of an item that was deleted.`,
+		example:   "zodbrepl dump /Plone/docs/contract.pdf --at yesterday -o contract.pdf",
+		usual:     "repository data at output field",
+		unchanged: "no existing file was changed",
+		options:   func() options { return &dumpOptions{} },
+		run:       each(runDump),
+	})
+}
+
+type dumpOptions struct {
+	objectOptions
+	look.DumpOptions
+}
+
+func (o *dumpOptions) flags() []cli.Flag {
+	return o.objectFlags(
+		textFlag(&o.Output, "output o", "", "the `NAME` of the new file or directory, a directory to put it into, or - "+
+			"for standard output"),
+		textFlag(&o.Field, "field", "", "write the field `NAME` of the item, or else of each item in the folder"))
+}
+
+func runDump(ctx context.Context, o *dumpOptions, out *console) (err error) {
+	switch {
+	case o.path+o.oid+cmp.Or(o.arguments...) == "":
+		return fault.New(fault.Usage, "dump: PATH or --oid is required").
+			Remedy("name the item, for example /Plone/docs/contract.pdf; zodbrepl ls lists the names")
+	case o.Output == "" || o.Output == "-" && out.json:
+		return fault.New(fault.Usage, "dump: --output must name a file or a directory").
+			Remedy("give -o NAME, or -o . for the name that the item has")
+	case o.Output != "-":
+		if o.Output, err = cleanPath(o.Output); err != nil {
+			return fault.New(fault.Usage, "dump: --output").Because(err)
+		}
+	case isTerminal(out.stdout):
+		o.Output, o.Stdout = "", out.resultWriter()
+	default:
+		o.Output, o.Stdout = "", out.stdout
+	}
+	var res look.Dumped
+	o.hasOneAttempt = true
+	err = o.look(ctx, o.newProgress(out), true, func(r look.Request) (err error) {
+		res, err = look.Dump(ctx, r, o.DumpOptions)
+		return err
+	})
+	if err != nil {
+		return err
+	} else if o.Output == "" {
+		out = &console{stdout: out.stderr}
+	}
+	return out.answer(res, &res.Answer, func(w io.Writer, _ *table) { printDump(w, res) })
+}
+
+func printDump(w io.Writer, r look.Dumped) {
+	what := "a directory with " + fault.Count(r.Files, "file")
+	if r.Field != "" {
+		what = strings.TrimSuffix("the field "+r.Field+", "+r.MediaType, ", ")
+	}
+	plain.Fprintf(w, "wrote %s: %s, %s\n", cmp.Or(r.Output, "to standard output"), what, units.Bytes(r.Size))
+	if r.Verified > 0 {
+		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Verified, "file"))
+	}
+	if n := r.Files - r.Verified; n > 0 && r.Data != "" {
+		plain.Fprintf(w, "%s not verified with a hash; -r reads and verifies a backup\n", fault.Count(n, "file"))
+	} else if n > 0 {
+		plain.Fprintf(w, "%s not verified: the backups have no reliable hash\n", fault.Count(n, "file"))
+	}
+	if r.SkippedCount > 0 {
+		plain.Fprintf(w, "left out %s without a known file or text:\n", fault.Count(r.SkippedCount, "item"))
+	}
+	for i, path := range r.Skipped {
+		if i == 10 {
+			fmt.Fprintln(w, "  ...")
+			break
+		}
+		plain.Fprintf(w, "  %s\n", graph.Typable(path))
+	}
+}
