@@ -80,7 +80,8 @@ func printUsage(w io.Writer, t *table, u look.Usage) {
 	if t.flush(); u.GroupCount > len(u.Groups) {
 		plain.Fprintf(w, "and %d more; --top lists more\n", u.GroupCount-len(u.Groups))
 	}
-	plain.Fprintf(w, "\n%s in Data.fs, %s in blobs", units.Bytes(u.Total.Size-u.Total.Blobs), units.Bytes(u.Total.Blobs))
+	plain.Fprintf(w, "\n%s in Data.fs, %s in blobs", units.Bytes(u.Total.Size-u.Total.Blobs),
+		units.Bytes(u.Total.Blobs))
 	if u.Freed != nil {
 		plain.Fprintf(w, "; a pack that keeps no history would free %s", units.Bytes(*u.Freed))
 	}

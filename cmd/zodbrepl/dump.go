@@ -43,8 +43,8 @@ type dumpOptions struct {
 
 func (o *dumpOptions) flags() []cli.Flag {
 	return o.objectFlags(
-		textFlag(&o.Output, "output o", "", "the `NAME` of the new file or directory, a directory to put it into, or - "+
-			"for standard output"),
+		textFlag(&o.Output, "output o", "",
+			"the `NAME` of the new file or directory, a directory to put it into, or - for standard output"),
 		textFlag(&o.Field, "field", "", "write the field `NAME` of the item, or else of each item in the folder"))
 }
 

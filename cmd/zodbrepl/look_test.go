@@ -55,7 +55,8 @@ func TestAConfiguredSiteIsLookedIntoLiveAndFromEachCopy(t *testing.T) {
 	s.run(0, "backup --name saved")
 	removal := s.store(graphtest.SmallTree(docsOID, "page", pageOID))
 	before := " --at before:" + removal.String()
-	for _, line := range []string{"ls /docs", "ls /docs" + before, "ls --at name:saved", "ls --deleted", "show /docs/page",
+	for _, line := range []string{"ls /docs", "ls /docs" + before, "ls --at name:saved", "ls --deleted",
+		"show /docs/page",
 		"show --oid 3 --history", "show --path /docs --referrers", "du --since yesterday", "dump /docs/a.pdf -o out"} {
 		out := s.run(0, line+" --json --scratch missing")
 		require.NoError(t, checkJSON(strings.Fields(line)[0], []byte(out)), line)
@@ -81,7 +82,8 @@ func TestNamesStayTextAndTheirCommandsWork(t *testing.T) {
 	s := newContentSite(t, "directory")
 	for i, name := range []string{"$(touch x) 'a'", "\x1b[2J\n50%", "-o", "a/b ", "\u202eevil", "DIR"} {
 		oid := filestorage.OID(10 + i)
-		s.store(graphtest.SmallTree(docsOID, name, oid), graphtest.Item(oid, "title", name, name, 1, "__parent__", docsOID))
+		s.store(graphtest.SmallTree(docsOID, name, oid),
+			graphtest.Item(oid, "title", name, name, 1, "__parent__", docsOID))
 		for _, line := range []string{"ls /docs", "du", "du --by user", "show /docs --history", "ls --deleted",
 			"show --oid " + oid.String(), "show --referrers --oid " + oid.String()} {
 			require.NotRegexp(t, "\x1b|\u202e|\n50", s.run(0, line))

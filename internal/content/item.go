@@ -16,7 +16,8 @@ import (
 	"zodbrepl/internal/pickle"
 )
 
-// Item is an object with the small objects in which it keeps its attributes. The walk's last record is its last change.
+// Item is an object with the small objects in which it keeps its attributes. The walk's last record is its last
+// change.
 type Item struct {
 	graph.Value
 	Attributes []Attribute // sorted by name, but those of a BTree by key
@@ -59,7 +60,8 @@ func Read(w *graph.Walk, oid filestorage.OID, isZope bool) (*Item, error) {
 		_, refers := x.Part(pair[1]).Reference()
 		it.Attributes = append(it.Attributes, Attribute{nameOf(x.Part(pair[0])), x.Part(pair[1]), refers})
 	}
-	if o, _ := x.V.(*pickle.Object); x.Items() == nil && x.V != nil && !x.IsBTree() && (o == nil || o.Class != "dict") {
+	if o, _ := x.V.(*pickle.Object); x.Items() == nil && x.V != nil && !x.IsBTree() &&
+		(o == nil || o.Class != "dict") {
 		it.Attributes = []Attribute{{Name: "(state)", Value: x}}
 	}
 	slices.SortStableFunc(it.Attributes, func(a, b Attribute) int { return cmp.Compare(a.Name, b.Name) })

@@ -41,7 +41,8 @@ func (v View) FormerMembers(ctx context.Context, container filestorage.OID, isZo
 					break
 				}
 				for _, m := range members {
-					if _, is := stays.Get(m.OID); !is && m.IsStrong() && m.Name != "" && lost[m.OID].View.end < at.end {
+					if _, is := stays.Get(m.OID); !is && m.IsStrong() && m.Name != "" &&
+						lost[m.OID].View.end < at.end {
 						lost[m.OID] = Former{Member: m, View: at}
 					}
 				}

@@ -36,7 +36,8 @@ func (x Value) Mapping() (_ Value, ok bool) {
 // IsBTree reports whether the state of an object is that of a BTree or a bucket.
 func (x Value) IsBTree() bool {
 	items, children := x.branch()
-	return !x.in.isSet() && (items != nil || children != nil || x.Items() == nil && strings.HasSuffix(x.in.class, "BTree"))
+	isEmpty := x.Items() == nil && strings.HasSuffix(x.in.class, "BTree")
+	return !x.in.isSet() && (items != nil || children != nil || isEmpty)
 }
 
 // IsFolder reports whether an object is a folder of Zope. One that has never had a member has only its class.

@@ -129,7 +129,8 @@ func (p *Path) Hint() string {
 func Typable(path string) string {
 	names := strings.Split(path, "/")
 	for i, name := range names {
-		if strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) || name != strings.TrimSpace(name) {
+		if strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) ||
+			name != strings.TrimSpace(name) {
 			names[i] = url.PathEscape(strings.ReplaceAll(name, "%2F", "/"))
 		}
 	}

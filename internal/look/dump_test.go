@@ -95,7 +95,8 @@ func TestADeletedFileIsFoundBeforeThePack(t *testing.T) {
 func TestNoNameLeadsOutsideOrReplacesAFile(t *testing.T) {
 	s, long := newSite(t), strings.Repeat("ä", 300)
 	entries, records := []any{"cycle", news}, []fixtures.Record(nil)
-	names := []string{"..", ".", "../../x", "/etc/x", "-rf", "a\x00b", "a\nb", "a%0Ab", long + "1", long + "2", "", `a\b`}
+	names := []string{"..", ".", "../../x", "/etc/x", "-rf", "a\x00b", "a\nb", "a%0Ab", long + "1", long + "2", "",
+		`a\b`}
 	for i, name := range names {
 		entries, records = append(entries, name, free+oid(i)), append(records, zopeFile(free+oid(i), len(name), name))
 	}
@@ -110,7 +111,8 @@ func TestNoNameLeadsOutsideOrReplacesAFile(t *testing.T) {
 
 	for _, path := range []string{"/Plone/news/-rf", "/Plone/news"} {
 		output := filepath.Join(t.TempDir(), "out")
-		ctx := crashpoint.With(t.Context(), func(string) { require.NoError(t, os.WriteFile(output, []byte("mine"), 0o600)) })
+		ctx := crashpoint.With(t.Context(),
+			func(string) { require.NoError(t, os.WriteFile(output, []byte("mine"), 0o600)) })
 		for range 2 { // it is taken meanwhile, and then from the start
 			_, err = Dump(ctx, s.ask(path), DumpOptions{Output: output})
 			require.ErrorContains(t, err, "exists already")

@@ -139,7 +139,8 @@ func (d *dump) fetch(ctx context.Context, t task, blobs timeline.Blobs, to *stre
 			// A hash shows only that the backup is true to the server, whose file may have been cut short before.
 			err = fault.New(fault.Corrupt, "the file has %d bytes, but the database states %d", to.N, t.Size)
 			if isVerified {
-				d.problem(t.path, fault.New(nil, "written as it was backed up").Because(err).Remedy("check its content"))
+				d.problem(t.path, fault.New(nil, "written as it was backed up").Because(err).
+					Remedy("check its content"))
 				err = nil
 			}
 		}

@@ -46,7 +46,8 @@ func TestARolledBackFileDoesNotHaveTheLostMoments(t *testing.T) {
 	require.NoError(t, os.WriteFile(older, s.Bytes(), 0o600))
 	lost := s.commit("", document("Lost"))
 	s.backup()
-	require.Equal(t, "Lost", s.list("/Plone/news/page", at(lost+5), func(r *Request) { r.Data = older }).Items[0].Title)
+	require.Equal(t, "Lost", s.list("/Plone/news/page", at(lost+5),
+		func(r *Request) { r.Data = older }).Items[0].Title)
 }
 
 func TestNoIndexFileChangesAnAnswer(t *testing.T) {
@@ -92,7 +93,8 @@ func TestRemovalsAreListedAcrossPacks(t *testing.T) {
 	s := newSite(t)
 	s.commit("", smallTree(ploneTree, "gap", free, "news", news, "old", free+1), item(free), item(free+1))
 	s.commit("first", smallTree(newsTree, "a.pdf", pdf))
-	s.commit("mover", smallTree(newsTree), smallTree(ploneTree, "a.pdf", pdf, "gap", free, "new", free+1, "news", news))
+	s.commit("mover", smallTree(newsTree),
+		smallTree(ploneTree, "a.pdf", pdf, "gap", free, "new", free+1, "news", news))
 	s.backup()
 	packed := s.commit("unseen", smallTree(ploneTree, "a.pdf", pdf, "new", free+1, "news", news))
 	s.pack()

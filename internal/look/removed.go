@@ -72,7 +72,8 @@ type identity struct {
 	sum int64
 }
 
-// The value of a known item has its identity in the lowest 32 bits, and the round of its last visit from roundShift on.
+// The value of a known item has its identity in the lowest 32 bits, and the round of its last visit from roundShift
+// on.
 const (
 	isPresent  = 1 << 32 // a container has it at the moment
 	roundShift = 33

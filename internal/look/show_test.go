@@ -138,8 +138,8 @@ func TestNoGraphMakesAQuestionPanicOrLoop(t *testing.T) {
 			items = append(items, names[random.IntN(len(names))], value(depth+1))
 		}
 		to := oid(random.IntN(int(free) + 1))
-		shapes := []any{dict(items), dict(items), tuple{tuple(items)}, tuple{tuple{to, "m", to + 1}, to}, to, to, to, nil,
-			1, "a"}
+		shapes := []any{dict(items), dict(items), tuple{tuple(items)}, tuple{tuple{to, "m", to + 1}, to}, to, to,
+			to, nil, 1, "a"}
 		return shapes[random.IntN(min(len(shapes), 5+9*depth))]
 	}
 	for range testkit.Size(20, 1000) {

@@ -63,7 +63,8 @@ func newSite(t *testing.T) *site {
 		item(plone, "_tree", ploneTree), smallTree(ploneTree, "news", news),
 		item(news, "_tree", newsTree), smallTree(newsTree, "a.pdf", pdf, "page", page),
 		document("First"), item(pageText, "value", "<p>one</p>"), item(pdf, "portal_type", "File", "file", pdfFile),
-		item(pdfFile, "filename", "a.pdf", "contentType", "application/pdf", "size", len(s.pdfText()), "_blob", pdfBlob))
+		item(pdfFile, "filename", "a.pdf", "contentType", "application/pdf", "size", len(s.pdfText()), "_blob",
+			pdfBlob))
 	return s
 }
 

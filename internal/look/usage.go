@@ -172,7 +172,9 @@ func (u *usage) byName(ctx context.Context, top int) error {
 		}
 	})
 	u.Groups = slices.DeleteFunc(u.Groups, func(g Space) bool { return g.Size == 0 })
-	slices.SortFunc(u.Groups, func(a, b Space) int { return cmp.Or(cmp.Compare(b.Size, a.Size), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(u.Groups, func(a, b Space) int {
+		return cmp.Or(cmp.Compare(b.Size, a.Size), cmp.Compare(a.Name, b.Name))
+	})
 	u.GroupCount, u.Groups = len(u.Groups), u.Groups[:min(len(u.Groups), top)]
 	return err
 }

@@ -101,7 +101,8 @@ func (t *tally) record(ctx context.Context, r filestorage.Record) {
 	space.Records, space.Data, t.header = 1, int64(r.DataLen), t.header-space.Size
 	t.add(s, t.user, space)
 	if t.isBlob[s] && (r.DataLen > 0 || t.file.File().NamesBlob(r)) {
-		t.ids, t.blobs = append(t.ids, blob.ID{OID: r.OID, TID: r.TID}), append(t.blobs, pendingBlob{s, t.user, ofBlob})
+		t.ids, t.blobs = append(t.ids, blob.ID{OID: r.OID, TID: r.TID}),
+			append(t.blobs, pendingBlob{s, t.user, ofBlob})
 		if len(t.ids) == blobBatch {
 			t.addBlobs(ctx)
 		}

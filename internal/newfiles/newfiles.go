@@ -116,7 +116,8 @@ func escape(text, notFirst string, limit int) string {
 		switch {
 		case b.Len() >= limit:
 			return b.String()
-		case unicode.IsPrint(r) && !strings.ContainsRune(`/\:*?"<>|`, r) && (i > 0 || !strings.ContainsRune(notFirst, r)):
+		case unicode.IsPrint(r) && !strings.ContainsRune(`/\:*?"<>|`, r) &&
+			(i > 0 || !strings.ContainsRune(notFirst, r)):
 			b.WriteRune(r)
 		default:
 			for _, c := range []byte(string(r)) {

@@ -29,8 +29,8 @@ type (
 const maxElements = 1 << 18
 
 // Outline returns the shape of each of the first n pickles in b, which share one memo: enough to follow and to show
-// the attributes of objects of any classes. An outline may have cycles. Its memory is a small multiple of b without its
-// long strings. dropped are those of Shorten, if b is its result.
+// the attributes of objects of any classes. An outline may have cycles. Its memory is a small multiple of b without
+// its long strings. dropped are those of Shorten, if b is its result.
 //
 // Outline does not validate: it accepts some pickles that Python refuses.
 func Outline(b []byte, n int, dropped ...Long) (all []any, err error) {

@@ -78,7 +78,8 @@ func (s *Source) checkHistory(ctx context.Context, whole graph.View) error {
 }
 
 // byIndexFile reads only the transactions after the index file, and the headers of those after the moment.
-func (s *Source) byIndexFile(ctx context.Context, direct, scan *filestorage.File, end int64) (v graph.View, err error) {
+func (s *Source) byIndexFile(ctx context.Context, direct, scan *filestorage.File, end int64) (v graph.View,
+	err error) {
 	index, saved, err := direct.LoadIndex(s.Data + ".index")
 	if err == nil && saved < end { // a server may have saved it since
 		err = s.extend(ctx, scan, index, filestorage.NewChecker(s.Data, saved), end)

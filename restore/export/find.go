@@ -119,8 +119,8 @@ func (e *exporter) notFound(where string) error {
 		return fault.New(ErrNotFound, "%s did not have %s before the transaction %s%s", where, e.subject(),
 			e.RemovedIn, e.path.Hint()).Remedy("%s", next)
 	case e.At != nil:
-		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(), e.path.Hint()).
-			Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
+		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(),
+			e.path.Hint()).Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
 	case e.Source == nil:
 		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.path.Hint()).
 			Remedy("%s\nif it was removed earlier, export from a repository with -r", next)

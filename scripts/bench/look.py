@@ -15,7 +15,7 @@ BYTES_PER_OBJECT = 40
 
 
 def table(tools: start.Tools, table: Table, source: str, runs: int) -> None:
-    repository, output = tools.path("repository"), tools.path("output")
+    repository, output = tools.path("repository"), tools.path("page")
     os.makedirs(repository)
     timed([tools.zodbrepl, "backup", "--nice", "none", "-f", source, "-r", repository], tools.scratch())
     objects = int(timed([sys.executable, "-c", OPEN + "print(len(db.storage))", source], tools.scratch())[3])

@@ -41,7 +41,8 @@ func (d *demo) look() {
 	const from = " -r site/backups --scratch ."
 	d.check(strings.Contains(d.run(0, "zodbrepl ls /docs --at "+uploaded.String()+from), "contract.txt"),
 		"the folder had the file then")
-	d.check(strings.Contains(d.run(0, "zodbrepl ls /docs --deleted"+from), "by editor"), "the backups know who deleted it")
+	d.check(strings.Contains(d.run(0, "zodbrepl ls /docs --deleted"+from), "by editor"),
+		"the backups know who deleted it")
 	d.run(0, "zodbrepl dump /docs/contract.txt -o contract.txt"+from)
 	d.check(d.run(0, "cat contract.txt") == text, "the file is back, byte for byte")
 }

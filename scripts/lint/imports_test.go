@@ -52,7 +52,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/salvage", "internal/fault filestorage"},
 	{"internal/catalog", "internal/clock internal/dirlimit internal/patch " +
 		"internal/durable internal/fault internal/intact internal/salvage " +
-		"internal/streams filestorage incremental/backend incremental/blob incremental/history incremental/repository"},
+		"internal/streams filestorage incremental/backend incremental/blob incremental/history " +
+		"incremental/repository"},
 	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
 		"incremental/backend incremental/history incremental/repository internal/continuity/revisions " +
 		"filestorage/objects"},
@@ -189,6 +190,7 @@ var libraries = map[string][]string{
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
 var testOnly = []string{"fixtures/...", "internal/sshtest", "internal/testkit", "restore/restoretest",
+	"internal/graph/graphtest",
 	"internal/s3test", "internal/sitetest", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.

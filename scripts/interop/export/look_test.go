@@ -63,7 +63,8 @@ func TestSpaceAndCutReferencesAreAsZODBFindsThem(t *testing.T) {
 	require.Equal(t, analyzed.Counts, counts)
 	require.Equal(t, analyzed.Sizes, sizes)
 
-	steps := run(t, binary, "export", "-f", home+"/Data.fs", "--path", "/site/news", "--cut-parents", "-o", home+"/news.zexp")
+	steps := run(t, binary, "export", "-f", home+"/Data.fs", "--path", "/site/news", "--cut-parents", "-o",
+		home+"/news.zexp")
 	require.Contains(t, string(steps), "2 references. After the import:\n  set __parent__ of /site/news to /site\n"+
 		"  set related of /site/news to /site/other\n")
 	require.NotContains(t, string(filesOf(t, home)["news.zexp"]), "otherother")

@@ -71,7 +71,8 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	assert.Contains(t, html.UnescapeString(shown), string(files["news/year-1/page-0.html"]))
 	assert.Equal(t, []string{"<p>A story</p>", "return 1\n", "https://example.com"}, []string{
 		string(files["types/story.html"]), string(files["types/code.py"]), string(files["types/link.txt"])})
-	assert.JSONEq(t, `{"blocks": {"a": {"plaintext": "`+strings.Repeat("ü", 2000)+`"}}, "blocks_layout": {"items": ["a"]}}`,
+	assert.JSONEq(t, `{"blocks": {"a": {"plaintext": "`+strings.Repeat("ü", 2000)+
+		`"}}, "blocks_layout": {"items": ["a"]}}`,
 		string(files["types/volto.json"]))
 	testkit.RequireSame(t, []byte(served["news/year-3/n.bin"]),
 		run(t, binary, "dump", "/Plone/news/year-3/n.bin", "-o", "-", config))
