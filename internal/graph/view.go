@@ -88,10 +88,10 @@ func (v View) Rewind(ctx context.Context) error {
 	return nil
 }
 
-// IsCurrent reports whether a record is the last one of its object in the index.
-func (v View) IsCurrent(r filestorage.Record) bool {
-	pos, _ := v.index.Get(r.OID)
-	return pos == r.Pos
+// Indexed returns the position of an object in the index, 0 if it has none.
+func (v View) Indexed(oid filestorage.OID) int64 {
+	pos, _ := v.index.Get(oid)
+	return pos
 }
 
 // current stands for the position of an object in the index.

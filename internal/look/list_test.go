@@ -71,10 +71,15 @@ func TestNoIndexFileChangesAnAnswer(t *testing.T) {
 	}
 	edit := s.commit("", document("Second"))
 	now, before := s.list("/Plone/news"), s.list("/Plone/news", at(edit-1))
+	space, err := Measure(t.Context(), s.ask("/"), ByClass, 9)
+	require.NoError(t, err)
 	for _, index := range []*filestorage.Index{&good, &lacking, &wrong} {
 		require.NoError(t, filestorage.SaveIndex(s.G.Path()+".index", index, saved))
 		_, _, err := f.LoadIndex(s.G.Path() + ".index")
 		require.NoError(t, err)
+		again, err := Measure(t.Context(), s.ask("/"), ByClass, 9)
+		require.NoError(t, err)
+		require.Equal(t, space, again)
 		require.Equal(t, now, s.list("/Plone/news"))
 		require.Equal(t, before, s.list("/Plone/news", at(edit-1)))
 	}

@@ -3,6 +3,7 @@ package look
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"zodbrepl/filestorage"
@@ -56,14 +57,31 @@ const maxGroups = 100_000
 // Measure returns what takes the space below a path, in at most top groups. The headers of transactions count only for
 // the whole database.
 func Measure(ctx context.Context, r Request, by string, top int) (Usage, error) {
+	r.UsesIndex = r.At.TID == 0
+	u, err := measure(ctx, r, by, top)
+	if errors.Is(err, errIndexFile) {
+		r.UsesIndex = false
+		return measure(ctx, r, by, top)
+	}
+	return u, err
+}
+
+var errIndexFile = errors.New("the index file may be damaged")
+
+func measure(ctx context.Context, r Request, by string, top int) (Usage, error) {
 	u := &usage{Usage: Usage{By: by, Since: r.Since}, numbers: map[string]uint32{}}
 	u.search = newSearch(r, &u.Answer)
 	err := u.search.once(ctx, func(f *timeline.File, found *graph.Found) error {
+		isFromFile := f.Reindex != nil
+		f.Reindex = nil
 		err := u.mark(ctx, f, u.search.withPath(ctx, found))
 		if err == nil && by == ByPath {
 			err = u.byPath(ctx, top)
 		} else if err == nil {
 			err = u.byName(ctx, top)
+		}
+		if isFromFile && (err != nil || u.IsPartial || u.isUnindexed) {
+			return errIndexFile
 		}
 		if err == nil && r.Since != 0 {
 			var packed filestorage.TID
@@ -94,6 +112,8 @@ type usage struct {
 	top     graph.Slot
 	isBelow []bool // nil: all objects count
 	isBlob  []bool
+	// isUnindexed: the scan has met a record that is later than all which the index has of its object.
+	isUnindexed bool
 	// group has for each object its number in Groups, unless the groups are users.
 	group   []uint32
 	numbers map[string]uint32
@@ -117,10 +137,8 @@ func (u *usage) number(name []byte) uint32 {
 
 // mark finds what is in use, where it belongs, and its class.
 func (u *usage) mark(ctx context.Context, f *timeline.File, found *graph.Found) (err error) {
-	if found.View.End() < f.End() {
-		if err := found.View.Rewind(ctx); err != nil {
-			return err
-		}
+	if err := found.View.Rewind(ctx); err != nil {
+		return err
 	}
 	isWhole, n := found.Path == "/" || found.OID == 0, found.View.Slots()
 	if u.file, u.isBlob = f, make([]bool, n); u.By == ByClass {

@@ -81,13 +81,14 @@ func (t *tally) endTransaction() {
 }
 
 func (t *tally) record(ctx context.Context, r filestorage.Record) {
-	s := t.m.Slot(r.OID)
+	s, last := t.m.Slot(r.OID), t.m.Indexed(r.OID)
+	t.isUnindexed = t.isUnindexed || last < r.Pos
 	if r.TID <= t.Since || t.isBelow != nil && !t.isBelow[s] {
 		return
 	}
 	ofBlob := garbage
 	if t.m.Roles[s] >= graph.Part {
-		if ofBlob = old; t.m.IsCurrent(r) {
+		if ofBlob = old; r.Pos == last {
 			ofBlob, t.fate = current, current
 		}
 	}
