@@ -27,7 +27,7 @@ func (r *recovery) foresee(ctx context.Context) error {
 	ext, err := r.copyAfter(ctx, ext, incs, &streams.Sink{W: io.Discard}, &filestorage.Index{})
 	switch {
 	case err == nil:
-		r.res.LastTID, r.res.LastTime = ext.Last, ext.Last.Time()
+		r.res.LastTID, r.res.LastTime, r.res.IsLastRead = ext.Last, ext.Last.Time(), true
 		r.res.Size, r.res.Transactions = ext.End, ext.Transactions
 	case r.isCopied, ctx.Err() != nil, errors.Is(err, fault.Corrupt) && !r.Unverified:
 		return err

@@ -68,6 +68,8 @@ type RecoverResult struct {
 	// ReplacedBlobs counts those that only the old output named, and that were moved to <BlobDirectory>.replaced.
 	ReplacedBlobs int64 `json:"replaced_blob_count,omitempty"`
 	DryRun        bool  `json:"dry_run,omitempty"`
+	// IsLastRead: a dry run has had to read an increment for LastTID.
+	IsLastRead bool `json:"-"`
 	// Skipped is why nothing was recovered: SkippedExists or SkippedNew.
 	Skipped string `json:"skipped,omitempty"`
 }

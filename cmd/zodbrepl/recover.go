@@ -269,13 +269,13 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	moment := r.At.String()
 	switch {
 	case r.At.TID == 0:
-	case r.LastTID != 0: // a time stands for a tid that no transaction may have
+	case r.LastTID != 0 && !r.IsLastRead: // a time stands for a tid that no transaction may have
 		moment = restore.MomentAt(r.LastTID).String()
 	default:
 		moment = "all transactions up to " + fault.Time(r.At.Time)
 	}
 	plain.Fprintf(w, "%s %s from chain %s, %s\n", verb, moment, r.Chain, fault.Count(len(r.Increments), "increment"))
-	if r.LastTID != 0 && r.At.TID == 0 {
+	if r.LastTID != 0 && (r.At.TID == 0 || r.IsLastRead) {
 		plain.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, timeText(r.LastTime))
 	}
 	if r.Newest && r.At.TID != 0 {
