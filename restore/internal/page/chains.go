@@ -42,6 +42,7 @@ func chainsOf(p Past, read Moment) *chainsView {
 	}
 	oldest, count, greatest := now, 0, int64(2)
 	var chains []counted
+	var blobs int64 // each is stored once, as in the size of the repository
 	for n, c := range p.Chains {
 		chains = append(chains, counted{c, cmp.Or(p.counts[n], len(c.Increments))})
 		oldest = earlier(oldest, c.Increments[0].At)
@@ -50,9 +51,12 @@ func chainsOf(p Past, read Moment) *chainsView {
 		for _, i := range c.Increments {
 			stored += i.Stored
 		}
-		greatest = max(greatest, stored)
+		greatest, blobs = max(greatest, stored), max(blobs, c.Blobs)
 	}
 	v := &chainsView{Text: fmt.Sprintf("%s since %s", fault.Count(count, "increment"), Moment{oldest, read.Now})}
+	if blobs > 0 {
+		v.Text += fmt.Sprintf(", and at least %s of blobs", units.Bytes(blobs))
+	}
 	total := max(now.Sub(oldest), time.Minute)
 	at := func(t time.Time) float64 { // 0 for the oldest, 1 for now, and for what a wrong clock has put behind it
 		return 1 - math.Log1p(min(max(now.Sub(t), 0), total).Hours())/math.Log1p(total.Hours())
@@ -80,13 +84,12 @@ func chainsOf(p Past, read Moment) *chainsView {
 // rowOf returns the row of a chain, or of several old ones.
 func rowOf(chains []counted, at func(time.Time) float64, greatest int64, now time.Time) chainView {
 	var stored [3][columns]int64 // of the deltas, of the fulls, and of what the next prune removes
-	var all, blobs int64
+	var all int64
 	increments, removed := 0, 0
 	column := func(t time.Time) int { return min(int(at(t)*columns), columns-1) }
 	for _, c := range chains {
 		increments += c.count
 		removed += c.Removed
-		blobs += c.Blobs
 		for i, made := range c.Increments {
 			kind := 0
 			if c.Removed == c.count || i > 0 && i >= len(c.Increments)-c.Removed {
@@ -113,7 +116,7 @@ func rowOf(chains []counted, at func(time.Time) float64, greatest int64, now tim
 	v := chainView{Name: Moment{first.At, now}.String(), Deltas: heights(stored[0]), Fulls: heights(stored[1]),
 		Gone:  heights(stored[2]),
 		Span:  fmt.Sprintf("M%d %dh%dv-4h-%dz", begin, rows, width, width),
-		Count: fault.Count(increments, "increment"), Size: units.Bytes(all + blobs)}
+		Count: fault.Count(increments, "increment"), Size: units.Bytes(all)}
 	if removed > 0 {
 		v.Count += fmt.Sprintf(", %d expire", removed)
 	}

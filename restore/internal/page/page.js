@@ -43,7 +43,7 @@ let last = new Date(), timer, asked = 0;
 
 // expire shows that the page is out of date, also in its tab.
 function expire() {
-  lost.querySelector("time").textContent = last.toLocaleString();
+  lost.querySelector("time").textContent = last.toISOString().slice(0, 19).replace("T", " ") + " UTC";
   lost.hidden = false;
   document.title = "Out of date - " + location.host;
   icon.href = lost.dataset.icon;

@@ -28,7 +28,7 @@ func clip(s string) string {
 // line is clip for a text of several lines, which may have the URL of a request.
 func line(s string) string { return clip(plain.WithoutPassword(strings.Join(strings.Fields(s), " "))) }
 
-// Moment is a time that is shown at another one.
+// Moment is a time that is shown at another one. The page has all times in UTC, as --at and its search read them.
 type Moment struct {
 	time.Time
 	Now time.Time
@@ -37,12 +37,9 @@ type Moment struct {
 // Exact returns the time as messages have it.
 func (m Moment) Exact() string { return fault.Time(m.Truncate(time.Second)) }
 
-// Zone returns the zone of this host, in which the page has all times that do not name another.
-func (m Moment) Zone() string { return m.Local().Format("MST") }
-
-// String returns as much of the local time as is needed to understand it.
+// String returns as much of the time as is needed to understand it.
 func (m Moment) String() string {
-	t, now := m.Local(), m.Now.Local()
+	t, now := m.UTC(), m.Now.UTC()
 	switch {
 	case m.IsZero():
 		return "never"
@@ -54,12 +51,12 @@ func (m Moment) String() string {
 	return t.Format("2 Jan 2006")
 }
 
-// Seconds returns the local time with its seconds and its zone, and with its date unless that is today's.
+// Seconds returns the time with its seconds and its zone, and with its date unless that is today's.
 func (m Moment) Seconds() string {
-	if t := m.Local(); t.Format(time.DateOnly) != m.Now.Local().Format(time.DateOnly) {
+	if t := m.UTC(); t.Format(time.DateOnly) != m.Now.UTC().Format(time.DateOnly) {
 		return t.Format(time.DateTime + " MST")
 	}
-	return m.Local().Format(time.TimeOnly + " MST")
+	return m.UTC().Format(time.TimeOnly + " MST")
 }
 
 // IsOld reports whether what was read then must not pass for the present.
