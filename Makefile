@@ -9,8 +9,7 @@ SHELL := /bin/bash
 GO := $(shell command -v go || echo /usr/local/go/bin/go)
 export PATH := $(dir $(GO)):$(PATH)
 
-# Evaluated on use: git describe --dirty rewrites the index, which sudo make install must not.
-VERSION = $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION = $(shell scripts/version.sh)
 COMMIT  = $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 # The time of all files in packages, so that the same commit gives the same bytes.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)

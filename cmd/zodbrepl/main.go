@@ -33,7 +33,7 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		collectLater()
 	}
-	version, commit = buildVersion()
+	commit = buildCommit()
 	ended := make(chan int)
 	go func() {
 		ended <- supervise.Run(os.Args, supervision(os.Args), func(ctx context.Context) int {

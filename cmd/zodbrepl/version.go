@@ -27,28 +27,25 @@ import (
 	"zodbrepl/transport/s3"
 )
 
-// The linker sets them (see the Makefile).
-var (
-	version = "dev"
-	commit  = "unknown"
-)
+// version is the one of the program and of all packages: scripts/version.sh reads this line.
+var version = "1.0.0"
 
-// buildVersion returns the version and the commit: those of the linker, or else those that go build has recorded.
-func buildVersion() (string, string) {
-	if version != "dev" {
-		return version, commit
+// commit is set by the linker.
+var commit = "unknown"
+
+// buildCommit returns the commit of the linker, or else the one that go build has recorded.
+func buildCommit() string {
+	if commit != "unknown" {
+		return commit
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return version, commit
-	}
-	revision := commit
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			revision = s.Value
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				return s.Value
+			}
 		}
 	}
-	return cmp.Or(strings.TrimPrefix(info.Main.Version, "(devel)"), version), revision
+	return commit
 }
 
 func versionCommand() *command {

@@ -2,7 +2,7 @@
 // container image and a list of components (SBOM) for each of them, and SHA256SUMS. The same source gives the same
 // bytes, in any directory.
 //
-//	dist VERSION                        VERSION is what git describe prints
+//	dist VERSION                        VERSION is what scripts/version.sh or git describe prints
 //	dist pages|wheel VERSION SECONDS    for scripts/install: only the files for this host
 //
 // SOURCE_DATE_EPOCH is the time of every file, in seconds since 1970. Manual pages and completions are made from the

@@ -31,12 +31,10 @@ pages:* | wheel:linux/amd64 | wheel:linux/arm64) ;;
 *) fail "there is no wheel for $platform" "in a checkout, run: go install ./cmd/zodbrepl" ;;
 esac
 
-version=dev commit=unknown made=$(date +%s)
+version=$(sh scripts/version.sh) commit=unknown made=$(date +%s)
 # An unpacked archive may lie in the checkout of another project.
 if [ -e .git ] && git rev-parse HEAD >/dev/null; then
-	version=$(git describe --tags --always) commit=$(git rev-parse HEAD) made=$(git log -1 --format=%ct)
-	# describe --dirty would rewrite the index.
-	[ -z "$(git --no-optional-locks status --porcelain --untracked-files=no)" ] || version=$version-dirty
+	commit=$(git rev-parse HEAD) made=$(git log -1 --format=%ct)
 fi
 version=${3:-$version} commit=${4:-$commit}
 
@@ -48,5 +46,4 @@ export GOFLAGS
 "$go" build -ldflags '-s -w' -o "$work/packager" ./scripts/dist
 cp LICENSE README.md "$work"
 cd "$work"
-[ "$version" != dev ] || version=0.0
 ./packager "$what" "$version" "${SOURCE_DATE_EPOCH:-$made}"

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,7 +43,7 @@ func TestPipInstallsAnArchiveInsideAnotherRepository(t *testing.T) {
 	source.run("mv", ".git", "..")
 	venv, pip := newVenv(t)
 	source.run(append(pip, "install", ".")...)
-	require.Equal(t, build{"dev", "unknown"}, works(t, venv+"/bin/zodbrepl"))
+	require.Equal(t, build{"1.2.3", "unknown"}, works(t, venv+"/bin/zodbrepl"))
 }
 
 func TestPipBuildsTheWheelOfMakeDist(t *testing.T) {
@@ -116,13 +117,20 @@ func TestRootInstallsFromTheCheckoutOfAUser(t *testing.T) {
 
 func TestABinaryOfGoInstallKnowsItsVersion(t *testing.T) {
 	testkit.Long(t, installs)
-	source, version, bin := checkout(t), `^v\d+\.\d+\.\d+`, t.TempDir()
+	source, version, bin := checkout(t), `^\d+\.\d+\.\d+`, t.TempDir()
 	// Go records nothing in a linked worktree, whose .git is a file.
 	if git, err := os.Stat(source.dir + "/.git"); !testing.Short() || err != nil || !git.IsDir() {
-		source, version = repository(t), `^v1\.2\.3$`
+		source, version = repository(t), `^1\.2\.3$`
 	}
 	source.run("env", "GOBIN="+bin, "go", "install", "-trimpath", "./cmd/zodbrepl") // shares the build cache
 	got := works(t, bin+"/zodbrepl")
 	require.Regexp(t, version, got.Version)
 	require.Equal(t, source.head().Commit, got.Commit)
+}
+
+func TestTheVersionFollowsThoseOfTheEarlierPackages(t *testing.T) {
+	s := checkout(t)
+	version := strings.TrimSuffix(s.head().Version, "-dirty")
+	s.run("dpkg", "--compare-versions", "0.0.post20261221083000+gbc646894", "lt", version)
+	require.Equal(t, "## "+version, s.run("grep", "-m1", "^## ", "CHANGELOG.md"))
 }

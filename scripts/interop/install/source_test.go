@@ -54,17 +54,17 @@ func checkout(t *testing.T) shell {
 	return shell{t: t, dir: root}
 }
 
-// repository returns a new git repository with the files of the working tree, tagged v1.2.3.
+// repository returns a new git repository with the files of the working tree, as version 1.2.3.
 func repository(t *testing.T) shell {
 	s := shell{t: t, dir: filepath.Join(t.TempDir(), "the source")}
 	checkout(t).run("bash", "-euc", `mkdir "$0"
 		git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -c | tar -C "$0" -x
 		cd "$0"
 		export GIT_CONFIG_GLOBAL=/dev/null
+		sed -i 's/^var version = .*/var version = "1.2.3"/' cmd/zodbrepl/version.go
 		git init -q
 		git add .
-		git -c user.name=test -c user.email=test@localhost -c gc.auto=0 commit -qm source
-		git tag v1.2.3`, s.dir)
+		git -c user.name=test -c user.email=test@localhost -c gc.auto=0 commit -qm source`, s.dir)
 	return s
 }
 
@@ -78,7 +78,7 @@ func newVenv(t *testing.T) (dir string, pip []string) {
 type build struct{ Version, Commit string }
 
 func (s shell) head() build {
-	return build{s.run("git", "describe", "--tags", "--always", "--dirty"), s.run("git", "rev-parse", "HEAD")}
+	return build{s.run("scripts/version.sh"), s.run("git", "rev-parse", "HEAD")}
 }
 
 // works backs up and recovers a database with blobs outside the checkout, and returns the binary's version.
