@@ -37,7 +37,7 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 					repository = "."
 				}
 				ifLost = fault.Stepf("if the site is new and the URL is right, begin that target once: %s",
-					fault.Run("ship", "--begin", "-r", repository, "--to", src))
+					fault.Run("ship", "--begin", "-r", repository, "--target", src))
 			}
 			return nil, fault.New(nil, "%s is missing, and it is not known what %s holds", data, src).Because(err).
 				Keeping("nothing was written").

@@ -320,7 +320,7 @@ func (p *past) mayContinue(o ContinueOptions) error {
 func (p *past) mayWrite(o ContinueOptions) error {
 	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt, Node: p.node})
 	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
-	takeOver := fault.Run("backup", "--take-over", "--ship", "TARGET")
+	takeOver := fault.Run("backup", "--take-over", "--target", "TARGET")
 	var kind error
 	if p.lacks == nil && p.lost == nil {
 		kind = origin.ErrOtherMaster

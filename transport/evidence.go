@@ -76,7 +76,7 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 		if err = cmp.Or(err, of.NoteEmptied(ctx)); err != nil && s.AfterBackup {
 			return fault.New(nil, "%s had backups and is empty, and that cannot be recorded", s.target).Because(err).
 				Remedy("make the repository writable; or check the target's mount, and fill it without the record: %s",
-					fault.Run("ship", "-r", s.Repository, "--all", "--to", s.where))
+					fault.Run("ship", "-r", s.Repository, "--all", "--target", s.where))
 		}
 	} else {
 		err = cmp.Or(err, of.Forget(ctx))
@@ -99,5 +99,5 @@ func (s *shipment) orEmptiedRepository(ctx context.Context, refusal error) error
 	}
 	return fault.New(nil, "").Because(refusal).Remedy("the repository was emptied; if a backup without targets has "+
 		"run since, move its files aside, and continue the history of the target: %s\n%s",
-		fault.Run("backup", "--ship", "TARGET"), fault.NextStep(refusal))
+		fault.Run("backup", "--target", "TARGET"), fault.NextStep(refusal))
 }

@@ -153,7 +153,7 @@ func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source back
 		Remedy("back up into the repository, and ship: %s\n"+
 			"for a separate backup, give an empty directory\n"+
 			"if the target is to replace the repository for good: %s",
-			fault.Run("backup", "-f", data, "-r", source, "--ship", dir), replace)
+			fault.Run("backup", "-f", data, "-r", source, "--target", dir), replace)
 }
 
 // askForFull makes Bridge ask for a full backup, and returns the error of the verdict.

@@ -38,7 +38,7 @@ func (o ContinueOptions) takeOver(ctx context.Context, b incremental.BackupOptio
 	if p == nil { // the backup would begin a history that no target takes
 		return b, fault.New(fault.Gap, "there is no history to take over: neither %s nor a target has that of %s",
 			o.Repository, o.Data).Keeping("nothing was backed up").
-			Remedy("give the target from which Data.fs was recovered with --ship, or in the configuration")
+			Remedy("give the target from which Data.fs was recovered with --target, or in the configuration")
 	}
 	if p.mayWrite(o) == nil {
 		return b, nil

@@ -161,7 +161,7 @@ func (a advisor) addAccess(d *draft, s site.Settings, isSelected bool) {
 		opened = append(opened, source)
 	}
 	switch refilled, _ := a.db.AsTargets(s.Repository); {
-	case d.address("to").Is(s.Repository) && (refilled == nil || refilled[0].Key != ""):
+	case d.is.has(needsTarget) && d.address("target").Is(s.Repository) && (refilled == nil || refilled[0].Key != ""):
 		d.add("key", site.NoKey) // the own repository is never encrypted
 	case d.use.Has(site.Decrypts) && !d.has("quick") && slices.ContainsFunc(opened, site.Address.IsSealed):
 		d.add("key", "RECOVERY.KEY")

@@ -29,7 +29,7 @@ func newDraft(c *command, args []string) *draft {
 	for _, p := range phrasesOf(args, d.flags) {
 		o := draftOption{name: p.name, spelled: p.words[0], value: cmp.Or(p.words[1:]...)}
 		if text := cmp.Or(o.value, o.spelled); !fault.IsPlaceholder(text) &&
-			(!isOption(o.spelled) || hasWord("repository from to ship target", o.name)) {
+			(!isOption(o.spelled) || hasWord("repository from to target", o.name)) {
 			o.address = site.Parse(text)
 		}
 		d.options = append(d.options, o)
@@ -99,7 +99,7 @@ var (
 	settingFor = map[string]string{"DATA.FS": "data", "DIR": "blobs", "REPOSITORY": "repository", "TARGET": "targets",
 		"OTHER": "copies"}
 	placeholderFor = map[string]string{"data": "DATA.FS", "blobs": "DIR", "repository": "REPOSITORY",
-		"from": "REPOSITORY", "to": "TARGET", "target": "TARGET"}
+		"from": "REPOSITORY", "target": "TARGET"}
 )
 
 // fill adds the options that select the database, and replaces the placeholders by the values in s. It leaves out

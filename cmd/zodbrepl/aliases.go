@@ -17,6 +17,9 @@ import (
 func (c *command) aliasFlags(flags []cli.Flag) (aliases []cli.Flag) {
 	for _, o := range legacy.RenamedOptions(c.name) {
 		switch today := findFlag(flags, o.Today); {
+		case isListFlag(today): // one list keeps the order of both spellings
+			aliases = append(aliases, &cli.GenericFlag{Name: o.Old, Value: today.(*cli.GenericFlag).Value,
+				Hidden: true})
 		case isTimeFlag(today):
 			aliases = append(aliases, timeFlag(new(time.Duration), o.Old, 0, ""))
 		case !today.(cli.DocGenerationFlag).TakesValue():
@@ -32,6 +35,10 @@ func (c *command) aliasFlags(flags []cli.Flag) (aliases []cli.Flag) {
 func (l *commandLine) respell() (err error) {
 	for _, o := range legacy.RenamedOptions(l.command.name) {
 		if i := l.indexOf(o.Old); i >= 0 {
+			if l.indexOf(o.Today) < 0 {
+				l.given[i].name = o.Today
+				continue
+			}
 			value := l.given[i].values[0]
 			l.given = slices.Delete(l.given, i, i+1)
 			err = cmp.Or(err, l.give(o.Today, value, "--"+o.Old))

@@ -74,20 +74,20 @@ puts back the files that one of them has lost.
 
 Run by cron, it prints nothing on success. If it writes a full backup that no
 option asked for and no pack explains, it prints a warning on standard error.`,
-		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb",
+		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --target /mnt/zodb",
 		codes:      []int{3, 4, 5, 6, 75},
-		usual:      "data repository blobs ship full name live storage",
+		usual:      "data repository blobs target full name live storage",
 		use:        site.Ships,
 		is:         forEach | hooked | notifies | pings | vouches | overlaps,
 		selectedBy: "blobs",
 		unchanged:  "Data.fs and the earlier backups are unchanged",
-		settings: "data repository targets:ship blobs no-blobs blob-link codec level jobs nice full-every " +
+		settings: "data repository targets:target blobs no-blobs blob-link codec level jobs nice full-every " +
 			"full-above full-at master-address:require-address http max-lag increment-every increment-size " +
 			"durable-every patches prune prune-targets" + placeSettings + httpSettings,
 		unused: []unused{
 			{forHTTP, "requires --http", without("http")},
-			{"key", "requires --ship: the master's own repository is never encrypted",
-				func(v *values) bool { return site.IsKey(v.text("key")) && without("ship")(v) }},
+			{"key", "requires --target: the master's own repository is never encrypted",
+				func(v *values) bool { return site.IsKey(v.text("key")) && without("target")(v) }},
 		},
 		listedWith: "max-lag:live",
 		options:    func() options { return &backupOptions{} },
@@ -130,7 +130,7 @@ func (o *backupOptions) flags() []cli.Flag {
 				"back or edited"),
 		listFlag(&o.requireAddress, "require-address",
 			"refuse unless this host has the master's `ADDRESS`, an IP address or a name"),
-		listFlag(&o.targets, "ship", "then send the increments to `TARGET`, as zodbrepl ship does"),
+		listFlag(&o.targets, "target", "then send the increments to `TARGET`, as zodbrepl ship does"),
 		patchesFlag(&o.patches),
 		boolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the retention "+
 			"policy comes from the configuration or the environment"),

@@ -64,6 +64,7 @@ const (
 	readsOne                       // damage that names no repository is in its own: it has no other files
 	verifies                       // it records the damage that it finds by itself
 	spansMoments                   // its --from and --to are moments
+	needsTarget                    // it has nothing to do without one
 )
 
 func (t trait) has(traits trait) bool { return t&traits != 0 }
@@ -187,7 +188,7 @@ func (c *command) flagsOf(o options) []cli.Flag {
 func (c *command) needs(f cli.Flag) bool {
 	_, isNeeded := f.(needed)
 	name, _ := namesOf(f)
-	return isNeeded || name == "to" && c.optionOf("targets") == name
+	return isNeeded || name == "target" && c.is.has(needsTarget)
 }
 
 // hasWord reports whether a list of words, separated by spaces, contains one.

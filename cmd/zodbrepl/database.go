@@ -37,12 +37,8 @@ func (c *common) anyFile() *configFile {
 
 // targets returns the targets among the options, which may be changed in place.
 func (v *values) targets() []string {
-	for _, name := range []string{"ship", "to", "target"} {
-		if f := v.set.Lookup(name); f != nil {
-			if l, ok := f.Value.(*list); ok {
-				return *l
-			}
-		}
+	if f := v.set.Lookup("target"); f != nil {
+		return *f.Value.(*list)
 	}
 	return nil
 }

@@ -31,6 +31,14 @@ func listFlag(to *[]string, name, usage string) cli.Flag {
 	return &cli.GenericFlag{Value: (*list)(to), Name: name, Usage: usage + "; may be repeated"}
 }
 
+func isListFlag(f cli.Flag) bool {
+	generic, ok := f.(*cli.GenericFlag)
+	if ok {
+		_, ok = generic.Value.(*list)
+	}
+	return ok
+}
+
 // list is the value of an option that may be repeated. It splits nothing: see setting.split.
 type list []string
 

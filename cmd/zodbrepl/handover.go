@@ -48,9 +48,9 @@ this host is still the master. If the connection breaks at that moment, the
 outcome is unknown. handover reports this; do not start ZEO here until
 another run has determined the outcome. It is always safe to run handover
 again.`,
-		example:    "zodbrepl handover --data /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --to /mnt/zodb",
+		example:    "zodbrepl handover -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --target /mnt/zodb",
 		codes:      []int{3, 4, 5, 6, 75},
-		usual:      "data repository to dry-run storage",
+		usual:      "data repository target dry-run storage",
 		use:        site.Ships,
 		is:         hooked | notifies | changesRole,
 		selectedBy: "target blobs",

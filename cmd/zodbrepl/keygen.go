@@ -82,7 +82,7 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 		plain.Fprintf(w, "\nOnly a new, empty target can be encrypted, and the setting key is for all\n"+
 			"targets. If one has plain backups, leave key unset. Add the new one to the\n"+
 			"setting targets, with the master's path of the key as its first option:\n  %q\n"+
-			"Or ship to it, with the URL in quotes:\n  zodbrepl ship --key %s --to '%s'\n",
+			"Or ship to it, with the URL in quotes:\n  zodbrepl ship --key %s --target '%s'\n",
 			transport.WithKey(target, doc.Writer), fault.Quote(doc.Writer), target)
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -126,4 +128,27 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 			s.requireRecovered("-r READ")
 		})
 	}
+}
+
+func TestTheRunbookForTheLossOfBothHostsEndsWithBackups(t *testing.T) {
+	s := newOffsite(t, "encrypted bucket")
+	s.run(0, "backup A -r repo --target WRITE --node-name lost")
+	want := s.read(s.data)
+	require.NoError(t, errors.Join(os.RemoveAll("a"), os.RemoveAll("repo"), os.Mkdir("a", 0o750)))
+	s.writeZEOConf()
+	t.Setenv("ZODBREPL_CONFIG", site.Absolute("site.yaml"))
+	require.NoError(t, os.WriteFile("site.yaml", nil, 0o600))
+	_, page, _ := strings.Cut(string(s.read(sources+"/docs/targets.md")), "## Both hosts are lost")
+	page, _, _ = strings.Cut(page, "\n## ")
+	page = strings.NewReplacer("\\\n", "", "/media/safe", "keys", "/etc/zodbrepl", "out", "s3://backups/site",
+		"TARGET",
+		"/srv/zeo/etc/", "", "/srv/zeo", "a", "/var/backups/zodb", "repo").Replace(page)
+	for _, m := range regexp.MustCompile(`(?m)^ +zodbrepl (.*)`).FindAllStringSubmatch(page, -1) {
+		s.run(0, m[1])
+	}
+	require.Equal(t, want, s.read(s.data))
+	s.upload(2, "second")
+	s.run(0, "backup")
+	s.run(0, "check")
+	s.requireRecovered("-r READ")
 }

@@ -126,11 +126,11 @@ func localRepository(a site.Address) (backend.Dir, error) {
 	if a.IsBucket || a.Key != "" {
 		return "", fault.New(fault.Usage, "the repository %s is not a plain directory: only a target can be "+
 			"a bucket, or encrypted", where).Keeping("nothing was done").
-			Remedy("give a local directory as the repository, and the URL to backup --ship or ship --to\n" +
-				"if the repository was lost, give an empty directory: backup --ship continues the target's history")
+			Remedy("give a local directory as the repository, and the URL to backup --target or ship --target\n" +
+				"if the repository was lost, give an empty directory: backup --target continues the target's history")
 	}
 	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
-		Remedy("to send backups there, give a local directory as the repository, and the URL to backup --ship or " +
-			"ship --to\n" +
+		Remedy("to send backups there, give a local directory as the repository, and the URL to backup --target or " +
+			"ship --target\n" +
 			"to copy that repository here, run ship --all on its host, with a directory of this host as the target")
 }

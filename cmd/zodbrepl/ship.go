@@ -56,13 +56,13 @@ for a while; the next run resumes.
 An s3:// target takes its credentials as the AWS CLI does: from the
 environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		example: "zodbrepl ship -r /var/backups/zodb \\\n" +
-			"   --to sftp://zodbship@bms2/increments --to /mnt/vault/zodb",
+			"   --target sftp://zodbship@bms2/increments --target /mnt/vault/zodb",
 		codes:     []int{3, 4, 5, 6, 75},
-		usual:     "repository to all limit-rate storage",
+		usual:     "repository target all limit-rate storage",
 		use:       site.Ships,
-		is:        forEach | hooked | notifies | pings | overlaps,
+		is:        needsTarget | forEach | hooked | notifies | pings | overlaps,
 		unchanged: "the repository and every increment already on a target are unchanged",
-		settings:  "repository targets:to patches prune-targets" + placeSettings,
+		settings:  "repository targets:target patches prune-targets" + placeSettings,
 		unused: []unused{{"all anew prune-targets", "cannot be used with --begin, which sends no backup",
 			func(v *values) bool { return v.isOn("begin") }}},
 		options: func() options { return &shipOptions{} },
@@ -80,7 +80,7 @@ type shipOptions struct {
 func (o *shipOptions) flags() []cli.Flag {
 	return o.withPlace(
 		o.dirFlag(),
-		listFlag(&o.targets, "to",
+		listFlag(&o.targets, "target",
 			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
 		boolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
 		boolFlag(&o.anew, "anew",
@@ -102,7 +102,7 @@ func (o *shipOptions) mode() mode { return mode{plan: o.begin, uncounted: o.begi
 
 func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 	if len(o.targets) == 0 {
-		return nil, fault.New(fault.Usage, "ship: --to is required")
+		return nil, fault.New(fault.Usage, "ship: --target is required")
 	}
 	if err := checkTargets(o.db.Targets); err != nil {
 		return nil, err

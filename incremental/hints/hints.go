@@ -205,7 +205,7 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 		Remedy("if a target has this history, restore the log from the target: %s\n"+
 			"if you have a copy of %s, restore it\n"+
 			"only if there is no copy, begin a new history, which no existing standby follows: rm -r %s, then back "+
-			"up again", again.With("--ship", "TARGET"), where+"/"+history.Dir,
+			"up again", again.With("--target", "TARGET"), where+"/"+history.Dir,
 			fault.Quote(where+"/"+layout.HintsDir))
 }
 

@@ -193,7 +193,7 @@ var sentences = map[Rule]sentence{
 		kept: "nothing was written there, and nothing was applied",
 		next: advise("to leave {place} as it is, specify an empty directory instead\n"+
 			"to quarantine the stale history and refill {place} from a repository that has the promotion: %s",
-			fault.Run("ship", "-r", "REPOSITORY", "--all", "--anew", "--to", "{place}"))},
+			fault.Run("ship", "-r", "REPOSITORY", "--all", "--anew", "--target", "{place}"))},
 	StaleOrigin: {kind: fault.Diverged,
 		what: "the repository holds a stale history: its {entry} is not the one that led to the last promotion, " +
 			"which {place} has",
@@ -261,7 +261,7 @@ var sentences = map[Rule]sentence{
 	RolledBack: {kind: fault.Gap,
 		what: "{place} ends at {entry}, though this host has published later entries there: files were lost",
 		kept: "nothing was written", next: advise("copy the missing entries back from a target: %s",
-			fault.Run("ship", "-r", "TARGET", "--all", "--to", "{place}"))},
+			fault.Run("ship", "-r", "TARGET", "--all", "--target", "{place}"))},
 	Gap: {kind: fault.Gap,
 		what: "{place} is missing the next entry that this node needs, and has no later full backup",
 		kept: "Data.fs is unchanged", next: advise("if another repository has the missing entries, ship them again\n"+
@@ -295,7 +295,7 @@ var sentences = map[Rule]sentence{
 }
 
 // refill replaces the history in the own repository by that of the place.
-var refill = fault.Run("ship", "-r", "{place}", "--all", "--anew", "--to", "REPOSITORY")
+var refill = fault.Run("ship", "-r", "{place}", "--all", "--anew", "--target", "REPOSITORY")
 
 // OK reports whether the verdict is no failure.
 func (v Verdict) OK() bool { s := sentences[v.Rule]; return s.kind == nil && !s.fails }

@@ -12,6 +12,8 @@ var renamedOptions = []struct{ old, today, commands string }{
 	{"local", "offline", "status"},
 	{"max-age", "max-quiet", "watch"},
 	{"give-up", "yield-promotion", "rejoin"},
+	{"ship", "target", "backup"},
+	{"to", "target", "ship"},
 }
 
 // RenamedOption is an option by its name in the first release, and by today's.

@@ -71,7 +71,7 @@ var (
 		fault.Run("drill", "-r", Copy, "--key", "RECOVERY.KEY")))
 	VerifyDue = kind(Critical, fault.Stepf("run each night: %s", fault.Run("verify", "--max-time", "30m")))
 	LocksDue  = kind(Warning, fault.Stepf("run %s, and correct any error that it reports",
-		fault.Run("ship", "--to", Copy)))
+		fault.Run("ship", "--target", Copy)))
 
 	NoSpace     = kind(Critical, freeSpace)
 	NoInodes    = kind(Critical, fault.Text("remove files that are not needed; df -i shows the inodes of each disk"))

@@ -180,7 +180,7 @@ func newHandover(o Options) (*handover, error) {
 	if backend.AbilitiesOf(o.Place).Has(backend.IsArchive) {
 		return nil, fault.New(fault.Refused, "%s is an archive: it cannot decide which host is the master", o.Place).
 			Keeping("nothing was changed").
-			Remedy("let the standby follow a target that creates files exclusively, and give that with --to")
+			Remedy("let the standby follow a target that creates files exclusively, and give that with --target")
 	}
 	h := &handover{Options: o}
 	h.Log = cmp.Or(h.Log, slog.New(slog.DiscardHandler))

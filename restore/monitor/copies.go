@@ -334,7 +334,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 		s.explainEmptied(c, places)
 	} else {
 		c.setUnlogged(noBackupYet, fault.Stepf("if the target should have backups, check its path and its mount\n"+
-			"if the target is new, fill it: %s", fault.Run("ship", "--to", c.Where)))
+			"if the target is new, fill it: %s", fault.Run("ship", "--target", c.Where)))
 		var entries []fs.DirEntry
 		if entries, err = places[i].Source.List(ctx, ""); err == nil {
 			err = repository.CheckUnlogged(ctx, own, c.Where, entries)

@@ -64,7 +64,7 @@ func (s *Status) explainEmptied(c *Copy, places []Place) {
 	}
 	backup := fault.Run("backup")
 	if len(places) > 1 {
-		backup = backup.With("--ship", "TARGET")
+		backup = backup.With("--target", "TARGET")
 	}
 	problem := c.Problem + "; it had a log before"
 	if c.unlogged == noBackupYet {

@@ -35,7 +35,7 @@ func (s *Status) judgeFormerSource(ctx context.Context, o StatusOptions, st node
 	}
 	if _, err := repository.ReadStandbyStatus(ctx, o.Source, st.Node); !errors.Is(err, fs.ErrNotExist) {
 		s.setUndelivered(c.about, c.Message, fault.Stepf("no backup of this host goes there, so send the promotion "+
-			"once: %s", fault.Run("ship", "-r", own, "--to", o.Source)))
+			"once: %s", fault.Run("ship", "-r", own, "--target", o.Source)))
 		return
 	}
 	head := sight.Epochs[len(sight.Epochs)-1].Head

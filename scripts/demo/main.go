@@ -30,8 +30,8 @@ func main() {
 // The command lines that are used more than once.
 const (
 	backup = "zodbrepl backup -f bms1/Data.fs -r bms1/backups"
-	follow = "zodbrepl watch --from shared --data bms2/Data.fs --interval 1s"
-	third  = "zodbrepl watch --from shared --data bms3/Data.fs --once"
+	follow = "zodbrepl watch --from shared -f bms2/Data.fs --interval 1s"
+	third  = "zodbrepl watch --from shared -f bms3/Data.fs --once"
 )
 
 func scenes(s *stage) {
@@ -109,7 +109,7 @@ func (d *demo) cron() {
 	d.tell("The first backup is a full backup. The later ones are deltas, each as small as the changes since the " +
 		"last one. They are shipped to a directory that both hosts share. The database is neither stopped nor " +
 		"contacted. -v prints the result, which cron would not see.")
-	line := backup + " --ship shared"
+	line := backup + " --target shared"
 	d.check(strings.Contains(d.run(0, line+" -v"), "full"), "the first one is a full backup")
 	d.moreCommits()
 	d.check(strings.Contains(d.run(0, line+" -v"), "delta"), "the second one is a delta")
@@ -126,7 +126,7 @@ func (d *demo) standby() {
 		"It holds ZODB's lock, so that no ZEO server opens that file by accident.")
 	d.watch = d.start(follow)
 	d.followed()
-	d.run(0, "zodbrepl status --data bms2/Data.fs --from shared")
+	d.run(0, "zodbrepl status -f bms2/Data.fs --from shared")
 	d.tell("\nWhile it runs, the loop makes more increments. They are applied within a second, on one host even at " +
 		"once:")
 	before := d.status("bms2").Position
@@ -147,7 +147,7 @@ type status struct {
 }
 
 func (d *demo) status(host string) (st status) {
-	out, code := d.quietly("zodbrepl status --json --from shared --data " + host + "/Data.fs 2>/dev/null")
+	out, code := d.quietly("zodbrepl status --json --from shared -f " + host + "/Data.fs 2>/dev/null")
 	if err := json.Unmarshal([]byte(out), &st); code == 0 && err != nil {
 		d.failf("status of %s: %v", host, err)
 	}
@@ -168,7 +168,7 @@ func (d *demo) proof() {
 		"The standby has applied every shipped increment, and the master is ahead of it. But up to the end of the " +
 		"standby's file, both files must be equal, byte for byte. Compare the hashes.")
 	d.loop.end(syscall.SIGTERM)
-	d.run(0, backup+" --ship shared")
+	d.run(0, backup+" --target shared")
 	d.followed()
 	n := d.status("bms2").Position
 	d.sameHashes(n)
@@ -200,7 +200,7 @@ func (d *demo) pack() {
 	d.run(0, "grow -f bms1/Data.fs -count 1 -abort 0 -pack 1 -seed 2 -v")
 	d.check(len(d.read("bms1/Data.fs")) < size, "the pack made the master's Data.fs shorter, from %d bytes to %d",
 		size, len(d.read("bms1/Data.fs")))
-	d.check(strings.Contains(d.run(0, backup+" --ship shared -v"), "packed"),
+	d.check(strings.Contains(d.run(0, backup+" --target shared -v"), "packed"),
 		"the backup reports that it made a full backup, and why")
 	d.followed()
 	d.sameHashes(d.status("bms2").Position)
@@ -208,7 +208,7 @@ func (d *demo) pack() {
 		d.inode("bms2/Data.fs"), before)
 	d.serve()
 	d.until("some commits", func() bool { return len(d.commits()) > 20 })
-	d.run(0, backup+" --ship shared")
+	d.run(0, backup+" --target shared")
 	d.followed()
 }
 
@@ -234,7 +234,7 @@ func (d *demo) promotion() {
 	d.title("Promotion, while the daemon runs")
 	d.tell("bms1 is believed to be lost. A person, or the cluster manager, makes bms2 the master. The daemon exits " +
 		"by itself, since it must never write to a master. With --exec, promote also starts the ZEO server.")
-	d.run(0, "zodbrepl promote --data bms2/Data.fs")
+	d.run(0, "zodbrepl promote -f bms2/Data.fs")
 	d.check(d.wait(d.watch) == 0, "the daemon exited with code 0. Its last output:")
 	said := strings.Split(strings.TrimSpace(d.watch.said()), "\n")
 	d.output(strings.Join(said[max(0, len(said)-3):], "\n"))
@@ -252,7 +252,7 @@ func (d *demo) staleMaster() {
 		"on no other host. They must not win, and bms1 must be notified. The promotion has ended the epoch of bms1 " +
 		"in the shared directory: nothing can follow there.")
 	d.moreCommits()
-	d.run(3, backup+" --ship shared")
+	d.run(3, backup+" --target shared")
 	d.see("the target has the promotion: nothing was shipped")
 	d.run(3, backup)
 	d.see("its own repository has recorded this: from now on its backups are refused too")
@@ -289,13 +289,13 @@ func (d *demo) failback() {
 		"last transaction that both have, saves everything after it in a file, lists it, and only then truncates " +
 		"Data.fs, so that bms1 follows with deltas. First a dry run:")
 	before := string(d.read("bms1/Data.fs"))
-	rejoin := "zodbrepl rejoin --data bms1/Data.fs --from shared"
+	rejoin := "zodbrepl rejoin -f bms1/Data.fs --from shared"
 	out := d.run(0, rejoin+" --dry-run | cut -c1-160 | grep -v '^  '")
 	d.check(strings.Contains(out, "would be truncated") && string(d.read("bms1/Data.fs")) == before,
 		"a dry run changes nothing")
 	d.run(0, rejoin+" | tail -3")
 	d.run(0, "head -9 bms1/Data.fs.diverged-*.txt | cut -c1-120")
-	d.run(0, "zodbrepl watch --from shared --data bms1/Data.fs --once")
+	d.run(0, "zodbrepl watch --from shared -f bms1/Data.fs --once")
 	d.check(string(d.read("bms1/Data.fs")) == string(d.read("bms2/Data.fs")),
 		"bms1 has the same bytes as the new master, and received only deltas")
 	out = d.run(1, "zodbrepl diff -n 1 bms1/Data.fs.diverged-???????????????? bms2/Data.fs")

@@ -2,7 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"os"
 	"strings"
+
+	"zodbrepl/fixtures"
 )
 
 // aliases tries the options and arguments of a release that the help does not show.
@@ -28,5 +33,29 @@ func (e *extractor) tryOption(ctx context.Context, command, name string) {
 		e.add(subject, "switch")
 	case e.succeeds(ctx, command, "--help", name, "1s"):
 		e.add(subject, "value")
+		if e.namesTargets(ctx, command, name) {
+			e.add(subject, "repeatable", "setting targets")
+		}
 	}
+}
+
+// namesTargets reports whether an option, given twice, ships to both its values instead of the configured target.
+func (e *extractor) namesTargets(ctx context.Context, command, name string) bool {
+	dir, err := os.MkdirTemp(e.dir, "")
+	if err != nil || command != "backup" && command != "ship" {
+		return false
+	}
+	settings := fmt.Sprintf("data: %s/Data.fs\nrepository: %[1]s/repo\ntargets: [%[1]s/configured]\n", dir)
+	err = errors.Join(os.WriteFile(dir+"/site.yaml", []byte(settings), 0o600),
+		os.WriteFile(dir+"/Data.fs", fixtures.Plain(), 0o600))
+	for _, sub := range []string{"/repo", "/configured", "/one", "/two"} {
+		err = errors.Join(err, os.Mkdir(dir+sub, 0o700))
+	}
+	isFilled := func(sub string) bool {
+		_, err := os.Stat(dir + sub + "/log")
+		return err == nil
+	}
+	return err == nil && e.succeeds(ctx, "backup", "-f", dir+"/Data.fs", "-r", dir+"/repo") &&
+		e.succeeds(ctx, command, "--config", dir+"/site.yaml", name, dir+"/one", name, dir+"/two") &&
+		isFilled("/one") && isFilled("/two") && !isFilled("/configured")
 }
