@@ -56,6 +56,9 @@ func runDump(ctx context.Context, o *dumpOptions, out *console) (err error) {
 	case o.Output == "" || o.Output == "-" && out.json:
 		return fault.New(fault.Usage, "dump: --output must name a file or a directory").
 			Remedy("give -o NAME, or -o . for the name that the item has")
+	case strings.HasSuffix(o.Output, "/") && !isDirectory(o.Output):
+		return fault.New(fault.Usage, "dump: the directory %s does not exist", o.Output).
+			Remedy("create it, or give a new name without the slash")
 	case o.Output != "-":
 		if o.Output, err = cleanPath(o.Output); err != nil {
 			return fault.New(fault.Usage, "dump: --output").Because(err)
@@ -66,7 +69,6 @@ func runDump(ctx context.Context, o *dumpOptions, out *console) (err error) {
 		o.Output, o.Stdout = "", out.stdout
 	}
 	var res look.Dumped
-	o.hasOneAttempt = true
 	err = o.look(ctx, o.newProgress(out), true, func(r look.Request) (err error) {
 		res, err = look.Dump(ctx, r, o.DumpOptions)
 		return err
@@ -85,13 +87,17 @@ func printDump(w io.Writer, r look.Dumped) {
 		what = strings.TrimSuffix("the field "+r.Field+", "+r.MediaType, ", ")
 	}
 	plain.Fprintf(w, "wrote %s: %s, %s\n", cmp.Or(r.Output, "to standard output"), what, units.Bytes(r.Size))
-	if r.Verified > 0 {
-		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Verified, "file"))
-	}
-	if n := r.Files - r.Verified; n > 0 && r.Data != "" {
-		plain.Fprintf(w, "%s not verified with a hash; -r reads and verifies a backup\n", fault.Count(n, "file"))
-	} else if n > 0 {
-		plain.Fprintf(w, "%s not verified: the backups have no reliable hash\n", fault.Count(n, "file"))
+	switch {
+	case r.Data != "" && r.Verified > 0:
+		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Verified, "blob"))
+		fallthrough
+	case r.Data != "":
+		fmt.Fprintln(w, "the live Data.fs has no checksums; with -r, every record and blob is verified")
+	case r.Verified < r.Files:
+		plain.Fprintf(w, "%s not verified: the backups have no reliable hash\n",
+			fault.Count(r.Files-r.Verified, "file"))
+	default:
+		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Files, "file"))
 	}
 	if r.SkippedCount > 0 {
 		plain.Fprintf(w, "left out %s without a known file or text:\n", fault.Count(r.SkippedCount, "item"))

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"zodbrepl/internal/fault"
@@ -76,6 +77,10 @@ func printCut(w io.Writer, r export.Result) {
 	}
 	plain.Fprintf(w, "\nThe export leaves out %s. After the import:\n", fault.Count(r.Cut.Count, "reference"))
 	printSome(w, "  set", lines, r.Cut.Count)
+	isBases := func(c export.CutReference) bool { return c.Attribute == "__bases__" }
+	if r.IsZope && slices.ContainsFunc(r.Cut.References, isBases) {
+		fmt.Fprintln(w, "For a subsite, Zope's import sets __bases__ by itself.")
+	}
 }
 
 // printFate prints what has happened to an object for which no moment was given.

@@ -119,6 +119,7 @@ func (o *objectOptions) look(ctx context.Context, p *stepProgress, isSearch bool
 		return err
 	}
 	isAsked := false
+	o.hasOneAttempt = isSearch // it would go on past a damaged file, or could not take its output back
 	run := func(source backend.Place, at restore.Moment) error {
 		defer p.end()
 		if r.Repository, r.At, isAsked = source, at, true; at.TID != 0 && at.TID < r.Since {
@@ -146,7 +147,7 @@ func (o *objectOptions) look(ctx context.Context, p *stepProgress, isSearch bool
 	if isSearch = isSearch && o.at == ""; isSearch {
 		r.Seen = &restore.Seen{}
 	}
-	if v.Latest && !v.Before && r.Data != "" { // no other copy is asked unless it is needed
+	if o.at == "" && r.Data != "" { // no other copy is asked unless it is needed
 		err = o.withOwn(ctx, r.Log, run)
 		if r.Data = ""; !isSearch || !mayBeElsewhere(err) && !errors.Is(err, look.ErrUnsearched) ||
 			o.db.OtherCopies(shortPatience) == nil {

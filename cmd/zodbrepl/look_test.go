@@ -143,3 +143,13 @@ func TestDamageIsNamedByItsPath(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join("repo", blob.Store.Path(s.file.OID, s.file.TID))))
 	named(file, "verify -r repo")
 }
+
+func TestTheCommandForAnItemOfARenamedFolderExportsThatItem(t *testing.T) {
+	s := newContentSite(t, "directory")
+	s.store(graphtest.Mapping(0, "docs", docsOID, "old", filestorage.OID(9)), graphtest.Mapping(9, "page", fileOID))
+	s.store(graphtest.SmallTree(docsOID, "a.pdf", fileOID))
+	s.store(graphtest.Mapping(0, "old", docsOID, "older", filestorage.OID(9)))
+	line := regexp.MustCompile(`zodbrepl (export .*)`).FindStringSubmatch(s.run(0, "ls --deleted"))[1]
+	require.Contains(t, s.run(0, line), "(oid 0x3,")
+	require.Contains(t, s.run(2, "dump /old/a.pdf -o repo"), "in the repository itself")
+}

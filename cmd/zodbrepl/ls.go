@@ -135,7 +135,7 @@ func restoring(r look.Removal) fault.Command {
 		return fault.Run("show", "--oid", oid, "--referrers")
 	}
 	c, at := fault.Run("export", "--oid", oid), r.LastTID.String()
-	if r.Path != "" {
+	if r.HadPath {
 		c = fault.Run("export", "--path", graph.Typable(r.Path))
 	}
 	if r.By.TID != 0 {

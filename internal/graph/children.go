@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
+
+	"zodbrepl/internal/pickle"
 )
 
 // holders are the attributes in which a container keeps its children: that of Plone's folders and BTreeFolder2, those
@@ -62,7 +64,7 @@ func (w *Walk) child(container Value, spellings []any) (child Value, key any, er
 				break // the holder of a mapping would be taken for a child of that name that was removed
 			}
 			err := w.Entries(c, key, func(k any, v Value) bool {
-				if k == key {
+				if long, _ := k.(*pickle.Long); k == key || long.Is(key) {
 					child = v
 				}
 				return child.in == nil

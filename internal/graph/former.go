@@ -41,8 +41,7 @@ func (v View) FormerMembers(ctx context.Context, container filestorage.OID, isZo
 					break
 				}
 				for _, m := range members {
-					if _, is := stays.Get(m.OID); !is && m.IsStrong() && m.Name != "" &&
-						lost[m.OID].View.end < at.end {
+					if _, is := stays.Get(m.OID); !is && m.IsStrong() && lost[m.OID].View.end < at.end {
 						lost[m.OID] = Former{Member: m, View: at}
 					}
 				}
@@ -67,11 +66,13 @@ func (v View) FormerMembers(ctx context.Context, container filestorage.OID, isZo
 
 // settle finds the removal, at the end of the view or before. ok is false if no view since the pack has the member.
 func (f *Former) settle(ctx context.Context, container filestorage.OID) (ok bool, err error) {
-	found, err := f.View.Newest(ctx, memberOf{container, f.Member})
-	if found == nil || err != nil {
-		return false, err
+	if f.Name != "" { // any other key cannot be looked up
+		found, err := f.View.Newest(ctx, memberOf{container, f.Member})
+		if found == nil || err != nil {
+			return false, err
+		}
+		f.View = found.View
 	}
-	f.View = found.View
 	f.Removal, err = f.View.file.TransactionAt(f.View.end)
 	return f.Removal.Status != filestorage.StatusPacked, err
 }
@@ -87,4 +88,21 @@ func (m memberOf) locate(w *Walk) (*Location, error) {
 		return nil, err
 	}
 	return &Location{}, err
+}
+
+// WrittenMembers calls each with the members in the records of a transaction of the view.
+func (v View) WrittenMembers(t filestorage.Transaction, each func(Member)) error {
+	for r, err := range t.Records() {
+		if err != nil {
+			return err
+		}
+		_, members, _, err := v.membersAt(r.OID, r.Pos, false)
+		if err != nil {
+			return err
+		}
+		for _, m := range members {
+			each(m)
+		}
+	}
+	return nil
 }

@@ -136,7 +136,8 @@ func (m *Map) claimMembers(ctx context.Context, s Slot) {
 		m.Unread(m.OID(s), err)
 	}
 	for _, member := range members {
-		if m.Roles[m.Slot(member.OID)] == Unclaimed && m.Contains(ctx, m.OID(m.ItemOf(s)), member, m.isZope) {
+		if member.Name != "" && m.Roles[m.Slot(member.OID)] == Unclaimed &&
+			m.Contains(ctx, m.OID(m.ItemOf(s)), member, m.isZope) {
 			m.claim(member.OID, s, Item)
 		}
 	}

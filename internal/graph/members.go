@@ -19,7 +19,9 @@ import (
 type Member struct {
 	Name string // "": its key cannot be a part of a path
 	Reference
-	key any
+	// IsValue: it is a plain dict or list that has references, and the oid is that of its record.
+	IsValue bool
+	key     any
 }
 
 // Mapping returns the dict of a persistent mapping.
@@ -55,7 +57,7 @@ func (x Value) IsContainer() bool {
 
 // Contains reports whether a member has its path in a container: it is no link to an object with another __parent__.
 func (v View) Contains(ctx context.Context, container filestorage.OID, m Member, isZope bool) bool {
-	if is := m.Name != "" && m.IsStrong(); !is || isZope {
+	if is := m.IsStrong() && !m.IsValue; !is || isZope {
 		return is
 	}
 	if r, err := v.Load(m.OID); err != nil || !bytes.Contains(r.pickles, []byte("__parent__")) {
@@ -95,7 +97,7 @@ func (x Value) members(withAttributes bool) (members []Member, more []filestorag
 		for pair := range slices.Chunk(items, 2) {
 			if r, ok := x.Part(pair[1]).Reference(); ok && !r.Weak {
 				if name, _ := nameOf(pair[0]); wanted == nil || wanted(name) {
-					members = append(members, Member{name, r, pair[0]})
+					members = append(members, Member{Name: name, Reference: r, key: pair[0]})
 				}
 			}
 		}
@@ -133,6 +135,23 @@ func (x Value) members(withAttributes bool) (members []Member, more []filestorag
 	return members, more
 }
 
+// values returns the entries of a mapping or a bucket that are no objects, but have some.
+func (x Value) values() (members []Member) {
+	mapping, _ := x.Mapping()
+	items := mapping.Items()
+	if x.IsBTree() {
+		items, _ = x.branch()
+	}
+	var finder pickle.Finder
+	for pair := range slices.Chunk(items, 2) {
+		if _, refers := x.Part(pair[1]).Reference(); !refers && x.in.references != nil && finder.IDs(pair[1]) != nil {
+			name, _ := nameOf(pair[0])
+			members = append(members, Member{Name: name, Reference: Reference{OID: x.in.OID}, IsValue: true})
+		}
+	}
+	return members
+}
+
 // membersAt is members for the record at a position, or an earlier one. Most records have no reference, and need no
 // outline.
 func (v View) membersAt(oid filestorage.OID, pos int64, withAttributes bool) (r Record, members []Member,
@@ -168,7 +187,7 @@ func (v View) Members(ctx context.Context, container filestorage.OID, isZope boo
 				continue
 			}
 			members, more := x.members(!isZope && oid == container)
-			for _, m := range members {
+			for _, m := range append(members, x.values()...) {
 				if !yield(m, nil) {
 					return
 				}

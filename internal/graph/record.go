@@ -149,7 +149,8 @@ func unreadable(r Record, err error) error {
 		return e
 	}
 	e.Kind = fault.Corrupt
-	return e.Remedy("the record is damaged: choose an earlier recovery point with --at before:%s", r.TID)
+	return e.Remedy("if the record was damaged after its backup, read that with -r, and run zodbrepl repair\n"+
+		"otherwise choose an earlier recovery point with --at before:%s", r.TID)
 }
 
 // Open returns the data as ZODB loads it.

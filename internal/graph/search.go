@@ -23,6 +23,12 @@ func (v View) Locate(ctx context.Context, t Target) (*Found, error) {
 	return &Found{Location: *at, View: v}, nil
 }
 
+// Leads reports whether a path is known to lead to an object.
+func (v View) Leads(ctx context.Context, path string, oid filestorage.OID) bool {
+	found, _ := v.Locate(ctx, quietPath(path))
+	return found != nil && found.OID == oid
+}
+
 // Newest returns a target in the newest view up to this one that has it, nil if none since the last pack has.
 //
 // A view in which the target is missing proves the same of all views back to the newest record that was read. So the

@@ -51,7 +51,7 @@ type Dumped struct {
 // out of a directory. After an error there is no output.
 func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
 	r.UsesIndex = true
-	d := &dump{options: o, meter: meter{tell: r.Progress}}
+	d := &dump{options: o, meter: meter{tell: r.Progress}, count: r.Count}
 	isInto := false
 	if o.Output != "" {
 		fi, err := os.Stat(o.Output)
@@ -94,6 +94,8 @@ type dump struct {
 	Dumped
 	options  DumpOptions
 	meter    meter
+	count    func(done, total int64)
+	visited  int64
 	unlisted error // why the last blobs were not looked up
 	file     *timeline.File
 	view     graph.View
@@ -154,7 +156,7 @@ func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
 			err = cmp.Or(d.add(ctx, item, c, name), d.flush(ctx))
 		}
 		if err == nil && d.Files == 0 && (d.SkippedCount > 0 || d.IsPartial) {
-			err = cmp.Or(d.worst, d.noFile(c, "neither it nor an item below it has a file or a text of a known type"))
+			err = cmp.Or(d.worst, d.noFile(c, "neither it nor an item below it has "+d.wanted()))
 		}
 	}
 	if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -168,7 +170,7 @@ func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isF
 	isFolder := d.Output != "" && d.isFolder(ctx, c)
 	if field := d.options.Field; field != "" {
 		if f, isFile = c.Field(field); !isFile && !isFolder {
-			err = cmp.Or(c.Unread, d.noFile(c, fmt.Sprintf("it has no file or text in a field %q", field)))
+			err = cmp.Or(c.Unread, d.noFile(c, "it does not have "+d.wanted()))
 		}
 		return f, isFile, err
 	}
@@ -181,7 +183,7 @@ func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isF
 	case c.Files == nil && d.isFolder(ctx, c):
 		return f, false, fault.New(fault.Usage, "%s is a folder", d.Name()).Remedy("name a new directory with -o")
 	case c.Files == nil:
-		return f, false, d.noFile(c, "it has no file or text of a known type")
+		return f, false, d.noFile(c, "it does not have "+d.wanted())
 	case !c.HasMainFile():
 		return f, false, d.noFile(c, "it has several files")
 	}
@@ -197,11 +199,20 @@ func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isF
 // isFolder reports whether an item becomes a directory.
 func (d *dump) isFolder(ctx context.Context, c *content.Item) bool {
 	if c.IsContainer() || c.Files == nil {
-		for range d.view.Members(ctx, c.Record().OID, d.isZope) {
-			return true
+		for m := range d.view.Members(ctx, c.Record().OID, d.isZope) {
+			if !m.IsValue {
+				return true
+			}
 		}
 	}
 	return c.IsFolder() && c.Files == nil
+}
+
+func (d *dump) wanted() string {
+	if d.options.Field != "" {
+		return fmt.Sprintf("a file or a text in a field %q", d.options.Field)
+	}
+	return "a file or a text of a known type"
 }
 
 // noFile returns an error that lists the fields, the files first and then the longest strings.
@@ -227,9 +238,11 @@ func (d *dump) folder(ctx context.Context, folder Item, dir string, depth int) e
 		if d.problem(folder.Path, err); err != nil {
 			continue
 		}
-		m.Name = cmp.Or(m.Name, fmt.Sprintf("oid-%x", uint64(m.OID)))
+		m.Name = nameOf(m)
 		item := Item{Name: m.Name, Path: graph.Join(folder.Path, m.Name), OID: m.OID}
-		if _, again := d.seen.Get(m.OID); again || !d.view.Contains(ctx, folder.OID, m, d.isZope) {
+		if _, again := d.seen.Get(m.OID); m.IsValue {
+			d.warn("%s is left out: it is a plain value; show prints the oids of the objects in it", item.Path)
+		} else if again || !d.view.Contains(ctx, folder.OID, m, d.isZope) {
 			d.warn("%s is left out: it leads to an object that has its place elsewhere", item.Path)
 		} else if err := cmp.Or(ctx.Err(), d.member(ctx, item, dir, depth)); err != nil {
 			return err
@@ -239,6 +252,9 @@ func (d *dump) folder(ctx context.Context, folder Item, dir string, depth int) e
 }
 
 func (d *dump) member(ctx context.Context, item Item, dir string, depth int) error {
+	if d.visited++; d.count != nil && d.visited%256 == 0 {
+		d.count(d.visited, max(d.visited+1, int64(d.view.Slots())))
+	}
 	c := d.read(d.view.Walk(ctx), &item, d.isZope)
 	switch {
 	case c == nil:

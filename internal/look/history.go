@@ -51,7 +51,7 @@ func History(ctx context.Context, r Request) (o Object, err error) {
 		return h.resume(ctx, f)
 	})
 	if n := len(o.Revisions); n > 0 && o.Revisions[n-1].Kind == Unknown && o.Revisions[n-1].IsAfterGap {
-		o.warn("revisions before %s are not known here: a pack has removed them", tidText(o.Revisions[n-1].TID))
+		o.warn("revisions before %s are not known: %s", tidText(o.Revisions[n-1].TID), s.whyNoEarlier(ctx))
 	}
 	return o, err
 }
@@ -98,6 +98,7 @@ func (h *history) follow(ctx context.Context, f *timeline.File, v graph.View) (m
 			if !later.IsAfterGap {
 				later.Kind = Created
 			}
+			h.notePredecessor(ctx, v)
 			return false, nil
 		} else if err != nil {
 			return false, err
@@ -124,6 +125,19 @@ func (h *history) follow(ctx context.Context, f *timeline.File, v graph.View) (m
 		if h.Revisions = append(h.Revisions, r); !ok {
 			return true, err
 		}
+	}
+}
+
+// notePredecessor says if another object had the path up to a view, as after an import.
+func (h *history) notePredecessor(ctx context.Context, v graph.View) {
+	if h.Path == "" || h.Path == "/" {
+		return
+	}
+	earlier, err := (&graph.Found{Location: graph.Location{Step: graph.Step{OID: h.OID, Path: h.Path}}, View: v}).
+		Predecessor(ctx)
+	if h.problem("", err); earlier != nil {
+		last, _, _ := earlier.View.Last() // the search has come by it
+		h.warn("another object had this path before; for its history, give --at %s", last.TID)
 	}
 }
 

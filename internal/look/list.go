@@ -3,6 +3,7 @@ package look
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"zodbrepl/filestorage"
@@ -64,7 +65,9 @@ func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l L
 			if found.Path != "" && m.Name != "" {
 				item.Path = graph.Join(found.Path, m.Name)
 			}
-			if !m.Foreign {
+			if m.IsValue {
+				item.Type = "(plain value)"
+			} else if !m.Foreign {
 				l.read(found.View.Walk(ctx), &item, found.IsZope)
 			}
 			batch = append(batch, item)
@@ -78,6 +81,9 @@ func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l L
 	})
 	return l, err
 }
+
+// nameOf returns a name also for a member whose key is none.
+func nameOf(m graph.Member) string { return cmp.Or(m.Name, fmt.Sprintf("oid-%x", uint64(m.OID))) }
 
 func itemAt(found *graph.Found) Item {
 	return Item{Name: found.Path[strings.LastIndex(found.Path, "/")+1:], Path: found.Path, OID: found.OID}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -123,4 +124,56 @@ func TestRemovalsAreListedAcrossPacks(t *testing.T) {
 	recent, l = s.removed("/", func(r *Request) { r.Scratch += "/missing" })
 	require.Equal(t, rows[:1], recent)
 	require.ErrorContains(t, l.Err(), "scratch")
+}
+
+func TestAFileThatHasLostItsEndSaysSo(t *testing.T) {
+	s := newSite(t)
+	cut := s.Bytes()
+	s.commit("", document("Saved"))
+	s.backup()
+	s.commit("", document("Unsaved"))
+	latest := func(r *Request) { r.IsExact = true }
+	require.Equal(t, "Saved", s.list("/Plone/news/page", latest).Items[0].Title)
+	require.Zero(t, s.chains)
+	require.NoError(t, os.WriteFile(s.G.Path(), cut, 0o600))
+	require.True(t, s.list("/").IsPartial)
+	require.Equal(t, "Saved", s.list("/Plone/news/page", latest).Items[0].Title)
+	require.NoError(t, os.WriteFile(s.G.Path(), append(cut, make([]byte, 100)...), 0o600))
+	require.True(t, s.list("/", onlyFile).IsPartial)
+}
+
+func TestAPathThatHasChangedHandsHidesNothing(t *testing.T) {
+	s := newSite(t)
+	s.commit("", smallTree(newsTree, "a.pdf", pdf, "page", page, tuple{1}, free), item(free))
+	s.commit("mover", smallTree(newsTree), smallTree(ploneTree, "a.pdf", pdf, "news", news))
+	before := s.commit("", smallTree(ploneTree, "news", news))
+	s.commit("", smallTree(ploneTree, "news", free+1), item(free+1))
+	rows, l := s.removed("/Plone/news")
+	require.Len(t, rows, 4)
+	require.Equal(t, []string{"/Plone/news/a.pdf was only moved then, and removed later; ls / --deleted lists its " +
+		"last state"}, l.Warnings)
+	o, err := History(t.Context(), s.ask("/Plone/news"))
+	require.NoError(t, err)
+	require.Contains(t, fmt.Sprint(o.Warnings), "--at "+before.String())
+}
+
+func TestALostChainIsNotTakenForAPrunedOne(t *testing.T) {
+	s := newSite(t)
+	s.commit("", smallTree(newsTree))
+	s.backup()
+	first := s.Increments()[0].File
+	s.pack()
+	s.Remove(first)
+	_, l := s.removed("/")
+	require.ErrorContains(t, l.Err(), first)
+}
+
+func TestObjectsInPlainValuesAndUnderLongKeysAreNotHidden(t *testing.T) {
+	s, long := newSite(t), strings.Repeat("x", 2000)
+	s.commit("", smallTree(newsTree, "plain", dict{"a", pdf}, long, page))
+	require.Len(t, s.list("/Plone/news").Items, 2)
+	require.Equal(t, page, s.list("/Plone/news/"+long).OID)
+	_, d, err := s.dump("/Plone/news", "")
+	require.NoError(t, err)
+	require.Contains(t, fmt.Sprint(d.Warnings), "/Plone/news/plain is left out")
 }

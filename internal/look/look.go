@@ -26,13 +26,11 @@ import (
 // MaxExpanded is the size to which a compressed record may expand, in bytes. It is a variable for tests.
 var MaxExpanded int64 = 1 << 30
 
-// Request names an object and its moment.
+// Request names an object and its moment. Without IsExact, that is the newest one that has the object.
 type Request struct {
 	timeline.Source
 	Path string
 	OID  *filestorage.OID // in place of Path
-	// IsExact asks for Source.At itself, and not for the newest moment that has the object.
-	IsExact bool
 	// Since leaves out the transactions up to this one, of a question about a period.
 	Since filestorage.TID
 	// Count gets the progress of a walk, in objects. May be nil.

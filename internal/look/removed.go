@@ -22,10 +22,14 @@ type Removal struct {
 	LastTID filestorage.TID `json:"last_tid"`
 	// IsMoved reports that a container has it now: it was moved, or has come back.
 	IsMoved bool `json:"is_moved"`
+	// HadPath reports that its path, which has the last names of its folders, led to it then.
+	HadPath bool `json:"-"`
 	// HasParent reports that it is known to refer to its container.
 	HasParent bool `json:"-"`
 	// Command restores or finds it. The caller sets it.
 	Command string `json:"command"`
+
+	wasMoved bool // out of the folder that was asked for, and removed there
 }
 
 // Limits of Removed.
@@ -50,8 +54,13 @@ func Removed(ctx context.Context, r Request) (l Listing, err error) {
 		return l.Since != 0 && !s.isFull, err
 	})
 	l.Removed = s.newest()
+	for _, r := range l.Removed {
+		if r.wasMoved {
+			l.warn("%s was only moved then, and removed later; ls / --deleted lists its last state", r.Path)
+		}
+	}
 	if l.Since != 0 {
-		l.warn("removals before %s are not known here: a pack has removed that history", tidText(l.Since))
+		l.warn("removals before %s are not known: %s", tidText(l.Since), s.whyNoEarlier(ctx))
 	}
 	return l, err
 }
@@ -64,6 +73,8 @@ type removals struct {
 	known          filestorage.Index
 	round, visited int64 // files, and items in this one
 	all            map[identity]Removal
+	// listed has for members the position of the last transaction of those in parsed that has written their entry.
+	listed, parsed filestorage.Index
 	isFull         bool
 }
 
@@ -80,6 +91,7 @@ const (
 )
 
 func (s *removals) read(ctx context.Context, f *timeline.File, found *graph.Found) (err error) {
+	s.listed, s.parsed = filestorage.Index{}, filestorage.Index{}
 	if s.file, s.round, s.visited = f, s.round+1, 0; s.round == 1 {
 		err = s.findPresent(ctx)
 	}
@@ -88,9 +100,13 @@ func (s *removals) read(ctx context.Context, f *timeline.File, found *graph.Foun
 	} else if s.isFound && err == nil {
 		found, err = f.Newest(ctx, s.target())
 	}
-	if found != nil && err == nil {
+	for found != nil && err == nil {
 		s.isZope = found.IsZope
 		s.visit(ctx, found.View, itemAt(found), found.Removal, s.round > 1, 0)
+		if found.Path == "" || found.Path == "/" {
+			break
+		}
+		found, err = found.Predecessor(ctx)
 	}
 	return err
 }
@@ -141,10 +157,8 @@ func (s *removals) visit(ctx context.Context, v graph.View, item Item, removal *
 	}
 	s.known.Set(item.OID, id.sum|was&isPresent|s.round<<roundShift)
 	child := func(m graph.Member) Item {
-		if item.Path == "" {
-			return Item{Name: m.Name, OID: m.OID}
-		}
-		return Item{Name: m.Name, Path: graph.Join(item.Path, m.Name), OID: m.OID}
+		name := nameOf(m)
+		return Item{Name: name, Path: graph.Join(cmp.Or(item.Path, s.answer.Name()), name), OID: m.OID}
 	}
 	for m, err := range v.Members(ctx, item.OID, s.isZope) {
 		if s.answer.problem(item.Path, err); err == nil && v.Contains(ctx, item.OID, m, s.isZope) {
@@ -171,13 +185,28 @@ func (s *removals) add(ctx context.Context, v graph.View, id identity, r Removal
 	}
 	if r.Origin, r.LastTID = s.origin(s.file), last.TID; t != nil {
 		r.By = s.answer.change(*t)
+		r.wasMoved = !r.IsMoved && s.answer.Path != "/" && s.isListedBy(*t, r.OID)
 	}
+	r.HadPath = r.Path != "" && v.Leads(ctx, graph.Typable(r.Path), r.OID)
 	if s.answer.read(v.Walk(ctx), &r.Item, s.isZope); r.unsized != nil {
 		r.Size = nil
 	}
 	if s.all[id] = r; len(s.all) == 2*maxRemovals {
 		s.newest()
 	}
+}
+
+// isListedBy reports whether a transaction has put an item into a container.
+func (s *removals) isListedBy(t filestorage.Transaction, oid filestorage.OID) bool {
+	if _, isParsed := s.parsed.Get(filestorage.OID(t.Pos)); !isParsed {
+		s.parsed.Set(filestorage.OID(t.Pos), 1)
+		s.answer.problem("", s.file.WrittenMembers(t, func(m graph.Member) {
+			pos, _ := s.listed.Get(m.OID)
+			s.listed.Set(m.OID, max(pos, t.Pos))
+		}))
+	}
+	pos, _ := s.listed.Get(oid)
+	return pos >= t.Pos
 }
 
 // newest returns the last removals, and forgets the others.

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/graph"
 	"zodbrepl/internal/timeline"
@@ -82,6 +84,10 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
 		f.MaxExpanded = MaxExpanded
+		if f.Doubt != "" {
+			s.answer.IsPartial = true
+			s.answer.warn("%s", f.Doubt)
+		}
 		var found *graph.Found
 		if !s.isFound {
 			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
@@ -149,6 +155,9 @@ func (s *search) notFound() error {
 		when = " at that recovery point"
 	}
 	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.subject(), when, s.path.Hint())
+	for _, doubt := range s.answer.Warnings {
+		e.What += "; " + doubt
+	}
 	switch {
 	case s.missed != nil:
 		tid := s.missed.Removal.TID
@@ -160,12 +169,33 @@ func (s *search) notFound() error {
 		return fault.New(nil, "%s is not an object, but an attribute of %s", s.path, s.path.Holder).
 			Remedy("give the path %s: show prints its attributes, and dump --field writes one",
 				fault.Text(fault.Quote(graph.Typable(s.path.Holder))))
-	case s.Repository == nil && !s.IsExact:
+	case s.IsExact:
+		return e.Remedy("check the path with ls of its folder, at the same recovery point\n" +
+			"if it was renamed or moved since, give --oid with the oid that show prints")
+	case s.Repository == nil:
 		return e.Remedy("check the path: it begins above the site, as in /Plone/news\n" +
 			"if it was removed before the last pack, read the backups with -r")
 	}
 	return e.Remedy("check the path: it begins above the site, as in /Plone/news\n" +
 		"if it was removed, ls --deleted of its folder shows when")
+}
+
+// whyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
+func (s *search) whyNoEarlier(ctx context.Context) string {
+	if s.Repository == nil {
+		return "a pack has removed them; -r reads the backups"
+	}
+	if c, err := catalog.Read(ctx, s.Repository, catalog.Options{}); err == nil {
+		lost := slices.Clone(c.Others)
+		for _, chain := range c.Stored {
+			lost = append(lost, chain.Problems...)
+		}
+		if len(lost) > 0 {
+			s.answer.problem("", fault.New(nil, "").Because(lost[0]).
+				Remedy("%s", fault.Run("verify", "-r", s.Repository)))
+		}
+	}
+	return "no earlier backup was read; if a target retains more, give it with -r"
 }
 
 // makeMap makes a map whose unreadable objects are problems of the answer.

@@ -57,7 +57,7 @@ const maxGroups = 100_000
 // Measure returns what takes the space below a path, in at most top groups. The headers of transactions count only for
 // the whole database.
 func Measure(ctx context.Context, r Request, by string, top int) (Usage, error) {
-	r.UsesIndex = r.At.TID == 0
+	r.UsesIndex = !r.IsExact
 	u, err := measure(ctx, r, by, top)
 	if errors.Is(err, errIndexFile) {
 		r.UsesIndex = false
@@ -80,7 +80,7 @@ func measure(ctx context.Context, r Request, by string, top int) (Usage, error) 
 		} else if err == nil {
 			err = u.byName(ctx, top)
 		}
-		if isFromFile && (err != nil || u.IsPartial || u.isUnindexed) {
+		if isFromFile && (err != nil || u.worst != nil || u.isUnindexed) {
 			return errIndexFile
 		}
 		if err == nil && r.Since != 0 {
@@ -91,7 +91,7 @@ func measure(ctx context.Context, r Request, by string, top int) (Usage, error) 
 		}
 		return err
 	})
-	if u.Total.Name = u.Name(); u.IsPartial {
+	if u.Total.Name = u.Name(); u.worst != nil {
 		u.warn("some of the garbage may be in use, through objects that cannot be read")
 	} else {
 		u.Freed = new(u.Total.Old + u.Total.Garbage)

@@ -19,6 +19,12 @@ type Long struct {
 	standIn int64 // the offset after its None in the result of Shorten
 }
 
+// Is reports whether a value is this string. l may be nil.
+func (l *Long) Is(v any) bool {
+	s, _ := v.(string)
+	return l != nil && int64(len(s)) == l.Size && maphash.String(seed, s) == l.Sum
+}
+
 var seed = maphash.MakeSeed()
 
 // Shorten reads n pickles from a stream, and returns them with None in place of each long string. They have the same

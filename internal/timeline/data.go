@@ -1,8 +1,10 @@
 package timeline
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 
@@ -35,15 +37,27 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 	if err != nil {
 		return nil, nil, err
 	}
+	witness := s.witness(ctx) // first, because a live backup is never ahead of the file
 	committed, err := f.Scan.LastCommit(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	if s.Repository != nil {
 		f.describe = describer(s.Repository)
-		if err := s.checkHistory(ctx, graph.NewView(direct, nil, committed.End)); err != nil {
-			return nil, nil, err
-		}
+	}
+	if committed.Tail == filestorage.TailTorn || committed.Tail == filestorage.TailDamaged {
+		f.Doubt = fmt.Sprintf("the end of %s cannot be read, so later changes may be missing: %s", s.Data,
+			committed.Reason)
+	}
+	switch has, err := hasHistory(ctx, graph.NewView(direct, nil, committed.End), witness); {
+	case err != nil:
+		return nil, nil, err
+	case !has && s.IsExact:
+		return nil, nil, fault.New(fault.Gap, "%s does not have the transaction %s", s.Data, witness)
+	case !has:
+		f.Doubt = fmt.Sprintf("%s does not have the last transaction of the backups; --at latest reads those", s.Data)
+	case s.IsExact:
+		s.At.TID = cmp.Or(s.At.TID, witness)
 	}
 	if s.UsesIndex {
 		if f.View, err = s.byIndexFile(ctx, direct, f.Scan, committed.End); err == nil || errors.Is(err, fault.Gap) {
@@ -55,26 +69,30 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 	return f, file, err
 }
 
-// checkHistory returns an error of kind Gap if the backups have another state of the moment: Data.fs was rolled back,
-// or is that of a former master, or of a standby that lags. Backups that cannot be read show nothing.
-func (s *Source) checkHistory(ctx context.Context, whole graph.View) error {
-	if s.At.TID == 0 {
-		return nil
+// witness returns the last transaction of the backups that have the moment, 0 if that is not known.
+func (s *Source) witness(ctx context.Context) filestorage.TID {
+	if s.Repository == nil {
+		return 0
 	}
 	l, err := restore.Locate(ctx, s.Repository, s.At)
-	witness := catalog.Witness(l)
-	if err != nil || witness == 0 {
-		return ctx.Err()
+	if err != nil && !errors.Is(err, fault.Gap) && ctx.Err() == nil {
+		s.Log.Warn("Data.fs is read without a comparison with its backups", "err", err)
+	}
+	return catalog.Witness(l)
+}
+
+// hasHistory returns false if a file does not have a transaction, and no pack explains it: the file was cut or rolled
+// back, or is that of a former master, or of a standby that lags.
+func hasHistory(ctx context.Context, whole graph.View, witness filestorage.TID) (bool, error) {
+	if witness == 0 {
+		return true, nil
 	}
 	upTo, isKept, err := whole.UpTo(ctx, witness)
 	if err != nil || !isKept {
-		return err
+		return true, err
 	}
 	last, _, err := upTo.Last()
-	if err == nil && last.TID != witness {
-		err = fault.New(fault.Gap, "%s does not have the transaction %s", s.Data, witness)
-	}
-	return err
+	return last.TID == witness, err
 }
 
 // byIndexFile reads only the transactions after the index file, and the headers of those after the moment.

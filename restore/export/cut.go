@@ -152,7 +152,9 @@ func attributesOf(w *graph.Walk, oid filestorage.OID) (map[pickle.Persistent]str
 		var finder pickle.Finder
 		for pair := range slices.Chunk(state.Items, 2) {
 			for _, id := range finder.IDs(pair[1]) {
-				attributes[id], _ = pair[0].(string)
+				if attributes[id], _ = pair[0].(string); pair[1] != id && pair[0] != "__bases__" {
+					attributes[id] += "[...]"
+				}
 			}
 		}
 	}
