@@ -120,7 +120,7 @@ func TestARelayDoesNotTakeThePlaceOfWhatALiveBackupHasBrought(t *testing.T) {
 	require.NoError(t, os.Rename(m.g.Path(), m.g.Path()+".away"))
 	_, err := Ship(t.Context(), m.to(dir))
 	require.ErrorIs(t, err, repository.ErrWentBack)
-	require.Contains(t, fault.Next(err), "--anew --to "+dir)
+	require.Contains(t, fault.Next(err), "--anew --target "+dir)
 	o := m.to(dir)
 	o.Anew = true
 	_, err = Ship(t.Context(), o)

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/legacy"
 )
 
 // draft is a suggested command while it is completed.
@@ -26,6 +27,11 @@ type draftOption struct {
 
 func newDraft(c *command, args []string) *draft {
 	d := &draft{command: c, flags: c.flagsOf(c.options())}
+	for _, o := range legacy.RenamedOptions(c.name) { // a stored finding may have them
+		if i := slices.Index(args, "--"+o.Old); i >= 0 {
+			args = slices.Replace(slices.Clone(args), i, i+1, "--"+o.Today)
+		}
+	}
 	for _, p := range phrasesOf(args, d.flags) {
 		o := draftOption{name: p.name, spelled: p.words[0], value: cmp.Or(p.words[1:]...)}
 		if text := cmp.Or(o.value, o.spelled); !fault.IsPlaceholder(text) &&

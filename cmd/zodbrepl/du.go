@@ -26,7 +26,7 @@ separates current data from what a pack would free: old revisions, and the
 garbage that deleted objects have become. It reads the whole database.
 
 --since counts only what was written after a moment, and so shows what grew.`,
-		example: "zodbrepl du /Plone\nzodbrepl du --since \"last monday\" --by user",
+		example: "zodbrepl du /Plone --since '1 week ago' -f /srv/zeo/Data.fs",
 		usual:   "repository data by since top",
 		options: func() options { return &duOptions{} },
 		run:     each(runDu),

@@ -28,8 +28,8 @@ back into the site, use export.
 It verifies the content with the hashes of the backups, and says so if they
 have none. It never replaces a file. Without --at it searches the chains and
 the targets for the last state of an item that was deleted.`,
-		example:   "zodbrepl dump /Plone/docs/contract.pdf --at yesterday -o contract.pdf",
-		usual:     "repository data at output field",
+		example:   "zodbrepl dump /Plone/docs/contract.pdf -o contract.pdf -r /var/backups/zodb",
+		usual:     "repository data at output",
 		unchanged: "no existing file was changed",
 		options:   func() options { return &dumpOptions{} },
 		run:       each(runDump),

@@ -141,7 +141,8 @@ func TestDamageIsNamedByItsPath(t *testing.T) {
 	require.Contains(t, s.run(6, "verify"), file)
 	named(file, "check-fs --objects")
 	require.NoError(t, os.Remove(filepath.Join("repo", blob.Store.Path(s.file.OID, s.file.TID))))
-	named(file, "verify -r repo")
+	require.Contains(t, s.run(6, "verify -r repo"), file)
+	named(file)
 }
 
 func TestTheCommandForAnItemOfARenamedFolderExportsThatItem(t *testing.T) {

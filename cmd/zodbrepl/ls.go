@@ -27,7 +27,7 @@ files, and who changed them last. For the backups themselves, use list.
 --deleted lists what was removed anywhere below the folder, the last first,
 each with the command that exports it. It reads the earlier chains for the
 time before the last pack; --since ends that search.`,
-		example: "zodbrepl ls /Plone/news --at \"last tuesday\"\nzodbrepl ls /Plone --deleted --since \"1 week ago\"",
+		example: "zodbrepl ls /Plone/news --at 'last tuesday' -r /var/backups/zodb",
 		usual:   "repository data at deleted since",
 		unused:  []unused{{"since", "requires --deleted", func(v *values) bool { return !v.isOn("deleted") }}},
 		options: func() options { return &lsOptions{} },

@@ -120,7 +120,7 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 				require.NotRegexp(t, "--adopt|--anew", said)
 			}
 			require.Contains(t, s.run(6, "backup --take-over A -r repo"), "no history to take over")
-			require.Contains(t, s.run(3, "backup A -r repo --ship WRITE"), "backup --take-over --ship ")
+			require.Contains(t, s.run(3, "backup A -r repo --ship WRITE"), "backup --take-over --target ")
 			s.run(0, "backup --take-over")
 			s.upload(2, "second")
 			s.run(0, "backup")

@@ -24,7 +24,7 @@ type typedOption struct {
 func (l commandLine) corrected(v *values) string {
 	options, arguments := l.split()
 	n := len(l.command.arguments)
-	for i := len(options) - 1; i >= 0 && len(arguments) < n && !l.command.takes(len(arguments)); i-- {
+	for i := len(options) - 1; i >= 0 && len(arguments) < n && findFlag(v.flags, "path") == nil; i-- {
 		if o := &options[i]; len(o.stray) > 0 {
 			last := len(o.stray) - 1
 			arguments, o.stray = append(arguments, o.stray[last]), o.stray[:last]

@@ -17,7 +17,7 @@ import (
 func showCommand() *command {
 	return lookCommand(&command{
 		name:  "show",
-		usage: "show the attributes, the history or the referrers of an object",
+		usage: "show the attributes, history or referrers of an object",
 		text: `Prints the attributes of an object. Long values are shortened; dump --field
 writes a whole text.
 
@@ -27,8 +27,8 @@ attributes. It reads the earlier chains for the time before the last pack;
 
 --referrers lists the objects that refer to it, and its path from the root.
 That reads every object of the database.`,
-		example: "zodbrepl show /Plone/news/item --history\nzodbrepl show --oid 0x2a --referrers",
-		usual:   "repository data at oid history referrers",
+		example: "zodbrepl show /Plone/news/item --history -r /var/backups/zodb",
+		usual:   "repository data at history referrers",
 		unused: []unused{{"since", "requires --history", func(v *values) bool { return !v.isOn("history") }},
 			{"referrers", "cannot be used with --history", func(v *values) bool { return v.isOn("history") }}},
 		options: func() options { return &showOptions{} },

@@ -17,7 +17,7 @@ func TestTheErrorOfAVerdictCarriesItsCommands(t *testing.T) {
 			"only this host has: zodbrepl rejoin --storage main",
 		Emptied: "check that /mnt/100% full is mounted\n" +
 			"if the repository is lost, run zodbrepl backup on the master",
-		RolledBack: "copy the missing entries back from a target: zodbrepl ship -r TARGET --all --to '/mnt/100% " +
+		RolledBack: "copy the missing entries back from a target: zodbrepl ship -r TARGET --all --target '/mnt/100% " +
 			"full' --storage main\nfor TARGET, give a target of the database",
 	} {
 		err := Verdict{Rule: rule, Place: "/mnt/100% full"}.Error()
@@ -71,7 +71,7 @@ func TestAnotherWriterIsComparedWithWhatIsKnownOfThisNode(t *testing.T) {
 func TestNoAdviceQuarantinesAPlaceThatCannotDoSo(t *testing.T) {
 	for rule := range sentences {
 		next := Verdict{Rule: rule, Place: "s3://bucket/site"}.NextStepWithoutQuarantine().String()
-		require.Equal(t, strings.Count(next, "--anew --to REPOSITORY"), strings.Count(next, "--anew"), next)
+		require.Equal(t, strings.Count(next, "--anew --target REPOSITORY"), strings.Count(next, "--anew"), next)
 		require.NotContains(t, next, "%!")
 	}
 }

@@ -49,7 +49,7 @@ func TestTheProblemsFollowFromTheFacts(t *testing.T) {
 		"a long history": {func(s *facts) { s.Copies[own].names = dirlimit.MaxRemote / 4 },
 			[]string{"WARNING /own has .* --cut-chains"}},
 		"locks are not set": {func(s *facts) { s.Copies[target].locks = hints.Locks{Days: 1} },
-			[]string{"WARNING /target: not all .* zodbrepl ship --to /target,"}},
+			[]string{"WARNING /target: not all .* zodbrepl ship --target /target,"}},
 		"no drill has used the key": {func(s *facts) {
 			s.limits.Drill, s.Drilled, s.Copies[target].keyDrilled = time.Hour, now, &time.Time{}
 		}, []string{"WARNING /target: no drill with recovery.key has succeeded yet"}},

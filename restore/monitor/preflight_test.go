@@ -89,5 +89,5 @@ func TestAStaleRepositoryIsFoundBeforeItsHostIsTheMasterAgain(t *testing.T) {
 	require.NoError(t, err)
 	_, err = node.Backup(t.Context(), incremental.BackupOptions{Data: f.Former, Repository: p.Repo, Now: p.Now})
 	require.ErrorIs(t, err, fault.Diverged)
-	require.Contains(t, fault.Next(err), "--all --anew --to "+string(p.Repo))
+	require.Contains(t, fault.Next(err), "--all --anew --target "+string(p.Repo))
 }
