@@ -99,11 +99,10 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 	}
 	if v.Relation == continuity.RolledBack || v.Relation == continuity.Foreign { // backup refuses such a file
 		return e.Remedy("to keep this Data.fs, rename it before you recover again: mv %s %s\n"+
-			"if the backed-up transactions that this Data.fs does not have came from a clone of this host, stop the "+
-			"clone's jobs and back up this Data.fs: %s\n"+
-			"to lose the transactions that only this Data.fs has: %s",
+			"to lose the transactions that only this Data.fs has, as on a staging site: %s\n"+
+			"if this is the master, and a clone of it has made the later backups, stop the clone's jobs, then: %s",
 			fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
-			fault.Run("backup", "--replaced"), r.again(ctx, "--discard"))
+			r.again(ctx, "--discard"), fault.Run("backup", "--replaced"))
 	}
 	return e.Remedy("to keep these transactions, back them up first: %s\n"+
 		"if a live backup is running, stop it instead: it backs them up before it exits\n"+

@@ -57,7 +57,7 @@ func (b *backup) liveIsRunning(busy error) error {
 	return fault.New(nil, "").Because(busy).Remedy("if another backup is running, wait until it has finished\n"+
 		"if it is a live backup, it copies every commit; to wait until a standby has them: %s\n"+
 		"if you must back up by hand, stop the live backup first: systemctl stop zodbrepl-live@%s",
-		fault.Run("wait", "--from", from, "--data", b.data), cmp.Or(b.storage, "NAME"))
+		fault.Run("wait", "--from", from, "-f", b.data), cmp.Or(b.storage, "NAME"))
 }
 
 func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (doc backupDocument, err error) {

@@ -37,10 +37,10 @@ func (l commandLine) corrected(v *values) string {
 			advice = "a value with spaces needs quotes"
 		}
 	}
-	for _, name := range []string{"path", "data", "repository"} {
+	for _, name := range []string{"path", "data", "repository", "target"} {
 		isTyped := slices.ContainsFunc(options, func(o typedOption) bool { return o.name == name })
 		if n == 0 && len(arguments) == 1 && findFlag(v.flags, name) != nil && !v.isSet(name) && !isTyped &&
-			(name != "path" || !isRegularFile(arguments[0])) {
+			(name != "target" || l.command.is.has(needsTarget)) && (name != "path" || !isRegularFile(arguments[0])) {
 			words, arguments = append(words, "--"+name, arguments[0]), nil
 			advice = cmp.Or(advice, "give it with --"+name)
 		}

@@ -201,6 +201,10 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			r.Replaced, r.Newest.Increment, timeText(r.Newest.Created), units.Seconds(r.Newest.Age))
 	case r.Replaced != "":
 		plain.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
+		if !r.Handover && !r.Already {
+			plain.Fprintf(w, "warning: this replaces that promotion; stop the ZEO server on %s, and rejoin there\n",
+				r.Replaced)
+		}
 	}
 	printBlobs(w, r)
 	if r.Handover {

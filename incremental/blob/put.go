@@ -280,8 +280,9 @@ func (a *arrival) matches(listed Blob) error {
 	if a.Size == listed.Size && a.SHA256 == listed.SHA256 {
 		return nil
 	}
-	return &ContentError{fault.New(fault.Corrupt, "the %s has %d bytes with the SHA-256 %x; its blob list records "+
-		"%d bytes with %x", a.ID, a.Size, a.SHA256, listed.Size, listed.SHA256).Remedy("%s", bringAgain())}
+	return &ContentError{fault.New(fault.Corrupt,
+		"the %s is damaged: its %d bytes do not have the SHA-256 of the %d that were backed up",
+		a.ID, a.Size, listed.Size).Remedy("%s", bringAgain())}
 }
 
 // ContentError is the error of a blob whose content is not the listed one. It is of the kind fault.Corrupt.

@@ -164,8 +164,8 @@ func (i Increment) maxStored() int64 {
 // CorruptError returns an error of kind fault.Corrupt about the stored increment in the repository where, with its
 // NextStep.
 func (i Increment) CorruptError(where string, err error) error {
-	err = fault.New(fault.Corrupt, "%s (positions %d to %d)", fault.Path(where, i.File), i.Start, i.End).Because(err).
-		Remedy("%s", i.NextStep(where))
+	err = fault.New(fault.Corrupt, "%s is damaged (positions %d to %d)", fault.Path(where, i.File), i.Start, i.End).
+		Because(err).Remedy("%s", i.NextStep(where))
 	return backend.Damaged(where, err)
 }
 

@@ -18,7 +18,7 @@ func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
 	replaced := fault.Run("backup", "--replaced")
 	return fault.New(ErrWentBack, "%s was replaced or rolled back: it is missing transaction %s (%s), which %s has, "+
 		"and no pack explains the loss", data, lost, fault.Time(lost.Time()), repo).
-		Remedy("%sif the volume of Data.fs is not mounted, mount it\n"+
+		Remedy("%scheck that this is the right Data.fs; if its volume is not mounted, mount it\n"+
 			"if the transactions were lost by accident, stop the server and recover them: %s\n"+
 			"if a clone of this host backed up the transactions, stop the clone's jobs, then: %s\n"+
 			"to continue without the transactions: %s",

@@ -174,7 +174,7 @@ func (c *blobCheck) compare(ctx context.Context) error {
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blob directory was missing %s when Data.fs was "+
 			"backed up: %s", fault.Count(lacked, "blob"), nameSome(missing, lacked)))
 	}
-	if unlisted > 0 && !c.lacksLists {
+	if unlisted > 0 && !c.lacksLists && len(c.past.Problems) == 0 { // a lost entry hides its list
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("no blob list refers to %s in blobs/ (quarantined, or "+
 			"left by an unpublished backup or a removed increment); zodbrepl prune --orphans removes them: %s",
 			fault.Count(unlisted, "file"), nameSome(strange, unlisted)))

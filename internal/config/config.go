@@ -221,7 +221,8 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	}
 	if !slices.Contains(r.known, name) {
 		err := r.wrong(key, "there is no setting %s", strings.Trim(strconv.QuoteToASCII(name), `"`))
-		if like := Closest(strings.ToLower(name), append(r.known, storages)); like != "" {
+		ofZEO := map[string]string{"blob-dir": "blobs", "path": "data"}[name]
+		if like := cmp.Or(ofZEO, Closest(strings.ToLower(name), append(r.known, storages))); like != "" {
 			err = err.Remedy("did you mean %s?", like)
 		}
 		return err

@@ -152,7 +152,7 @@ func (s Step) String() string {
 	}
 	for ; s.rest != nil; s = s.rest.(Step) {
 		if text += s.before + s.command.String(); s.command.IsForMaster {
-			note("\nrun " + s.command.Name + " on the master, with its usual options")
+			note("\nthat " + s.command.Name + " is to run on the master, with its usual options")
 		}
 		for _, arg := range s.command.Args() {
 			if IsPlaceholder(arg) {

@@ -135,7 +135,7 @@ func (c *Copier) explainLacking(ctx context.Context, dir *blob.Tree, lacking *la
 
 // bringBack returns the next step for blobs that are missing on the master.
 func bringBack() fault.Step {
-	return fault.Stepf("if the blob directory is not mounted, mount it\n"+
+	return fault.Stepf("check that --blobs is the blob-dir of zeo.conf; if it is not mounted, mount it\n"+
 		"if a backup has the blob files, restore them\n"+
 		"if the blobs are lost, back up without them: %s", fault.Run("backup", "--skip-missing-blobs"))
 }
