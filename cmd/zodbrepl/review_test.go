@@ -275,7 +275,7 @@ func (p printedCommand) checkPlaceholders(d *draft, run *common) error {
 // checkDatabase compares the options of the command with those of the run.
 func (p printedCommand) checkDatabase(d *draft, c, run *common) error {
 	switch {
-	case p.optionOf("targets") == "to" && len(c.db.Targets) == 0:
+	case p.is.has(needsTarget) && len(c.db.Targets) == 0:
 		return errors.New("it has no target")
 	case p.use.Has(site.Ships) && c.db.Repository.Local() == "":
 		return errors.New("its repository is not a plain directory")

@@ -146,7 +146,7 @@ func TestPlainTargetsKeepWorkingWithTheFormsOfKeygen(t *testing.T) {
 	require.NotContains(t, url, "&")
 	s.configure("targets: ['TARGET', '" + url + "']")
 	require.Empty(t, s.run(0, "backup"))
-	line := printedMatch(t, out, `zodbrepl (ship --key '.*' --to '.*')`)
+	line := printedMatch(t, out, `zodbrepl (ship --key '.*' --target '.*')`)
 	require.Empty(t, s.run(0, strings.NewReplacer("BUCKET/PREFIX", "memory/two", "'", "").Replace(line)))
 	s.requireRecovered("-r TARGET")
 	s.requireRecovered("-r s3://memory/one --key a&b/recovery.key")
