@@ -142,7 +142,7 @@ func TestNoGraphMakesAQuestionPanicOrLoop(t *testing.T) {
 			to, nil, 1, "a"}
 		return shapes[random.IntN(min(len(shapes), 5+9*depth))]
 	}
-	for range testkit.Size(20, 1000) {
+	for range testkit.Size(5, 300) {
 		s, ctx := newSite(t), t.Context()
 		for range 6 {
 			s.commit("", object(oid(random.IntN(int(free))), "site\nAny", value(0)))

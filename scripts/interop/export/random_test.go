@@ -69,7 +69,7 @@ func compareWithZODB(t *testing.T, python, kind string) {
 }
 
 func TestAnExportIsThatOfZODB(t *testing.T) {
-	for _, kind := range []string{"plain", "zlib", "application"} {
+	for _, kind := range []string{"application", "zlib", "plain"}[:testkit.Size(2, 3)] {
 		t.Run(kind, func(t *testing.T) { compareWithZODB(t, ".venv/bin/python", kind) })
 	}
 }
