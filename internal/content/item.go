@@ -51,6 +51,7 @@ func Read(w *graph.Walk, oid filestorage.OID, isZope bool) (*Item, error) {
 	it := &Item{Value: x, walk: w, parts: map[filestorage.OID]filestorage.TID{}}
 	mapping, isMapping := x.Mapping()
 	listed := x.Listed()
+	it.Attributes = make([]Attribute, 0, (len(x.Items())+len(mapping.Items()))/2)
 	for pair := range slices.Chunk(x.Items(), 2) {
 		if name := nameOf(x.Part(pair[0])); !isMapping || pair[1] != mapping.V {
 			it.Attributes = append(it.Attributes, Attribute{name, x.Part(pair[1]), listed[name]})

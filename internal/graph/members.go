@@ -159,7 +159,7 @@ func (v View) membersAt(oid filestorage.OID, pos int64, withAttributes bool) (r 
 	if r, err = v.load(oid, pos); err != nil || r.References == nil {
 		return r, nil, nil, err
 	}
-	n, err := outline(r)
+	n, err := v.outline(r)
 	if err == nil {
 		members, more = n.whole().members(withAttributes)
 	}

@@ -2,9 +2,13 @@ package graph
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"math"
 	"strings"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/objects"
 	"zodbrepl/internal/pickle"
 )
 
@@ -81,17 +85,27 @@ func (v View) cachedNode(oid filestorage.OID) (*node, error) {
 		return nil, err
 	}
 	r.OID = oid
-	n, err := outline(r)
+	n, err := v.outline(r)
 	if err == nil {
 		v.remember(n, int64(len(r.pickles)))
 	}
 	return n, err
 }
 
-func outline(r Record) (*node, error) {
+// maxValues bounds an outline if MaxExpanded is set.
+const maxValues = 1 << 19
+
+func (s *store) outline(r Record) (*node, error) {
+	limit := math.MaxInt
+	if s.MaxExpanded > 0 {
+		limit = maxValues
+	}
 	n := &node{Record: r.Record, exists: r.Exists, class: r.Class.String(), size: r.Size, references: r.References}
 	if r.Exists {
-		both, err := pickle.Outline(r.pickles, 2, r.dropped...)
+		both, err := pickle.Outline(r.pickles, 2, limit, r.dropped...)
+		if errors.Is(err, pickle.ErrTooMany) {
+			err = fmt.Errorf("%w: it has more than %d keys and values", objects.ErrNotExamined, limit)
+		}
 		if err != nil {
 			return nil, unreadable(r, err)
 		}

@@ -177,3 +177,30 @@ func TestObjectsInPlainValuesAndUnderLongKeysAreNotHidden(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, fmt.Sprint(d.Warnings), "/Plone/news/plain is left out")
 }
+
+func TestARecordWithTooManyEntriesIsLeftOut(t *testing.T) {
+	s, batch := newSite(t), "("+strings.Repeat("N", 1000)+"u"
+	s.commit("", item(page, "a", raw("}"+strings.Repeat(batch, 525))))
+	l := s.list("/Plone/news")
+	require.Len(t, l.Items, 2)
+	require.ErrorContains(t, l.Err(), "more than 524288 keys and values")
+}
+
+func TestLongWalksReportProgress(t *testing.T) {
+	s, calls := newSite(t), 0
+	var entries []any
+	var records []fixtures.Record
+	for i := range 4100 {
+		entries, records = append(entries, i, free+oid(i)), append(records, item(free+oid(i)))
+	}
+	s.commit("", append(records, smallTree(newsTree, entries...))...)
+	r := s.ask("/", func(r *Request) { r.Count = func(_, _ int64) { calls++ } })
+	for i, ask := range []func(){
+		func() { Measure(t.Context(), r, ByClass, 1) }, func() { Referrers(t.Context(), r) },
+		func() { Removed(t.Context(), r) }, func() { Dump(t.Context(), r, DumpOptions{Output: s.out}) },
+	} {
+		calls = 0
+		ask()
+		require.Positive(t, calls, i)
+	}
+}

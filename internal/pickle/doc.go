@@ -17,5 +17,5 @@
 // All take untrusted input. Nothing is looked up or executed, no input makes them panic, and no length that the input
 // claims is allocated beyond the caller's limit.
 //
-// Writers use the opcodes, AppendInt and AppendBytesHeader.
+// Writers use the opcodes, AppendInt and AppendBytesHeader. Cut copies a pickle without some references.
 package pickle

@@ -1,6 +1,7 @@
 package pickle
 
 import (
+	"errors"
 	"hash/maphash"
 	"math/big"
 	"slices"
@@ -25,6 +26,9 @@ type (
 	}
 )
 
+// ErrTooMany is the error about an outline past its limit.
+var ErrTooMany = errors.New("too many values")
+
 // maxElements is how many elements an outline keeps of all its lists and sets.
 const maxElements = 1 << 18
 
@@ -32,8 +36,10 @@ const maxElements = 1 << 18
 // the attributes of objects of any classes. An outline may have cycles. Its memory is a small multiple of b without
 // its long strings. dropped are those of Shorten, if b is its result.
 //
+// It fails with ErrTooMany if its dicts and long tuples have more than limit values together.
+//
 // Outline does not validate: it accepts some pickles that Python refuses.
-func Outline(b []byte, n int, dropped ...Long) (all []any, err error) {
+func Outline(b []byte, n, limit int, dropped ...Long) (all []any, err error) {
 	o := outliner{decoder: decoder{Reader: *NewReader(b), memo: map[uint32]any{}}}
 	for len(all) < n && o.err == nil {
 		switch op, arg := o.Next(); {
@@ -43,7 +49,12 @@ func Outline(b []byte, n int, dropped ...Long) (all []any, err error) {
 			o.push(&dropped[0])
 			dropped = dropped[1:]
 		default:
-			o.scalar(op, arg)
+			height := len(o.stack)
+			if o.scalar(op, arg); op == OpSetItem || op == OpSetItems || op == OpDict || op == OpTuple {
+				if limit -= height - len(o.stack); limit < 0 {
+					o.Fail(ErrTooMany)
+				}
+			}
 		}
 	}
 	return all, o.err
