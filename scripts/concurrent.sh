@@ -21,6 +21,7 @@ transport early limit wait TestASteadyShipmentToABucket TestBlobsAreShipped Test
 incremental codecs concurrent verify verify_blobs TestABackupHasTheBlobs TestAMissingBlob TestAPackDuringABackupWith
 internal/audit parallel
 internal/catalog listing
+internal/look TestLongWalks
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
 incremental/repository named readers
 restore/monitor board growth health live preflight
