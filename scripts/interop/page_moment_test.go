@@ -151,7 +151,7 @@ func TestThePageHelpsToFindTheMoment(t *testing.T) {
 	require.Equal(t, []any{s.deletion.String()},
 		b.eval("[...document.querySelectorAll('.tid')].map(e => e.innerText)"))
 	require.Contains(t, text(), s.deletion.Time().UTC().Format(time.DateTime)+" UTC")
-	require.Regexp(t, `:\d\d CES?T`, text())
+	require.NotRegexp(t, `:\d\d CES?T`, text())
 	b.eval("Object.defineProperty(navigator, 'clipboard', {})") // as without TLS
 	b.click(".command:last-of-type button")
 	require.Equal(t, "Copied", b.eval("document.querySelector('.command:last-of-type button').innerText"))

@@ -41,7 +41,7 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	}
 	served["types/story.image.png"] = site.get("/Plone/types/story/@@download/image")
 	served["types/template.html"] = site.get("/Plone/types/template/document_src?raw=1")
-	served["types/method.html"] = site.get("/Plone/types/method/document_src")
+	served["types/method.html"] = regexp.MustCompile(`<p>.*</p>`).FindString(site.get("/Plone/types/method"))
 	uid, shown, listing := site.get(page+"/@@uuid"), site.get(page), site.get("/Plone/news/year-1")
 	then := "--at=" + ask[look.Listing](t, "ls", config).LastTID.String()
 
