@@ -74,7 +74,7 @@ puts back the files that one of them has lost.
 
 Run by cron, it prints nothing on success. If it writes a full backup that no
 option asked for and no pack explains, it prints a warning on standard error.`,
-		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb",
+		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /srv/backups --target /mnt/zodb",
 		codes:      []int{3, 4, 5, 6, 75},
 		usual:      "data repository blobs target full name live storage",
 		use:        site.Ships,

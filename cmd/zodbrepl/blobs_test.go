@@ -119,7 +119,7 @@ func TestAnEmptyMountPointDoesNotProveThatEncryptedRecordsHaveNoBlobs(t *testing
 	s.upload(1, "one")
 	require.NoError(t, os.Rename(s.blobs, "unmounted"))
 	require.NoError(t, os.Mkdir(s.blobs, 0o750))
-	require.Contains(t, failure(t, s.with("backup")...), "blob-dir of zeo.conf; if it is not mounted, mount it")
+	require.Contains(t, failure(t, s.with("backup")...), "if the blob directory is not mounted, mount it")
 }
 
 // A backup without the directory leaves what a release left that did not know such records: a chain without lists.

@@ -21,14 +21,14 @@ func dumpCommand() *command {
 		name:  "dump",
 		usage: "write a file, an image or the text of a page as itself",
 		text: `Writes the file, the image or the text of an item, byte for byte. A folder
-becomes a directory of such files. dump knows the types of Plone and Zope; for
+becomes a directory of such files. dump knows Plone's and Zope's types; for
 any other it lists the fields, of which --field selects one. To put an object
 back into the site, use export.
 
 It verifies the content with the hashes of the backups, and says so if they
 have none. It never replaces a file. Without --at it searches the chains and
 the targets for the last state of an item that was deleted.`,
-		example:   "zodbrepl dump /Plone/docs/contract.pdf -o contract.pdf -r /var/backups/zodb",
+		example:   "zodbrepl dump /Plone/docs/contract.pdf -o old.pdf -r /var/backups/zodb",
 		usual:     "repository data at output",
 		unchanged: "no existing file was changed",
 		options:   func() options { return &dumpOptions{} },

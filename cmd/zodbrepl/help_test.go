@@ -21,7 +21,7 @@ import (
 // required are the options that a command cannot do without, with values.
 var required = map[string][]string{
 	"backup":   {"--data=missing.fs", "--repository=missing"},
-	"ship":     {"--repository=missing", "--to=missing-too"},
+	"ship":     {"--repository=missing", "--target=missing-too"},
 	"watch":    {"--from=missing", "--data=missing.fs"},
 	"promote":  {"--data=missing.fs"},
 	"handover": {"--data=missing.fs", "--repository=missing"},

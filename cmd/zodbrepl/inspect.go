@@ -46,7 +46,7 @@ FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).
 Without FILE, it reads the Data.fs of the configured database (--storage).`,
 		example: "zodbrepl inspect --tail -n 20 -f /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --from 2024-03-01-10 --to 2024-03-01-11 --records \\\n   -f /srv/zeo/Data.fs\n" +
-			"zodbrepl inspect --tail --description /Plone/front-page -f /srv/zeo/Data.fs",
+			"zodbrepl inspect --tail --description /Plone/news -f /srv/zeo/Data.fs",
 		codes:   []int{4},
 		usual:   "tail count from to records",
 		is:      portable | spansMoments,

@@ -67,9 +67,8 @@ func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 		return at, err
 	}
 	if next == nil || full {
-		return at, c.diverged(fmt.Sprintf("another program, such as a ZEO server, has written %d bytes after "+
-			"position %d",
-			size-at.Position, at.Position))
+		return at, c.diverged(fmt.Sprintf("it has %d bytes after position %d, which zodbrepl did not apply: "+
+			"another program, such as a ZEO server, has written them", size-at.Position, at.Position))
 	}
 	return at, c.foreignTail(ctx, size)
 }
