@@ -26,7 +26,7 @@ attributes. It reads the earlier chains for the time before the last pack;
 --since ends that search.
 
 --referrers lists the objects that refer to it, and its path from the root.
-That reads every object of the database.`,
+This reads every object of the database.`,
 		example: "zodbrepl show /Plone/news/item --history -r /var/backups/zodb",
 		usual:   "repository data at history referrers",
 		unused: []unused{{"since", "requires --history", func(v *values) bool { return !v.isOn("history") }},
