@@ -149,7 +149,7 @@ func unreadable(r Record, err error) error {
 		return e
 	}
 	e.Kind = fault.Corrupt
-	return e.Remedy("if the record was damaged after its backup, read that with -r, and run zodbrepl repair\n"+
+	return e.Remedy("if the record was damaged after its backup, read that with -r, and repair Data.fs\n"+
 		"otherwise choose an earlier recovery point with --at before:%s", r.TID)
 }
 

@@ -51,7 +51,7 @@ func Outline(b []byte, n, limit int, dropped ...Long) (all []any, err error) {
 		default:
 			height := len(o.stack)
 			if o.scalar(op, arg); op == OpSetItem || op == OpSetItems || op == OpDict || op == OpTuple {
-				if limit -= height - len(o.stack); limit < 0 {
+				if limit -= max(height-len(o.stack), 0); limit < 0 {
 					o.Fail(ErrTooMany)
 				}
 			}
