@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/fault"
 )
 
 func TestAnItemChangesWithItsParts(t *testing.T) {
@@ -136,10 +137,12 @@ func TestAFileThatHasLostItsEndSaysSo(t *testing.T) {
 	require.Equal(t, "Saved", s.list("/Plone/news/page", latest).Items[0].Title)
 	require.Zero(t, s.chains)
 	require.NoError(t, os.WriteFile(s.G.Path(), cut, 0o600))
-	require.True(t, s.list("/").IsPartial)
+	require.ErrorContains(t, new(s.list("/")).Err(), "the last transaction of the backups")
 	require.Equal(t, "Saved", s.list("/Plone/news/page", latest).Items[0].Title)
 	require.NoError(t, os.WriteFile(s.G.Path(), append(cut, make([]byte, 100)...), 0o600))
-	require.True(t, s.list("/", onlyFile).IsPartial)
+	torn := s.list("/", onlyFile)
+	require.ErrorIs(t, torn.Err(), fault.Corrupt)
+	require.NoError(t, new(s.list("/", onlyFile, latest, func(r *Request) { r.At.TID = torn.LastTID })).Err())
 }
 
 func TestAPathThatHasChangedHandsHidesNothing(t *testing.T) {

@@ -30,6 +30,7 @@ type search struct {
 	missed        *graph.Found // the object before its removal, if the exact moment does not have it
 	read          []string     // the files that did not have it
 	isFound       bool
+	doubt         error // of Data.fs
 }
 
 func newSearch(r Request, a *Answer) *search {
@@ -83,11 +84,7 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 // all other files. An error after the object was found is a problem of the answer.
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		f.MaxExpanded = MaxExpanded
-		if f.Doubt != "" {
-			s.answer.IsPartial = true
-			s.answer.warn("%s", f.Doubt)
-		}
+		f.MaxExpanded, s.doubt = MaxExpanded, cmp.Or(s.doubt, f.Doubt)
 		var found *graph.Found
 		if !s.isFound {
 			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
@@ -109,6 +106,7 @@ func (s *search) each(ctx context.Context, use func(f *timeline.File, found *gra
 		return ctx.Err()
 	case s.isFound:
 		s.answer.problem("", err)
+		s.answer.problem("", s.doubt)
 		return nil
 	case err != nil && s.read != nil:
 		return fault.New(ErrUnsearched, "%s does not have %s%s; the search has failed", s.read[0], s.subject(),
@@ -155,10 +153,9 @@ func (s *search) notFound() error {
 		when = " at that recovery point"
 	}
 	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.subject(), when, s.path.Hint())
-	for _, doubt := range s.answer.Warnings {
-		e.What += "; " + doubt
-	}
 	switch {
+	case s.doubt != nil:
+		return e.Because(s.doubt)
 	case s.missed != nil:
 		tid := s.missed.Removal.TID
 		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.subject(), when,

@@ -89,17 +89,16 @@ func measure(ctx context.Context, r Request, by string, top int) (Usage, error) 
 				u.warn("up to %s, only what a pack has kept is counted", tidText(packed))
 			}
 		}
+		if u.worst != nil {
+			u.warn("some of the garbage may be in use, through objects that cannot be read")
+		} else {
+			u.Freed = new(u.Total.Old + u.Total.Garbage)
+		}
 		return err
 	})
-	if u.Total.Name = u.Name(); u.worst != nil {
-		u.warn("some of the garbage may be in use, through objects that cannot be read")
-	} else {
-		u.Freed = new(u.Total.Old + u.Total.Garbage)
-	}
-	if u.Unsized > 0 {
-		u.IsPartial = true
-		u.warn("the sizes leave out %s that cannot be found; give the blob directory with --blobs",
-			fault.Count(u.Unsized, "blob"))
+	if u.Total.Name = u.Name(); u.Unsized > 0 {
+		u.problem("", fault.New(nil, "the sizes leave out %s that cannot be found", fault.Count(u.Unsized, "blob")).
+			Remedy("give the blob directory with --blobs"))
 	}
 	return u.Usage, err
 }

@@ -37,6 +37,8 @@ func TestSpaceBelongsToItsPathClassAndUser(t *testing.T) {
 	require.Equal(t, size(large), measure("/", ByPath, since(before)).Groups[2].Size)
 	removed := measure("/Plone/news/a.pdf", ByPath)
 	require.Equal(t, u.Total.Garbage, removed.Total.Current)
-	u = measure("/", ByPath, onlyFile, func(r *Request) { r.Blobs = "" })
+	u, err := Measure(t.Context(), s.ask("/", onlyFile, func(r *Request) { r.Blobs = "" }), ByPath, 3)
+	require.NoError(t, err)
 	require.True(t, u.Unsized == 1 && u.IsPartial)
+	require.ErrorContains(t, u.Err(), "leave out 1 blob")
 }

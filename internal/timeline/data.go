@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
@@ -46,8 +45,8 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 		f.describe = describer(s.Repository)
 	}
 	if committed.Tail == filestorage.TailTorn || committed.Tail == filestorage.TailDamaged {
-		f.Doubt = fmt.Sprintf("the end of %s cannot be read, so later changes may be missing: %s", s.Data,
-			committed.Reason)
+		f.Doubt = fault.New(fault.Corrupt, "the end of %s cannot be read, so later changes may be missing: %s", s.Data,
+			committed.Reason).Remedy("%s", fault.Run("check-fs", "-f", s.Data))
 	}
 	switch has, err := hasHistory(ctx, graph.NewView(direct, nil, committed.End), witness); {
 	case err != nil:
@@ -55,9 +54,13 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 	case !has && s.IsExact:
 		return nil, nil, fault.New(fault.Gap, "%s does not have the transaction %s", s.Data, witness)
 	case !has:
-		f.Doubt = fmt.Sprintf("%s does not have the last transaction of the backups; --at latest reads those", s.Data)
+		f.Doubt = fault.New(nil, "%s does not have the last transaction of the backups", s.Data).
+			Remedy("to read the backups, add --at latest")
 	case s.IsExact:
 		s.At.TID = cmp.Or(s.At.TID, witness)
+	}
+	if s.IsExact && s.At.TID != 0 && s.At.TID <= committed.Last {
+		f.Doubt = nil
 	}
 	if s.UsesIndex {
 		if f.View, err = s.byIndexFile(ctx, direct, f.Scan, committed.End); err == nil || errors.Is(err, fault.Gap) {

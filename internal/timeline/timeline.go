@@ -53,8 +53,8 @@ type File struct {
 	Chain repository.Stamp // "": it is Source.Data
 	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
 	Damage error
-	// Doubt says why Source.Data may be missing its last transactions; "": nothing suggests that.
-	Doubt string
+	// Doubt says why Source.Data may be missing the last transactions up to the moment; nil: nothing suggests that.
+	Doubt error
 
 	source   *Source
 	describe func(context.Context, []blob.Blob) error // nil: there is no repository
@@ -91,7 +91,7 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	}
 	isFirst := o.Beside == nil
 	return restore.Snapshots(ctx, o, func(c *restore.Snapshot) (ok bool, err error) {
-		f := &File{graph.NewView(c.File, c.Index, c.End), c.File, c.Chain, c.Damage, "", &s, c.Describe, trees}
+		f := &File{graph.NewView(c.File, c.Index, c.End), c.File, c.Chain, c.Damage, nil, &s, c.Describe, trees}
 		if !isFirst && s.At.TID != 0 {
 			if f.View, ok, err = f.UpTo(ctx, s.At.TID); !ok {
 				return true, err
