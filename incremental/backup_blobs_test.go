@@ -194,7 +194,7 @@ func TestABlobThatCannotBeReadIsBlamedOnItsDirectory(t *testing.T) {
 			require.ErrorIs(t, err, c.kind)
 			require.ErrorContains(t, err, "the blob directory "+w.dir+c.says)
 			require.NotContains(t, err.Error(), string(w.repo))
-			require.Equal(t, "nothing was published", strings.Split(fault.Kept(err), ";")[0])
+			require.Equal(t, "no backup was made", strings.Split(fault.Kept(err), ";")[0])
 			require.Empty(t, incrementsOf(t, w.repo))
 		})
 	}

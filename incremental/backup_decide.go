@@ -125,11 +125,11 @@ func (r *run) mustContinue(ctx context.Context, seen observation, p plan, newest
 	switch {
 	case err != nil:
 	case v.Relation == continuity.RolledBack || v.Relation == continuity.Foreign:
-		kept, named := "nothing was backed up", v
+		named := v
 		if v.Relation == continuity.RolledBack && p.prev == nil {
-			kept, named.Lost = "no full backup was made", k.FirstLost(ctx, v.Lost)
+			named.Lost = k.FirstLost(ctx, v.Lost)
 		}
-		err := named.Refusal(r.Data, r.Repository.String(), r.Blobs.Directory).Keeping("%s", kept)
+		err := named.Refusal(r.Data, r.Repository.String(), r.Blobs.Directory).Keeping("nothing was backed up")
 		if !seen.server.Astray { // else the next step must not be to stop the server
 			f := finding.New(finding.LostTransactions, finding.Recent, r.live, err)
 			f.TID = v.Lost

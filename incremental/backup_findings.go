@@ -179,7 +179,7 @@ func (p plan) alteredError(last repository.Increment) error {
 			"has the damage too; the chain %s is kept, whatever the retention", good)
 	case p.report != nil:
 		return fault.New(nil, "").Because(p.report.Err()).
-			Keeping("the new transactions are backed up, and the damage was not")
+			Keeping("no full backup was made; any new transactions are backed up, without the damage")
 	case p.gone != nil:
 		return fault.New(nil, "").Because(p.gone).Keeping("Data.fs is backed up, and no damaged record is left in it").
 			Remedy("find out what damaged the file: check the disk, the memory and the kernel log")

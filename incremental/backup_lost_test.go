@@ -86,7 +86,7 @@ func TestADataFsThatWasReplacedOrWentBackIsNotBackedUp(t *testing.T) {
 				require.ErrorIs(t, err, fault.Diverged)
 				require.ErrorContains(t, err, "was replaced or rolled back")
 				require.ErrorContains(t, err, backedUp[c.lost].TID.String())
-				require.Equal(t, "no full backup was made", fault.Kept(err))
+				require.Equal(t, "nothing was backed up", fault.Kept(err))
 				require.Contains(t, fault.Next(err), "backup --replaced")
 				require.Equal(t, before, contents(t, w.repo))
 			}

@@ -227,7 +227,7 @@ func (r *run) append(ctx context.Context, at *tip, src source, e *history.Entry)
 		return record, err
 	}
 	return record, fault.New(fault.Busy, "repository %s: another run has published an increment", r.Repository).
-		Keeping("nothing was published").Remedy("no repair is needed: the next backup continues after that increment")
+		Keeping("no backup was made").Remedy("no repair is needed: the next backup continues after that increment")
 }
 
 // killOld removes the chains before a new full backup, if that is known to replace them: Data.fs was compared with

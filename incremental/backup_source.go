@@ -59,7 +59,7 @@ func (r *run) open(ctx context.Context, path string) (source, error) {
 	if err != nil {
 		return source{}, fault.New(nil, "Data.fs cannot be read").Because(err).
 			Keeping("nothing was written to the repository").
-			Remedy("check the path given with --data and the permissions of this user")
+			Remedy("check the path (--data, or the setting data) and the permissions of this user")
 	}
 	return r.read(ctx, f, path)
 }

@@ -149,8 +149,8 @@ func TestEntriesThatLie(t *testing.T) {
 		quick  bool // seen by the quick check
 		want   string
 	}{
-		{"of the stored size", func(d *history.Data) { d.StoredSize++ }, true, "bytes long, its entry records"},
-		{"of the stored hash", func(d *history.Data) { d.StoredSHA256[0]++ }, true, "has SHA-256"},
+		{"of the stored size", func(d *history.Data) { d.StoredSize++ }, true, "bytes long instead of"},
+		{"of the stored hash", func(d *history.Data) { d.StoredSHA256[0]++ }, true, "not have the SHA-256"},
 		{"of the raw hash", func(d *history.Data) { d.RawTreeSHA256[0]++ }, false, "have the tree hash"},
 		{"of the md5", func(d *history.Data) { d.MD5 = strings.Repeat("cd", 16) }, true, "contradict each other"},
 		{"of the end", func(d *history.Data) { d.Position += 100 }, true, "contradict each other"},

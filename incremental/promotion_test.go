@@ -154,7 +154,7 @@ func TestAPromotedNodeDeliversItsPromotion(t *testing.T) {
 				_, err = w.try(with)
 				require.ErrorIs(t, err, fault.Refused)
 				require.Equal(t, 3, fault.ExitCode(err))
-				require.ErrorContains(t, err, " was promoted: epoch 2 has begun")
+				require.ErrorContains(t, err, " was promoted (epoch 2 in")
 				require.Contains(t, fault.Next(err), "zodbrepl rejoin")
 				require.Equal(t, before, snapshot(t, w.repo))
 				// The log tells the same as the hint.

@@ -135,7 +135,7 @@ func TestThingsWithoutTheirOtherHalf(t *testing.T) {
 	res, err := verify.Repository(t.Context(), w.repo, verify.Options{})
 	require.ErrorIs(t, err, fault.Gap)
 	require.Contains(t, strings.Join(res.Problems, "\n"),
-		last.File+": missing, although log/00001-0000000002 refers to it")
+		last.File+": missing, although the log refers to it")
 
 	dir := backend.Dir(t.TempDir())
 	writeFile(t, dir.Path("2024-01-01-00-00-00.deltafs"), "x")

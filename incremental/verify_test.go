@@ -160,7 +160,7 @@ func TestEveryByteOfAChainIsUnderAnEndHashThatIsVerified(t *testing.T) {
 		writeFile(t, dat, strings.Replace(string(lines), inc.MD5, d.MD5, 1))
 		_, err = verify.Repository(t.Context(), dir, verify.Options{})
 		require.ErrorIs(t, err, fault.Corrupt)
-		require.ErrorContains(t, err, "faults found: 1")
+		require.ErrorContains(t, err, "has a fault:")
 		require.ErrorContains(t, err, "the end hash in its entry does not match", inc.File)
 	}
 }

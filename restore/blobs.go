@@ -189,9 +189,10 @@ func (r *recovery) warnOfAnother() {
 	}
 	some, _ := isUsedForBlobs(r.Blobs.Directory) // the copy reports a directory that cannot be read
 	if _, err := os.Lstat(r.Output); some && errors.Is(err, fs.ErrNotExist) {
-		r.Log.Warn("the blob directory has blobs already; if the server of another Data.fs uses it, give the output "+
-			"a directory of its own: the next recovery moves away the blobs that only this output refers to",
-			"directory", r.Blobs.Directory)
+		r.Log.Warn("the blob directory has blobs already; none is removed now, but a second recovery to this "+
+			"output may move some away",
+			"directory", r.Blobs.Directory,
+			"next", "if another Data.fs uses that directory, give this output an empty one with --blobs")
 	}
 }
 

@@ -88,8 +88,8 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 			r.Log.Info("cannot determine which recovery points have all their blobs", "repository", r.Source,
 				"err", err)
 		} else if near != (fault.Step{}) {
-			nearest = fault.Stepf("if another recovery point is acceptable, recover the nearest one with all blobs; "+
-				"an earlier one omits the later transactions%s\n", near)
+			nearest = fault.Stepf("\nor recover the nearest point with all blobs, which omits any later transactions%s",
+				near)
 		}
 	}
 	old, example := " (an old revision)", ""
@@ -102,7 +102,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	return fault.New(fault.Corrupt, "%s is missing %s of this recovery point%s%s", r.Source,
 		fault.Count(r.res.LackingBlobs, "blob"), old, example).Because(r.lackErr).
 		Keeping("the output is unchanged, and %s", kept).
-		Remedy("%s%sif you can do without the missing blobs, %s", remedy, nearest, without)
+		Remedy("%sif you can do without the missing blobs, %s%s", remedy, without, nearest)
 }
 
 // lacksOldOnly reports whether the last revision of each blob is there.

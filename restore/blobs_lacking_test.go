@@ -18,7 +18,7 @@ import (
 // A repository that was copied file by file while a backup ran has newer transactions than blobs.
 func TestMissingBlobsNameTheNewestMomentThatLacksNone(t *testing.T) {
 	s := newBlobSite(t)
-	named := regexp.MustCompile(`with all blobs[^\n]*: zodbrepl recover --at (\w+)\n`)
+	named := regexp.MustCompile(`with all blobs[^\n]*: zodbrepl recover --at (\w+)(\n|$)`)
 	tids := []filestorage.TID{s.commit(5009), s.commit(5008), s.commit(5002), s.commit(5001)}
 	s.backup()
 	lose := func(oid filestorage.OID, tid filestorage.TID) {
@@ -67,7 +67,7 @@ func packedSite(t *testing.T) (*blobSite, []filestorage.TID) {
 func TestAMomentWhoseBlobsWerePackedAwayNamesThoseBesideIt(t *testing.T) {
 	s, tids := packedSite(t)
 	_, err := s.recover(at(tids[3]))
-	require.Contains(t, fault.Next(err), " recover --at latest\nif you can do without the missing blobs, recover all")
+	require.Contains(t, fault.Next(err), "the next one with all blobs: zodbrepl recover --at latest")
 	_, err = s.recover()
 	require.NoError(t, err)
 	tids = append(tids, s.commit(5002))

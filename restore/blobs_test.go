@@ -327,7 +327,7 @@ func TestWhatOnlyAnotherDataFSNamesStays(t *testing.T) {
 	log := &restoretest.Records{}
 	_, err := s.recover(at(tids[1]), func(o *restore.RecoverOptions) { o.Log = slog.New(log) })
 	require.NoError(t, err)
-	require.Equal(t, 1, log.Count("give the output a directory of its own"))
+	require.Equal(t, 1, log.Count("the blob directory has blobs already"))
 	for name, content := range restoretest.Tree(t, s.blobs) {
 		if before[name] != "" {
 			require.Equal(t, before[name], content)

@@ -160,6 +160,11 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 		r.Log.Warn("no transaction that is backed up has this tid: recovering up to the last earlier transaction",
 			"tid", r.At.TID)
 	}
+	if last := r.chain[len(r.chain)-1].Entry; err == nil && r.At.TID == 0 && r.res.Newest && last != nil &&
+		last.Epoch < r.catalog.Past.Head.Epoch {
+		r.Log.Warn("the repository ends at a failover or handover: it has no backup of the new master", "repository",
+			r.Source, "next", "for any later transactions, recover from a copy that the new master ships to")
+	}
 	return cmp.Or(err, r.reportInherited())
 }
 

@@ -104,9 +104,7 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 			fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
 			r.again(ctx, "--discard"), fault.Run("backup", "--replaced"))
 	}
-	return e.Remedy("to keep these transactions, back them up first: %s\n"+
-		"if a live backup is running, stop it instead: it backs them up before it exits\n"+
-		"to keep this Data.fs as it is, recover to another path\n"+
+	return e.Remedy("to keep these transactions, back them up first (a live backup does so when you stop it): %s\n"+
 		"to lose these transactions: %s", fault.Run("backup"), r.again(ctx, "--discard"))
 }
 

@@ -242,7 +242,7 @@ func TestTheCheckOfAReplacedMasterReportsItsSuccessorAfterARefusedPromotion(t *t
 		s.tryShip(pair[0], pair[1], 0)
 	}
 	_, err := s.promote(b)
-	require.ErrorContains(t, err, "epoch 3 has begun")
+	require.ErrorContains(t, err, "promoted (epoch 3 in")
 	s.requireAll()
 }
 

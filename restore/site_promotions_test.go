@@ -56,7 +56,7 @@ func TestAPromotionThatMovedToAnEarlierEpochNoticesThatItHasLost(t *testing.T) {
 			require.NoError(t, err)
 
 			_, err = s.promote(loser)
-			require.ErrorContains(t, err, "was promoted first: epoch 2")
+			require.ErrorContains(t, err, "was promoted first (epoch 2")
 			require.False(t, s.newest(loser).Kind.Closes(), "the epoch of the master is open")
 			require.Nil(t, s.state(loser).Promoting)
 			s.settle()
@@ -107,10 +107,10 @@ func TestAPromotionHasLostInARepositoryThatBeginsBehindItsEpoch(t *testing.T) {
 			require.NoError(t, err)
 
 			_, err = s.promote(c, s.inRepositoryOf(c, a))
-			require.ErrorContains(t, err, "was promoted first: epoch 3")
+			require.ErrorContains(t, err, "was promoted first (epoch 3")
 			require.False(t, s.newest(a).Kind.Closes(), "the epoch of the master is open")
 			_, err = s.promote(c, s.inRepositoryOf(c, a))
-			require.ErrorContains(t, err, "has no entry of the epoch of this node")
+			require.ErrorContains(t, err, "has no backup of the master that this host followed")
 			s.settle()
 			require.Equal(t, node.Standby, s.state(c).Role)
 		})

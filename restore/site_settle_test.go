@@ -111,7 +111,7 @@ func (s *site) master() (m *siteHost) {
 		_, err = handover.Cancel(context.Background(), s.handoverOptions(m, s.hosts[to]))
 		err = s.promoteAsAdvised(m, err)
 	}
-	if next := fault.Next(err); strings.Contains(next, "use that repository as the source") ||
+	if next := fault.Next(err); strings.Contains(next, "or follow it instead") ||
 		strings.Contains(next, "in which the promotion began") { // its promotion has died there
 		later := slices.MaxFunc(s.hosts, func(a, b *siteHost) int {
 			return s.newest(a).Head.Compare(s.newest(b).Head.Name)
@@ -207,7 +207,7 @@ func (s *site) catchUp(m, h *siteHost) {
 			h.touched = false
 			_, err = s.watch(h)
 		} else if next := fault.Next(err); strings.Contains(next, "rename "+h.data+" and ") ||
-			strings.Contains(next, "move the standby's Data.fs and state file away") {
+			strings.Contains(next, "move its Data.fs and Data.fs.zodbrepl away") {
 			s.moveAway(h)
 			_, err = s.watch(h)
 		}

@@ -86,7 +86,8 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		return "", fmt.Errorf("the history in %s could not be copied to %s: %w", newest.where, o.Repository, err)
 	}
 	o.Log.Warn("the repository had no log: it continues the history that a target holds", "repository", o.Repository,
-		"target", newest.where, "entry", newest.head())
+		"target", newest.where, "entry", newest.head(),
+		"next", "if the repository should not have been empty, check its mount; the target has the earlier backups")
 	return newest.where, nil
 }
 

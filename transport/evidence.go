@@ -86,8 +86,8 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 		s.Log.Warn("cannot record that a target is begun anew", "target", s.where, "err", err)
 	}
 	if !isAnew && !s.All {
-		s.Log.Warn("the target had backups, and is empty now: it gets the newest chain", "target", s.where,
-			"next", "if a file system belongs there, mount it")
+		s.Log.Warn("the target had backups, and is empty now: copying the newest chain there", "target", s.where,
+			"next", "if it is not mounted, this copy goes to the local disk: mount it, and ship again")
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func TestAPromotionInTheTargetsStopsTheFormerMaster(t *testing.T) {
 	for _, r := range res {
 		require.Contains(t, r.Error, "was promoted")
 		require.Contains(t, r.Error, timeOf(promoted.Entry))
-		require.Contains(t, r.Error, "does not have the entries after "+m.increments()[0].Entry.Name.String())
+		require.Contains(t, r.Error, "does not have the last backups of this host")
 		require.NotContains(t, r.Error, "recorded")
 		require.Zero(t, r.Sent)
 	}

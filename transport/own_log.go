@@ -78,7 +78,7 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 	})
 	v.Err = fmt.Errorf("the promotion was at %s", timeOf(promoted.Entry))
 	if s.from.Line().At.Compare(fork.Name) > 0 {
-		v.Err = fmt.Errorf("%w; the new master does not have the entries after %s", v.Err, fork.Name)
+		v.Err = fmt.Errorf("%w; the new master does not have the last backups of this host", v.Err)
 	}
 	if recorded != nil {
 		v.Err = fmt.Errorf("%w; this could not be recorded in %s: %w", v.Err, s.Repository, recorded)

@@ -146,9 +146,9 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 	case from.Err != nil:
 		return from, from.Err
 	case len(from.Epochs) == 0:
-		return from, fault.New(fault.Gap, "repository %s has no entry to ship", o.Repository).
+		return from, fault.New(fault.Gap, "repository %s has no backup by zodbrepl to ship", o.Repository).
 			Keeping("nothing was sent").
-			Remedy("make a backup: %s; it also adopts the increments of repozo", fault.Run("backup"))
+			Remedy("make a backup, which also adopts any increments of repozo, on the master: %s", fault.Run("backup"))
 	case from.Epochs[len(from.Epochs)-1].Fenced: // its newest entries may be stale, and no target would know
 		return from, history.Judge(history.Backup, history.View{Log: from,
 			Node: history.Node{Role: history.Master}}).Error()

@@ -68,7 +68,8 @@ func Wait(ctx context.Context, o WaitOptions) ([]repository.StandbyStatus, error
 		}
 		return nil, fault.New(fault.Gap, "timed out after %s: transaction %s has reached %d of %s", w.Timeout, w.TID,
 			len(have), fault.Count(w.Standbys, "required standby")).Because(w.later).
-			Remedy("%s", fault.UnlessLater(w.later, fault.Stepf("check the condition of the standbys: %s",
+			Remedy("%s", fault.UnlessLater(w.later, fault.Stepf(
+				"check that it is backed up and shipped, and the condition of the standbys: %s",
 				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))))
 	}
 }

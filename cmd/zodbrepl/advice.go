@@ -106,11 +106,18 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 	if data != "" && !site.IsSamePath(data, k.Data) { // of another database
 		s = site.Settings{}
 	}
+	replacesData := c.is.has(recovers) && site.IsSamePath(d.path("output"), k.Data) && a.recovery == nil
+	if c.name == "rejoin" && s.From.Name == "" && len(s.Targets) == 1 && s.Targets[0].Local() != "" {
+		s.From = s.Targets[0] // the only directory that the hosts share
+	}
 	// Without --storage, a path turns the configuration off, with its blobs and its fencing hook. A backup with
 	// paths is meant to: it must not ship to the configured targets.
-	isOwn := s.Data != "" && (data != "" || c.use.Has(site.Follows)) && !c.use.Has(site.Ships)
+	isOwn := s.Data != "" && (data != "" || replacesData || c.use.Has(site.Follows)) && !c.use.Has(site.Ships)
 	isSelected := a.storage != "" && d.takes("storage") && (!hasPath || isOwn)
 	isMaster := !k.IsStandby && s.Repository.Name != "" && (s.Data != "" || !d.takes("data"))
+	if a.recovery != nil && a.storage == "" && !isRegularFile(s.Data) { // an output that was never written
+		isMaster = false
+	}
 	if c.use.Has(site.Ships) && !hasPath && !isMaster {
 		d.add("storage", a.storage) // the paths of the master may differ, also that of its configuration
 		suggested = d.line()
@@ -127,9 +134,11 @@ func (a advisor) complete(suggested fault.Command) fault.Command {
 		d.add("config", a.config)
 		d.add("storage", a.storage)
 	}
-	d.add("node-name", cmp.Or(a.nodeName, k.NodeName))
+	if name := cmp.Or(a.nodeName, k.NodeName); !isSelected || name != a.db.Configured.NodeName {
+		d.add("node-name", name)
+	}
 	if c.is.has(recovers) {
-		if site.IsSamePath(d.path("output"), k.Data) && a.recovery == nil {
+		if replacesData {
 			d.add("blobs", k.Blobs) // what went back with Data.fs comes back with it
 		}
 		a.addOutput(d)

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/lockfile"
 	"zodbrepl/internal/plain"
@@ -53,11 +54,14 @@ func (b *backup) liveIsRunning(busy error) error {
 		return fault.New(nil, "").Because(busy).
 			Remedy("if that host is the master, stop the backups on this one\n%s", fault.NextStep(busy))
 	}
+	if isLive, err := repository.IsLive(b.base.Repository); !isLive && err == nil {
+		return fault.New(nil, "another backup is running").Because(busy).Remedy("wait until it has finished")
+	}
 	from := slices.Concat(b.targets, []string{b.base.Repository.String()})[0]
-	return fault.New(nil, "").Because(busy).Remedy("if another backup is running, wait until it has finished\n"+
-		"if it is a live backup, it copies every commit; to wait until a standby has them: %s\n"+
-		"if you must back up by hand, stop the live backup first: systemctl stop zodbrepl-live@%s",
-		fault.Run("wait", "--from", from, "-f", b.data), cmp.Or(b.storage, "NAME"))
+	return fault.New(nil, "a live backup is running").Because(busy).
+		Remedy("it copies every commit by itself; to wait until a standby has them: %s\n"+
+			"to back up by hand, stop it first: systemctl stop zodbrepl-live@%s",
+			fault.Run("wait", "--from", from, "-f", b.data), cmp.Or(b.storage, "NAME"))
 }
 
 func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (doc backupDocument, err error) {
@@ -98,6 +102,10 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 		b.audit.shipped(results, err)
 		return err
 	})
+	if errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) {
+		err = fault.New(nil, "").Because(err).
+			Keeping("the backup is in %s; the next run ships it", b.base.Repository)
+	}
 	return results, err
 }
 

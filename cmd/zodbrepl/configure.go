@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -93,7 +94,9 @@ func (c *configFile) storage(name string) (config.Storage, error) {
 	}
 	i, ok := c.index[name]
 	if !ok {
-		next := "zodbrepl config show lists the databases"
+		names := slices.Sorted(maps.Keys(c.index))
+		next := "give --storage the name of a database in that file, such as " +
+			strings.Join(names[:min(len(names), 5)], ", ")
 		if len(c.index) == 0 {
 			next = noDatabase(c.file)
 		}

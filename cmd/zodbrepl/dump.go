@@ -92,7 +92,7 @@ func printDump(w io.Writer, r look.Dumped) {
 		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Verified, "blob"))
 		fallthrough
 	case r.Data != "":
-		fmt.Fprintln(w, "the live Data.fs has no checksums; with -r, every record and blob is verified")
+		fmt.Fprintln(w, "names and texts are not verified: the live Data.fs has no checksums; -r reads the backups")
 	case r.Verified < r.Files:
 		plain.Fprintf(w, "%s not verified: the backups have no reliable hash\n",
 			fault.Count(r.Files-r.Verified, "file"))

@@ -115,7 +115,16 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 	if out.json {
 		return cmp.Or(printSpooled(out.stdout, listing, &increments), listing.Later())
 	}
-	return cmp.Or(style.printListing(out.resultWriter(), listing, &text, &increments), listing.Later())
+	err = cmp.Or(style.printListing(out.resultWriter(), listing, &text, &increments), listing.Later())
+	switch {
+	case err != nil || !isTerminal(out.stdout):
+	case len(listing.Problems) > 0:
+		verify := o.advisor().complete(fault.Run("verify", "-r", source))
+		printNext(out.resultWriter(), "", fault.Stepf("to see how to repair that: %s", verify).String())
+	case len(listing.Chains) == 0:
+		printNext(out.resultWriter(), "", "if there should be backups, check the path and the mount of the repository")
+	}
+	return err
 }
 
 func listingOf(increments []repository.ListedIncrement) any {

@@ -40,6 +40,9 @@ func (c *console) logTo(w io.Writer, usual slog.Level) *slog.Logger {
 		level = min(level, slog.LevelInfo)
 	}
 	h := newHandler(w, c.logFormat, level)
+	if c.logFormat == "" && usual == slog.LevelWarn && isTerminal(c.stderr) {
+		h = readable{Handler: h, w: w}
+	}
 	for _, filter := range c.filters {
 		h = filter(h)
 	}

@@ -190,7 +190,7 @@ func (s *search) best(ctx context.Context, own catalog.Candidate, at restore.Mom
 		case verdict == catalog.Foreign:
 			s.notes = append(s.notes, fmt.Sprintf("%s has the history of another database", c))
 		case verdict == catalog.Lacks:
-			s.notes = append(s.notes, fmt.Sprintf("%s does not have it either", c))
+			s.notes = append(s.notes, fmt.Sprintf("%s does not have that recovery point either", c))
 		case verdict == catalog.Unrelated:
 			s.doubt(c, own.Err == nil)
 		case verdict == catalog.EndsBefore:

@@ -155,7 +155,11 @@ func (c *command) unknownOption(name string, flags []cli.Flag) error {
 		names[i], _ = namesOf(f)
 	}
 	e := fault.New(fault.Usage, "command line: unknown option %s", dashed(name))
-	if like := config.Closest(name, names); like != "" && len(name) > 1 {
+	like := config.Closest(name, names)
+	if name == "blob-dir" && slices.Contains(names, "blobs") { // its name in zeo.conf
+		like = "blobs"
+	}
+	if like != "" && len(name) > 1 {
 		return e.Remedy("did you mean --%s?\notherwise zodbrepl %s --help shows the options", like, c.name)
 	}
 	return e
@@ -200,12 +204,19 @@ func (l commandLine) checkArguments(v *values) error {
 		e := fault.New(fault.Usage, "%s takes %s, got %q", name, want, got)
 		if advice := l.corrected(v); advice != "" {
 			return e.Remedy("%s", advice)
+		} else if len(l.command.arguments) == 0 {
+			return e.Remedy("put each value after its option: zodbrepl %s --help shows them", name)
 		}
 		return e
 	}
 	for _, f := range v.flags {
 		if f, ok := f.(needed); ok && v.text(f.Name) == "" {
-			return fault.New(fault.Usage, "%s: --%s is required", name, f.Name)
+			e := fault.New(fault.Usage, "%s: --%s is required", name, f.Name)
+			if o := v.options.shared(); o.storage == "" && (o.isDataTyped || o.isRepositoryTyped) &&
+				hasWord(l.command.settings, f.Name) && isRegularFile(cmp.Or(o.config, defaultConfig)) {
+				e.Remedy("give --%s, or add --storage NAME: a path alone turns the configuration off", f.Name)
+			}
+			return e
 		}
 	}
 	return nil

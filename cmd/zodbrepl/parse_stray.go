@@ -37,6 +37,9 @@ func (l commandLine) corrected(v *values) string {
 			advice = "a value with spaces needs quotes"
 		}
 	}
+	if n == 0 && len(arguments) == 1 && arguments[0] == v.options.shared().storage && len(options) == 0 {
+		words, arguments, advice = append(words, "--storage", arguments[0]), nil, "give it with --storage"
+	}
 	for _, name := range []string{"path", "data", "repository", "target"} {
 		isTyped := slices.ContainsFunc(options, func(o typedOption) bool { return o.name == name })
 		if n == 0 && len(arguments) == 1 && findFlag(v.flags, name) != nil && !v.isSet(name) && !isTyped &&

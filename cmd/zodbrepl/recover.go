@@ -180,6 +180,10 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 		return nil, err
 	}
 	o.warnOfMisfit(ctx, out.logger())
+	if !dry && !res.Newest && res.Skipped == "" && o.storage != "" && site.IsSamePath(o.output, o.db.Configured.Data) {
+		out.logger().Warn("Data.fs was rolled back: backup refuses it if it is missing backed-up transactions",
+			"next", fault.Stepf("if this is the right state: %s", fault.Run("backup", "--replaced")))
+	}
 	if toStdout && !dry {
 		printRecovery(&plain.Writer{W: out.stderr}, res)
 		return nil, nil

@@ -8,6 +8,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/audit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/units"
@@ -86,6 +89,12 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 	res, err := rejoin.Run(ctx, r)
 	if err != nil {
 		return nil, err
+	}
+	// Over SFTP, the new master does ship there.
+	if dir := backend.Dir(o.db.From.Local()); dir != "" && len(hints.Targets(ctx, dir)) > 0 &&
+		res.Newest.LastTID == res.Common.LastTID && audit.BacksUpInto(dir) {
+		r.Log.Warn("this is the repository of this host, and it has no transaction of the new master yet",
+			"repository", source, "next", "make the new master ship there, or give watch one of its targets as --from")
 	}
 	return res, out.report(res, func(w io.Writer) { printRejoin(w, res) })
 }

@@ -236,7 +236,7 @@ func (p printedCommand) check(runs []*common, invalid error) error {
 		return errors.New("another host gets the --config of this one")
 	case cmp.Or(d.path("data"), d.path("repository"), d.path("from")) != "":
 	case onAnotherHost.MatchString(p.line), onTheMaster.MatchString(p.line),
-		strings.Contains(p.all, "that "+p.name+" is to run on the master,"):
+		strings.Contains(p.all, "run that "+p.name+" on the master,"):
 		return nil
 	}
 	all, err := optionsOf(line)

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -169,7 +170,8 @@ func withExample(err error) error {
 	if !errors.Is(err, fault.Usage) || fault.Next(err) != "" {
 		return err
 	}
-	return fault.New(nil, "").Because(err).Remedy("zodbrepl config example prints a file with every setting")
+	return fault.New(nil, "").Because(err).
+		Remedy("correct the file; zodbrepl config example prints one with every setting")
 }
 
 func (s setting) accepts(value string) error {
@@ -187,6 +189,10 @@ func (s setting) isList() bool {
 // readConfig reads a file and checks every value in it.
 func readConfig(path string) (config.File, error) {
 	file, err := config.Read(path, settingNames())
+	if errors.Is(err, fs.ErrNotExist) && path == defaultConfig {
+		err = fault.New(nil, "this host has no configuration").Because(err).
+			Remedy("give its file with --config, or create one from zeo.conf with the command init")
+	}
 	if err == nil {
 		err = expandFile(file)
 	}

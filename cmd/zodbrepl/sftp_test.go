@@ -95,7 +95,7 @@ func TestAStandbyFollowsWhatIsPushedAndItsPromotionEndsTheMaster(t *testing.T) {
 	p.run(0, "promote", "--data", "bms2/Data.fs", "--from", p.server.Dir)
 	p.same("bms2/Data.fs")
 	_, stderr = p.run(3, "ship", "-r", "repo", "--to", p.url())
-	require.Contains(t, stderr, "was promoted: epoch 2 has begun")
+	require.Contains(t, stderr, "was promoted (epoch 2 in")
 	_, stderr = p.run(3, "backup", "-f", "Data.fs", "-r", "repo")
 	require.Contains(t, stderr, "next: ")
 }

@@ -127,7 +127,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	}
 	doc, damage, err := own.verifyDocument, own.data, own.repository
 	if doc.Partial = doc.Partial || own.isDataPartial; damage != nil && err != nil && doc.Repository != "" {
-		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
+		out.logger().Error("there is another fault", "err", err, "next", fault.Next(err))
 	}
 	err = cmp.Or(damage, err, whole.complete(ctx, own, &doc))
 	if err != nil {
@@ -258,6 +258,8 @@ func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 		}
 		if r.Partial {
 			how = ", the rest is left to the next run"
+		} else if !r.Quick && slices.ContainsFunc(r.Copies, copyCheck.isPartial) {
+			how = ", as far as the copies were read"
 		}
 		plain.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"),
 			fault.Count(c.count, "increment"), blobs, how)

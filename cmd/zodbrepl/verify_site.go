@@ -42,6 +42,8 @@ type copyCheck struct {
 
 func (c copyCheck) isAmiss() bool { return c.Result == checkDamaged || c.Result == checkUnexamined }
 
+func (c copyCheck) isPartial() bool { return c.Result == checkPartial }
+
 // orFault returns the line for an error, if there is one.
 func (c copyCheck) orFault(err error) copyCheck {
 	if err == nil {

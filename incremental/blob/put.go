@@ -281,8 +281,7 @@ func (a *arrival) matches(listed Blob) error {
 		return nil
 	}
 	return &ContentError{fault.New(fault.Corrupt,
-		"the %s is damaged: its %d bytes do not have the SHA-256 of the %d that were backed up",
-		a.ID, a.Size, listed.Size).Remedy("%s", bringAgain())}
+		"the %s is damaged: it does not have the SHA-256 that was backed up", a.ID).Remedy("%s", bringAgain())}
 }
 
 // ContentError is the error of a blob whose content is not the listed one. It is of the kind fault.Corrupt.
@@ -295,7 +294,7 @@ func (e *ContentError) Unwrap() error { return e.err }
 
 // bringAgain is the remedy for a blob with another content.
 func bringAgain() fault.Step {
-	return fault.Stepf("%s\nif this is the master's own repository, and the master has the blob: %s",
+	return fault.Stepf("%s\notherwise back the blob up again on the master: %s",
 		fault.FromCopy(""), fault.Run("backup", "--deep", "--blobs", "DIR"))
 }
 

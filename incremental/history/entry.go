@@ -308,8 +308,8 @@ func refusal(name Name, b []byte) error {
 
 // corrupt is an entry that cannot be what was written.
 func corrupt(name Name, err error) error {
-	return fault.New(fault.Corrupt, "%s", name.Path()).Because(fmt.Errorf("not an entry: %w", err)).
-		Remedy("never edit an entry by hand; %s", fault.FromCopy(""))
+	return fault.New(fault.Corrupt, "%s is damaged", name.Path()).Because(fmt.Errorf("not an entry: %w", err)).
+		Remedy("%s", fault.FromCopy(""))
 }
 
 // Printable returns s with an escape in place of each byte that an entry's strings must not have, cut to the length

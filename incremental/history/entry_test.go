@@ -205,7 +205,7 @@ func TestAnEntryOfAnotherNameIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	_, err = Decode(Name{1, 41}, b)
 	require.ErrorIs(t, err, fault.Corrupt)
-	require.ErrorContains(t, err, "log/00001-0000000041: not an entry: it says that it is 00001-0000000042")
+	require.ErrorContains(t, err, "log/00001-0000000041 is damaged: not an entry: it says that it is 00001-0000000042")
 }
 
 func TestAnEntryOfALaterFormatNamesTheWayOn(t *testing.T) {

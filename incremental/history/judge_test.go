@@ -57,7 +57,7 @@ func TestTheJudgesCases(t *testing.T) {
 			q, v := parseView(t, view)
 			d := Judge(q, v)
 			rules[d.Rule] = true
-			got := answer(d)
+			got := answer(t, d)
 			out = append(out, "case "+in+"\n----\n"+got)
 			if !*update {
 				t.Run(name, func(t *testing.T) { require.Equal(t, got, strings.TrimRight(want, "\n")+"\n") })
@@ -74,12 +74,16 @@ func TestTheJudgesCases(t *testing.T) {
 	}
 }
 
-func answer(d Verdict) string {
+func answer(t *testing.T, d Verdict) string {
 	var b strings.Builder
 	err := d.Error()
 	fmt.Fprintf(&b, "%s, %s, exit %d\n", d.Rule, stepNames[d.Step], fault.ExitCode(err))
 	if err != nil {
 		fmt.Fprintf(&b, "  %s\n", fault.Explain(err))
+		require.NotRegexp(t, `\d{5}-\d{10}`, b.String(), "an error has no entry numbers")
+		if d.Entry.Epoch != 0 {
+			fmt.Fprintf(&b, "  (about %s)\n", d.Entry)
+		}
 		return b.String()
 	}
 	fmt.Fprintf(&b, "  %s\n", d.Text())

@@ -94,7 +94,8 @@ func (l *Log) fetch(ctx context.Context, name Name) (Record, error) {
 
 func (l *Log) fetchOnce(ctx context.Context, name Name) (Record, error) {
 	b, err := l.place.Read(ctx, name)
-	if errors.Is(err, fault.Corrupt) { // it names the file
+	// Such an error names the file, or is about the whole repository.
+	if errors.Is(err, fault.Corrupt) || errors.Is(err, fault.Absent) || errors.Is(err, fault.Usage) {
 		return Record{}, err
 	}
 	if err != nil {

@@ -104,9 +104,9 @@ type writers struct{ host, path, ownHost, ownPath string }
 
 func (w writers) Error() string {
 	if w.path == "" || w.host == "" {
-		return "the last entry is from another node"
+		return "the last backup is from another node"
 	}
-	text := fmt.Sprintf("the last entry is from %s on %s", w.path, w.host)
+	text := fmt.Sprintf("the last backup is of %s on %s", w.path, w.host)
 	if w.ownPath == "" || w.ownHost == "" { // a node that has neither a state nor an entry in the log
 		return text
 	}
@@ -128,6 +128,8 @@ type advice struct {
 }
 
 func advise(format string, commands ...fault.Command) advice { return advice{format, commands} }
+
+const ifCopy = "if this host is a copy of the master, stop its zodbrepl jobs\n"
 
 const rejoinHere = "rejoin, which saves and lists the transactions that only this node has: %s"
 
@@ -159,7 +161,7 @@ var sentences = map[Rule]sentence{
 	MustRejoin: {what: "Data.fs is truncated to the part that it has in common with {place}"},
 	NothingToDo: {what: "Data.fs has nothing that is missing from {place}",
 		next: advise("on this host, start %s", fault.Run("watch"))},
-	Unreadable: {fails: true, what: "the log of {place} cannot be read: cannot determine the master",
+	Unreadable: {fails: true, what: "the log of {place} cannot be read",
 		kept: "nothing was written there",
 		next: advise("check the mount, the connection and the permissions of {place}")},
 	StateUnknown: {fails: true, what: "the state of this node cannot be read: cannot determine its role",
@@ -168,69 +170,65 @@ var sentences = map[Rule]sentence{
 			fault.Run("rejoin"))},
 	Foreign: {kind: fault.Diverged, what: "{place} holds the history of another database",
 		kept: "nothing was written there",
-		next: advise("if this is the wrong repository, specify the right one or an empty directory\n" +
-			"if a standby is to follow the other database, move the standby's Data.fs and state file away first")},
+		next: advise("correct the path: each database needs its own repository and targets\n" +
+			"to make a standby follow the other database, first move its Data.fs and Data.fs.zodbrepl away")},
 	TwoHistories: {kind: fault.Diverged,
-		what: "{place} holds another history: its {entry}, written by {host}, is not the entry that this host has",
+		what: "{place} holds another history, written by {host}: two hosts have been the master at once",
 		kept: "nothing was written there, and nothing was applied",
-		next: advise("decide which of the two hosts stays the master (zodbrepl diff compares them)\n"+
-			"then, on the other host, which gives up its promotion: zodbrepl rejoin --yield-promotion\n"+
-			"if a target holds the other host's history, quarantine that history and ship again: %s",
+		next: advise("compare the two, and decide which host stays the master: %s\n"+
+			"then, on the host that you give up, stop ZEO and run rejoin with --yield-promotion\n"+
+			"if this host stays the master, replace the other history in its targets, which keep it in quarantine: %s",
+			fault.Run("diff", "{place}", "DATA.FS"),
 			fault.Run("ship", "--anew"))},
 	WentBack: {kind: fault.Diverged,
-		what: "{place} holds another history of this master, with {entry}: this host, or only its repository, went " +
+		what: "{place} holds another history of this master: this host, or only its repository, went " +
 			"back to an older state, or this host is a copy of the master",
 		kept: "nothing was written there",
-		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
-			"if only the repository went back, refill it from the target: %s\n"+
+		next: advise(ifCopy+"if only the repository went back, refill it from the target: %s\n"+
 			"if this host went back, to keep the target's history: zodbrepl promote on a standby that has that "+
 			"history, then on this host: %s\n"+
 			"to keep this host's history instead, and quarantine the target's: %s",
 			refill, fault.Run("rejoin"),
 			fault.Run("ship", "--anew"))},
 	Outdated: {kind: fault.Diverged,
-		what: "{place} holds a stale history: its {entry} is not the one that led to the last promotion",
+		what: "{place} holds a stale history, not the one that led to the last promotion",
 		kept: "nothing was written there, and nothing was applied",
 		next: advise("to leave {place} as it is, specify an empty directory instead\n"+
 			"to quarantine the stale history and refill {place} from a repository that has the promotion: %s",
 			fault.Run("ship", "-r", "REPOSITORY", "--all", "--anew", "--target", "{place}"))},
 	StaleOrigin: {kind: fault.Diverged,
-		what: "the repository holds a stale history: its {entry} is not the one that led to the last promotion, " +
-			"which {place} has",
+		what: "the repository holds a stale history, and {place} has the one that led to the last promotion",
 		kept: "nothing was written there",
 		next: advise("if another host is the master, stop the ZEO server on this host, then: %s\n"+
 			"in any case, quarantine the stale history and refill the repository from {place}: %s",
 			fault.Run("rejoin"), refill)},
 	Parted: {kind: fault.Diverged,
-		what: "{place} holds another history: its {entry} is not the one that this node has applied; the master " +
+		what: "{place} holds another history than the one that this host has applied: the master " +
 			"went back to an older state, or the history there was started anew",
 		kept: "nothing was applied",
 		next: advise(rejoinHere+"\nto compare the histories first: %s", fault.Run("rejoin"),
 			fault.Run("diff", "{place}", "DATA.FS"))},
 	OtherWriter: {kind: fault.Refused,
-		what: "{host} writes epoch {epoch} in {place}, and this node has another host name or Data.fs path",
+		what: "{place} gets its backups from {host}, and this node has another host name or Data.fs path",
 		kept: "nothing was written",
-		next: advise("if this host is a copy of the master, stop its zodbrepl jobs\n"+
-			"if this host was renamed or Data.fs was moved, run once: %s\n"+
-			"if only the host name differs because this is the master in a new container, set node-name to {host}",
-			fault.Run("backup", "--adopt"))},
+		next: advise(ifCopy+"if this host was renamed or Data.fs was moved, run once: %s", adopt)},
 	SameName: {kind: fault.Refused,
 		what: "this standby has the node name, {host}, and the Data.fs path of the master that writes to {place}",
 		kept: "nothing was written there, and nothing was applied",
 		next: advise("give this standby a node-name of its own")},
 	Superseded: {kind: fault.Refused,
-		what: "{host} was promoted: epoch {epoch} has begun in {place}, and this host is no longer the master",
-		kept: "nothing was written for the old epoch there",
+		what: "{host} was promoted (epoch {epoch} in {place}), and this host is no longer the master",
+		kept: "no backup was added there",
 		next: advise("stop the ZEO server on this host, then rejoin, which saves and lists the transactions that "+
 			"only this host has: %s",
 			fault.Run("rejoin"))},
 	NoMaster: {kind: fault.Refused,
-		what: "nobody is the master: epoch {epoch} was closed in {place} by {host} and the next one has not begun",
+		what: "nobody is the master: {host} has begun a promotion in {place}, and has not finished it",
 		kept: "nothing was written",
 		next: advise("run zodbrepl promote on the host that is to be the master; on {host}, this continues the "+
 			"unfinished promotion\n"+
 			"if that is this host: %s", fault.Run("promote", "--data", "DATA.FS", "--from", "{place}"))},
-	OfferOpen: {kind: fault.Refused, what: "a handover is pending: the role is offered with {entry} in {place}",
+	OfferOpen: {kind: fault.Refused, what: "a handover is pending: the role is offered to a standby in {place}",
 		kept: "nothing was written",
 		next: advise("run handover, which waits for the outcome or withdraws the offer: %s\n"+
 			"to withdraw the offer at once: %s\n"+
@@ -240,59 +238,61 @@ var sentences = map[Rule]sentence{
 		kept: "nothing was written",
 		next: advise("run this command on the master\n"+
 			"if the master is lost, promote this host: %s", fault.Run("promote"))},
-	IsMaster: {kind: fault.Refused, what: "this host is the master of epoch {epoch} already",
+	IsMaster: {kind: fault.Refused, what: "this host is the master already (epoch {epoch})",
 		kept: "nothing was changed",
 		next: advise("to see the roles of the hosts: %s\n"+
-			"if another host was promoted, specify a repository that has the promotion: --from REPOSITORY",
+			"if another host was promoted, give one of its targets with --from",
 			fault.Run("status"))},
-	StaleSource: {kind: fault.Gap, what: "{place} ends at {entry}, but this node has later entries",
+	StaleSource: {kind: fault.Gap, what: "{place} is out of date: this host has applied later backups",
 		kept: "Data.fs is unchanged",
-		next: advise("if another repository has the later entries, ship from it to {place}\n"+
-			"if that is not possible, use that repository as the source\n"+
+		next: advise("if another repository has the later backups, ship from it to {place}, or follow it instead\n"+
 			"if the history in {place} was started anew: %s", fault.Run("rejoin"))},
-	Emptied: {kind: fault.Gap, what: "{place} has no entry, but this node already has a history",
+	Emptied: {kind: fault.Gap, what: "{place} has no backups, although this host has applied or made some",
 		kept: "Data.fs is unchanged",
 		next: advise("check that {place} is mounted\n" +
-			"if the repository is lost, run zodbrepl backup on the master")},
-	NotBegun: {kind: fault.Gap, what: "{place} has no entry: cannot determine the master",
+			"if it was emptied, run zodbrepl backup on the master, which fills it again")},
+	NotBegun: {kind: fault.Gap, what: "{place} has no backups by zodbrepl: cannot determine the master",
 		kept: "Data.fs is unchanged",
 		next: advise("check that {place} is mounted\n" +
 			"if there was no backup yet, make the first one on the master: zodbrepl backup")},
 	RolledBack: {kind: fault.Gap,
-		what: "{place} ends at {entry}, though this host has published later entries there: files were lost",
-		kept: "nothing was written", next: advise("copy the missing entries back from a target: %s",
+		what: "{place} is missing the last backups that this host has written there: files were lost",
+		kept: "nothing was written", next: advise("copy them back from a target: %s",
 			fault.Run("ship", "-r", "TARGET", "--all", "--target", "{place}"))},
 	Gap: {kind: fault.Gap,
-		what: "{place} is missing the next entry that this node needs, and has no later full backup",
-		kept: "Data.fs is unchanged", next: advise("if another repository has the missing entries, ship them again\n"+
+		what: "{place} is missing the next backup that this host needs, or its file in log/, and has no later " +
+			"full backup",
+		kept: "Data.fs is unchanged", next: advise("if the master still has it, run zodbrepl ship there\n"+
 			"otherwise make a full backup on the master: %s",
 			fault.Run("backup", "--full"))},
 	Diverged: {kind: fault.Diverged,
-		what: "this node has entries beyond {entry}, where epoch {epoch} ended in {place}: they are stale",
+		what: "this host has transactions of the former master that the new master in {place} does not have",
 		kept: "Data.fs is unchanged",
 		next: advise(rejoinHere, fault.Run("rejoin"))},
-	LostRace: {kind: fault.Refused, what: "{host} was promoted first: epoch {epoch} has begun in {place}",
+	LostRace: {kind: fault.Refused, what: "{host} was promoted first (epoch {epoch} in {place})",
 		kept: "this node is a standby", next: advise("to follow the new master, start %s", fault.Run("watch"))},
 	OfferGone: {what: "the offer was withdrawn, or decided otherwise",
 		next: advise("to follow {place}, start %s", fault.Run("watch"))},
 	NoSuccessor: {kind: fault.Refused, what: "no standby of {place} accepts the role and has everything",
 		kept: "this host is the master", next: advise("start zodbrepl watch --accept-handover on the successor")},
-	NotShipped: {kind: fault.Refused, what: "{place} ends at {entry}, which is not the last entry of this host",
+	NotShipped: {kind: fault.Refused, what: "{place} does not end with the last backup of this host",
 		kept: "this host is the master", next: advise("%s, then hand over again", fault.Run("ship"))},
 	NothingApplied: {kind: fault.Refused, what: "this node has applied nothing", kept: "nothing was changed",
 		next: advise("let watch catch up first\notherwise recover a Data.fs")},
 	Incomparable: {kind: fault.Gap,
-		what: "{place} ends at {entry}, which this repository does not have, and nothing shows that this database " +
-			"continues it: the target may hold another history",
+		what: "{place} ends with a backup that this repository does not have, and nothing shows that this " +
+			"database continues it: the target may hold another history",
 		kept: "nothing was sent there",
 		next: advise("see who wrote the last entries there: %s\n"+
 			"if the history of this host is right, ship to a new, empty target, and keep that one",
 			fault.Run("log", "-r", "{place}"))},
 	NeedsFull: {kind: fault.Gap,
-		what: "{place} ends at {entry}, and is missing increments that it cannot get any more: it needs a full backup",
+		what: "{place} is missing increments that it cannot get any more: it needs a full backup",
 		kept: "its recovery points are unchanged",
 		next: advise("the next backup on the master makes one; to make it now: %s", fault.Run("backup", "--full"))},
 }
+
+var adopt = fault.Run("backup", "--adopt")
 
 // refill replaces the history in the own repository by that of the place.
 var refill = fault.Run("ship", "-r", "{place}", "--all", "--anew", "--target", "REPOSITORY")
@@ -303,7 +303,7 @@ func (v Verdict) OK() bool { s := sentences[v.Rule]; return s.kind == nil && !s.
 // Text returns the one sentence of the verdict.
 func (v Verdict) Text() string {
 	if v.Rule == Diverged && v.Entry == (Ref{}) {
-		return v.fill("{place} has no entry of the epoch of this node: what the node has applied may be stale")
+		return v.fill("{place} has no backup of the master that this host followed: its Data.fs may be stale")
 	}
 	return v.fill(sentences[v.Rule].what)
 }
@@ -314,8 +314,12 @@ func (v Verdict) Next() string { return v.NextStep().String() }
 // NextStep returns Next with its commands as values, so that the command line can complete them.
 func (v Verdict) NextStep() fault.Step {
 	own := v.step(sentences[v.Rule].next)
-	// The place knows best whom it admits, and which key or option it needs.
-	if v.Rule == Unreadable && (errors.Is(v.Err, fs.ErrPermission) || errors.Is(v.Err, fault.Usage)) {
+	if w, ok := errors.AsType[writers](v.Err); ok && w.path == w.ownPath { // a container has a new name each time
+		return v.step(advise(ifCopy+"if it is the master, set node-name to {host}, or accept its new name: %s", adopt))
+	}
+	// The place knows best whom it admits, which key or option it needs, and which file is damaged.
+	if v.Rule == Unreadable &&
+		(errors.Is(v.Err, fs.ErrPermission) || errors.Is(v.Err, fault.Usage) || errors.Is(v.Err, fault.Corrupt)) {
 		return cmp.Or(fault.NextStep(v.Err), own)
 	}
 	return own

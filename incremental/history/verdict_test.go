@@ -16,8 +16,9 @@ func TestTheErrorOfAVerdictCarriesItsCommands(t *testing.T) {
 		Superseded: "stop the ZEO server on this host, then rejoin, which saves and lists the transactions that " +
 			"only this host has: zodbrepl rejoin --storage main",
 		Emptied: "check that /mnt/100% full is mounted\n" +
-			"if the repository is lost, run zodbrepl backup on the master",
-		RolledBack: "copy the missing entries back from a target: zodbrepl ship -r TARGET --all --target '/mnt/100% " +
+			"if it was emptied, run zodbrepl backup on the master, " +
+			"which fills it again",
+		RolledBack: "copy them back from a target: zodbrepl ship -r TARGET --all --target '/mnt/100% " +
 			"full' --storage main\nfor TARGET, give a target of the database",
 	} {
 		err := Verdict{Rule: rule, Place: "/mnt/100% full"}.Error()
@@ -57,9 +58,9 @@ func TestAnotherWriterIsComparedWithWhatIsKnownOfThisNode(t *testing.T) {
 	head := Ref{Name{1, 5}, Hash{1}}
 	log := Sight{Place: "/repo", Known: true, Epochs: []Epoch{{Head: head, Kind: Delta, Host: "a", Path: "/d"}}}
 	for _, c := range []struct{ host, path, want string }{
-		{"b", "/e", "the last entry is from /d on a, and this node is /e on b"},
-		{"b", "", "the last entry is from /d on a"},
-		{"", "", "the last entry is from /d on a"},
+		{"b", "/e", "the last backup is of /d on a, and this node is /e on b"},
+		{"b", "", "the last backup is of /d on a"},
+		{"", "", "the last backup is of /d on a"},
 	} {
 		d := Judge(Backup, View{Node: Node{Role: Master, Host: c.host, Path: c.path}, Log: log})
 		require.Equal(t, OtherWriter, d.Rule)

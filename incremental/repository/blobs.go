@@ -20,7 +20,7 @@ import (
 
 // lostListStep returns what to do when a blob list is damaged or missing.
 func lostListStep(where string) fault.Step {
-	return fault.Stepf("%s recover it without blobs: %s", lostFileStep(where),
+	return fault.Stepf("%s\nif Data.fs is lost too, recover it without blobs: %s", lostFileStep(where),
 		fault.Run("recover", "-r", where, "--no-blobs", "-o", "FILE"))
 }
 
@@ -39,8 +39,8 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 		intact.Choose(ctx, src, list.File, func(one intact.Source) error { return CheckBlobs(ctx, one, inc) })
 		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fault.New(fault.Gap, "%s is missing, although %s refers to it", fault.Path(src, list.File),
-				inc.Entry.Name.Path()).Remedy("%s", lostListStep(src.String()))
+			err = fault.New(fault.Gap, "the blob list %s is missing", fault.Path(src, list.File)).
+				Remedy("%s", lostListStep(src.String()))
 			err = backend.Damaged(src.String(), err)
 		} else if err != nil {
 			err = fmt.Errorf("%s: %w", fault.Path(src, list.File), err)
@@ -70,8 +70,7 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 		}
 		in.Sum.Sum(found.SHA256[:0])
 		if found != *list {
-			yield(blob.Blob{}, bad(fmt.Errorf("%s of %d bytes, SHA-256 %s; its entry records %d of %d, %s",
-				fault.Count(found.Count, "blob"), found.Bytes, found.SHA256, list.Count, list.Bytes, list.SHA256)))
+			yield(blob.Blob{}, bad(errors.New("this blob list does not have the SHA-256 that was recorded")))
 		}
 	}
 }

@@ -3,6 +3,7 @@ package repository
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -149,7 +150,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 	for _, hole := range r.past.Listing.Holes() {
 		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 && r.past.Timeline.Has(hole.First) {
 			c.Problems = append(c.Problems, Problem{hole.First.Path(),
-				fault.New(fault.Gap, "missing: no standby can follow the log from there to %s", hole.Last.Next()).
+				fault.New(fault.Gap, "missing: no standby can follow the log from there").
 					Remedy("%s\notherwise, make a new full backup", fault.FromCopy(r.src.String()))})
 		}
 	}
@@ -191,6 +192,9 @@ func (c *Chain) build(ctx context.Context, r *Repository, incs []Increment) {
 	broken := false
 	for _, inc := range incs {
 		if err := c.add(ctx, r, inc, broken); err != nil {
+			if !broken && errors.Is(err, fault.Gap) && fault.Next(err) == "" {
+				err = fault.New(nil, "").Because(err).Remedy("%s", inc.NextStep(r.src.String()))
+			}
 			c.Problems = append(c.Problems, Problem{inc.File, err})
 			broken = true
 		}
@@ -210,7 +214,7 @@ func (c *Chain) add(ctx context.Context, r *Repository, inc Increment, broken bo
 		by := string(c.Stamp) + layout.DatExt
 		rest := fault.Text("the files with the stamps that the .dat lists, and the .dat") // prune goes by entries
 		if inc.Entry != nil {
-			by, rest = inc.Entry.Name.Path(), fault.Stepf("%s", fault.Run("prune", "-r", r.src, "--orphans"))
+			by, rest = "the log", fault.Stepf("%s", fault.Run("prune", "-r", r.src, "--orphans"))
 		}
 		return fault.New(fault.Gap, "missing, although %s refers to it (positions %d to %d)", by, inc.Start, inc.End).
 			Remedy("%s\nif the file was removed on purpose, back up, then remove the rest of its chain: %s",
@@ -252,7 +256,7 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 		if inc.Kind == history.Full {
 			return nil
 		}
-		return fault.New(fault.Gap, "its full backup is unusable or missing")
+		return fault.New(fault.Gap, "its full backup is unusable or missing, or has lost its file in log/")
 	}
 	last := c.Last()
 	switch {

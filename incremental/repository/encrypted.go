@@ -28,8 +28,8 @@ const EncryptedMeta = layout.EncryptedMeta
 
 func needsKey(src backend.Source) error {
 	return fault.New(fault.Usage, "%s is encrypted, and no key was given", src).Keeping("its files are unchanged").
-		Remedy("give the key with --key FILE, or with key=FILE among the options of a quoted URL\n" +
-			"for the repository of backup and ship, give a plain directory: only targets are encrypted")
+		Remedy("give the key with --key FILE: recovery.key to read the data, writer.key to ship or to list " +
+			"(only a target can be encrypted, not the repository of a backup)")
 }
 
 // refusingEncrypted fails to list an encrypted target that was opened without a key. That takes no further request.

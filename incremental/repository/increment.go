@@ -127,24 +127,11 @@ func (i Increment) Describes(check *filestorage.Checker) error {
 // Remedy returns NextStep as text.
 func (i Increment) Remedy(where string) string { return i.NextStep(where).String() }
 
-// lostFileStep returns the alternatives for any lost file of an increment. The caller completes the last one.
+// lostFileStep returns the step for any lost file of an increment.
 func lostFileStep(where string) fault.Step {
-	return fault.Stepf("%s\nif no copy has the file, make a new full backup on the master: %s\n"+
-		"if Data.fs is lost too,", fault.FromCopy(where), fault.Run("backup", "--full"))
+	return fault.Stepf("%s\notherwise make a new full backup on the master: %s", fault.FromCopy(where),
+		fault.Run("backup", "--full"))
 }
 
-// NextStep returns what to do when the stored increment is damaged or missing: Data.fs may be lost, too.
-func (i Increment) NextStep(where string) fault.Step {
-	copies := lostFileStep(where)
-	switch {
-	case i.Kind == history.Full:
-		return fault.Stepf("%s recover from another chain: %s", copies, fault.Run("list", "-r", where))
-	case i.Entry == nil: // as text: repozo takes none of the options that complete a command
-		return fault.Stepf("%s recover the last state before the file, without the later transactions: zodbrepl "+
-			"repozo -R -r %s -D %s -o FILE",
-			copies, fault.Text(fault.Quote(where)), StampAt(i.Stamp.Time().Add(-time.Second)))
-	}
-	first := i.Entry.Data.FirstTID
-	return fault.Stepf("%s recover the transactions before %s, without the later ones: %s", copies,
-		first.Time().UTC().Format(time.RFC3339), fault.Run("recover", "-r", where, "--at", first-1, "-o", "FILE"))
-}
+// NextStep returns what to do when the stored increment is damaged or missing. A recovery has its own step.
+func (i Increment) NextStep(where string) fault.Step { return lostFileStep(where) }

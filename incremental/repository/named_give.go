@@ -29,7 +29,7 @@ func CheckFreeName(ctx context.Context, src backend.Source, name string, tid fun
 		if same = m; m.TID != want {
 			return NamedMoment{}, fault.New(fault.Usage, "%s has the name %q already, for transaction %s (%s)", src,
 				m.Name, m.TID, fault.Time(m.TID.Time())).
-				Remedy("choose another name\notherwise drop the old one, which lets prune remove its moment: %s",
+				Remedy("choose another name\notherwise drop the old one, so that its recovery point can expire: %s",
 					fault.Run("prune", "-r", src, "--drop-name", m.Name))
 		}
 	}

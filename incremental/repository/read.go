@@ -198,9 +198,9 @@ func (i Increment) decode(
 	case err != nil:
 		return i.readError(where, in, err)
 	case n > size:
-		return i.CorruptError(where, fmt.Errorf("holds more than the expected %d raw bytes", size))
+		return i.CorruptError(where, fmt.Errorf("it expands to more than the %d bytes that were backed up", size))
 	case n < size:
-		return i.CorruptError(where, fmt.Errorf("holds %d raw bytes, should be %d", n, size))
+		return i.CorruptError(where, fmt.Errorf("it expands to %d bytes instead of %d", n, size))
 	}
 	if i.Entry != nil { // its size and hash cover the whole file: read any bytes that the codec left unread
 		if _, err := io.Copy(io.Discard, in); err != nil {
@@ -270,16 +270,16 @@ func (i Increment) checkStored(where string, n int64, sum hash.Hash) error {
 	}
 	size, want := i.stored()
 	if n > size {
-		return i.CorruptError(where, fmt.Errorf("is longer than the %d bytes that its entry records", size))
+		return i.CorruptError(where, fmt.Errorf("it is longer than the %d bytes that were stored", size))
 	}
 	if n != size {
-		return i.CorruptError(where, fmt.Errorf("is %d bytes long, its entry records %d", n, size))
+		return i.CorruptError(where, fmt.Errorf("it is %d bytes long instead of %d", n, size))
 	}
 	if sum == nil {
 		return nil
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != want.String() {
-		return i.CorruptError(where, fmt.Errorf("has SHA-256 %s, its entry records %s", got, want))
+		return i.CorruptError(where, errors.New("it does not have the SHA-256 that was recorded"))
 	}
 	return nil
 }

@@ -15,14 +15,11 @@ var ErrWentBack = fmt.Errorf("a Data.fs was rolled back: %w", fault.Diverged)
 // WentBack returns the refusal of a Data.fs that lacks a transaction which a repository has: see Keeps. blobs is its
 // blob directory, "" if none is known.
 func WentBack(data, repo, blobs string, lost filestorage.TID) *fault.Error {
-	replaced := fault.Run("backup", "--replaced")
 	return fault.New(ErrWentBack, "%s was replaced or rolled back: it is missing transaction %s (%s), which %s has, "+
 		"and no pack explains the loss", data, lost, fault.Time(lost.Time()), repo).
-		Remedy("%scheck that this is the right Data.fs; if its volume is not mounted, mount it\n"+
-			"if the transactions were lost by accident, stop the server and recover them: %s\n"+
-			"if a clone of this host backed up the transactions, stop the clone's jobs, then: %s\n"+
-			"to continue without the transactions: %s",
-			fault.Text(cutOff(data, lost)), RecoverCommand(repo, data, blobs), replaced, replaced)
+		Remedy("%sif that is an accident, stop the server, check that its volume is mounted, and recover: %s\n"+
+			"to continue without the transactions (first stop the jobs of any clone of this host): %s",
+			fault.Text(cutOff(data, lost)), RecoverCommand(repo, data, blobs), fault.Run("backup", "--replaced"))
 }
 
 // cutOff returns a line of a next step if FileStorage has truncated a Data.fs since a transaction, else "".

@@ -232,7 +232,8 @@ func (p *prune) unlock() {
 func (o Options) check() error {
 	if !o.removes() && len(o.DropNames) == 0 {
 		return fault.New(fault.Usage, "no retention policy is given").Keeping("nothing was removed").
-			Remedy("give at least one of the options --keep-...")
+			Remedy("say what to keep, with a number above 0: --keep-daily 30 for prune, or keep: {daily: 30} in the " +
+				"configuration")
 	}
 	return nil
 }

@@ -174,7 +174,8 @@ func (c *blobCheck) compare(ctx context.Context) error {
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blob directory was missing %s when Data.fs was "+
 			"backed up: %s", fault.Count(lacked, "blob"), nameSome(missing, lacked)))
 	}
-	if unlisted > 0 && !c.lacksLists && len(c.past.Problems) == 0 { // a lost entry hides its list
+	// A lost entry hides its list, and a lost increment the lists of the rest of its chain.
+	if unlisted > 0 && !c.lacksLists && len(c.past.Problems) == 0 && !errors.Is(c.first, fault.Gap) {
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("no blob list refers to %s in blobs/ (quarantined, or "+
 			"left by an unpublished backup or a removed increment); zodbrepl prune --orphans removes them: %s",
 			fault.Count(unlisted, "file"), nameSome(strange, unlisted)))
@@ -243,8 +244,8 @@ func (c *blobCheck) read(ctx context.Context) error {
 		c.report(id, err)
 	}
 	if c.damaged > 0 {
-		err := fault.New(fault.Corrupt, "%s has %s that cannot be read or whose content differs from the "+
-			"repository's blob list", c.Blobs, fault.Count(c.damaged, "blob")).Because(c.firstErr).
+		err := fault.New(fault.Corrupt, "the blob directory %s has %s", c.Blobs,
+			fault.Count(c.damaged, "damaged or unreadable blob")).Because(c.firstErr).
 			Remedy("restore the blobs from the repository, which renames the files that differ to *.quarantine (the "+
 				"server may keep running): %s",
 				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
@@ -325,11 +326,15 @@ func (c *blobCheck) compareDirectory(ctx context.Context) error {
 		}
 	}
 	if count > 0 {
-		err := fault.New(fault.Gap, "%s is missing %s that the newest chain refers to, or the files have a "+
-			"different size or are unreadable for their owner", c.Blobs, fault.Count(count, "blob")).Because(first).
-			Remedy("if Data.fs was packed since the last backup, make a backup first\n%s",
-				repository.RestoreBlobsStep(c.repo.Source().String(), c.Blobs))
 		isPacked := onlyGone && !blob.IsBare(c.Blobs) && wasPackedSince(newest.Last(), c.liveStandby())
+		how, next := "", repository.RestoreBlobsStep(c.repo.Source().String(), c.Blobs)
+		if !onlyGone {
+			how = ", or the files have a different size or are unreadable for their owner"
+		} else if isPacked || c.Live == nil { // then Data.fs may be elsewhere
+			next = fault.Stepf("if Data.fs was packed since the last backup, make a backup first\n%s", next)
+		}
+		err := fault.New(fault.Gap, "%s is missing %s that the newest chain refers to%s", c.Blobs,
+			fault.Count(count, "blob"), how).Because(first).Remedy("%s", next)
 		if !isPacked || c.Live == nil {
 			c.failBlobs(err)
 		}

@@ -59,7 +59,7 @@ func (v *verifier) verifyStored(ctx context.Context, inc repository.Increment) e
 		return err
 	case fi.Size() != want.As(fi.Size()).Size:
 		return inc.CorruptError(src.String(),
-			fmt.Errorf("is %d bytes long, its entry records %d", fi.Size(), want.Size))
+			fmt.Errorf("it is %d bytes long instead of %d", fi.Size(), want.Size))
 	case !sealed.Is(want.As(fi.Size()).SHA256):
 		return inc.CorruptError(src.String(), errors.New("is another file than its entry records"))
 	case sealed.Verify != nil:

@@ -192,7 +192,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	slices.Sort(res.Unpublished)
 	res.Unpublished = slices.Compact(res.Unpublished)
 	if v.first != nil {
-		return res, fault.New(nil, "repository %s: faults found: %d; the first", src, v.count).Because(v.first).
+		return res, fault.New(nil, "%s", v.summary()).Because(v.first).
 			Remedy("%s", cmp.Or(fault.InRepository(v.first, src.String()), v.firstStep))
 	}
 	if len(chains) == 0 {
@@ -201,6 +201,17 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	res.OK = true
 	return res, unremembered
+}
+
+// summary returns the words before the first fault.
+func (v *verifier) summary() string {
+	switch {
+	case !v.found.incomplete: // only the blob directory has faults
+		return ""
+	case v.count > 1:
+		return fmt.Sprintf("repository %s: faults found: %d; the first", v.repo.Source(), v.count)
+	}
+	return fmt.Sprintf("repository %s has a fault", v.repo.Source())
 }
 
 // Chains checks some chains of repo and their blobs, and records nothing: it ignores Local and MaxTime. found is

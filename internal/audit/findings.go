@@ -69,7 +69,7 @@ func (r *run) damage() error {
 		}
 		text += fmt.Sprintf("; no other copy can repair that, but the chains from %s on are not affected", r.heir)
 		next = fault.Stepf("if you can put the file back into any copy, do so, and run: %s\n"+
-			"otherwise give up the part after a missing file: %s",
+			"otherwise remove the backups that depend on a missing file: %s",
 			fault.Run("repair", "-r", where).With(key...), heal.GiveUp(where, key...))
 	case count == 0 && r.isAlone():
 		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))

@@ -133,7 +133,7 @@ func (c *Catalog) Usable() error {
 	if why := slices.Concat(c.Others, c.LeftOut); len(why) > 0 {
 		return e.Because(why[0])
 	}
-	return e.Remedy("check the path given with --repository")
+	return e.Remedy("check the path of the repository, and whether it is mounted")
 }
 
 func (c *Catalog) twoDatabases() error {

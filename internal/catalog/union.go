@@ -59,7 +59,7 @@ func (u *Union) Choose(ctx context.Context, name string, check func(intact.Sourc
 			defer u.mu.Unlock()
 			if u.chosen[name] = other; len(u.chosen) <= namedFiles {
 				u.log.Warn("a file is damaged or missing: using another copy", "repository", u.Place, "target", other,
-					"err", damage, "next", fault.Next(damage))
+					"err", damage, "next", fault.Stepf("restore the file: %s", fault.Run("repair", "-r", u.Place)))
 			}
 			return true
 		case errors.Is(err, fault.Unreachable) && ctx.Err() == nil:

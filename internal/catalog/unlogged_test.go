@@ -107,7 +107,7 @@ func TestAFullBackupWithoutAnEntryAfterAFailover(t *testing.T) {
 	}
 }
 
-func TestTheMomentThatTheNextStepOfAMissingDeltaNamesCanBeRecovered(t *testing.T) {
+func TestTheMomentJustBeforeAMissingDeltaCanBeRecovered(t *testing.T) {
 	v := restoretest.NewVault(t)
 	v.Commit(2)
 	v.Backup()
@@ -117,7 +117,6 @@ func TestTheMomentThatTheNextStepOfAMissingDeltaNamesCanBeRecovered(t *testing.T
 	delta := v.Increments()[1]
 	v.Remove(delta.File)
 	first := delta.Entry.Data.FirstTID
-	require.Contains(t, delta.Remedy(v.Repo.String()), (first - 1).String())
 	v.RequireAt(first-1, before)
 	v.RequireGap(first)
 }

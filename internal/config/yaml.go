@@ -34,6 +34,9 @@ func syntaxError(path string, content []byte, err error) error {
 	e := fault.New(fault.Usage, "%s: %s", path, text)
 	if _, none := fmt.Sscanf(text, "line %d:", &from); none == nil {
 		e = fault.New(fault.Usage, "%s:%s", path, strings.TrimPrefix(text, "line "))
+		if strings.HasSuffix(text, "did not find expected key") { // its line is that of the enclosing block
+			e.What = fmt.Sprintf("%s:%d: this line or a later one is wrongly indented or quoted", path, from)
+		}
 	}
 	if _, still := decode(bytes.ReplaceAll(content, []byte("\t"), []byte(" "))); still == nil ||
 		still.Error() != err.Error() {
@@ -48,7 +51,7 @@ func syntaxError(path string, content []byte, err error) error {
 	if strings.Contains(text, "expected ','") {
 		return e.Remedy("between [ ] or { }, put quotes around a value that contains ${...} or '?'")
 	}
-	return e
+	return e.Remedy("the file is not valid YAML: check the indentation, colons and quotes from that line on")
 }
 
 func unaliased(n *yaml.Node) *yaml.Node {

@@ -129,9 +129,9 @@ func (s Step) Map(change func(Command) Command) Step {
 var placeholders = map[string]string{
 	"DATA.FS":      "the path of the Data.fs",
 	"DIR":          "the blob directory of the Data.fs",
-	"REPOSITORY":   "a repository that the master backs up or ships to",
+	"REPOSITORY":   "a directory or URL that the current master backs up or ships to",
 	"TARGET":       "a target of the database",
-	"OTHER":        "the path or URL of that other copy",
+	"OTHER":        "the path or URL of that other copy: the master's repository, or another target",
 	"EMPTY-DIR":    "an empty directory",
 	"FILE":         "the path of a new file",
 	"MOMENT":       "the recovery point",
@@ -142,6 +142,9 @@ var placeholders = map[string]string{
 // IsPlaceholder reports whether a word of a command stands for a value.
 func IsPlaceholder(word string) bool { return placeholders[word] != "" }
 
+// The words about a Command.IsForMaster. They need no line of their own after a text that ends with onMaster.
+const onMaster, usualOptions = "on the master", ", adding its usual options"
+
 // String returns the text with its commands, and a line for each thing in them that is left to the operator.
 func (s Step) String() string {
 	text, notes := "", []string{}
@@ -151,9 +154,15 @@ func (s Step) String() string {
 		}
 	}
 	for ; s.rest != nil; s = s.rest.(Step) {
-		if text += s.before + s.command.String(); s.command.IsForMaster {
-			note("\nthat " + s.command.Name + " is to run on the master, with its usual options")
+		text += s.before
+		switch before, isSaid := strings.CutSuffix(text, onMaster+": "); {
+		case !s.command.IsForMaster, isSaid && slices.Contains(s.command.Args(), "--storage"):
+		case isSaid:
+			text = before + onMaster + usualOptions + ": "
+		default:
+			note("\nrun that " + s.command.Name + " " + onMaster + usualOptions)
 		}
+		text += s.command.String()
 		for _, arg := range s.command.Args() {
 			if IsPlaceholder(arg) {
 				note("\nfor " + arg + ", give " + placeholders[arg])

@@ -110,15 +110,15 @@ func WithoutCopy(where, name string) fault.Step {
 			"if it is gone or damaged there, give the blob directory of a standby to repair with --from",
 			fault.Run("backup", "--deep", "--blobs", "DIR"))
 	}
-	return fault.Stepf("make a new full backup on the master, unless there is a later one: %s\n"+
-		"verify and repair report the file until prune has removed its chain; to give up the part after a missing "+
-		"file: %s", fault.Run("backup", "--full"), GiveUp(where))
+	return fault.Stepf("make a new full backup, unless there is a later one, on the master: %s\n"+
+		"the fault is reported until its chain is pruned; to remove the backups after a missing file now: %s",
+		fault.Run("backup", "--full"), GiveUp(where))
 }
 
 // GiveUp returns the prune that removes damaged chains. Its path turns the configured policy off, and the daily prune
 // of a damaged target refuses to work with writer.key.
 func GiveUp(where string, options ...any) fault.Step {
-	return fault.Stepf("%s; to remove the expired chains too, add the --keep options of that copy",
+	return fault.Stepf("%s (add your --keep options to remove expired chains too)",
 		fault.Run("prune", "-r", where, "--orphans").With(options...))
 }
 

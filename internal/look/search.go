@@ -167,7 +167,7 @@ func (s *search) notFound() error {
 			Remedy("give the path %s: show prints its attributes, and dump --field writes one",
 				fault.Text(fault.Quote(graph.Typable(s.path.Holder))))
 	case s.IsExact:
-		return e.Remedy("check the path with ls of its folder, at the same recovery point\n" +
+		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
 			"if it was renamed or moved since, give --oid with the oid that show prints")
 	case s.Repository == nil:
 		return e.Remedy("check the path: it begins above the site, as in /Plone/news\n" +

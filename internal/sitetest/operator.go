@@ -85,7 +85,7 @@ func (s *site) typeStep(host, printed string) (failure string) {
 		commands := command.FindAllString(line, -1)
 		isDone = s.useConsole(line, printed) || isDone || commands != nil
 		for _, c := range commands {
-			if strings.Contains(line, "add the --keep options of that copy") {
+			if strings.Contains(line, "add your --keep options") {
 				c += fmt.Sprintf(" --keep-within %dd", s.keeps(targetIn(c))/day)
 			}
 			if code, printed := s.typeCommand(s.hostIn(line, host), c); code != 0 {

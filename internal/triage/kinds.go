@@ -48,7 +48,7 @@ var (
 	Unreadable   = Kind{Level: Unknown}
 	Failure      = Kind{Level: Critical} // the condition of the node, a copy that gets nothing, a blob directory
 	Undelivered  = Kind{Level: Warning}
-	NoCopy       = kind(Unknown, fault.Text("give the repository with --repository, or in the configuration"))
+	NoCopy       = kind(Unknown, fault.Text("give the repository with --repository; if it has none, start backups"))
 	OldStatus    = kind(Unknown, fault.Stepf("if this continues, %s", checkMounts))
 	BadHistory   = kind(Warning, fault.Stepf("for details: %s", verify))
 	WatchStopped = kind(Critical, fault.Stepf("start %s", fault.Run("watch")))

@@ -73,7 +73,8 @@ func checkNames(file string, hashes map[string][]byte) error {
 func readUsers(file string) (map[string][]byte, error) {
 	text, err := textfile.Read(file)
 	if err != nil {
-		return nil, fault.New(fault.Usage, "--http-users").Because(err)
+		return nil, fault.New(fault.Usage, "--http-users").Because(err).
+			Remedy("check the path and the permissions; htpasswd -B creates such a file")
 	}
 	hashes := map[string][]byte{}
 	lines := bufio.NewScanner(bytes.NewReader(text))

@@ -517,7 +517,7 @@ func TestAPromotionByHandInsteadOfTheHandover(t *testing.T) {
 			handover.Cancel} {
 			_, err := do(context.Background(), w.options())
 			require.ErrorIs(t, err, fault.Refused)
-			require.ErrorContains(t, err, "was promoted: epoch 2 has begun")
+			require.ErrorContains(t, err, "was promoted (epoch 2 in")
 			require.Contains(t, fault.Next(err), "rejoin")
 		}
 		require.Equal(t, 1, w.masters())

@@ -51,7 +51,7 @@ func TestAHandoverIsRefusedAndChangesNothing(t *testing.T) {
 		{"when another host was promoted", func(t *testing.T, w *twin, _ *handover.Options) {
 			_, err := w.standby().Promote()
 			require.NoError(t, err)
-		}, 3, "was promoted: epoch 2 has begun", "stop the ZEO server"},
+		}, 3, "was promoted (epoch 2 in", "stop the ZEO server"},
 		{"when a promotion has not ended", func(_ *testing.T, w *twin, _ *handover.Options) {
 			w.standby().Kill("promote", "closed", 1)
 		}, 3, "nobody is the master", "zodbrepl promote"},

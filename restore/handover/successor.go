@@ -31,6 +31,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	for _, p := range problems {
 		others = append(others, p.Error())
 	}
+	next := "check on the standby that it is current, and that watch --accept-handover runs: zodbrepl status"
 	for _, a := range statuses {
 		why := ""
 		switch {
@@ -44,6 +45,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			why = "cannot take over: " + a.Message
 		case a.Acceptance == "":
 			why = "does not accept a handover (its watch was not started with --accept-handover)"
+			next = "on that standby, set accept-handover: true (or add --accept-handover), and restart watch"
 		case h.Standby != "" && a.Host != h.Standby && a.Host+":"+a.Data != h.Standby:
 			why = "is not the host given with --standby"
 		default:
@@ -64,9 +66,8 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	if len(others) > 0 {
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}
-	return repository.StandbyStatus{}, e.Remedy("%s", fault.UnlessLater(repository.FirstLater(problems), fault.Stepf(
-		"if the standby does not accept a handover, start there: zodbrepl watch --accept-handover\n"+
-			"otherwise check on the standby that it is current and has no finding: zodbrepl status")))
+	return repository.StandbyStatus{},
+		e.Remedy("%s", fault.UnlessLater(repository.FirstLater(problems), fault.Text(next)))
 }
 
 // declines reports whether a standby would accept a handover, but for a fault. Its Message has that fault.

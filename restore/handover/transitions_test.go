@@ -135,7 +135,7 @@ func TestAFormerMasterIsPromotedAgain(t *testing.T) {
 	require.ErrorIs(t, restoretest.Carry(w.b.Shipped, w.a.Shipped), fault.Refused)
 	_, err = w.b.BackupInto(w.b.Shipped)
 	require.ErrorIs(t, err, fault.Refused)
-	require.ErrorContains(t, err, "was promoted: epoch 3 has begun")
+	require.ErrorContains(t, err, "was promoted (epoch 3 in")
 }
 
 func TestAHandoverBringsTheLastBlobs(t *testing.T) {

@@ -170,7 +170,7 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		if astray, _ := s.findAstray(ctx); astray {
 			return s, nil
 		}
-		return s, cmp.Or(unmounted, error(fault.New(nil, "neither a Data.fs nor a state file").
+		return s, cmp.Or(unmounted, error(fault.New(nil, "Data.fs cannot be read").
 			Because(err).
 			Remedy("check the path of Data.fs (--data, or data in the configuration), and that its disk is mounted\n"+
 				"%s%sonly on a new standby, start %s", ifDamaged(err), ifLost(o, err), fault.Run("watch"))))

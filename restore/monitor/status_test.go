@@ -324,7 +324,7 @@ func TestAStatusChangesNothing(t *testing.T) {
 	}
 	require.Equal(t, before, restoretest.Tree(t, p.Dir))
 	_, err := readStatus(t, monitor.StatusOptions{Data: p.Dir + "/none/Data.fs"})
-	require.ErrorContains(t, err, "neither a Data.fs nor a state file")
+	require.ErrorContains(t, err, "Data.fs cannot be read")
 	require.Contains(t, fault.Next(err), "\nonly on a new standby, start zodbrepl watch")
 	require.Equal(t, node.ConditionCurrent, statusOf(t, p.Data, nil).Condition.Name)
 }

@@ -46,12 +46,13 @@ func LockRefusal(data string, err error) error {
 	if !errors.As(err, &locked) {
 		return fmt.Errorf("lock of %s: %w", data, err)
 	}
-	return fault.New(fault.Refused, "%s is in use by %s: a ZEO server, a watch or another run", data,
-		locked.Holder()).
-		Because(err).Keeping("nothing was changed").
-		Remedy("if this host is a standby or a former master, stop the ZEO server or watch on this host (to "+
-			"identify the process: %s)\n"+
-			"if this host is the current master, leave its ZEO server running", locked.Find())
+	e := fault.New(fault.Refused, "%s is in use by a ZEO server, a watch or another run", data).Because(err).
+		Keeping("nothing was changed")
+	if st, _, _ := ReadState(data); st.Role == Standby {
+		return e.Remedy("this host is a standby: stop that process, and try again (to identify it: %s)", locked.Find())
+	}
+	return e.Remedy("unless this host is the current master, stop that process, and try again (to identify it: %s)",
+		locked.Find())
 }
 
 // Diverged returns the divergence of the Data.fs at the path data from its state. how completes the sentence
@@ -64,10 +65,8 @@ func Diverged(data string, st State, how string) error {
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
-		Remedy("to see the transactions that were written: %s\n"+
-			"to save the transactions that only this host has, and make it a standby again: %s\n"+
+		Remedy("save and list the transactions that only this host has, and make it a standby again: %s\n"+
 			"if the master and its repositories are lost, promote this host with these transactions: %s",
-			fault.Run("inspect", data),
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }

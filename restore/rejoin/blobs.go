@@ -59,7 +59,8 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 	if r.Blobs == "" {
 		if r.res.Only.Blobs > 0 {
 			r.Log.Warn("the saved transactions refer to blobs, which stay in the blob directory of this host", "data",
-				r.Data, "blobs", r.res.Only.Blobs)
+				r.Data, "blobs", r.res.Only.Blobs,
+				"next", "copy that directory if you need them, and then give it to watch with --blobs")
 		}
 		return nil
 	}

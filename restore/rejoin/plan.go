@@ -135,9 +135,8 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 	case v.Rule == history.StaleSource && n.Role == history.Master:
 		err = fault.New(fault.Gap, "the promotion of this host is not yet recorded in %s: cannot determine "+
 			"whether another host was promoted too", r.Source).Keeping("nothing was changed").
-			Remedy("if no other host was promoted, deliver the promotion by a backup into that repository, or by a "+
-				"backup that you ship there: %s",
-				fault.Run("backup"))
+			Remedy("if this host is to stay the master, record its promotion with a backup that reaches %s: %s",
+				r.Source, fault.Run("backup"))
 	case v.Rule == history.NoMaster, v.Rule == history.OfferOpen:
 		err = fault.New(fault.Gap, "%s", v.Text()).Keeping("nothing was changed").Remedy("%s", v.NextStep())
 	default:

@@ -33,12 +33,12 @@ func TestRejoinRefuses(t *testing.T) {
 	}{
 		{"the new master itself", func(t *testing.T, f *restoretest.Failover) {
 			f.Former = f.Data
-		}, fault.Refused, "is the master of epoch 2 already"},
+		}, fault.Refused, "is the master already (epoch 2)"},
 		{"the new master itself, without its state", func(t *testing.T, f *restoretest.Failover) {
 			f.Former = f.Data
 			require.NoError(t, os.Remove(node.StatePath(f.Data)))
-		}, fault.Refused, "is the master of epoch 2 already"},
-		{"a source where nobody was promoted", asBefore, fault.Refused, "is the master of epoch 1 already"},
+		}, fault.Refused, "is the master already (epoch 2)"},
+		{"a source where nobody was promoted", asBefore, fault.Refused, "is the master already (epoch 1)"},
 		{"a source where the master offers its role, which may be taken by now", func(t *testing.T,
 			f *restoretest.Failover) {
 			asBefore(t, f)
@@ -56,7 +56,7 @@ func TestRejoinRefuses(t *testing.T) {
 			f.Former = f.Data
 			require.NoError(t, os.Remove(node.StatePath(f.Data)))
 			closeEpoch(t, f.Shipped)
-		}, fault.Gap, "nobody is the master: epoch 2"},
+		}, fault.Gap, "has begun a promotion"},
 		{"another lineage", func(t *testing.T, f *restoretest.Failover) {
 			st := f.State()
 			st.Lineage = uuid.NewString()
@@ -73,10 +73,10 @@ func TestRejoinRefuses(t *testing.T) {
 		{"an empty directory, as where nothing is mounted", func(t *testing.T, f *restoretest.Failover) {
 			require.NoError(t, os.RemoveAll(string(f.Shipped)))
 			require.NoError(t, os.Mkdir(string(f.Shipped), 0o755))
-		}, fault.Gap, "has no entry"},
+		}, fault.Gap, "has no backups"},
 		{"a newest entry that cannot be read", func(t *testing.T, f *restoretest.Failover) {
 			require.NoError(t, os.WriteFile(f.EntryFileOf(f.Newest()), []byte("{"), 0o644))
-		}, fault.Corrupt, "cannot determine the master"},
+		}, fault.Corrupt, "cannot be read"},
 		{"a directory that is not there", func(t *testing.T, f *restoretest.Failover) {
 			require.NoError(t, os.RemoveAll(string(f.Shipped)))
 		}, nil, "does not exist"},

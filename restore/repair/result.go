@@ -63,6 +63,9 @@ func (r *Result) end() error {
 		return nil
 	}
 	e := fault.New(fault.Corrupt, "%s cannot be repaired; the first", fault.Count(r.left, "fault")).Because(r.first)
+	if r.left == 1 {
+		e.What = "1 fault cannot be repaired"
+	}
 	if r.DryRun || r.Bytes+r.FileCount == 0 {
 		return e.Keeping("nothing was changed")
 	}

@@ -40,9 +40,7 @@ func (s *follower) adopt(ctx context.Context) error {
 		return fault.New(fault.Refused, "%s is backed up into %s: this host is the master", s.data, s.src).
 			Keeping("nothing was changed").
 			Remedy("run watch on the standby instead\n"+
-				"to exchange the roles of master and standby: %s\n"+
-				"if another host has been promoted: %s",
-				fault.Run("handover"), fault.Run("rejoin"))
+				"if another host has been promoted: %s", fault.Run("rejoin"))
 	}
 	ext, err := s.file.Committed(ctx, filestorage.MagicSize)
 	if err != nil {
@@ -116,15 +114,16 @@ func (s *follower) adopt(ctx context.Context) error {
 
 // refuse returns the divergence of a Data.fs without a state. how completes the sentence that begins with this.
 func (s *follower) refuse(how string, next fault.Step) error {
-	return fault.New(fault.Diverged, "%s has no state file, and %s", s.data, how).Keeping("Data.fs is unchanged").
+	return fault.New(fault.Diverged, "%s is not a standby yet, and %s", s.data, how).Keeping("Data.fs is unchanged").
 		Remedy("%s", next)
 }
 
 // differs returns the divergence of a Data.fs without a state inside an increment of the chain.
 func (s *follower) differs(chain repository.Chain, inc repository.Increment) error {
 	return s.refuse(
-		fmt.Sprintf("it differs from the chain %s between positions %d and %d", chain.Stamp, inc.Start, inc.End),
-		fault.Stepf("if this host was the master: %s\n"+
+		fmt.Sprintf("it differs from the backups in %s (chain %s, between positions %d and %d)", s.src, chain.Stamp,
+			inc.Start, inc.End),
+		fault.Stepf("if this host was the master, save its own transactions and make it a standby: %s\n"+
 			"if this Data.fs is an old copy, move it away: watch then builds a new one", s.rejoin("REPOSITORY")))
 }
 

@@ -95,16 +95,16 @@ func TestADataFsWithoutAStateIsRefusedAndNotChanged(t *testing.T) {
 			return b
 		}, fault.Diverged, "ahead of the repository"},
 		{"when it is another database", func(*restoretest.Pair, []int64, []byte) []byte { return fixtures.Plain() },
-			fault.Diverged, "it differs from the chain"},
+			fault.Diverged, "it differs from the backups"},
 		{"when it differs in a delta", func(_ *restoretest.Pair, ends []int64, all []byte) []byte {
 			b := clone(all)
 			b[ends[0]+60] ^= 1
 			return b
-		}, fault.Diverged, "it differs from the chain"},
+		}, fault.Diverged, "it differs from the backups"},
 		{"when it differs in the middle of the last increment",
 			func(p *restoretest.Pair, ends []int64, all []byte) []byte {
 				return append(clone(all[:ends[1]]), otherTransaction(p, all[:ends[1]])...)
-			}, fault.Diverged, "it differs from the chain"},
+			}, fault.Diverged, "it differs from the backups"},
 		{"when an increment is missing", func(p *restoretest.Pair, ends []int64, all []byte) []byte {
 			require.NoError(p.T, os.Remove(p.DataFileOf(p.Newest())))
 			return all
@@ -211,7 +211,7 @@ func TestAWatchThatIsStartedOnTheMasterByMistakeIsRefused(t *testing.T) {
 	_, err := p.Watch(func(o *standby.WatchOptions) { o.Data, o.Source = p.G.Path(), p.Repo })
 	require.ErrorIs(t, err, fault.Refused)
 	require.Contains(t, err.Error(), "this host is the master")
-	require.Contains(t, fault.Next(err), "zodbrepl handover")
+	require.Contains(t, fault.Next(err), "run watch on the standby")
 	require.Equal(t, before, restoretest.Tree(t, p.Dir))
 	_, err = p.Promote(func(o *standby.PromoteOptions) { o.Data, o.Source = p.G.Path(), p.Repo })
 	require.ErrorIs(t, err, fault.Refused)

@@ -25,7 +25,10 @@ func (e *unusableError) Error() string { return e.err.Error() }
 func (e *unusableError) Unwrap() error { return e.err }
 
 // unusable returns the fault as one that leaves Data.fs unchanged.
-func unusable(err *fault.Error) error { return &unusableError{err.Keeping("Data.fs is unchanged")} }
+func unusable(err *fault.Error) error { return &unusableError{err.Keeping(unapplied)} }
+
+// unapplied is true also of a run that has applied the increments before.
+const unapplied = "Data.fs is unchanged since the last good increment"
 
 // listEvery is the longest time between two listings of the log. Probes of the next number find everything but a full
 // that came across a hole: what lies between was removed, or cannot be sent.

@@ -239,7 +239,7 @@ func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
 			Remedy("%s\notherwise restore %s from the master's blob directory", fault.FromCopy(s.src.String()),
 				blob.Store.Path(b.OID, b.TID)))
 	case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Gap):
-		return unusable(fault.New(nil, "blobs").Because(err))
+		return unusable(fault.New(nil, "cannot copy a blob from %s", s.src).Because(err))
 	case errors.As(err, &reading):
 		return &unusableError{node.Unreadable(reading.Err)}
 	}

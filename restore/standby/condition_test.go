@@ -38,7 +38,7 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 			require.NoError(p.T, os.Remove(p.DataFileOf(b)))
 		}, "gap", 6, "is missing"},
 		{"an increment that is missing before another", func(p pair, b end) { p.Step(1); p.Unship(b) }, "gap", 6,
-			"is missing the next entry"},
+			"is missing the next backup"},
 		{"an increment that is cut", func(p pair, b end) {
 			restoretest.Change(p.T, p.DataFileOf(b), func(b []byte) []byte { return b[:len(b)-1] })
 		}, "bad-increment", 4, "increment"},
@@ -75,19 +75,19 @@ func TestAnIncrementThatCannotBeAppliedIsAConditionUntilItsCauseEnds(t *testing.
 		}, "bad-increment", 4, "tree hash"},
 		{"an entry that lies about the end", func(p pair, b end) {
 			p.ChangeEntry(b, func(e *history.Entry) { e.Data.Position++ })
-		}, "bad-increment", 4, "raw bytes, should be"},
+		}, "bad-increment", 4, "bytes instead of"},
 		{"an entry that lies about the start", func(p pair, b end) {
 			p.ChangeEntry(b, func(e *history.Entry) { e.Data.Start++ })
 		}, "gap", 6, "Data.fs ends at"},
 		{"an entry that lies about the start, and begins before", func(p pair, b end) {
 			p.ChangeEntry(b, func(e *history.Entry) { e.Data.Start-- })
-		}, "bad-increment", 4, "raw bytes, should be"},
+		}, "bad-increment", 4, "bytes instead of"},
 		{"a source that is gone", func(p pair, _ end) { require.NoError(p.T, os.RemoveAll(string(p.Shipped))) },
 			"source-unreadable", 1, "does not exist"},
 		{"a source that is an empty directory", func(p pair, _ end) {
 			require.NoError(p.T, os.RemoveAll(string(p.Shipped)))
 			require.NoError(p.T, os.Mkdir(string(p.Shipped), 0o755))
-		}, "gap", 6, "has no entry"},
+		}, "gap", 6, "has no backups"},
 	} {
 		t.Run(c.name, restoretest.Simulated(func(t *testing.T) {
 			p := restoretest.Following(t)

@@ -257,7 +257,8 @@ func (p *promotion) compareOthers() error {
 		if p.MostAdvanced {
 			return more
 		}
-		s.logger.Warn("another node has later transactions", "data", s.data, "standby", o.Host, "err", more)
+		s.logger.Warn("another node has later transactions", "data", s.data, "standby", o.Host, "err", more,
+			"next", "see the last transaction in the result: the promotion may still get them from the repository")
 	}
 	return nil
 }

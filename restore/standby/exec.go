@@ -52,8 +52,8 @@ func startZEO(ctx context.Context, data, command string) error {
 	}
 	return fault.New(nil, "%s is promoted, but no ZEO server runs", data).Because(err).
 		Keeping("the promotion stands").
-		Remedy("if the ZEO server has other databases as well, promote them too: it starts after the last one\n" +
-			"otherwise start the ZEO server by hand, and read its log")
+		Remedy("start the ZEO server by hand, and correct the command of --exec\n" +
+			"if the ZEO server has other databases as well, promote them first: it starts after the last one")
 }
 
 // lockedAt returns when the lock of the Data.fs was taken last: who takes it writes its pid into the file.

@@ -189,12 +189,10 @@ func (s *follower) readState(ctx context.Context) (err error) {
 			return Refusal(v, s.state)
 		}
 	}
-	return fault.New(fault.Refused, "%s was promoted (epoch %d, %s): this node is a master", s.data, s.state.Epoch(),
-		s.state.Promotion.When()).
+	return fault.New(fault.Refused, "%s was promoted at %s: this node is a master", s.data, s.state.Promotion.When()).
 		Keeping("nothing was applied").
-		Remedy("if this host is still the master, run %s and ship here instead\n"+
-			"if another host has been promoted since, make this host its standby: %s", fault.Run("backup"),
-			s.rejoin("REPOSITORY"))
+		Remedy("disable watch on this host, and start its backups instead\n"+
+			"if another host has been promoted since, make this host its standby: %s", s.rejoin("REPOSITORY"))
 }
 
 // rejoin returns the command that makes this node a standby of a repository.

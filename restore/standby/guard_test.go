@@ -55,16 +55,16 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 			kind: fault.Refused, code: 3, says: "is in use by process", next: "ps -p"},
 		{name: "a file that was cut", do: func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func(b []byte) []byte { return b[:len(b)-1] })
-		}, kind: fault.Diverged, code: 5, says: "it has only", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "it has only", next: "zodbrepl rejoin"},
 		{name: "a file of one byte less than the magic", do: func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func(b []byte) []byte { return b[:3] })
-		}, kind: fault.Diverged, code: 5, says: "begins with", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "begins with", next: "zodbrepl rejoin"},
 		{name: "a file that was emptied", do: func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func([]byte) []byte { return nil })
 		}, kind: fault.Diverged, code: 5, says: "missing or empty", next: "zodbrepl rejoin"},
 		{name: "a file that is something else", do: func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func([]byte) []byte { return []byte("something else") })
-		}, kind: fault.Diverged, code: 5, says: "begins with", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "begins with", next: "zodbrepl rejoin"},
 		{name: "a file that is gone", do: func(t *testing.T, p *restoretest.Pair) {
 			require.NoError(t, os.Remove(p.Data))
 		},
@@ -75,18 +75,18 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 			_, err = g.Commit("x", "y", fixtures.Record{OID: 1, Data: []byte("z")})
 			require.NoError(t, err)
 			require.NoError(t, g.Close())
-		}, kind: fault.Diverged, code: 5, says: "zodbrepl did not apply", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "zodbrepl did not apply", next: "zodbrepl rejoin"},
 		{name: "a byte behind the position", do: func(t *testing.T, p *restoretest.Pair) {
 			restoretest.Change(t, p.Data, func(b []byte) []byte { return append(b, 0) })
-		}, kind: fault.Diverged, code: 5, says: "it has 1 bytes after", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "it has 1 bytes after", next: "zodbrepl rejoin"},
 		{name: "a byte changed before the position", do: flip(-20), kind: fault.Diverged, code: 5,
-			says: "are not those that were applied", next: "zodbrepl inspect"},
+			says: "are not those that were applied", next: "zodbrepl rejoin"},
 		{name: "a byte changed further before", do: flip(50), kind: fault.Diverged, code: 5,
-			says: "are not those that were applied", next: "zodbrepl inspect"},
+			says: "are not those that were applied", next: "zodbrepl rejoin"},
 		{name: "another Data.fs in its place", do: func(t *testing.T, p *restoretest.Pair) {
 			b := fixtures.Plain()
 			require.NoError(t, os.WriteFile(p.Data, b, 0o644))
-		}, kind: fault.Diverged, code: 5, says: "does not match its state file", next: "zodbrepl inspect"},
+		}, kind: fault.Diverged, code: 5, says: "does not match its state file", next: "zodbrepl rejoin"},
 		{name: "the master's address", options: func(o *standby.WatchOptions) {
 			o.RefuseIfAddress = []string{"192.0.2.1", "127.0.0.1"}
 		},
@@ -198,7 +198,7 @@ func TestTheSourceIsRefusedAndNothingIsApplied(t *testing.T) {
 			require.NoError(p.T, err)
 			p.Shipped = before
 			p.PromoteAnother("another")
-		}, "this node has entries beyond", false},
+		}, "has transactions of the former master", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := restoretest.Following(t)

@@ -39,7 +39,7 @@ func TestTheMasterIsPromotedWhenThePromotionOfAnotherNeverEnded(t *testing.T) {
 		require.NoError(t, err)
 		_, err = p.Promote(onMaster(p))
 		require.ErrorIs(t, err, fault.Refused)
-		require.ErrorContains(t, err, "this host is the master of epoch 1")
+		require.ErrorContains(t, err, "this host is the master already (epoch 1)")
 		require.NoFileExists(t, node.StatePath(p.G.Path()))
 
 		p.Kill("promote", "closed", 1)
@@ -147,7 +147,7 @@ func TestTwoPromotionsOfOneEpochHaveOneWinner(t *testing.T) {
 	p.Clock = p.Clock.Add(time.Hour)
 	_, err = p.Promote()
 	require.ErrorIs(t, err, fault.Refused)
-	require.ErrorContains(t, err, "was promoted first: epoch 2")
+	require.ErrorContains(t, err, "was promoted first (epoch 2")
 	require.NotEmpty(t, fault.Next(err))
 	require.Equal(t, node.Standby, p.State().Role)
 	_, err = p.Watch()

@@ -250,7 +250,7 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	if repo == nil && !there {
 		return false, fault.New(nil, "%s is not a standby: there is no %s", p.Data, node.StatePath(p.Data)).
 			Keeping("nothing was changed").
-			Remedy("specify the repository that this Data.fs was made from, so that the two can be compared: %s",
+			Remedy("run promote on the standby\nif this Data.fs was recovered to replace the master: %s",
 				fault.Run("promote", "--data", p.Data, "--from", "REPOSITORY"))
 	}
 	if repo == nil {

@@ -64,8 +64,9 @@ func (p *promotion) refuseData(ctx context.Context, st node.State) error {
 	if st.Applied.Position == 0 {
 		return fault.New(fault.Gap, "a dry run needs a standby, and watch has applied nothing to %s", p.Data).
 			Keeping("nothing was changed").
-			Remedy("make it a standby first: %s",
-				fault.Run("watch", "--once", "--data", p.Data, "--from", "REPOSITORY"))
+			Remedy("on a new host, make it a standby first: %s\nif this host is or was the master, see its role: %s",
+				fault.Run("watch", "--once", "--data", p.Data, "--from", "REPOSITORY"),
+				fault.Run("status", "--data", p.Data))
 	}
 	if err := st.Rejoin.Unfinished(p.Data); err != nil {
 		return err

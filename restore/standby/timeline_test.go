@@ -71,7 +71,7 @@ func TestAStandbyWithMoreThanThePromotedNodeIsToldSo(t *testing.T) {
 	before := ahead.StandbyBytes()
 	_, err = ahead.Watch()
 	require.ErrorIs(t, err, fault.Diverged)
-	require.ErrorContains(t, err, "this node has entries beyond")
+	require.ErrorContains(t, err, "has transactions of the former master")
 	require.Contains(t, fault.Next(err), "zodbrepl rejoin")
 	restoretest.RequireSame(t, before, ahead.StandbyBytes())
 	_, err = behind.Watch()

@@ -117,7 +117,7 @@ func writeNew(dir, name, content string) error {
 // ReadKey reads a writer.key or a recovery.key. Its errors are fault.Usage and nothing else, so that a missing key is
 // never taken for a missing file of a target. They never quote the content.
 func ReadKey(path string) (*Key, error) {
-	const remedy = "give the path of a writer.key or recovery.key that zodbrepl keygen has written"
+	const remedy = "give the path of a writer.key or recovery.key, exactly as zodbrepl keygen has written it"
 	if strings.Contains(strings.ToUpper(path), identityPrefix) {
 		return nil, fault.New(fault.Usage, "a key was given in place of the path of its file").Remedy(remedy)
 	}

@@ -116,8 +116,8 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 	}
 	return "", refusal("a key was given, but %s is not an encrypted target: it has %.80q and no %s", p.inner,
 		entries[i].Name(), markerName).
-		Remedy("if the target was encrypted, somebody has replaced it: do not use it\n" +
-			"if it never was, give no key, or key=none in its URL\nto encrypt, ship to a new, empty target")
+		Remedy("to encrypt, ship to a new, empty target; to use this one as it is, give no key or --key none\n" +
+			"if the target was encrypted before, somebody has replaced it: do not use it")
 }
 
 // hasFiles reports false for a directory that is known to have only empty ones, as find -type f -delete leaves it.

@@ -106,7 +106,7 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 			refers = "has transformed records, which may refer"
 		}
 		return res, fault.New(fault.Usage, "Data.fs %s to new blobs, and no blob directory is given", refers).
-			Keeping("nothing was published").
+			Keeping("no backup was made").
 			Remedy("to back up the blobs, give the blob directory with --blobs\n" +
 				"if another tool copies the blobs, give --no-blobs")
 	}
@@ -225,7 +225,7 @@ func (c *Copier) uncopied(err error) error {
 	}
 	if _, reading := errors.AsType[*blob.ReadError](err); reading {
 		return fault.New(nil, "the blob directory %s cannot be read", c.Directory).Because(err).
-			Keeping("nothing was published")
+			Keeping("no backup was made")
 	}
 	return c.Unwritable(err)
 }

@@ -39,9 +39,9 @@ func (o Options) Check() error {
 
 func openDirectory(dir, data string) (d directory, err error) {
 	if d.Tree, err = blob.OpenDirectory(dir); err != nil {
-		e := fault.New(nil, "the blob directory %s cannot be read", dir).Because(err).Keeping("nothing was published")
+		e := fault.New(nil, "the blob directory %s cannot be read", dir).Because(err).Keeping("no backup was made")
 		if fault.Next(e) == "" {
-			e.Remedy("check the path given with --blobs, and whether it is mounted")
+			e.Remedy("check the path (--blobs, or the setting blobs), and whether it is mounted")
 		}
 		return d, e
 	}
@@ -140,7 +140,7 @@ func (o Options) EvidenceIn(repo backend.Dir, data string) blob.Evidence {
 		if err == nil {
 			return has, nil
 		}
-		e := fault.New(nil, "").Because(err).Keeping("nothing was published")
+		e := fault.New(nil, "").Because(err).Keeping("no backup was made")
 		if errors.Is(err, fs.ErrNotExist) {
 			e.Remedy("if the blob directory is not mounted, mount it\n"+
 				"if the database has no blobs, give --no-blobs instead of --blobs\n"+

@@ -107,7 +107,7 @@ func (c *Copier) explainLacking(ctx context.Context, dir *blob.Tree, lacking *la
 		}
 		err := fault.New(fault.Corrupt, "the blob directory %s %s %s that Data.fs refers to; the first is %s",
 			c.Directory, lacks, fault.Count(count, "blob"), first).
-			Keeping("nothing was published; the other blobs are in the repository already").
+			Keeping("no backup was made").
 			Remedy("%s", bringBack())
 		c.Found(ctx, finding.UnsavedBlobs, finding.Recent, c.Directory, err)
 		return nil, err
@@ -135,8 +135,8 @@ func (c *Copier) explainLacking(ctx context.Context, dir *blob.Tree, lacking *la
 
 // bringBack returns the next step for blobs that are missing on the master.
 func bringBack() fault.Step {
-	return fault.Stepf("check that --blobs is the blob-dir of zeo.conf; if it is not mounted, mount it\n"+
-		"if a backup has the blob files, restore them\n"+
+	return fault.Stepf("check that --blobs is the blob-dir of zeo.conf and is mounted, "+
+		"or restore the blob files\n"+
 		"if the blobs are lost, back up without them: %s", fault.Run("backup", "--skip-missing-blobs"))
 }
 

@@ -80,7 +80,7 @@ func (c *Copier) mustAgree(ctx context.Context, store *blob.Tree, from directory
 		return nil
 	}
 	return fault.New(fault.Gap, "%s and its backup %s differ, and the blob list that tells which is right is lost",
-		from.Path(id), store.Path(id)).Keeping("nothing was published").
+		from.Path(id), store.Path(id)).Keeping("no backup was made").
 		Remedy("open both files, copy the good one over the other, and back up again")
 }
 

@@ -111,11 +111,12 @@ func TestWrongTransitionsAreRefused(t *testing.T) {
 	refuse("a second watch", b, 3, "is in use by process", "watch", "--once", "--from", b.repo, "--data", b.data)
 	refuse("the standby rejoins, whose watch runs", b, 3, "", "rejoin", "--data", b.data, "--from", b.repo)
 	refuse("the master is promoted", a, 1, "is not a standby", "promote", "--data", a.data)
-	refuse("the master rejoins", a, 3, "is the master of epoch 1", "rejoin", "--data", a.data, "--from", a.repo)
+	refuse("the master rejoins", a, 3, "is the master already (epoch 1)", "rejoin", "--data", a.data, "--from", a.repo)
 	stop := zeoOn(a)
 	refuse("a watch is started on the master, whose ZEO runs", a, 3, "is in use by process", "watch", "--once",
 		"--from", a.repo, "--data", a.data)
-	refuse("the master is promoted, whose ZEO runs", a, 3, "is the master of epoch 1", "promote", "--data", a.data,
+	refuse("the master is promoted, whose ZEO runs", a, 3, "is the master already (epoch 1)", "promote",
+		"--data", a.data,
 		"--from", a.repo)
 	refuse("the master rejoins, whose ZEO runs", a, 3, "", "rejoin", "--data", a.data, "--from", a.repo)
 	stop()
@@ -133,7 +134,8 @@ func TestWrongTransitionsAreRefused(t *testing.T) {
 	commit(t, a.data, 2)
 	b.good("promote", "--data", b.data)
 	refuse("the promoted node follows", b, 3, "was promoted", "watch", "--once", "--from", b.repo, "--data", b.data)
-	refuse("the promoted node rejoins", b, 3, "is the master of epoch 2", "rejoin", "--data", b.data, "--from", b.repo)
+	refuse("the promoted node rejoins", b, 3, "is the master already (epoch 2)", "rejoin",
+		"--data", b.data, "--from", b.repo)
 	before := kept(t, filepath.Dir(b.data))
 	require.Contains(t, b.good("promote", "--data", b.data), "was promoted before", "twice is no matter")
 	untouched(t, before, filepath.Dir(b.data)) // it tells of itself again, in the repository

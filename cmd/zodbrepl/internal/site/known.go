@@ -25,6 +25,8 @@ type Known struct {
 	// The hints say that this host has shipped from that repository to these targets.
 	Shipper   Address
 	ShippedTo []Address
+
+	isUnused bool // Repository is the empty one of a standby
 }
 
 // Implied returns what a command gets from the selected database alone.
@@ -81,6 +83,10 @@ func (d Database) search(k Known) Known {
 	st, _ := k.state() // the suggested command reports the error
 	if k.IsStandby = st.Role == node.Standby; k.IsStandby && !d.From.Is(k.From) && st.Source != "" {
 		k.From = d.rekeyed(Parse(st.Source).Among(k.From))
+	}
+	if dir := backend.Dir(k.Repository.Local()); k.IsStandby && dir != "" {
+		content, err := repository.FirstContent(context.Background(), dir)
+		k.isUnused = content == "" && err == nil
 	}
 	if st.Blobs != nil {
 		k.Blobs = cmp.Or(k.Blobs, st.Blobs.Directory)
@@ -143,8 +149,13 @@ func (k Known) For(use Use) Settings {
 	return s
 }
 
-// Copies returns all repositories of the database, the own one first.
-func (k Known) Copies() []Address { return append(k.Addresses(), k.Read, k.Shipper) }
+// Copies returns all repositories of the database, the own one first. That of a standby is empty until a failover.
+func (k Known) Copies() []Address {
+	if k.isUnused {
+		k.Repository = Address{}
+	}
+	return append(k.Addresses(), k.Read, k.Shipper)
+}
 
 // Values returns the paths or URLs of a setting. Those of data and blobs have only their text.
 func (s Settings) Values(setting string) []Address {
