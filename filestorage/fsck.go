@@ -174,7 +174,7 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 func (f *File) TailRemedy(e Extent) string {
 	if e.Tail == TailTorn {
 		return "keep a copy of the file: a server that opens it for writing truncates these bytes; all transactions " +
-			"before them are complete\nif the file was cut short, recover it from its backups before a server starts"
+			"before them are complete, but if the file was cut short, first recover it from its backups"
 	}
 	if e.Length > 0 {
 		var b strings.Builder

@@ -187,12 +187,18 @@ func (r *recovery) warnOfAnother() {
 	if r.Output == "" {
 		return
 	}
+	if r.SharesBlobsWith != "" {
+		r.Log.Warn("the output shares the blob directory of another Data.fs: a pack of either would remove blobs of "+
+			"the other", "directory", r.Blobs.Directory, "data", r.SharesBlobsWith,
+			"next", "unless the output is to replace that Data.fs, recover it again with an empty directory as --blobs")
+		return
+	}
 	some, _ := isUsedForBlobs(r.Blobs.Directory) // the copy reports a directory that cannot be read
 	if _, err := os.Lstat(r.Output); some && errors.Is(err, fs.ErrNotExist) {
-		r.Log.Warn("the blob directory has blobs already; none is removed now, but a second recovery to this "+
-			"output may move some away",
+		r.Log.Warn("the blob directory has blobs already: the recovered ones are added to them",
 			"directory", r.Blobs.Directory,
-			"next", "if another Data.fs uses that directory, give this output an empty one with --blobs")
+			"next", "if another Data.fs uses it, recover again with an empty directory as --blobs: a pack or a "+
+				"recovery of one Data.fs would remove blobs of the other")
 	}
 }
 
@@ -380,7 +386,7 @@ func (r *recovery) moveReplaced(ctx context.Context) (err error) {
 		some = true
 		break
 	}
-	if some {
+	if some && r.SharesBlobsWith == "" {
 		if err := r.moveTo(ctx, dir+replacedExt); err != nil {
 			return err
 		}

@@ -172,7 +172,9 @@ func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) 
 		isNewest := c.Stamp == r.catalog.Newest().Stamp && last == s.Last
 		if ended = max(ended, s.Last); r.At.TID == 0 || last < r.At.TID {
 			if last >= first {
-				before = wholeAt(last)
+				if before = wholeAt(last); last != s.Last { // no transaction has that tid
+					before.at = "before:" + (last + 1).String()
+				}
 			}
 		} else if i := slices.IndexFunc(chain, func(inc repository.Increment) bool {
 			return inc.Entry != nil && inc.Entry.Data.LastTID >= max(first, r.At.TID)

@@ -18,7 +18,7 @@ import (
 // A repository that was copied file by file while a backup ran has newer transactions than blobs.
 func TestMissingBlobsNameTheNewestMomentThatLacksNone(t *testing.T) {
 	s := newBlobSite(t)
-	named := regexp.MustCompile(`with all blobs[^\n]*: zodbrepl recover --at (\w+)(\n|$)`)
+	named := regexp.MustCompile(`with all blobs[^\n]*: zodbrepl recover --at (before:\w+)`)
 	tids := []filestorage.TID{s.commit(5009), s.commit(5008), s.commit(5002), s.commit(5001)}
 	s.backup()
 	lose := func(oid filestorage.OID, tid filestorage.TID) {

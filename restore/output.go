@@ -139,8 +139,11 @@ func (r *recovery) without(inc repository.Increment) fault.Step {
 	switch {
 	case r.scratch != "": // a drill: the master still has the data
 		return inc.NextStep(where)
+	case inc.Kind == history.Full && len(r.catalog.Chains) < 2:
+		return restore
 	case inc.Kind == history.Full:
-		return fault.Stepf("%s\notherwise choose another chain for --at: %s", restore, fault.Run("list", "-r", where))
+		return fault.Stepf("%s\notherwise give --at a time in another chain: %s", restore,
+			fault.Run("list", "-r", where))
 	case inc.Entry == nil: // as text: repozo takes none of the options that complete a command
 		return fault.Stepf("%s\notherwise recover the last state before the file, without the later transactions: "+
 			"zodbrepl repozo -R -r %s -D %s -o FILE",

@@ -40,6 +40,8 @@ type RecoverOptions struct {
 
 	Log      *slog.Logger
 	Progress backend.Progress
+	// SharesBlobsWith is another Data.fs that uses Blobs.Directory, if one is known. Then no blob is moved out.
+	SharesBlobsWith string
 }
 
 // RecoverResult describes the recovery that was made, or with DryRun would be made.
@@ -161,7 +163,7 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 			"tid", r.At.TID)
 	}
 	if last := r.chain[len(r.chain)-1].Entry; err == nil && r.At.TID == 0 && r.res.Newest && last != nil &&
-		last.Epoch < r.catalog.Past.Head.Epoch {
+		(r.Output != "" || r.Stdout != nil) && last.Epoch < r.catalog.Past.Head.Epoch {
 		r.Log.Warn("the repository ends at a failover or handover: it has no backup of the new master", "repository",
 			r.Source, "next", "for any later transactions, recover from a copy that the new master ships to")
 	}

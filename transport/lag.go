@@ -94,7 +94,8 @@ func (s *shipment) warnOf(ctx context.Context, a repository.StandbyStatus, l Lag
 			"failover, run zodbrepl rejoin first)", "target", s.where, "host", a.Host)
 	case a.Condition != "" && a.Condition != "current" && a.Condition != "behind":
 		s.Log.Log(ctx, level(a.Condition), "a standby does not follow; "+over, "target", s.where, "standby", a.Host,
-			"condition", a.Condition, "reason", a.Message)
+			"condition", a.Condition, "reason", a.Message,
+			"next", "on the standby, zodbrepl status shows what to do")
 	case !l.Since.IsZero() && waits > lagLimit:
 		s.Log.Log(ctx, level("lags"), "a standby lags: is watch running there? "+over, "target", s.where, "standby",
 			a.Host, "increments", l.Increments, "waiting", waits.Round(time.Second), "applied", a.Entry.Name, "tid",

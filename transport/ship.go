@@ -148,7 +148,9 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 	case len(from.Epochs) == 0:
 		return from, fault.New(fault.Gap, "repository %s has no backup by zodbrepl to ship", o.Repository).
 			Keeping("nothing was sent").
-			Remedy("make a backup, which also adopts any increments of repozo, on the master: %s", fault.Run("backup"))
+			Remedy("run ship on the master, and check the path and the mount of its repository\n"+
+				"if that is new, or has only files of repozo, first make a backup on the master: %s",
+				fault.Run("backup"))
 	case from.Epochs[len(from.Epochs)-1].Fenced: // its newest entries may be stale, and no target would know
 		return from, history.Judge(history.Backup, history.View{Log: from,
 			Node: history.Node{Role: history.Master}}).Error()

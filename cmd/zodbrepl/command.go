@@ -150,6 +150,7 @@ type common struct {
 	exactAt       string        // --at as a suggested command repeats it; "": as it was given
 	advisedName   string        // the node name, if a suggested command would not find it in the environment
 	unconfigured  string        // see noDatabase; "": the run has not looked for a database in such a file
+	unset         error         // about the setting without which the only database of the file was not selected
 	hasOneAttempt bool          // the run would not fail at a damaged file, or could not take its output back
 }
 

@@ -211,14 +211,19 @@ func (v *values) selectFrom(file *configFile) (selected []config.Storage, err er
 	}
 	missing := v.missingSettings()
 	for _, s := range all.Storages {
-		if !slices.ContainsFunc(missing, func(name string) bool {
+		i := slices.IndexFunc(missing, func(name string) bool {
 			if name == "repository" {
 				repository, err := v.repositoryOf(s) // the job reports the error
 				return repository == "" && err == nil
 			}
 			return s.Settings[name].Values == nil
-		}) {
+		})
+		if i < 0 {
 			selected = append(selected, s)
+		} else if len(all.Storages) == 1 {
+			o.unset = fault.New(fault.Usage, "%s: --%s is required: the database %s in %s has no setting %s",
+				v.command.name, v.command.optionOf(missing[i]), s.Name, file.path, missing[i]).
+				Remedy("add that setting to the file")
 		}
 	}
 	return selected, nil

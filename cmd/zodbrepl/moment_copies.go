@@ -196,11 +196,15 @@ func (s *search) best(ctx context.Context, own catalog.Candidate, at restore.Mom
 		case verdict == catalog.EndsBefore:
 			ends := "the backups in %s end before it, with transaction %s (%s)"
 			if at.TID == 0 {
-				ends = "the backups in %s may not be the newest: they end with transaction %s (%s)"
+				ends = "%s has backups up to transaction %s (%s), which may not be the newest"
 			}
 			s.notes = append(s.notes, fmt.Sprintf(ends, c, c.Upto, tidTimeText(c.Upto)))
-			s.steps = append(s.steps, fault.Stepf("for the newest recovery point of that copy, give -r %s --at %s",
-				fault.Quote(c.argument()), c.Upto))
+			next := fault.Stepf("for the newest recovery point of that copy, give -r %s --at %s",
+				fault.Quote(c.argument()), c.Upto)
+			if s.storage != "" { // -r alone turns the configuration off
+				next = fault.Stepf("%s --storage %s", next, s.storage)
+			}
+			s.steps = append(s.steps, next)
 		case sealed != nil:
 			c.unknown = sealed
 		case best == nil || catalog.Compare(c.Location, best.Location) > 0:

@@ -216,7 +216,7 @@ func (l commandLine) checkArguments(v *values) error {
 				hasWord(l.command.settings, f.Name) && isRegularFile(cmp.Or(o.config, defaultConfig)) {
 				e.Remedy("give --%s, or add --storage NAME: a path alone turns the configuration off", f.Name)
 			}
-			return e
+			return cmp.Or(v.options.shared().unset, error(e))
 		}
 	}
 	return nil

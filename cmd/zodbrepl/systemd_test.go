@@ -117,7 +117,7 @@ func TestSystemdHearsHowAWatchStands(t *testing.T) {
 	p = m.start(t, "watch", "--from", repo, "--data", standby)
 	<-p.ended
 	require.Equal(t, 3, p.ProcessState.ExitCode(), p.stderr.String())
-	until(t, "why", func() bool { return m.heard("was promoted (epoch 2") })
+	until(t, "why", func() bool { return m.heard("this node is a master") })
 	require.False(t, m.heard("READY=1"))
 }
 

@@ -171,12 +171,13 @@ var sentences = map[Rule]sentence{
 	Foreign: {kind: fault.Diverged, what: "{place} holds the history of another database",
 		kept: "nothing was written there",
 		next: advise("correct the path: each database needs its own repository and targets\n" +
-			"to make a standby follow the other database, first move its Data.fs and Data.fs.zodbrepl away")},
+			"only on a standby that is to follow the other database, move its Data.fs and Data.fs.zodbrepl away")},
 	TwoHistories: {kind: fault.Diverged,
 		what: "{place} holds another history, written by {host}: two hosts have been the master at once",
 		kept: "nothing was written there, and nothing was applied",
 		next: advise("compare the two, and decide which host stays the master: %s\n"+
-			"then, on the host that you give up, stop ZEO and run rejoin with --yield-promotion\n"+
+			"then, on the host that you give up, stop ZEO and run, with its usual options: "+
+			"zodbrepl rejoin --yield-promotion\n"+
 			"if this host stays the master, replace the other history in its targets, which keep it in quarantine: %s",
 			fault.Run("diff", "{place}", "DATA.FS"),
 			fault.Run("ship", "--anew"))},

@@ -120,8 +120,8 @@ func AllBlobs(ctx context.Context, src backend.Source, incs []Increment) iter.Se
 // RestoreBlobsStep returns the next step when a blob directory lacks blobs that a repository has.
 func RestoreBlobsStep(repo, dir string) fault.Step {
 	return fault.Stepf("if %s is not mounted, mount it\n"+
-		"if that blob directory belongs to this database and no other, restore the blobs from the repository, which "+
-		"renames files of another size to *.quarantine: %s",
+		"otherwise restore the blobs that the repository has, unless another database uses that directory "+
+		"(Data.fs stays as it is; wrong files become *.quarantine): %s",
 		fault.Text(fault.Quote(dir)), restoreBlobs(repo, dir))
 }
 

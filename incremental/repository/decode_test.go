@@ -122,12 +122,12 @@ func TestDecodingLeavesNoGoroutine(t *testing.T) {
 			shorter.End--
 			repozos.Entry, repozos.MD5 = nil, "0123456789abcdef0123456789abcdef"
 			for want, inc := range map[string]Increment{
-				fmt.Sprint("should be ", longer.End): longer,
-				"expands to more than":               shorter,
-				"have md5":                           repozos,
-				"have the tree":                      changed(inc, func(d *history.Data) { d.RawTreeSHA256[0]++ }),
-				"not have the SHA-256":               changed(inc, func(d *history.Data) { d.StoredSHA256[0]++ }),
-				"bytes long":                         changed(inc, func(d *history.Data) { d.StoredSize++ })} {
+				fmt.Sprint("instead of ", longer.End): longer,
+				"expands to more than":                shorter,
+				"have md5":                            repozos,
+				"have the tree":                       changed(inc, func(d *history.Data) { d.RawTreeSHA256[0]++ }),
+				"not have the SHA-256":                changed(inc, func(d *history.Data) { d.StoredSHA256[0]++ }),
+				"bytes long":                          changed(inc, func(d *history.Data) { d.StoredSize++ })} {
 				err := try(t, t.Context(), inc, bytes.NewReader(file), io.Discard)
 				if want == "not have the SHA-256" && inc.Codec() == "none" {
 					require.NoError(t, err, "the tree hash proves the same bytes")

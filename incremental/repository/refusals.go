@@ -51,5 +51,5 @@ func RecoverCommand(repo, data, blobs string) fault.Command {
 // Repository.Shares.
 func AnotherDatabase(data, repo string) *fault.Error {
 	return fault.New(fault.Diverged, "%s shares no transaction with the repository %s, which holds another database",
-		data, repo).Remedy("give each database its own repository and targets")
+		data, repo).Remedy("check both paths: give each database its own repository and targets")
 }

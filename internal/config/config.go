@@ -221,8 +221,11 @@ func (r reader) setting(to map[string]Setting, prefix string, key, value *yaml.N
 	}
 	if !slices.Contains(r.known, name) {
 		err := r.wrong(key, "there is no setting %s", strings.Trim(strconv.QuoteToASCII(name), `"`))
-		ofZEO := map[string]string{"blob-dir": "blobs", "path": "data"}[name]
-		if like := cmp.Or(ofZEO, Closest(strings.ToLower(name), append(r.known, storages))); like != "" {
+		if name == "keep" {
+			return r.wrong(key, "keep needs a rule").Remedy("write keep: {within: 30d}, or keep: {daily: 30}")
+		}
+		usual := map[string]string{"blob-dir": "blobs", "path": "data", "retention": "keep"}[name]
+		if like := cmp.Or(usual, Closest(strings.ToLower(name), append(r.known, storages))); like != "" {
 			err = err.Remedy("did you mean %s?", like)
 		}
 		return err

@@ -45,7 +45,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			why = "cannot take over: " + a.Message
 		case a.Acceptance == "":
 			why = "does not accept a handover (its watch was not started with --accept-handover)"
-			next = "on that standby, set accept-handover: true (or add --accept-handover), and restart watch"
+			next = "on that standby, set accept-handover: true (or --accept-handover), and start watch anew"
 		case h.Standby != "" && a.Host != h.Standby && a.Host+":"+a.Data != h.Standby:
 			why = "is not the host given with --standby"
 		default:

@@ -78,9 +78,9 @@ func (s *Status) explain(ctx context.Context, src backend.Source, log *history.L
 		return newCondition(node.ConditionHanded, v.Text(),
 			fault.Stepf("to make this host a standby, run %s again", fault.Run("handover")))
 	case history.MustClose, history.MustPromote:
-		c := newCondition(conditionUndelivered, fmt.Sprintf("the promotion of this host is not yet recorded in %s, "+
-			"so a split brain cannot be ruled out", log),
-			fault.Text("wait for the next backup or ship, which records the promotion there"))
+		c := newCondition(conditionUndelivered, fmt.Sprintf("the promotion of this host is not yet recorded in %s: "+
+			"a host that uses only that copy cannot know of it", log),
+			fault.Text("the next backup or ship on this host records the promotion there"))
 		c.about = log.String()
 		return c
 	default:

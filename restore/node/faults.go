@@ -46,8 +46,8 @@ func LockRefusal(data string, err error) error {
 	if !errors.As(err, &locked) {
 		return fmt.Errorf("lock of %s: %w", data, err)
 	}
-	e := fault.New(fault.Refused, "%s is in use by a ZEO server, a watch or another run", data).Because(err).
-		Keeping("nothing was changed")
+	e := fault.New(fault.Refused, "%s is in use by %s (a ZEO server, a watch or another run)", data, locked.Holder()).
+		Because(err).Keeping("nothing was changed")
 	if st, _, _ := ReadState(data); st.Role == Standby {
 		return e.Remedy("this host is a standby: stop that process, and try again (to identify it: %s)", locked.Find())
 	}
@@ -65,7 +65,7 @@ func Diverged(data string, st State, how string) error {
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
-		Remedy("save and list the transactions that only this host has, and make it a standby again: %s\n"+
+		Remedy("stop any ZEO server here, then save and list its own transactions, and make it a standby again: %s\n"+
 			"if the master and its repositories are lost, promote this host with these transactions: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))

@@ -60,7 +60,7 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 		if r.res.Only.Blobs > 0 {
 			r.Log.Warn("the saved transactions refer to blobs, which stay in the blob directory of this host", "data",
 				r.Data, "blobs", r.res.Only.Blobs,
-				"next", "copy that directory if you need them, and then give it to watch with --blobs")
+				"next", "to keep them, copy that directory now; and remember --blobs when you start watch")
 		}
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/durable"
@@ -120,9 +121,13 @@ func (s *follower) refuse(how string, next fault.Step) error {
 
 // differs returns the divergence of a Data.fs without a state inside an increment of the chain.
 func (s *follower) differs(chain repository.Chain, inc repository.Increment) error {
+	whose := ""
+	if e := chain.Last().Entry; e != nil && e.Host != history.Unrecorded {
+		whose = fmt.Sprintf(" of the master %s", history.Printable(e.Host))
+	}
 	return s.refuse(
-		fmt.Sprintf("it differs from the backups in %s (chain %s, between positions %d and %d)", s.src, chain.Stamp,
-			inc.Start, inc.End),
+		fmt.Sprintf("it differs from the backups%s in %s (chain %s, between positions %d and %d)", whose, s.src,
+			chain.Stamp, inc.Start, inc.End),
 		fault.Stepf("if this host was the master, save its own transactions and make it a standby: %s\n"+
 			"if this Data.fs is an old copy, move it away: watch then builds a new one", s.rejoin("REPOSITORY")))
 }

@@ -45,7 +45,7 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 		{name: "a node that was promoted", do: func(t *testing.T, p *restoretest.Pair) {
 			_, err := standby.Promote(context.Background(), standby.PromoteOptions{Data: p.Data})
 			require.NoError(t, err)
-		}, kind: fault.Refused, code: 3, says: "was promoted (epoch 2", next: "zodbrepl backup and ship"},
+		}, kind: fault.Refused, code: 3, says: "this node is a master", next: "start its backups"},
 		{name: "a promotion that waits", do: func(t *testing.T, p *restoretest.Pair) {
 			l, err := node.AnnouncePromotion(p.Data)
 			require.NoError(t, err)

@@ -94,7 +94,7 @@ func (seg segment) blame(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	e := fault.New(nil, "cannot apply increment %s", seg.inc.File).Because(err).Keeping(unapplied)
+	e := fault.New(nil, "increment %s", seg.inc.File).Because(err).Keeping(unapplied)
 	if fault.Next(err) == "" {
 		e = e.Remedy("%s", bringAgain)
 	}

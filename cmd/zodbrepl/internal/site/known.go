@@ -104,6 +104,9 @@ func (d Database) remembered(a Address, data string) (s Settings) {
 	s.Repository = a
 	h := hints.Own(ctx, dir)
 	for _, e := range repository.ReadLog(dir).Sight(ctx, history.Line{}, h.Log).Epochs { // the last one counts
+		if data != "" && s.Data != "" { // a former master keeps its blob directory
+			break
+		}
 		if s.Data, s.Blobs = "", ""; e.Host == h.Host && (data == "" || IsSamePath(data, e.Path)) {
 			s.Data, s.Blobs = e.Path, h.Look.Directory
 		}
