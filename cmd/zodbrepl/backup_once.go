@@ -102,9 +102,9 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 		b.audit.shipped(results, err)
 		return err
 	})
-	if errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) {
+	if errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) || errors.Is(err, fault.Usage) {
 		err = fault.New(nil, "").Because(err).
-			Keeping("the backup is in %s; the next run ships it", b.base.Repository)
+			Keeping("the backup is in %s; a later run ships it", b.base.Repository)
 	}
 	return results, err
 }

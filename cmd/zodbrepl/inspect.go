@@ -161,5 +161,5 @@ func unreadable(data string, err error) error {
 	case errors.As(err, new(*filestorage.ShrunkError)):
 		return e.Remedy("a pack or a restore may have replaced the file meanwhile: try again")
 	}
-	return e.Remedy("give the path of the Data.fs itself, and check the permissions of this user")
+	return e.Remedy("check the path, which must be that of the Data.fs itself, and the permissions of this user")
 }

@@ -210,7 +210,8 @@ var sentences = map[Rule]sentence{
 		next: advise(rejoinHere+"\nto compare the histories first: %s", fault.Run("rejoin"),
 			fault.Run("diff", "{place}", "DATA.FS"))},
 	OtherWriter: {kind: fault.Refused,
-		what: "{place} gets its backups from {host}, and this node has another host name or Data.fs path",
+		what: "{place} gets its backups from {host}, which writes epoch {epoch}, and this node has another host " +
+			"name or Data.fs path",
 		kept: "nothing was written",
 		next: advise(ifCopy+"if this host was renamed or Data.fs was moved, run once: %s", adopt)},
 	SameName: {kind: fault.Refused,
@@ -239,11 +240,10 @@ var sentences = map[Rule]sentence{
 		kept: "nothing was written",
 		next: advise("run this command on the master\n"+
 			"if the master is lost, promote this host: %s", fault.Run("promote"))},
-	IsMaster: {kind: fault.Refused, what: "this host is the master already (epoch {epoch})",
+	IsMaster: {kind: fault.Refused, what: "this host is the master already (epoch {epoch}), as far as {place} shows",
 		kept: "nothing was changed",
-		next: advise("to see the roles of the hosts: %s\n"+
-			"if another host was promoted, give one of its targets with --from",
-			fault.Run("status"))},
+		next: advise("to fail over, run promote on the standby\n" +
+			"if another host may have been promoted, ask a target before you start ZEO: give it with --from")},
 	StaleSource: {kind: fault.Gap, what: "{place} is out of date: this host has applied later backups",
 		kept: "Data.fs is unchanged",
 		next: advise("if another repository has the later backups, ship from it to {place}, or follow it instead\n"+

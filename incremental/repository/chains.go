@@ -307,7 +307,7 @@ func ChainTo(ctx context.Context, log *history.Log, last Increment) (chain []Inc
 			return nil, "", err
 		}
 		if !ok || r.Data.Position != inc.Start {
-			return nil, fmt.Sprintf("the chain is broken: there is no entry before %s", inc.Entry.Name), nil
+			return nil, fmt.Sprintf("the chain is broken: log/ is missing the backup before %s", inc.File), nil
 		}
 		if inc, err = IncrementOf(r); err != nil {
 			return nil, "", err

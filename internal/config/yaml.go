@@ -51,7 +51,7 @@ func syntaxError(path string, content []byte, err error) error {
 	if strings.Contains(text, "expected ','") {
 		return e.Remedy("between [ ] or { }, put quotes around a value that contains ${...} or '?'")
 	}
-	return e.Remedy("the file is not valid YAML: check the indentation, colons and quotes from that line on")
+	return e.Remedy("the file is not valid YAML: check the indentation, colons and quotes around that line")
 }
 
 func unaliased(n *yaml.Node) *yaml.Node {

@@ -111,7 +111,8 @@ func WithoutCopy(where, name string) fault.Step {
 			fault.Run("backup", "--deep", "--blobs", "DIR"))
 	}
 	return fault.Stepf("make a new full backup, unless there is a later one, on the master: %s\n"+
-		"the fault is reported until its chain is pruned; to remove the backups after a missing file now: %s",
+		"the fault is reported until its chain is pruned; if the file is missing, you can remove the later "+
+		"backups of that chain now: %s",
 		fault.Run("backup", "--full"), GiveUp(where))
 }
 

@@ -60,13 +60,14 @@ func LockRefusal(data string, err error) error {
 func Diverged(data string, st State, how string) error {
 	e := fault.New(fault.Diverged, "%s does not match its state file: %s", data, how).Keeping("Data.fs is unchanged")
 	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
-		return e.Remedy("if the disk of Data.fs is not mounted, mount it, and start watch again\n"+
-			"if the file is lost, build it again: %s",
+		return e.Remedy("if the disk of Data.fs is not mounted, mount it, and try again\n"+
+			"if the file is lost, let the next watch or promote build it again: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
 		Remedy("stop any ZEO server here, then save and list its own transactions, and make it a standby again: %s\n"+
-			"if the master and its repositories are lost, promote this host with these transactions: %s",
+			"if the master is lost, promote this host after that; to keep its own transactions instead, and give up "+
+			"any backups that it has not applied: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -248,6 +249,9 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 		repo = p.s.src
 	}
 	if repo == nil && !there {
+		if _, err := os.Stat(p.Data); err != nil {
+			return false, fault.New(nil, "%s is not a standby", p.Data).Because(err).Keeping("nothing was changed")
+		}
 		return false, fault.New(nil, "%s is not a standby: there is no %s", p.Data, node.StatePath(p.Data)).
 			Keeping("nothing was changed").
 			Remedy("run promote on the standby\nif this Data.fs was recovered to replace the master: %s",
