@@ -1,14 +1,21 @@
 package repository
 
 import (
+	"errors"
+
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/lockfile"
 )
 
 // MarkLive takes the lock by which IsLive knows that a live backup runs. It excludes no other command, so that asking
 // for it disturbs none.
 func MarkLive(dir backend.Dir) (*backend.Lock, error) {
-	return backend.LockFile(dir.Path(lockfile.Running), "repository "+dir.String()+" for live backups")
+	lock, err := backend.LockFile(dir.Path(lockfile.Running), "repository "+dir.String()+" for live backups")
+	if errors.Is(err, lockfile.ErrHere) {
+		err = fault.New(nil, "").Because(err).Remedy("a live backup runs already; to replace it, stop it first")
+	}
+	return lock, err
 }
 
 // IsLive reports whether a live backup into a repository is running.

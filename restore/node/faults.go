@@ -66,8 +66,8 @@ func Diverged(data string, st State, how string) error {
 	}
 	return e.
 		Remedy("stop any ZEO server here, then save and list its own transactions, and make it a standby again: %s\n"+
-			"if the master is lost, promote this host after that; to keep its own transactions instead, and give up "+
-			"any backups that it has not applied: %s",
+			"if the master is lost, rejoin and then promote\n"+
+			"or promote it with its own transactions, and without any backups that it has not applied: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }
