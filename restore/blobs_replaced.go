@@ -1,0 +1,137 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/durable"
+	"zodbrepl/internal/fault"
+)
+
+// listReplaced lists the blobs that only the old output names. It keeps what an earlier run has listed and not moved.
+//
+// A blob that the old output does not name is not listed: it may be that of another Data.fs, whose server uses the
+// directory, too.
+func (r *recovery) listReplaced(ctx context.Context) error {
+	if r.Blobs.Directory == "" || r.IfMissing {
+		return nil
+	}
+	names, err := r.namedByOutput(ctx)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		r.Log.Warn("the old output is damaged, so its obsolete blobs stay in the blob directory", "data",
+			r.Output, "err", err)
+		names = blob.Each(nil)
+	}
+	return durable.Write(r.blobList(), r.Output, func(w io.Writer) error {
+		list := blob.NewWriter(w)
+		for b, err := range blob.Without(blob.Merge(r.replaced(), names), r.named.All()) {
+			if err == nil {
+				err = list.Write(b)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return list.Close()
+	})
+}
+
+// namedByOutput yields the blobs that the old output names where it differs from the moment.
+func (r *recovery) namedByOutput(ctx context.Context) (iter.Seq2[blob.Blob, error], error) {
+	old, closer, err := filestorage.Open(r.Output)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, filestorage.ErrNotFileStorage) {
+		return blob.Each(nil), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer closer.Close()
+	from := max(r.common, filestorage.MagicSize)
+	ext, err := old.Committed(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	return incremental.FindBlobs(ctx, old, from, ext.End, blob.InDirectory(r.Blobs.Directory).IfPresent())
+}
+
+// replaced yields the blobs that a run has listed to be moved.
+func (r *recovery) replaced() iter.Seq2[blob.Blob, error] {
+	return func(yield func(blob.Blob, error) bool) {
+		f, err := durable.Open(r.blobList(), os.O_RDONLY, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			return
+		}
+		if err != nil {
+			yield(blob.Blob{}, err)
+			return
+		}
+		defer f.Close()
+		for b, err := range blob.Read(f) {
+			if err != nil {
+				err = fault.New(nil, "%s", f.Name()).Because(err).
+					Remedy("remove this file; the blobs that it lists then stay in the blob directory")
+			}
+			if !yield(b, err) {
+				return
+			}
+		}
+	}
+}
+
+// moveReplaced moves the blobs that no record names any more to <directory>.replaced. A run that dies leaves the list,
+// so the next one moves the others.
+func (r *recovery) moveReplaced(ctx context.Context) (err error) {
+	dir := r.Blobs.Directory
+	if dir == "" {
+		return nil
+	}
+	defer func() {
+		if err != nil {
+			err = fault.New(nil, "%s is recovered, but the blobs that it no longer uses could not be moved from %s",
+				r.Output, dir).Because(err).Keeping("these blobs are intact, and do no harm there").
+				Remedy("recover again")
+		}
+	}()
+	some := false
+	for _, err := range r.replaced() {
+		if err != nil {
+			return err
+		}
+		some = true
+		break
+	}
+	if some && r.SharesBlobsWith == "" {
+		if err := r.moveTo(ctx, dir+replacedExt); err != nil {
+			return err
+		}
+	}
+	return durable.Remove(r.blobList())
+}
+
+func (r *recovery) moveTo(ctx context.Context, dir string) error {
+	from, err := openBlobs(r.Blobs.Directory)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	to, err := r.makeBlobs(dir)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	r.res.ReplacedBlobs, err = from.MoveTo(ctx, to, blob.Without(r.replaced(), r.named.All()))
+	return err
+}
