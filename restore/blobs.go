@@ -189,7 +189,8 @@ func (r *recovery) warnOfAnother() {
 	if r.SharesBlobsWith != "" {
 		r.Log.Warn("the output shares the blob directory of another Data.fs: a pack of either would remove blobs of "+
 			"the other", "directory", r.Blobs.Directory, "data", r.SharesBlobsWith,
-			"next", "unless the output is to replace that Data.fs, recover it again with an empty directory as --blobs")
+			"next",
+			"unless the output is to replace that Data.fs, recover it again with an empty directory as --blobs")
 		return
 	}
 	some, _ := isUsedForBlobs(r.Blobs.Directory) // the copy reports a directory that cannot be read

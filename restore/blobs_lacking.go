@@ -88,8 +88,8 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 			r.Log.Info("cannot determine which recovery points have all their blobs", "repository", r.Source,
 				"err", err)
 		} else if near != (fault.Step{}) {
-			nearest = fault.Stepf("\nor recover the nearest point with all blobs, which omits any later transactions%s",
-				near)
+			nearest = fault.Stepf(
+				"\nor recover the nearest point with all blobs, which omits any later transactions%s", near)
 		}
 	}
 	old, example := " (an old revision)", ""

@@ -162,12 +162,20 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 		r.Log.Warn("no transaction that is backed up has this tid: recovering up to the last earlier transaction",
 			"tid", r.At.TID)
 	}
-	if last := r.chain[len(r.chain)-1].Entry; err == nil && r.At.TID == 0 && r.res.Newest && last != nil &&
-		(r.Output != "" || r.Stdout != nil) && last.Epoch < r.catalog.Past.Head.Epoch {
+	if err == nil && r.At.TID == 0 && r.res.Newest && r.scratch == "" && (r.Output != "" || r.Stdout != nil) {
+		r.warnOfFailover()
+	}
+	return cmp.Or(err, r.reportInherited())
+}
+
+// warnOfFailover warns if the newest state is the one at a promotion, after which only the former master has backed up
+// here. Without such backups, the new master may just have had no commit.
+func (r *recovery) warnOfFailover() {
+	past, last := r.catalog.Past, r.chain[len(r.chain)-1].Entry
+	if last != nil && last.Epoch < past.Head.Epoch && len(past.Stale) > 0 {
 		r.Log.Warn("the repository ends at a failover or handover: it has no backup of the new master", "repository",
 			r.Source, "next", "for any later transactions, recover from a copy that the new master ships to")
 	}
-	return cmp.Or(err, r.reportInherited())
 }
 
 // choose sets the chain and the increments that hold the moment.

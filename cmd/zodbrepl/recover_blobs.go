@@ -81,8 +81,8 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 	return nil
 }
 
-// otherUserOf returns a Data.fs other than the output that has a blob directory, by the configuration or by the backups
-// of this host; "" if none is known.
+// otherUserOf returns a Data.fs other than the output that has a blob directory, by the configuration or by the
+// backups of this host; "" if none is known.
 func (o *recoverOptions) otherUserOf(dir string) string {
 	if o.output == "" || !isDirectory(dir) {
 		return ""

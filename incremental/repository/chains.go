@@ -3,7 +3,6 @@ package repository
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -192,9 +191,6 @@ func (c *Chain) build(ctx context.Context, r *Repository, incs []Increment) {
 	broken := false
 	for _, inc := range incs {
 		if err := c.add(ctx, r, inc, broken); err != nil {
-			if !broken && errors.Is(err, fault.Gap) && fault.Next(err) == "" {
-				err = fault.New(nil, "").Because(err).Remedy("%s", inc.NextStep(r.src.String()))
-			}
 			c.Problems = append(c.Problems, Problem{inc.File, err})
 			broken = true
 		}

@@ -191,6 +191,9 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	v.logged(past)
 	slices.Sort(res.Unpublished)
 	res.Unpublished = slices.Compact(res.Unpublished)
+	if errors.Is(v.first, fault.Gap) { // a delta whose full backup has lost its entry has no step of its own
+		v.firstStep = cmp.Or(v.firstStep, fault.FromCopy(src.String()))
+	}
 	if v.first != nil {
 		return res, fault.New(nil, "%s", v.summary()).Because(v.first).
 			Remedy("%s", cmp.Or(fault.InRepository(v.first, src.String()), v.firstStep))

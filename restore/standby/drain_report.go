@@ -43,7 +43,8 @@ func (p *promotion) whyBlind(v history.Verdict) error {
 	case p.s.src == nil:
 		return errors.New("no repository was given")
 	}
-	return fault.New(nil, "%s has no backups, although this host has applied some: is the repository mounted?", p.s.src)
+	return fault.New(nil, "%s has no backups, although this host has applied some: is the repository mounted?",
+		p.s.src)
 }
 
 // end returns the last entry of the master that is replaced by a promotion of that id.

@@ -328,7 +328,7 @@ func TestWhatIsWrongWithATargetIsSaid(t *testing.T) {
 		{"a missing path", h, s.URL("missing"), 1, []string{"does not exist", "mkdir -p"}},
 		{"a file", h, s.URL("file"), 1, []string{"not a directory"}},
 		{"no permission", h, s.URL("closed"), 1, []string{"cannot be read", "permission to read"}},
-		{"another lineage", h, s.URL("other"), 5, []string{"another database", "an empty directory"}},
+		{"another lineage", h, s.URL("other"), 5, []string{"another database", "correct the path"}},
 		{"a URL with a password", h, "sftp://nobody:secret@127.0.0.1:" + port + s.Path, 2,
 			[]string{"password", "ssh-keygen"}},
 		{"an unknown scheme", h, "ftp://127.0.0.1" + s.Path, 2, []string{"unknown scheme", "sftp://"}},
