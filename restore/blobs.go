@@ -186,19 +186,11 @@ func (r *recovery) warnOfAnother() {
 	if r.Output == "" {
 		return
 	}
-	if r.SharesBlobsWith != "" {
-		r.Log.Warn("the output shares the blob directory of another Data.fs: a pack of either would remove blobs of "+
-			"the other", "directory", r.Blobs.Directory, "data", r.SharesBlobsWith,
-			"next",
-			"unless the output is to replace that Data.fs, recover it again with an empty directory as --blobs")
-		return
-	}
 	some, _ := isUsedForBlobs(r.Blobs.Directory) // the copy reports a directory that cannot be read
 	if _, err := os.Lstat(r.Output); some && errors.Is(err, fs.ErrNotExist) {
-		r.Log.Warn("the blob directory has blobs already: the recovered ones are added to them",
-			"directory", r.Blobs.Directory,
-			"next", "if another Data.fs uses it, recover again with an empty directory as --blobs: a pack or a "+
-				"recovery of one Data.fs would remove blobs of the other")
+		r.Log.Warn("the blob directory has blobs already; if the server of another Data.fs uses it, give the output "+
+			"a directory of its own: the next recovery moves away the blobs that only this output refers to",
+			"directory", r.Blobs.Directory)
 	}
 }
 

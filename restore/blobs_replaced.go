@@ -110,7 +110,7 @@ func (r *recovery) moveReplaced(ctx context.Context) (err error) {
 		some = true
 		break
 	}
-	if some && r.SharesBlobsWith == "" {
+	if some && (r.KeepsBlobs == nil || !r.KeepsBlobs(ctx, r.Source)) {
 		if err := r.moveTo(ctx, dir+replacedExt); err != nil {
 			return err
 		}

@@ -40,8 +40,9 @@ type RecoverOptions struct {
 
 	Log      *slog.Logger
 	Progress backend.Progress
-	// SharesBlobsWith is another Data.fs that uses Blobs.Directory, if one is known. Then no blob is moved out.
-	SharesBlobsWith string
+	// KeepsBlobs is asked before blobs are moved out of Blobs.Directory, and gets Source. It returns true if another
+	// Data.fs may need them there; nil: none does.
+	KeepsBlobs func(context.Context, backend.Source) bool
 }
 
 // RecoverResult describes the recovery that was made, or with DryRun would be made.

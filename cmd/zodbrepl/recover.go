@@ -200,7 +200,7 @@ func (o *recoverOptions) recovery(out *console) (restore.RecoverOptions, error) 
 	return restore.RecoverOptions{Output: o.output, DryRun: o.dryRun, Jobs: o.jobs, Discard: o.discard,
 		IfMissing: o.ifMissing, Log: out.logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
 			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing},
-		Unverified: o.unverified, SharesBlobsWith: o.otherUserOf(blobs.Directory)}, err
+		Unverified: o.unverified, KeepsBlobs: o.keepsBlobs(blobs.Directory, out.logger())}, err
 }
 
 // recoverWith recovers, and shows the progress.

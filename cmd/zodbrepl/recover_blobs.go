@@ -80,20 +80,3 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 	}
 	return nil
 }
-
-// otherUserOf returns a Data.fs other than the output that has a blob directory, by the configuration or by the
-// backups of this host; "" if none is known.
-func (o *recoverOptions) otherUserOf(dir string) string {
-	if o.output == "" || !isDirectory(dir) {
-		return ""
-	}
-	all, _ := o.anyFile().databases()
-	backedUp := o.db
-	backedUp.Data, backedUp.Blobs = "", ""
-	for _, s := range append(slices.Clone(all), backedUp.Known(adviceLimit).Settings) {
-		if site.IsSamePath(s.Blobs, dir) && !site.IsSamePath(s.Data, o.output) && isRegularFile(s.Data) {
-			return s.Data
-		}
-	}
-	return ""
-}

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -20,7 +21,10 @@ import (
 // outside the repository, because all other records go with that.
 //
 // Each run adds what it lacks. So a crash, or a race with another process, costs at most a name until the next run.
-type Used struct{ Data string }
+type Used struct {
+	Data  string
+	Blobs string // the absolute path of its blob directory, for NoteRepository; "": not known
+}
 
 const maxUsed = 1000 // of each role; a script may give each backup a new directory
 
@@ -29,6 +33,7 @@ type usedCopies struct {
 	usedBy
 	Repositories []string `json:"repositories,omitempty"`
 	Targets      []string `json:"targets,omitempty"`
+	Blobs        string   `json:"blob_directory,omitempty"`
 	// Noted, in a state directory, is a time by which each known log of the repository had begun.
 	Noted time.Time `json:"noted_at,omitzero"`
 }
@@ -60,11 +65,19 @@ func add(hashes *[]string, where string) (isNew bool) {
 func (u Used) NoteRepository(repo backend.Dir) {
 	isNoted := u.change(repo, func(all *usedCopies, unread error) bool {
 		isNewLog := !u.isBesideData() && all.noteLog(context.Background(), repo)
-		return add(&all.Repositories, repo.String()) || isNewLog || unread != nil || all.usedBy != u.by()
+		isNewDir := u.Blobs != "" && u.Blobs != all.Blobs
+		all.Blobs = cmp.Or(u.Blobs, all.Blobs)
+		return add(&all.Repositories, repo.String()) || isNewLog || isNewDir || unread != nil || all.usedBy != u.by()
 	})
 	if !isNoted || !u.isBesideData() {
 		mark(repo)
 	}
+}
+
+// BlobDirectory returns the one that was last backed up with this Data.fs; "": not known.
+func (u Used) BlobDirectory() string {
+	all, _ := u.readFile(u.Data + usedExt)
+	return all.Blobs
 }
 
 // noteLog finds a log that was begun by a backup which could not see this record, and makes up for its warning. An
