@@ -36,14 +36,17 @@ type Lag struct {
 // readStatuses reads the statuses of the standbys that follow the target, and warns of those that do not.
 func (s *shipment) readStatuses(ctx context.Context) error {
 	isRecent := s.isQuiet || !s.storesObjects() && time.Since(s.hint.Seen).Abs() < seenEvery
-	if !s.Statuses && len(s.res.Increments) == 0 && isRecent {
+	isDue := s.Statuses || len(s.res.Increments) > 0 || !isRecent
+	if !isDue && (!s.Findings || s.isQuiet) {
 		return nil
 	}
 	statuses, problems, err := s.statuses(ctx)
 	if err != nil {
 		return err
 	}
-	s.hint.Seen = time.Now().UTC().Truncate(time.Second)
+	if isDue { // otherwise an idle shipment writes nothing
+		s.hint.Seen = time.Now().UTC().Truncate(time.Second)
+	}
 	for _, p := range problems {
 		isNew := s.reported().IsNew(p.File, problem.Of(p))
 		s.Log.Log(ctx, warnIf(isNew), "a standby status cannot be read", "target", s.where, "err", p)

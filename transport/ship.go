@@ -38,7 +38,7 @@ type ShipOptions struct {
 	Known bool
 	Blobs string // the blob directory of the live Data.fs, for what a person is told; "": it is not known
 	// Statuses reads the statuses of the standbys in any case. Otherwise they are read when something was shipped,
-	// and every 10 minutes.
+	// every 10 minutes, and with Findings.
 	Statuses bool
 	// Findings makes Ship fail if a target is known to be damaged. The result of that target has no Error.
 	Findings bool

@@ -42,6 +42,8 @@ type auditor struct {
 
 	// endings has the last outcome of the work on each copy: "" is the repository.
 	endings sync.Map
+	// stalled has the last audit.FoundByStandbys of each target.
+	stalled sync.Map
 }
 
 // ending is how a backup or a shipment has ended.
@@ -70,7 +72,7 @@ func endingOf(err error) ending {
 // shipment, unless this host is not the one to work there now.
 func (a *auditor) backedUp(err error) {
 	if err == nil && a.data != "" {
-		evidence.Used{Data: a.data}.NoteRepository(a.repo)
+		evidence.Used{Data: a.data, Blobs: site.Absolute(a.blobs)}.NoteRepository(a.repo)
 	}
 	o := endingOf(err)
 	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
@@ -89,6 +91,9 @@ func (a *auditor) shipped(results []transport.TargetResult, err error) {
 		o := endingOf(nil)
 		if r.Error != "" { // the errors of the targets are joined in their order
 			o, failures = endingOf(failures[0]), failures[1:]
+		}
+		if len(r.Standbys) > 0 { // not every shipment reads them
+			a.stalled.Store(r.Target, audit.FoundByStandbys(r.Standbys))
 		}
 		if a.endings.Store(r.Target, o); o.isOpen {
 			a.endings.CompareAndSwap("", endingOf(nil), o)
@@ -112,6 +117,9 @@ func (a *auditor) turn(ctx context.Context) (hasHealed bool) {
 	for i, where := range append([]site.Address{{}}, a.targets...) {
 		known, _ := a.endings.Load(where.String())
 		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || audit.BacksUpInto(a.repo)) {
+			if stalled, ok := a.stalled.Load(where.String()); ok {
+				o.suspicion = cmp.Or(o.suspicion, stalled.(string))
+			}
 			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.retries})
 			hasHealed = hasHealed || res.Healed > 0
 		}

@@ -263,8 +263,8 @@ var sentences = map[Rule]sentence{
 	Gap: {kind: fault.Gap,
 		what: "{place} is missing the next backup that this host needs, or its file in log/, and has no later " +
 			"full backup",
-		kept: "Data.fs is unchanged", next: advise("if the master still has it, run zodbrepl ship there\n"+
-			"otherwise make a full backup on the master: %s",
+		kept: "Data.fs is unchanged", next: advise("run zodbrepl ship on the master, which puts back lost files\n"+
+			"if the gap remains, make a full backup on the master: %s",
 			fault.Run("backup", "--full"))},
 	Diverged: {kind: fault.Diverged,
 		what: "this host has transactions of the former master that the new master in {place} does not have",

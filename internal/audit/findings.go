@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
@@ -83,8 +84,21 @@ func (r *run) damage() error {
 	return backend.Damaged(where, fault.New(kind, "%s", text).Remedy("%s", next))
 }
 
+// FoundByStandbys returns an Occasion.Suspicion for the standbys that wait for a lost file, or "". For a damaged
+// file they record a finding.
+func FoundByStandbys(statuses []repository.StandbyStatus) (suspicion string) {
+	for _, s := range statuses {
+		if s.IsStandby() && s.Condition == "gap" {
+			suspicion = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, suspicion, s.Node, s.Entry)))
+		}
+	}
+	return suspicion
+}
+
 // foundByOthers returns an Occasion.Suspicion for the damage that other commands have recorded in the copy, or "".
-func (r *run) foundByOthers(ctx context.Context) (suspicion string) {
+func (r *run) foundByOthers(ctx context.Context) string {
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, r.Place) // without them the round waits for its time
+	suspicion := FoundByStandbys(statuses)
 	for _, f := range finding.Open(ctx, "", r.Place).All() {
 		if f.Kind == finding.DamagedRepository && f.Problem != r.record.Reported {
 			suspicion = fmt.Sprintf("%.8x", sha256.Sum256([]byte(suspicion+f.Problem)))
