@@ -126,10 +126,10 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		if r.Way == rejoin.Full {
 			what = "the whole Data.fs"
 		}
-		if r.Only.Blobs > 0 && r.SavedBlobs == "" && !r.DryRun {
-			what += ", except its blobs,"
-		}
 		plain.Fprintf(w, "%s %s saved in %s, and listed in %s.txt\n", what, were, r.Saved, r.Saved)
+		if r.Only.Blobs > 0 && r.SavedBlobs == "" && !r.DryRun {
+			plain.Fprintf(w, "the blobs of these transactions were not saved\n")
+		}
 		if r.SavedBlobs != "" {
 			plain.Fprintf(w, "the blobs of these transactions were saved in %s", r.SavedBlobs)
 			if r.Way == rejoin.Full {

@@ -127,7 +127,7 @@ func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
 	}
 	doc, damage, err := own.verifyDocument, own.data, own.repository
 	if doc.Partial = doc.Partial || own.isDataPartial; damage != nil && err != nil && doc.Repository != "" {
-		out.logger().Error("there is another fault", "err", err, "next", fault.Next(err))
+		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
 	}
 	err = cmp.Or(damage, err, whole.complete(ctx, own, &doc))
 	if err != nil {

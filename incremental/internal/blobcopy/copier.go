@@ -245,7 +245,7 @@ func (c *Copier) WarnLeftOut(ctx context.Context, inc repository.Increment) {
 				"data", c.Data)
 			return
 		}
-		c.Log.Warn("Data.fs refers to blobs, and they are not backed up by this run; give the blob directory with "+
+		c.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with "+
 			"--blobs, or --no-blobs if another tool backs them up", "data", c.Data)
 	})
 }
