@@ -173,3 +173,10 @@ func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {
 	s.requireRecovered("-r repo")
 	s.requireRecovered("-r TARGET --key none")
 }
+
+func TestAKeyForAPlainTargetIsAnsweredWithItsOwnURL(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	const ship = "ship -r repo --key keys/writer.key --target "
+	s.run(0, ship+printedMatch(t, s.run(2, ship+"TARGET"), `'(file://.*key=none)'`))
+}

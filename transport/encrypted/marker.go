@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"path"
 	"slices"
 	"strconv"
@@ -114,10 +115,14 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 	if err := p.refuseLostMarker(ctx, "missing"); err != nil {
 		return "", err
 	}
+	asURL := ""
+	if where := p.inner.String(); path.IsAbs(where) {
+		asURL = ": " + fault.Quote((&url.URL{Scheme: "file", Path: where, RawQuery: "key=none"}).String())
+	}
 	return "", refusal("a key was given, but %s is not an encrypted target: it has %.80q and no %s", p.inner,
 		entries[i].Name(), markerName).
-		Remedy("to encrypt, ship to a new, empty target; to use this one as it is, give no key or --key none\n" +
-			"if the target was encrypted before, somebody has replaced it: do not use it")
+		Remedy("to encrypt, ship to a new, empty target; to use this one as it is, put key=none in its URL%s\n"+
+			"if the target was encrypted before, somebody has replaced it: do not use it", asURL)
 }
 
 // hasFiles reports false for a directory that is known to have only empty ones, as find -type f -delete leaves it.
