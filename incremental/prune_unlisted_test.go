@@ -35,8 +35,15 @@ func TestAnUnlistedDeltaGoesOnlyWithItsOwnFull(t *testing.T) {
 		writeFile(t, w.repo.Path(repository.DatName(full.Stamp)), full.DatLine().String())
 	}
 	require.NoError(t, os.Remove(w.repo.Path(incs[2].File)))
-	_, err := w.keepLast(1)
+	var size int64
+	for _, inc := range incs[:2] {
+		fi, err := os.Stat(w.repo.Path(inc.File))
+		require.NoError(t, err)
+		size += fi.Size()
+	}
+	res, err := w.keepLast(1)
 	require.NoError(t, err)
+	require.Equal(t, size, res.Freed)
 	require.NoFileExists(t, w.repo.Path(incs[1].File))
 	require.FileExists(t, w.repo.Path(incs[3].File), "its full backup may be found again")
 	require.FileExists(t, w.repo.Path(incs[5].File))

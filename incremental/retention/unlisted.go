@@ -96,6 +96,7 @@ func (p *prune) addUnlistedDeltas(ctx context.Context, r *removal) {
 	going, _ := r.files()
 	var full string
 	var deltas []string
+	var added repository.Chain
 	for _, name := range p.repo.Names() {
 		f, isData := repository.ParseFileName(name)
 		if isData && f.Kind == history.Delta {
@@ -111,8 +112,13 @@ func (p *prune) addUnlistedDeltas(ctx context.Context, r *removal) {
 		if len(deltas) > 0 && slices.Contains(going, full) && p.hasExpired(repository.StampOf(full), stamp) {
 			for _, delta := range deltas {
 				r.loose = append(r.loose, p.withIndex(delta)...)
+				added.Increments = append(added.Increments, repository.Increment{File: delta})
 			}
 		}
 		full, deltas = name, nil
+	}
+	sizes, _ := p.repo.SizesWithoutEntry(ctx, []repository.Chain{added}) // they are only reported
+	for _, size := range sizes {
+		r.bytes += size
 	}
 }
