@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -46,4 +47,23 @@ func TestInitAddsOnlyAnUnusedBucketToTargetsThatArePruned(t *testing.T) {
 	s.run(0, line+"BUCKET")
 	s.run(0, "backup --config i.yaml")
 	s.run(0, "verify -r BUCKET")
+}
+
+func TestAnInitThatDiesAddsATargetToAllDatabasesOrToNone(t *testing.T) {
+	for last, point := 1, any(nil); point != "init: configuration written"; last++ {
+		dir, vault := t.TempDir(), t.TempDir()
+		config := dir + "/z.yaml"
+		for _, name := range []string{"/a.fs", "/b.fs"} {
+			require.NoError(t, grow(dir+name, true, 1, 300, "", false))
+		}
+		line := "zodbrepl init " + writeZEOConf(t, dir, dir+"/a.fs", dir+"/b.fs") + " -r " + dir + "/repo -o " + config
+		typeCommand(t, line)
+		line += " --target " + vault
+		point = dieAtPoint(t, last, strings.Fields(line))
+		require.Contains(t, []int{0, 2}, strings.Count(typeCommand(t, "cat "+config), vault), point)
+		typeCommand(t, line+" && zodbrepl backup --config "+config)
+		fulls, err := filepath.Glob(vault + "/*/*.fsz")
+		require.NoError(t, err)
+		require.Len(t, fulls, 2, point)
+	}
 }

@@ -144,6 +144,18 @@ func TestInitAsRootPreparesAndTestsForTheOwner(t *testing.T) {
 	typeService(t, printedCommands(out)[0][0], a.path("share/log/00001-*1"))
 }
 
+// dieAtPoint runs a command up to its nth crash point, and returns that.
+func dieAtPoint(t *testing.T, n int, args []string) (point any) {
+	ctx := crashpoint.With(t.Context(), func(point string) {
+		if n--; n == 0 {
+			panic(point)
+		}
+	})
+	defer func() { point = recover() }()
+	require.FailNow(t, "it did not die", "%v", reviewed(ctx, args, io.Discard, io.Discard))
+	return nil
+}
+
 func TestAnInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 	for last := 1; ; last++ {
 		dir, share := t.TempDir(), t.TempDir()
@@ -152,17 +164,7 @@ func TestAnInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 		for _, name := range []string{"/a.fs", "/b.fs"} {
 			require.NoError(t, grow(dir+name, true, 1, 300, "", false))
 		}
-		points := 0
-		ctx := crashpoint.With(t.Context(), func(point string) {
-			if points++; points == last {
-				panic(point)
-			}
-		})
-		point := func() (point any) {
-			defer func() { point = recover() }()
-			return reviewed(ctx, args, io.Discard, io.Discard)
-		}()
-		require.NotNil(t, point)
+		point := dieAtPoint(t, last, args)
 		var out bytes.Buffer
 		require.Zero(t, run(args, &out, &out), "%s: %s", point, &out)
 		var result struct{ Level string }
