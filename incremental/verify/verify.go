@@ -5,15 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -24,7 +20,6 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
 )
 
 // maxJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
@@ -339,81 +334,5 @@ func (v *verifier) logged(p *repository.Past) {
 				name+": in quarantine, because it is not part of the history; remove the file when it is no "+
 					"longer needed (zodbrepl prune --quarantine-age does that by age)")
 		}
-	}
-}
-
-type verifier struct {
-	Options
-	repo      *repository.Repository
-	past      *repository.Past // of repo
-	res       *Result
-	turn      turn
-	found     found
-	first     error
-	firstStep fault.Step // of any fault
-	count     int
-	jobs      int                 // number of jobs that the increments share
-	free      *semaphore.Weighted // the jobs that are not in use
-
-	chains      []repository.Chain        // to verify; some may be abridged
-	history     *catalog.Catalog          // see arranged
-	bases       catalog.Needs             // of the chains
-	damaged     map[repository.Stamp]bool // the chains so far with a data file that has failed
-	withBlobs   []repository.Increment    // of the chains so far
-	families    map[codec.Family]string   // the last file of each
-	sealedFiles []fs.DirEntry             // see listSealed
-
-	mu    sync.Mutex // guards done
-	done  int64
-	total int64
-}
-
-func newVerifier(repo *repository.Repository, past *repository.Past, chains []repository.Chain, o Options,
-	res *Result) *verifier {
-	jobs := codec.Jobs(o.Jobs, maxJobs)
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	v := &verifier{Options: o, repo: repo, past: past, res: res, jobs: jobs, free: semaphore.NewWeighted(int64(jobs)),
-		chains: chains, families: map[codec.Family]string{}, bases: catalog.Needs{},
-		damaged: map[repository.Stamp]bool{}}
-	bases := catalog.BasesOf(past)
-	for _, c := range chains {
-		if c.Increments[0].IsPatch() {
-			v.bases.Add(bases, c.Stamp)
-		}
-		v.total += c.End()
-	}
-	return v
-}
-
-// fail counts a fault of the repository.
-func (v *verifier) fail(name string, err error) {
-	if v.Faulty != nil {
-		v.Faulty(name)
-	}
-	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
-	if v.found.incomplete = true; v.found.repository == nil && isLost {
-		v.found.repository = err
-	}
-	v.note(err)
-}
-
-// failBlobs counts a fault of the blob directory.
-func (v *verifier) failBlobs(err error) {
-	p := repository.Problem{File: v.Blobs, Err: err}
-	if v.note(p); v.Live != nil {
-		v.Live.Damage = cmp.Or(v.Live.Damage, err)
-	}
-	v.res.Problems = append(v.res.Problems, p.Error())
-}
-
-func (v *verifier) note(err error) {
-	v.first, v.firstStep = cmp.Or(v.first, err), cmp.Or(v.firstStep, fault.NextStep(err))
-	v.count++
-}
-
-func (v *verifier) problems(ps []repository.Problem) {
-	for _, p := range ps {
-		v.fail(p.File, p)
-		v.res.Problems = append(v.res.Problems, p.Error())
 	}
 }
