@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"zodbrepl/internal/durable"
@@ -54,6 +55,9 @@ func magicError(name string, begin []byte) error {
 	why := fmt.Sprintf("begins with %q, not FS30 or FS21", begin)
 	if len(begin) == 0 {
 		why = "the file is empty"
+	} else if strings.HasPrefix(string(begin), "\x1f\x8b") {
+		return fault.New(nil, "%s: it is compressed with gzip", name).Because(ErrNotFileStorage).
+			Remedy("if this is a backup file, give its directory as -r to verify or recover; otherwise unpack it")
 	}
 	return fault.New(nil, "%s: %s", name, why).Because(ErrNotFileStorage).
 		Remedy("check the path; a Data.fs begins with the four bytes FS30 (FS21 when Python 2 wrote it)")

@@ -59,7 +59,8 @@ func (r *run) open(ctx context.Context, path string) (source, error) {
 	if err != nil {
 		return source{}, fault.New(nil, "Data.fs cannot be read").Because(err).
 			Keeping("nothing was written to the repository").
-			Remedy("check the path (--data, or the setting data) and the permissions of this user")
+			Remedy("check the path (--data, or the setting data): it must be the file Data.fs itself, and readable " +
+				"for this user")
 	}
 	return r.read(ctx, f, path)
 }
@@ -123,6 +124,10 @@ func (r *run) openOther(ctx context.Context, seen *observation, err error) error
 	}
 	if seen.File == nil && last != nil && errors.Is(err, filestorage.ErrNotFileStorage) {
 		seen.source = r.openHeadless(ctx, *last)
+	}
+	if seen.File == nil && last != nil {
+		return fault.New(nil, "").Because(err).Remedy("%s\nif Data.fs is lost, and no server runs, recover it: %s",
+			fault.NextStep(err), repository.RecoverCommand(r.Repository.String(), r.Data, r.Blobs.Directory))
 	}
 	if seen.File == nil {
 		return err

@@ -165,7 +165,7 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 	if err != nil {
 		return r.unbrought(err)
 	}
-	if err := r.refuseLacking(ctx, "so is "+dir); err != nil {
+	if err := r.refuseLacking(ctx, "so is the blob directory "+dir); err != nil {
 		return err
 	}
 	r.warnOfAnother()

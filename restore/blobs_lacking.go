@@ -74,6 +74,10 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 	var remedy, nearest fault.Step
 	if r.lost > 0 {
 		remedy = fault.Stepf("%s\n", fault.FromCopy(r.Source.String()))
+		if r.scratch == "" {
+			remedy = fault.Stepf("%sif the master's blob directory has it, run backup there with --blobs, then "+
+				"recover again\n", remedy)
+		}
 	}
 	without := fault.Stepf("recover all transactions without them: %s", r.again(ctx, "--skip-missing-blobs"))
 	if r.scratch != "" {

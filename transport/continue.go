@@ -109,8 +109,8 @@ func (o ContinueOptions) newestPast(ctx context.Context) (newest *past, unread e
 	for _, where := range o.Targets {
 		p, err := readPast(ctx, o, where)
 		if err != nil && unread == nil {
-			unread = fault.New(nil, "the repository %s has no log, and %s may hold its history", o.Repository,
-				where).Because(err).Keeping("nothing was backed up").
+			unread = fault.New(nil, "cannot read a target before the first backup: the repository %s has no log, "+
+				"and %s may hold its history", o.Repository, where).Because(err).Keeping("nothing was backed up").
 				Remedy("%s\nif that target is lost: remove it from the targets; its history is then not continued",
 					cmp.Or(fault.NextStep(err), fault.Text("make that target readable")))
 		}

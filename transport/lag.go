@@ -41,7 +41,9 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 		return nil
 	}
 	statuses, problems, err := s.statuses(ctx)
-	if err != nil {
+	if err != nil && !isDue { // the run at which they are due reports it
+		return ctx.Err()
+	} else if err != nil {
 		return err
 	}
 	if isDue { // otherwise an idle shipment writes nothing

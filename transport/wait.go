@@ -66,10 +66,13 @@ func Wait(ctx context.Context, o WaitOptions) ([]repository.StandbyStatus, error
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		}
+		advice := "check that it is backed up and shipped, and the condition of the standbys"
+		if !w.hasSeenAny {
+			advice = "no standby has reported to these copies: start watch on the standby, then check"
+		}
 		return nil, fault.New(fault.Gap, "timed out after %s: transaction %s has reached %d of %s", w.Timeout, w.TID,
 			len(have), fault.Count(w.Standbys, "required standby")).Because(w.later).
-			Remedy("%s", fault.UnlessLater(w.later, fault.Stepf(
-				"check that it is backed up and shipped, and the condition of the standbys: %s",
+			Remedy("%s", fault.UnlessLater(w.later, fault.Stepf("%s: %s", advice,
 				fault.Run("status", "--data", "DATA.FS", "--target", w.Places[len(w.Places)-1]))))
 	}
 }
@@ -80,6 +83,8 @@ type waiting struct {
 	held  *repository.Held // the transaction, once it was found in the place
 	again time.Time        // when to look for it again
 	later error            // of a status of a later format, whose standby does not count
+
+	hasSeenAny bool // a status, or a place that may have one and cannot be read
 }
 
 // have returns the standbys that have the transaction. A place that cannot be read is an error if it is the only one:
@@ -89,6 +94,7 @@ func (w *waiting) have(ctx context.Context, lineage string) ([]repository.Standb
 	var errs []error
 	for _, place := range w.Places {
 		all, problems, err := repository.ReadStandbyStatuses(ctx, place)
+		w.hasSeenAny = w.hasSeenAny || len(all)+len(problems) > 0 || err != nil && ctx.Err() == nil
 		w.later = cmp.Or(repository.FirstLater(problems), w.later)
 		if err != nil {
 			errs = append(errs, err)

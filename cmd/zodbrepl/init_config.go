@@ -240,7 +240,8 @@ func (s *setup) compareWith(file config.File, except ...string) error {
 			}
 			has := file.Storages[i].Settings[p.name].Values
 			if !slices.Equal(has, p.values) && !db.isEquivalent(p.name, site.Of(file.Storages[i])) {
-				return fmt.Errorf("%s of %s is %q instead of %q", p.name, db.Name, has, p.values)
+				return fmt.Errorf("%s of %s is %q there, but init would write %q", p.name, db.Name,
+					strings.Join(has, ", "), strings.Join(p.values, ", "))
 			}
 		}
 	}

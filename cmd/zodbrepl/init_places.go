@@ -40,7 +40,7 @@ func (s *setup) choosePlaces(ctx context.Context) (err error) {
 		err = cmp.Or(err, s.addTargets(ctx, target))
 	}
 	if err == nil && s.dialog != nil && len(given) == 0 {
-		err = s.dialog.ask(ctx, "Where are they copied to, for a standby? A shared directory, or "+
+		err = s.dialog.ask(ctx, "Where are the backups copied to, for a standby? A shared directory, or "+
 			transport.RemoteForms()+" [nowhere]", func(answer string) error {
 			if answer == "" || hasWord("no none nowhere", strings.ToLower(answer)) {
 				return nil

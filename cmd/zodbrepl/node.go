@@ -57,13 +57,16 @@ func (o *nodeOptions) nodeFlags() []cli.Flag {
 	}
 }
 
+var nameNodeStep = fault.Text("give --data with the path of Data.fs, or write a configuration with zodbrepl init\n" +
+	"for the status of a repository, give only --repository")
+
 // mustNameNode returns an error unless the options name a node, or else a repository alone.
 func (o *nodeOptions) mustNameNode() error {
 	if o.data != "" || o.repository != "" && o.from == "" {
 		return nil
 	}
 	return fault.New(fault.Usage, "%s: --data is required", o.command).
-		Remedy("give --data\nfor the status of a repository, give only --repository")
+		Remedy("%s", nameNodeStep)
 }
 
 func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {

@@ -73,8 +73,13 @@ func parse(args []string, stdout, stderr io.Writer) (commandLine, error) {
 	}
 	parsing.Lock()
 	defer parsing.Unlock()
+	var noTopic error
+	app.CommandNotFound = func(_ *cli.Context, word string) { // no usage error: its exit code is released as 1
+		noTopic = fault.New(nil, "No help topic for '%s'", word).Keeping("nothing was done").
+			Remedy("%s", fault.NextStep(unknownCommand(word)))
+	}
 	if err := app.Run(slices.Concat(head, rest)); !errors.Is(err, errParsed) {
-		return line, err
+		return line, cmp.Or(err, noTopic)
 	}
 	return line, nil
 }
@@ -205,7 +210,11 @@ func (l commandLine) checkArguments(v *values) error {
 		if advice := l.corrected(v); advice != "" {
 			return e.Remedy("%s", advice)
 		} else if len(l.command.arguments) == 0 {
-			return e.Remedy("put each value after its option: zodbrepl %s --help shows them", name)
+			example := ""
+			if findFlag(v.flags, "storage") != nil {
+				example = " (the name of a database follows --storage)"
+			}
+			return e.Remedy("put each value after its option: zodbrepl %s --help shows them%s", name, example)
 		}
 		return e
 	}

@@ -128,7 +128,7 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		}
 		plain.Fprintf(w, "%s %s saved in %s, and listed in %s.txt\n", what, were, r.Saved, r.Saved)
 		if r.Only.Blobs > 0 && r.SavedBlobs == "" && !r.DryRun {
-			plain.Fprintf(w, "the blobs of these transactions were not saved\n")
+			plain.Fprintf(w, "their blobs are not in that file: they stay in the blob directory\n")
 		}
 		if r.SavedBlobs != "" {
 			plain.Fprintf(w, "the blobs of these transactions were saved in %s", r.SavedBlobs)

@@ -82,8 +82,9 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	}
 	if o.data == "" && len(places) == 1 {
 		return fault.New(fault.Usage, "repair: --data or --from is required: no other copy of %s is known", places[0]).
-			Remedy("to repair a Data.fs, give it with -f\n" +
-				"to repair the repository, give another copy of it with --from")
+			Remedy("to repair a Data.fs, give it with -f (--data)\n" +
+				"to repair the repository, give another copy of it with --from; without one, only a new chain " +
+				"helps: run backup --full on the master")
 	}
 	var sources []backend.Source
 	for _, p := range places {

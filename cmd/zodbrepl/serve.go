@@ -81,7 +81,7 @@ func (o *serveOptions) flags() []cli.Flag {
 func (o *serveOptions) validate() error {
 	if o.data == "" && o.repository == "" {
 		return fault.New(fault.Usage, "serve: --data is required").
-			Remedy("give --data\nfor the status of a repository, give only --repository")
+			Remedy("%s", nameNodeStep)
 	}
 	if _, err := o.limits(time.Now()); err != nil {
 		return err

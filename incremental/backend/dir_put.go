@@ -127,7 +127,7 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 // LostBlob returns the error for a blob that a repository lists as stored and does not have.
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
 	return Damaged(where.String(),
-		fault.New(fault.Gap, "%s does not have the %s, which is in its blob list", where, id).Because(err).
+		fault.New(fault.Gap, "%s does not have the %s, although it was backed up", where, id).Because(err).
 			Remedy("%s\nif the master still has the blob: %s, then ship", fault.FromCopy(where.String()),
 				fault.Run("backup", "--full", "--blobs", "DIR")))
 }

@@ -191,8 +191,7 @@ func CheckLost(ctx context.Context, repo backend.Source, data, blobs string) err
 
 // CheckLost is the function CheckLost for a hint that was read.
 func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
-	seen := h.Log.Head.Name
-	if seen == (history.Name{}) {
+	if h.Log.Head.Name == (history.Name{}) {
 		return nil
 	}
 	where := repo.String()
@@ -200,8 +199,8 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 	if blobs != "" {
 		again = again.With("--blobs", blobs)
 	}
-	return fault.New(fault.Gap, "the log of %s is lost: there was an entry %s, and there is none now", where, seen).
-		Keeping("nothing was written").
+	return fault.New(fault.Gap, "the log of %s is lost: its directory log/ is empty or missing", where).
+		Keeping("nothing was written; recover can still use the backup files that are left").
 		Remedy("if a target has this history, restore the log from the target: %s\n"+
 			"if you have a copy of %s, restore it\n"+
 			"only if there is no copy, begin a new history, which no existing standby follows: rm -r %s, then back "+

@@ -238,12 +238,13 @@ var sentences = map[Rule]sentence{
 			fault.Run("handover", "--cancel"), fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
 	IsStandby: {kind: fault.Refused, what: "this host is a standby: only a master is backed up or hands over",
 		kept: "nothing was written",
-		next: advise("run this command on the master\n"+
+		next: advise("run this command on the master, and disable any backup timer, service or cron line here\n"+
 			"if the master is lost, promote this host: %s", fault.Run("promote"))},
 	IsMaster: {kind: fault.Refused, what: "this host is the master already (epoch {epoch}), as far as {place} shows",
 		kept: "nothing was changed",
-		next: advise("to fail over, run promote on the standby\n" +
-			"if another host may have been promoted, ask a target before you start ZEO: give it with --from")},
+		next: advise("nothing is needed here: watch and promote are for a standby, and rejoin for a former master\n" +
+			"if a standby follows another copy, its promotion shows only there: before you start ZEO, repeat this " +
+			"with that copy as --from")},
 	StaleSource: {kind: fault.Gap, what: "{place} is out of date: this host has applied later backups",
 		kept: "Data.fs is unchanged",
 		next: advise("if another repository has the later backups, ship from it to {place}, or follow it instead\n"+

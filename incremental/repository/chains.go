@@ -252,7 +252,7 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 		if inc.Kind == history.Full {
 			return nil
 		}
-		return fault.New(fault.Gap, "its full backup is unusable or missing, or has lost its file in log/")
+		return fault.New(fault.Gap, "its full backup is unusable or missing, or has no readable file in log/")
 	}
 	last := c.Last()
 	switch {

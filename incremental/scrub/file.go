@@ -85,7 +85,8 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 	}
 	if err = cmp.Or(err, repository.FirstLater(c.Past.Problems)); err == nil && newest == nil {
 		err = fault.New(fault.Gap, "repository %s holds no increment", o.Sources[0]).
-			Remedy("make a backup: %s", fault.Run("backup"))
+			Remedy("check the path, and that it is mounted\nif the repository is new, make a backup: %s",
+				fault.Run("backup"))
 	}
 	if err == nil { // the bytes of such a journal cannot be compared
 		err = repository.RefuseLaterJournals(ctx, o.Sources[0], c.Past.Head.Name)

@@ -134,6 +134,10 @@ func (o FileOptions) explain(ctx context.Context, newest []repository.Increment,
 	case errors.Is(err, filestorage.ErrNotFileStorage):
 		return e.Remedy("check the path; if this file was the Data.fs, stop the server and recover it: %s",
 			fault.Run("recover", "-r", repo, "-o", o.Path))
+	case v.Relation == continuity.Foreign && v.IsCertain: // where the two differ is of no interest
+		e = v.Refusal(o.Path, repo.String(), "").Keeping("nothing was changed")
+		e.Kind = errors.Join(e.Kind, reason)
+		return e.Remedy("check both paths: give the repository into which this Data.fs is backed up")
 	case v.Relation == continuity.Foreign, v.Relation == continuity.RolledBack && !c.IsStranger:
 		return v.Refusal(o.Path, repo.String(), "").Because(reason)
 	case v.Relation == continuity.Packed && !c.IsStranger:

@@ -195,7 +195,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	if len(chains) == 0 {
 		return res, fault.New(fault.Gap, "repository %s holds no increment", src).
-			Remedy("make a backup: %s", fault.Run("backup"))
+			Remedy("check the path, and that it is mounted\nif the repository is new, make a backup: %s",
+				fault.Run("backup"))
 	}
 	res.OK = true
 	return res, unremembered

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sort"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -35,7 +36,7 @@ func syntaxError(path string, content []byte, err error) error {
 	if _, none := fmt.Sscanf(text, "line %d:", &from); none == nil {
 		e = fault.New(fault.Usage, "%s:%s", path, strings.TrimPrefix(text, "line "))
 		if strings.HasSuffix(text, "did not find expected key") { // its line is that of the enclosing block
-			e.What = fmt.Sprintf("%s:%d: this line or a later one is wrongly indented or quoted", path, from)
+			e.What = fmt.Sprintf("%s:%d: this line is wrongly indented or quoted", path, failingLine(content, err))
 		}
 	}
 	if _, still := decode(bytes.ReplaceAll(content, []byte("\t"), []byte(" "))); still == nil ||
@@ -52,6 +53,15 @@ func syntaxError(path string, content []byte, err error) error {
 		return e.Remedy("between [ ] or { }, put quotes around a value that contains ${...} or '?'")
 	}
 	return e.Remedy("the file is not valid YAML: check the indentation, colons and quotes around that line")
+}
+
+// failingLine returns the number of lines from which on decode fails with err.
+func failingLine(content []byte, err error) int {
+	lines := bytes.SplitAfter(content, []byte("\n"))
+	return sort.Search(len(lines), func(n int) bool {
+		_, early := decode(bytes.Join(lines[:n], nil))
+		return early != nil && early.Error() == err.Error()
+	})
 }
 
 func unaliased(n *yaml.Node) *yaml.Node {

@@ -165,7 +165,7 @@ func (d *dump) fetch(ctx context.Context, t task, blobs timeline.Blobs, to *stre
 		e.Err = d.unlisted
 	} else if t.IsBlob() {
 		if errors.Is(first, fs.ErrNotExist) {
-			e.Kind = fault.Corrupt
+			e.Kind, e.What = fault.Corrupt, e.What+": its blob is missing"
 		}
 		e = e.Remedy("give another copy of the backups with -r, or a blob directory that has it with --blobs")
 	}

@@ -168,7 +168,7 @@ func (s *search) notFound() error {
 				fault.Text(fault.Quote(graph.Typable(s.path.Holder))))
 	case s.IsExact:
 		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
-			"if it was renamed or moved since, give --oid with the oid that show prints")
+			"if it was renamed or moved since, get its oid from show without --at, and give that as --oid")
 	case s.Repository == nil:
 		return e.Remedy("check the path: it begins above the site, as in /Plone/news\n" +
 			"if it was removed before the last pack, read the backups with -r")

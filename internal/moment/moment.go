@@ -205,7 +205,8 @@ type mistake struct{ what, next string }
 func (m *mistake) Error() string { return m.what }
 
 func explain(s string, err error, before bool) error {
-	next := `give a tid (16 digits), or a time such as "2024-03-01 10:30 CET", "yesterday 14:00" or "2 hours ago"`
+	next := `give a tid (16 digits), or a time such as "2024-03-01 10:30 CET", "yesterday 14:00" or "2 hours ago"` +
+		"; a named recovery point is written name:NAME"
 	if m, ok := errors.AsType[*mistake](err); ok {
 		next = m.next
 	}

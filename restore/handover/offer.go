@@ -233,7 +233,7 @@ func (h *handover) pending(err error) error {
 }
 
 func (h *handover) notTaken(what string) error {
-	return fault.New(nil, "%s: %s", h.offer.Offer.SuccessorHost, what).
+	return fault.New(nil, "no handover to %s: %s", h.offer.Offer.SuccessorHost, what).
 		Keeping("this host is the master as before; start ZEO again").
 		Remedy("on the standby, check zodbrepl status and that watch runs with --accept-handover; then run " +
 			"handover again")

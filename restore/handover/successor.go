@@ -84,6 +84,9 @@ func (h *handover) refuseLocked(ctx context.Context, busy error) error {
 		if what = res.Successor + " would take over, but the server still runs"; err != nil {
 			what = fmt.Sprintf("the handover would FAIL: %v; also", err)
 			next = fault.Stepf("leave the ZEO server running until this is corrected\n%s", fault.Advice(err))
+		} else {
+			next = fault.Stepf("%s\na dry run cannot see whether watch is still running on %s: check that first",
+				next, res.Successor)
 		}
 	}
 	return fault.New(nil, "%s", what).Because(node.LockRefusal(h.Data, busy)).Remedy("%s", next)

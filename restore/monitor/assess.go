@@ -188,6 +188,9 @@ func (a *assessment) assessProblem(c Copy) {
 // assessLag judges how long a copy of a master has been missing transactions.
 func (a *assessment) assessLag(c Copy) {
 	kind, limit := triage.BackupLag, a.limits.Age
+	if a.Condition.Name == node.ConditionSuperseded { // no backup would be accepted
+		kind = kind.With(fault.Text("rejoin saves these transactions; a former master makes no backups"))
+	}
 	if c.Standby {
 		limit = a.limits.Lag
 		if !slices.ContainsFunc(a.Copies, func(r Copy) bool { // else its repository lags

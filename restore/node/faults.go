@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -44,12 +45,17 @@ func SteppedAside(data string) error {
 func LockRefusal(data string, err error) error {
 	var locked *filestorage.LockedError
 	if !errors.As(err, &locked) {
-		return fmt.Errorf("lock of %s: %w", data, err)
+		e := fault.New(nil, "cannot create the lock of %s", data).Because(err).Keeping("nothing was changed")
+		if errors.Is(err, fs.ErrNotExist) {
+			e.Remedy("mount the directory %s, or on a new host create it for the user of ZEO", filepath.Dir(data))
+		}
+		return e
 	}
 	e := fault.New(fault.Refused, "%s is in use by %s (a ZEO server, a watch or another run)", data, locked.Holder()).
 		Because(err).Keeping("nothing was changed")
 	if st, _, _ := ReadState(data); st.Role == Standby {
-		return e.Remedy("this host is a standby: stop that process, and try again (to identify it: %s)", locked.Find())
+		return e.Remedy("this host is a standby: stop that process, and try again (to identify it: %s); a standby "+
+			"needs only one watch, and no ZEO server", locked.Find())
 	}
 	return e.Remedy("unless this host is the current master, stop that process, and try again (to identify it: %s)",
 		locked.Find())
@@ -60,14 +66,15 @@ func LockRefusal(data string, err error) error {
 func Diverged(data string, st State, how string) error {
 	e := fault.New(fault.Diverged, "%s does not match its state file: %s", data, how).Keeping("Data.fs is unchanged")
 	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
+		e.Keeping("nothing was changed")
 		return e.Remedy("if the disk of Data.fs is not mounted, mount it, and try again\n"+
-			"if the file is lost, let the next watch or promote build it again: %s",
+			"if the file is lost, reset this standby with rejoin, and watch or promote will build it again: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
 		Remedy("stop any ZEO server here, then save and list its own transactions, and make it a standby again: %s\n"+
 			"if the master is lost, rejoin and then promote\n"+
-			"or promote it with its own transactions, and without any backups that it has not applied: %s",
+			"or promote it as it is, which keeps the commits made here and gives up the master's later ones: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }

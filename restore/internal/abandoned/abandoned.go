@@ -66,7 +66,7 @@ func Examine(ctx context.Context, data string, st node.State, src backend.Source
 	res := Result{data: data, isClosed: src.String() == st.Source && sight.Line().At.Epoch >= promoted.Epoch}
 	if where != "" {
 		res.Finding = new(finding.New(finding.AbandonedTransactions, finding.Recent, data, fault.New(nil,
-			"this host was promoted without transactions of the old master after %s (%s), which are in %s: %s",
+			"this host was promoted without transactions of the old master after %s (%s), which were sent to %s: %s",
 			s.last, node.TimeText(s.last), src, where).
 			Remedy("save them: run zodbrepl rejoin on the old master, or see \"Transactions left in the repository\" "+
 				"in the manual\nthen clear this finding: rm -f %s %s.*", fault.Quote(data+markExt),
