@@ -157,7 +157,11 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	return res, out.report(res, func(w io.Writer) { o.print(w, res) })
+	return res, out.report(res, func(w io.Writer) {
+		if o.print(w, res); res.State == handover.Possible && isTerminal(out.stdout) {
+			printNext(w, "", "check that watch is still running on "+res.Successor+": a dry run cannot see that")
+		}
+	})
 }
 
 // chosenTarget returns --to with its key. The bare name of a target, which an offer has, stands for its whole URL.
