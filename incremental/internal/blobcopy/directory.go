@@ -144,7 +144,8 @@ func (o Options) EvidenceIn(repo backend.Dir, data string) blob.Evidence {
 		if errors.Is(err, fs.ErrNotExist) {
 			e.Remedy("if the blob directory is not mounted, mount it\n"+
 				"if the database has no blobs, give --no-blobs instead of --blobs\n"+
-				"if the blobs are lost, back up without them: %s", fault.Run("backup", "--skip-missing-blobs"))
+				"if the blobs are lost, back up without them: %s",
+				fault.Run("backup", "--skip-missing-blobs", "--blobs", "DIR"))
 		}
 		return false, e
 	}

@@ -137,7 +137,8 @@ func (c *Copier) explainLacking(ctx context.Context, dir *blob.Tree, lacking *la
 func bringBack() fault.Step {
 	return fault.Stepf("check that --blobs is the blob-dir of zeo.conf and is mounted, "+
 		"or restore the blob files\n"+
-		"if the blobs are lost, back up without them: %s", fault.Run("backup", "--skip-missing-blobs"))
+		"if the blobs are lost, back up without them: %s",
+		fault.Run("backup", "--skip-missing-blobs", "--blobs", "DIR"))
 }
 
 // findLacking calls found for each of the sorted blobs that the live Data.fs names, with its transaction and record.
