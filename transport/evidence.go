@@ -71,7 +71,7 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}
-	if s.AfterBackup || isForgotten && !isAnew && !s.All {
+	if s.AfterBackup || !isAnew && (s.Unattended || isForgotten && !s.All) {
 		// Once it is filled, nothing else shows the loss. But a user who only ships need not write to the repository.
 		if err = cmp.Or(err, of.NoteEmptied(ctx)); err != nil && s.AfterBackup {
 			return fault.New(nil, "%s had backups and is empty, and that cannot be recorded", s.target).Because(err).

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/notify"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/straykey"
 	"zodbrepl/internal/units"
@@ -119,7 +120,8 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return beginTargets(ctx, o.db.Targets, to, out)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...)}
+		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...),
+		Unattended: !isTerminal(out.stderr) && (notify.ByCron() || notify.ByService())}
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err
