@@ -164,7 +164,7 @@ func TestThePromotionThatTheLogHasLastCounts(t *testing.T) {
 	b.good("promote", "--data", second, "--no-drain")
 	commit(t, b.data, 2)
 	commit(t, second, 3)
-	require.Contains(t, b.code(3, "backup", "-f", b.data, "-r", b.repo), "was promoted: epoch 3")
+	require.Contains(t, b.code(3, "backup", "-f", b.data, "-r", b.repo), "was promoted (epoch 3")
 	b.good("backup", "-f", second, "-r", b.repo)
 	b.good("rejoin", "--data", b.data, "--from", b.repo)
 	b.good("watch", "--once", "--from", b.repo, "--data", b.data)

@@ -258,7 +258,7 @@ func TestKeepalivedStartsOneOfTwoMasters(t *testing.T) {
 
 	damaged := filepath.Join(share, "log", "00002-0000000000")
 	require.NoError(t, os.WriteFile(damaged, []byte("{"), 0o644))
-	refused(master, "cannot determine the master")
+	refused(master, "log/00002-0000000000 is damaged")
 	require.NoError(t, os.Remove(damaged))
 
 	promoteApart(t, share, one, two)

@@ -44,7 +44,8 @@ func kept(t *testing.T, dirs ...string) map[string]string {
 }
 
 // unchanged is the line of a refusal that names the data which is unchanged.
-var unchanged = regexp.MustCompile(`(?m)^  (nothing (more )?(was|is) |.* (is|are) unchanged|it is ignored)`)
+var unchanged = regexp.MustCompile(
+	`(?m)^  (nothing (more )?(was|is) |.* (is|are) unchanged|no backup was |it is ignored)`)
 
 // untouched holds files to what they were.
 func untouched(t *testing.T, before map[string]string, dirs ...string) {
