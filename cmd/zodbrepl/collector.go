@@ -7,7 +7,7 @@ import (
 )
 
 // gcPercent is the GOGC of a process that uses much memory: garbage is at most a quarter of that. Commands reuse large
-// buffers, so this costs little time, and it keeps every command under 100 MiB with any number of cores.
+// buffers, so this costs little time, and it keeps those buffers under 100 MiB with any number of cores.
 const gcPercent = 25
 
 // tightHeap is the size, in bytes, that the heap does not outgrow while little enough is in use, down to a GOGC of
