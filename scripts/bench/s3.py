@@ -174,7 +174,11 @@ class Rows:
         self.run(*ship, "--begin")
         self.run("cp", "-al", f"{self.repository}/blobs", self.store.objects)
         self.run(*ship)
-        records = glob.glob(f"{self.repository}/hints/audit-*.present")
+        records = []
+        for path in glob.glob(f"{self.repository}/hints/audit-*.present"):
+            with open(path) as f:
+                if json.load(f)["copy"] != self.blobs:  # only a backup audits the live blobs
+                    records.append(path)
 
         def make_due() -> None:
             for record in records:
