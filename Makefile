@@ -214,7 +214,7 @@ demo: ## show everything in a minute, without Python and root
 	@CGO_ENABLED=0 $(GO) run ./scripts/demo
 
 .PHONY: bench
-bench: ## compare with repozo, ZODB, cp, rclone, restic and rsync; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 2 hours
+bench: ## compare with repozo, ZODB, cp, rclone, restic and rsync; BENCH_SIZE (1024) MiB, BENCH_RUNS (3); 3 hours
 	$(if $(findstring --tables,$(BENCHFLAGS)),,scripts/debian.sh $(PACKS_NEEDS))
 	scripts/venv.sh .venv
 	$(MAKE) --no-print-directory build
@@ -227,17 +227,17 @@ bench-latency: ## only the tables of commits beside a backup, and of cached page
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables latency,cache $(BENCHFLAGS)'
 
 .PHONY: bench-live
-bench-live: ## only the tables of a live backup: from a commit to the standby; needs sshd and rsync; 5 minutes
+bench-live: ## only the tables of a live backup: from a commit to the standby; needs sshd and rsync; 8 minutes
 	scripts/debian.sh sshd:openssh-server rsync:rsync
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables live $(BENCHFLAGS)'
 
 .PHONY: bench-packs
-bench-packs: ## only the table of packs that are sent as patches; needs sshd, restic and rsync; up to an hour
+bench-packs: ## only the table of packs that are sent as patches; needs sshd, restic and rsync; about an hour
 	scripts/debian.sh $(PACKS_NEEDS)
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables packs $(BENCHFLAGS)'
 
 .PHONY: bench-s3
-bench-s3: ## only the table of a bucket and of encryption; needs rclone; 11 minutes with BENCH_RUNS=1
+bench-s3: ## only the table of a bucket and of encryption; needs rclone; 15 minutes with BENCH_RUNS=1
 	scripts/debian.sh rclone
 	$(MAKE) --no-print-directory bench BENCHFLAGS='--tables s3 $(BENCHFLAGS)'
 
