@@ -3,7 +3,9 @@ package transport
 import (
 	"cmp"
 	"context"
+	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -53,7 +55,7 @@ func (s *shipment) noteUsed(ctx context.Context) {
 }
 
 // noteEmptied reports a target that had backups, and is about to be filled like a new one. check warns until a person
-// has looked, unless one has asked for this shipment and the target gets its chains back. A crash leaves:
+// has looked, unless Anew says that one has: an empty mount point looks the same. A crash leaves:
 //
 //	"target emptied"   the record of the loss, and no log there
 func (s *shipment) noteEmptied(ctx context.Context) (err error) {
@@ -61,8 +63,7 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 		return nil
 	}
 	defer func() { s.isEmptyNoted = err == nil }()
-	isForgotten := !s.hadBackups // it is new, or the records of its chains are lost too
-	if isForgotten {
+	if !s.hadBackups { // it is new, or the records of its chains are lost too
 		if had, err := s.withUsed(ctx, evidence.Used.Had); !had && err == nil {
 			return nil
 		}
@@ -71,7 +72,7 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}
-	if s.AfterBackup || !isAnew && (s.Unattended || isForgotten && !s.All) {
+	if s.AfterBackup || !isAnew && !s.hasLostOnlyItsLog(ctx) {
 		// Once it is filled, nothing else shows the loss. But a user who only ships need not write to the repository.
 		if err = cmp.Or(err, of.NoteEmptied(ctx)); err != nil && s.AfterBackup {
 			return fault.New(nil, "%s had backups and is empty, and that cannot be recorded", s.target).Because(err).
@@ -90,6 +91,13 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 			"next", "if it is not mounted, this copy goes to the local disk: mount it, and ship again")
 	}
 	return nil
+}
+
+// hasLostOnlyItsLog reports whether a target is no empty mount point, and the audit knows which chains it had.
+func (s *shipment) hasLostOnlyItsLog(ctx context.Context) bool {
+	entries, _ := s.target.List(ctx, "") // in doubt check warns
+	return s.hadBackups &&
+		slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return repository.IsOfIncrement(e.Name()) })
 }
 
 // orEmptiedRepository adds the likely cause to the refusal of another history.

@@ -50,9 +50,6 @@ type ShipOptions struct {
 	Patches bool
 	// AfterBackup: the targets are those of the backups, and none is to become the repository. See RefuseTarget.
 	AfterBackup bool
-	// Unattended: a scheduler has started the run. As with AfterBackup, check then warns of a target that was found
-	// empty, which may be an unmounted one.
-	Unattended bool
 	// BeforePlain is called, with one of Targets and with Log, before a target without a key gets its first data from
 	// this host and repository. Calls for different targets may overlap. nil: none.
 	BeforePlain func(target string, log *slog.Logger)

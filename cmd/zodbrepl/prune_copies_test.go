@@ -37,20 +37,19 @@ func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
 				return s.run(0, "prune -v -r share --keep-last 1")
 			}
 			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
-			if s.run(0, refill); refill == "backup" {
-				require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
-				require.Contains(t, s.run(0, "prune -v"), "unrepaired damaged-target")
-				require.Len(t, s.stored("fsz$"), 1, "it may be a mount point")
+			s.run(0, refill)
+			require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
+			require.Contains(t, s.run(0, "prune -v"), "unrepaired damaged-target")
+			require.Len(t, s.stored("fsz$"), 1, "it may be a mount point")
 
-				reports, _ := filepath.Glob("repo/findings/*.damage") // as if the audit had been killed
-				require.NoError(t, os.Rename(reports[0], "aside"))
-				record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
-				require.NotNil(t, record)
-				require.Regexp(t, regexp.QuoteMeta(record[0])+`\n.*zodbrepl ship`, s.run(0, "status"))
-				require.NoError(t, errors.Join(os.Rename("aside", reports[0]), os.Remove(record[1])))
-				require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
-				s.run(0, "verify")
-			}
+			reports, _ := filepath.Glob("repo/findings/*.damage") // as if the audit had been killed
+			require.NoError(t, os.Rename(reports[0], "aside"))
+			record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
+			require.NotNil(t, record)
+			require.Regexp(t, regexp.QuoteMeta(record[0])+`\n.*zodbrepl ship`, s.run(0, "status"))
+			require.NoError(t, errors.Join(os.Rename("aside", reports[0]), os.Remove(record[1])))
+			require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
+			s.run(0, "verify")
 			require.Equal(t, want, s.stored("fsz$"))
 			require.Contains(t, s.run(0, "prune -v"), " all ")
 			require.Contains(t, onAnotherHost(), " all ")

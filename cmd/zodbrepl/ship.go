@@ -19,7 +19,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/notify"
 	"zodbrepl/internal/plain"
 	"zodbrepl/internal/straykey"
 	"zodbrepl/internal/units"
@@ -85,7 +84,8 @@ func (o *shipOptions) flags() []cli.Flag {
 			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
 		boolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
 		boolFlag(&o.anew, "anew",
-			"if a target holds another history, start it again: its contents are moved to quarantine"),
+			"if a target holds another history, start it again: its contents are moved to quarantine; "+
+				"fill an emptied target without a warning from check"),
 		boolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: once, "+
 			"before the first recover --if-missing of a new site"),
 		patchesFlag(&o.patches), pruneTargetsFlag(&o.pruneTargets),
@@ -120,8 +120,7 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return beginTargets(ctx, o.db.Targets, to, out)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...),
-		Unattended: !isTerminal(out.stderr) && (notify.ByCron() || notify.ByService())}
+		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...)}
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err

@@ -136,6 +136,7 @@ func TestAnEmptiedTargetMissesTheChainThatNoFullHasEnded(t *testing.T) {
 		s.emptyTarget()
 		s.Backup(restoretest.AsFull)
 		s.ship()
+		require.NoError(t, os.Remove(s.first(s.own, `\.healed$`))) // a person has looked at the mount
 		require.NoError(t, s.nextDay(s.target).Damage)
 		require.Equal(t, s.files(s.own, needed), s.files(s.target, `^log/.*\d$|fsz$`), nth)
 	}

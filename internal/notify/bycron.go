@@ -7,8 +7,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
 // crons are the names of the programs, in lower case.
@@ -16,13 +14,6 @@ var crons = []string{"cron", "crond", "fcron", "anacron", "cronie"}
 
 // ByCron reports whether cron has started this process, perhaps through a shell or a script.
 func ByCron() bool { return startedByCron(os.DirFS("/proc"), os.Getppid()) }
-
-// ByService reports whether standard error is the systemd journal. The variable alone may be inherited.
-func ByService() bool {
-	var stderr unix.Stat_t
-	return unix.Fstat(unix.Stderr, &stderr) == nil &&
-		os.Getenv("JOURNAL_STREAM") == fmt.Sprintf("%d:%d", stderr.Dev, stderr.Ino)
-}
 
 func startedByCron(proc fs.FS, pid int) bool {
 	for state := ""; pid > 0; {
