@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -33,6 +34,20 @@ func TestTheRecoveryOfACopyMovesNoBlobOfALiveSite(t *testing.T) {
 	requireKept("TARGET", "live")
 	requireKept("TARGET", "b/blobs")
 	require.Contains(t, rollBack("-r TARGET -o out/Data.fs --blobs out/blobs"), "blobs.replaced: 1 blob")
+
+	const intoLive = "recover -r TARGET -o copy.fs --blobs live"
+	for n, point := 1, any(nil); point != "renamed"; n++ { // the last one leaves the list of the blobs to move
+		s.run(0, intoLive)
+		point = dieAtPoint(t, n, strings.Fields(s.expand("zodbrepl "+intoLive+" --at before:latest")))
+		require.Contains(t, s.run(0, intoLive+" --at before:latest"), "another Data.fs may need them", point)
+		s.run(0, "verify -r repo --blobs live")
+	}
+
+	status := s.stored("/standby/")[0] // only it knows of the standby
+	good := s.read(status)
+	s.damage("/standby/", func([]byte) []byte { return []byte("{") })
+	requireKept("TARGET", "b/blobs")
+	s.damage("/standby/", func([]byte) []byte { return good })
 
 	require.NoError(t, os.Remove("live.fs"+usedExt))
 	requireKept("TARGET", "live")
