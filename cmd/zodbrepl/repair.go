@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -80,7 +81,8 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	if err != nil {
 		return err
 	}
-	if o.data == "" && len(places) == 1 {
+	needsDats := sync.OnceValue(func() bool { return heal.NeedsDats(ctx, places[0]) })
+	if o.data == "" && len(places) == 1 && !needsDats() {
 		return fault.New(fault.Usage, "repair: --data or --from is required: no other copy of %s is known", places[0]).
 			Remedy("to repair a Data.fs, give it with -f (--data)\n" +
 				"to repair the repository, give another copy of it with --from; without one, only a new chain " +
@@ -97,6 +99,8 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 			Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()}
 		if o.from != "" {
 			r.From, r.Others = sources[1], sources[2:]
+		} else if len(sources) == 1 { // its own log has the lines of a .dat
+			r.From = sources[0]
 		}
 		if dir := o.db.From.Dir; isBlobDirectory(ctx, dir) {
 			r.From = heal.BlobDirectory(dir)
@@ -104,7 +108,7 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		return repair.Repository(ctx, r)
 	}
 	var res repair.Result
-	isRepositoryFirst := len(places) > 1 && (o.data == "" || o.includesRepository(ctx, places[0]))
+	isRepositoryFirst := (o.data == "" || o.includesRepository(ctx, places[0])) && (len(places) > 1 || needsDats())
 	if isRepositoryFirst {
 		res, err = ofRepository()
 	}
@@ -117,7 +121,7 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		if failed == nil && data.Bytes+data.FileCount == 0 && !isRepositoryFirst && !o.isDataTyped {
 			_, err = verify.Repository(ctx, places[0], verify.Options{Local: local, Jobs: o.jobs, Progress: tell,
 				Record: !o.dryRun, Log: out.logger()})
-			if fault.IsDamage(err) && len(places) > 1 {
+			if fault.IsDamage(err) && len(places) > 1 || err == nil && needsDats() {
 				res, err = ofRepository()
 			}
 		}

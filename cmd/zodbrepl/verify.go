@@ -261,7 +261,11 @@ func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 		} else if !r.Quick && slices.ContainsFunc(r.Copies, copyCheck.isPartial) {
 			how = ", as far as the copies were read"
 		}
-		plain.Fprintf(w, "all good: %s, %s%s%s\n", fault.Count(len(r.Chains), "chain"),
+		verdict := "all good"
+		if r.HasOmissions {
+			verdict = "undamaged, but incomplete (see the warnings)"
+		}
+		plain.Fprintf(w, "%s: %s, %s%s%s\n", verdict, fault.Count(len(r.Chains), "chain"),
 			fault.Count(c.count, "increment"), blobs, how)
 	}
 	return nil

@@ -119,7 +119,8 @@ func (s *siteCheck) targets() []audit.Copy { return s.Copies[min(1, len(s.Copies
 // heals puts back what the repository has lost, and reports whether it has changed.
 func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
 	before := s.healed
-	if s.MayWrite && mayBeDamage(own.repository) && !own.blobs.IsOnlyFault {
+	isDamaged := mayBeDamage(own.repository) && !own.blobs.IsOnlyFault
+	if s.MayWrite && (isDamaged || own.HasOmissions && len(own.faulty) > 0) {
 		s.healed += s.Heal(ctx, s.Copies[0], own.faulty).Healed
 	}
 	return s.healed > before

@@ -171,6 +171,7 @@ func (c *blobCheck) compare(ctx context.Context) error {
 			fault.Count(elsewhere, "blob")))
 	}
 	if lacked > 0 {
+		c.res.HasOmissions = true
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("the blob directory was missing %s when Data.fs was "+
 			"backed up: %s", fault.Count(lacked, "blob"), nameSome(missing, lacked)))
 	}

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/heal"
 )
 
 // maxJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
@@ -80,7 +81,10 @@ type Result struct {
 	// host does not remember it.
 	Since   time.Time `json:"verified_since,omitzero"`
 	Partial bool      `json:"is_partial"` // not everything was read: the time was over, or it is sealed
-	OK      bool      `json:"ok"`
+	// HasOmissions: Warnings name something that is no damage, and that a recovery may miss: blobs that were lost
+	// before their backup, or lines of a .dat, which only repozo needs.
+	HasOmissions bool `json:"has_omissions,omitempty"`
+	OK           bool `json:"ok"`
 }
 
 // LiveBlobs is the result for the blob directory of a running site.
@@ -157,13 +161,16 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	}
 	v.problems(names)
 	for c, err := range v.whole(ctx, chains) {
-		if err == nil {
-			err = v.chain(ctx, c)
-		}
 		if err != nil {
 			return res, err
 		}
-		v.problems(c.Problems)
+		isListed := len(c.Problems) > 0 || heal.StateOfDat(ctx, repo, c.Increments) == heal.DatFine
+		if err := v.chain(ctx, c); err != nil {
+			return res, err
+		}
+		if v.problems(c.Problems); !isListed {
+			v.warnOfDat(ctx, c)
+		}
 	}
 	v.turn.Fault = v.turn.Fault || v.turn.first != "" // it has vanished since, and all after it was passed over
 	if err := v.blobs(ctx); err != nil {
@@ -186,6 +193,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	v.logged(past)
 	slices.Sort(res.Unpublished)
 	res.Unpublished = slices.Compact(res.Unpublished)
+	v.warnOfUnlistedChains()
 	if errors.Is(v.first, fault.Gap) { // a delta whose full backup has lost its entry has no step of its own
 		v.firstStep = cmp.Or(v.firstStep, fault.FromCopy(src.String()))
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
@@ -165,15 +164,13 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 	if s.Catalog == nil || len(s.Others) > 0 { // a .dat is written only from a sound log
 		return
 	}
-	hasDats := backend.AbilitiesOf(r.Place).Has(backend.CanAppend)
 	for _, chain := range repository.ByChain(s.Past.Increments) {
-		h, full := r.healer(r.Place), chain[0]
-		isForRepozo := hasDats && full.Family() == codec.RepozoFamily && s.Repo.Has(full.File)
-		isTroubled := slices.Contains(s.troubled, full.Stamp) || isForRepozo && s.hasWrongDatEnd(ctx, chain)
-		if isTroubled { // one that is only missing may be on its way, and only repozo needs it
+		h, stamp, state := r.healer(r.Place), chain[0].Stamp, heal.StateOfDat(ctx, s.Repo, chain)
+		isTroubled := slices.Contains(s.troubled, stamp) || state == heal.DatBroken
+		if isTroubled || s.doubts[repository.DatName(stamp)] { // else its lines may have been on their way
 			h.Restored = r.restored
 		}
-		if isTroubled || isForRepozo && !s.Repo.Has(repository.DatName(full.Stamp)) {
+		if isTroubled || state != heal.DatFine {
 			whole, problems, err := s.Repo.Logged(ctx, chain)
 			if err == nil && len(problems) == 0 && heal.IsContiguous(whole) && !s.isContinued(whole) {
 				err = h.Dats(ctx, s.Repo, whole)
@@ -181,20 +178,6 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 			r.hinder(err)
 		}
 	}
-}
-
-// hasWrongDatEnd reports whether a .dat has another line for the last increment of its chain, or in an old chain none.
-// The catalog takes both for the work of a run that has died.
-func (s *survey) hasWrongDatEnd(ctx context.Context, chain []repository.Increment) bool {
-	stamp, last := chain[0].Stamp, chain[len(chain)-1]
-	if last.Empty() || !s.Repo.Has(repository.DatName(stamp)) {
-		return false
-	}
-	defer s.Repo.ForgetDat(stamp) // all of them would fill the memory
-	lines, _, err := s.Repo.Dat(ctx, stamp)
-	isLast := func(l repository.DatLine) bool { return l.Start == last.Start || l.File == last.File }
-	return err == nil && !slices.Contains(lines, last.DatLine()) &&
-		(slices.ContainsFunc(lines, isLast) || heal.IsOld(ctx, s.Repo, last))
 }
 
 // isContinued reports whether a delta without an entry follows a chain. Only the .dat has its hash.

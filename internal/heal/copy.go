@@ -36,7 +36,7 @@ func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(back
 	}
 	crashpoint.At(ctx, "file copied")
 	var sent backend.Source = unfinished{r.Place}
-	if !r.isPlainDirectory() {
+	if !isPlainDirectory(r.Place) {
 		sent = fetched{r.From, content}
 	}
 	if err := check(sent); err != nil {

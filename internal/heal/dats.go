@@ -2,16 +2,76 @@ package heal
 
 import (
 	"context"
+	"math"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/catalog"
 )
 
-// Dats writes the .dat of a chain from its entries, if it is missing, cannot be read, or contradicts them; that of an
-// old chain also if it is short.
+// DatState says whether a .dat lists the chain that the log has. Only repozo depends on that.
+type DatState int
+
+// The results of StateOfDat. A shipment that is running or was killed leaves DatMissing or DatBehind, too.
+const (
+	DatFine    DatState = iota // also if the chain is not for repozo, or the catalog has a problem with the file
+	DatMissing                 // there is no such file
+	DatBehind                  // the newest chain lacks its last lines, or repozo cannot parse the file
+	DatBroken                  // other lines are missing or wrong
+)
+
+// HasDats reports whether a place is one that repozo can read.
+func HasDats(src backend.Source) bool {
+	return isPlainDirectory(src) && backend.AbilitiesOf(src).Has(backend.CanAppend)
+}
+
+// StateOfDat examines the .dat of a chain, of which the first and the last increment suffice. A second call reads the
+// file again.
+func StateOfDat(ctx context.Context, repo *repository.Repository, chain []repository.Increment) DatState {
+	full, last := chain[0], chain[len(chain)-1]
+	if !HasDats(repo.Source()) || full.Entry == nil || full.Start != 0 || full.Family() != codec.RepozoFamily ||
+		!repo.Has(full.File) {
+		return DatFine
+	}
+	defer repo.ForgetDat(full.Stamp) // all of them would fill the memory
+	lines, size, err := repo.Dat(ctx, full.Stamp)
+	reached, isContiguous := map[int64]bool{0: true}, true
+	for _, l := range lines {
+		isContiguous = isContiguous && reached[l.Start]
+		reached[l.End] = reached[l.End] || reached[l.Start]
+	}
+	isLast := func(l repository.DatLine) bool { return l.Start == last.Start || l.File == last.File }
+	hasAll := reached[last.End] && (last.Empty() || slices.Contains(lines, last.DatLine()))
+	switch {
+	case err != nil, hasAll && size >= 0:
+		return DatFine
+	case len(lines) == 0 && !repo.Has(repository.DatName(full.Stamp)):
+		return DatMissing
+	case hasAll, isContiguous && !slices.ContainsFunc(lines, isLast) && !isOld(ctx, repo, last):
+		return DatBehind
+	}
+	return DatBroken
+}
+
+// NeedsDats reports whether a repository has a .dat that Dats would write, which needs no other copy. It is false if
+// the log cannot be read.
+func NeedsDats(ctx context.Context, src backend.Source) bool {
+	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
+	if err != nil {
+		return false
+	}
+	past, err := repo.Past(ctx)
+	return err == nil && slices.ContainsFunc(repository.ByChain(past.Increments), func(c []repository.Increment) bool {
+		return StateOfDat(ctx, repo, c) != DatFine
+	})
+}
+
+// Dats writes the .dat of a chain from its entries, if it is missing, short, cannot be read, or contradicts them. A
+// shipment that is about to add lines writes the same bytes, or finds the file short and replaces it.
 func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repository.Increment) error {
-	if !r.isPlainDirectory() {
+	if !isPlainDirectory(r.Place) {
 		return nil
 	}
 	for _, chain := range repository.ByChain(incs) {
@@ -22,8 +82,9 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 			}
 		}
 		var lines repository.Dat
+		var size int64
 		err := r.confirmed(func() (err error) {
-			if lines, _, err = repo.Dat(ctx, full.Stamp); err != nil {
+			if lines, size, err = repo.Dat(ctx, full.Stamp); err != nil {
 				repo.ForgetDat(full.Stamp)
 			}
 			return err
@@ -31,16 +92,11 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 		if err != nil && !IsLost(err) {
 			return err
 		}
-		n := min(len(lines), len(want)) // a run may be between an entry and its line, in either order
-		isWhole := n == len(want) || n > 0 && !IsOld(ctx, repo, full)
-		if full.Start != 0 || n > 0 && isWhole && slices.Equal(lines[:n], want[:n]) ||
-			err == nil && n == 0 && full.Family() != codec.RepozoFamily {
+		if full.Start != 0 || err == nil && len(lines) == 0 && full.Family() != codec.RepozoFamily {
 			continue
 		}
-		for _, l := range lines { // only they have the hashes of what repozo has added
-			if last := want[len(want)-1]; l.Start == last.End && l.File > last.File {
-				want = append(want, l)
-			}
+		if want = withUnlogged(want, lines); size >= 0 && slices.Equal(lines[:min(len(lines), len(want))], want) {
+			continue
 		}
 		name := repository.DatName(full.Stamp)
 		if err := r.write(ctx, name, want.Bytes()); err != nil {
@@ -50,8 +106,29 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 	return nil
 }
 
-// IsOld reports whether the log has a later chain than that of an increment, so that no run adds to its .dat.
-func IsOld(ctx context.Context, repo *repository.Repository, inc repository.Increment) bool {
+// withUnlogged adds to the lines of a chain's entries the stored ones that continue them where the log has nothing.
+// Only those have the hashes of what repozo has added, and of an increment that has lost its entry.
+func withUnlogged(logged, stored repository.Dat) (all repository.Dat) {
+	for i, own := range logged {
+		all = append(all, own)
+		limit := int64(math.MaxInt64)
+		if i+1 < len(logged) {
+			limit = logged[i+1].Start
+		}
+		if own.End == limit {
+			continue
+		}
+		for _, l := range stored {
+			if last := all[len(all)-1]; l.Start == last.End && l.End <= limit && l.File > last.File {
+				all = append(all, l)
+			}
+		}
+	}
+	return all
+}
+
+// isOld reports whether the log has a later chain than that of an increment, so that no run adds to its .dat.
+func isOld(ctx context.Context, repo *repository.Repository, inc repository.Increment) bool {
 	past, err := repo.Past(ctx)
 	if err != nil || len(past.Increments) == 0 {
 		return false

@@ -80,8 +80,8 @@ func (r *Run) confirmed(read func() error) error {
 }
 
 // isPlainDirectory reports whether the repository has .dat files, and temporary files that can be read.
-func (r *Run) isPlainDirectory() bool {
-	return backend.AbilitiesOf(r.Place)&(backend.StoresObjects|backend.IsEncrypted) == 0
+func isPlainDirectory(src backend.Source) bool {
+	return backend.AbilitiesOf(src)&(backend.StoresObjects|backend.IsEncrypted) == 0
 }
 
 // File replaces a file that fails its check, if that of From passes it. ok: the file is good now.

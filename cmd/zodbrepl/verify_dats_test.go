@@ -1,0 +1,105 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// newTwoChains returns a site whose two chains have three increments each.
+func newTwoChains(t *testing.T) *offsite {
+	s := newOffsite(t, "directory")
+	for _, option := range []string{"", "", "", "--full", "", ""} {
+		s.upload(2, "more")
+		s.run(0, "backup A -r repo --target TARGET "+option)
+	}
+	return s
+}
+
+func datsIn(t *testing.T, dir string) []string {
+	dats, err := filepath.Glob(dir + "/*.dat")
+	require.NoError(t, err)
+	require.Len(t, dats, 2)
+	return dats
+}
+
+// eachHarmOfDat harms each .dat of a directory in each way, and expects mend to put it back.
+func eachHarmOfDat(s *offsite, dir string, mend func(dat, harm string)) {
+	for _, dat := range datsIn(s.t, dir) {
+		good := string(s.read(dat))
+		l := strings.SplitAfter(good, "\n")
+		for _, harm := range [][2]string{{"missing"}, {"empty"}, {"no first line", l[1] + l[2]},
+			{"no middle line", l[0] + l[2]}, {"no last line", l[0] + l[1]}, {"half a line more", good + "20"}} {
+			require.NoError(s.t, os.Remove(dat))
+			if harm[0] != "missing" {
+				require.NoError(s.t, os.WriteFile(dat, []byte(harm[1]), 0o640))
+			}
+			mend(filepath.Base(dat), harm[0])
+			require.Equal(s.t, good, string(s.read(dat)), harm[0])
+		}
+	}
+}
+
+func TestVerifyReportsAnIncompleteDatAndRepairNeedsNoCopyForIt(t *testing.T) {
+	s := newTwoChains(t)
+	eachHarmOfDat(s, s.dir, func(dat, harm string) {
+		out := s.run(0, "verify -v -r TARGET")
+		require.NotContains(t, out, "all good", harm)
+		require.Regexp(t, "warning: "+dat+" is .*: zodbrepl repair -r "+s.dir+"\n", out, harm)
+		require.Contains(t, s.run(0, "verify --quick --json -r TARGET"), `"has_omissions": true`, harm)
+		require.Equal(t, "restored "+dat+"\n", s.run(0, "repair -r TARGET"), harm)
+	})
+	require.Empty(t, s.run(0, "verify -r TARGET"))
+}
+
+func TestTheVerificationOfASiteCompletesEveryDat(t *testing.T) {
+	s := newTwoChains(t)
+	s.configure("targets: [TARGET]")
+	for _, dir := range []string{"repo", s.dir} {
+		eachHarmOfDat(s, dir, func(_, harm string) { require.Contains(t, s.run(0, "verify -v"), "all good", harm) })
+	}
+	require.NoError(t, os.Remove(datsIn(t, "repo")[0]))
+	require.Regexp(t, `restored \S+\.dat`, s.run(0, "repair"))
+}
+
+func TestRepairKeepsTheLineOfAnIncrementThatHasLostItsEntry(t *testing.T) {
+	s := newTwoChains(t)
+	for _, dir := range []string{"repo", s.dir} {
+		require.NoError(t, os.Remove(dir+"/log/00001-0000000002"))
+	}
+	dat := datsIn(t, "repo")[0]
+	good := string(s.read(dat))
+	s.run(4, "repair -r repo --from TARGET")
+	require.Equal(t, good, string(s.read(dat)))
+}
+
+func TestAChainOfRepozoWithoutItsDatIsNotCalledGood(t *testing.T) {
+	s := newTwoChains(t)
+	for _, own := range []string{"log", "hints", "blobs", filepath.Base(datsIn(t, s.dir)[0])} {
+		require.NoError(t, os.RemoveAll(filepath.Join(s.dir, own)))
+	}
+	for _, list := range s.stored(`\.blobs$`) {
+		require.NoError(t, os.Remove(list))
+	}
+	out := s.run(0, "verify -v -r TARGET")
+	require.NotContains(t, out, "all good")
+	require.Contains(t, out, "and its deltas were not verified")
+}
+
+func TestABackupWithASkippedBlobIsNotCalledGood(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	before := filesBelow(t, s.blobs)
+	s.upload(2, "lost")
+	for _, path := range filesBelow(t, s.blobs) {
+		if !slices.Contains(before, path) {
+			require.NoError(t, os.Remove(path))
+		}
+	}
+	s.run(0, "backup A -r repo --skip-missing-blobs")
+	require.Contains(t, s.run(0, "verify -v -r repo"), "undamaged, but incomplete")
+}
