@@ -39,10 +39,11 @@ func (s *shipment) noteLostEnd(ctx context.Context) {
 	_ = s.evidence().NoteChain(ctx, repository.ReadLog(s.Repository), s.sent)
 }
 
-// withUsed calls f with the record of the used copies, if Data.fs is on this host. No disk may hold up a shipment.
+// withUsed calls f with the record of the used copies, which knows whether it is this host's, also under another node
+// name. No disk may hold up a shipment.
 func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.Of) bool) (bool, error) {
 	writer, of := s.from.Epochs[len(s.from.Epochs)-1], s.evidence()
-	if writer.Host != s.host || writer.Path == history.Unrecorded {
+	if writer.Path == history.Unrecorded {
 		return false, nil
 	}
 	limit := timeout.Limit{Where: backend.Dir(filepath.Dir(writer.Path)), After: 10 * time.Second}
@@ -51,6 +52,9 @@ func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.
 
 // noteUsed records that the target has backups. After a failure the next shipment does.
 func (s *shipment) noteUsed(ctx context.Context) {
+	if s.from.Epochs[len(s.from.Epochs)-1].Host != s.host {
+		return
+	}
 	_, _ = s.withUsed(ctx, func(used evidence.Used, of evidence.Of) bool { used.NoteTarget(of); return true })
 }
 

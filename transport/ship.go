@@ -200,5 +200,9 @@ func explained(v history.Verdict) error {
 	if v.Rule == history.Unreadable && fault.NextStep(v.Err) != (fault.Step{}) {
 		return v.Err
 	}
+	if v.Rule == history.Foreign {
+		return fault.New(nil, "").Because(v.Error()).
+			Remedy("correct the path of the target: each database needs its own repository and targets")
+	}
 	return v.Error()
 }

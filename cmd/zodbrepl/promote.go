@@ -202,8 +202,8 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	case r.Replaced != "":
 		plain.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
 		if !r.Handover && !r.Already {
-			plain.Fprintf(w, "warning: this replaces that promotion; stop the ZEO server on %s, and rejoin there\n",
-				r.Replaced)
+			plain.Fprintf(w, "warning: %s was promoted before this host, and may still accept commits; stop its ZEO "+
+				"server now, and run zodbrepl rejoin there\n", r.Replaced)
 		}
 	}
 	printBlobs(w, r)

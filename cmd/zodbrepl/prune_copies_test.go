@@ -143,3 +143,22 @@ func TestAPruneAfterABackupHealsTheTargetOfAnotherJob(t *testing.T) {
 	require.Contains(t, s.run(0, "backup A -r repo --ship share --full --prune"), "were restored")
 	s.run(0, "verify -r WRITE")
 }
+
+func TestNothingExpiresThatOnlyAnEmptyMountPointHasReceived(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: [TARGET]\nkeep-last: 1")
+	s.run(0, "backup")
+	require.NoError(t, errors.Join(os.Rename(s.dir, "unmounted"), os.Mkdir(s.dir, 0o750)))
+	s.upload(2, "more")
+	s.run(0, "backup")
+	s.run(0, "backup --full")
+	want := s.stored("fsz$")
+	require.Contains(t, s.run(0, "prune"), "was empty")
+
+	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Rename("unmounted", s.dir)))
+	s.run(0, "ship")
+	s.acceptLoss("check", "was empty")
+	require.Equal(t, want, s.stored("fsz$"))
+	require.Contains(t, s.run(0, "prune -v"), " all ")
+	s.run(0, "check")
+}

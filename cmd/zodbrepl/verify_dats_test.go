@@ -79,15 +79,34 @@ func TestRepairKeepsTheLineOfAnIncrementThatHasLostItsEntry(t *testing.T) {
 
 func TestAChainOfRepozoWithoutItsDatIsNotCalledGood(t *testing.T) {
 	s := newTwoChains(t)
-	for _, own := range []string{"log", "hints", "blobs", filepath.Base(datsIn(t, s.dir)[0])} {
+	for _, own := range []string{"log", "hints", "blobs"} {
 		require.NoError(t, os.RemoveAll(filepath.Join(s.dir, own)))
 	}
 	for _, list := range s.stored(`\.blobs$`) {
 		require.NoError(t, os.Remove(list))
 	}
-	out := s.run(0, "verify -v -r TARGET")
-	require.NotContains(t, out, "all good")
-	require.Contains(t, out, "and its deltas were not verified")
+	dats := datsIn(t, s.dir)
+	old, newest := string(s.read(dats[0])), string(s.read(dats[1]))
+	first, rest, _ := strings.Cut(old, "\n")
+	write := func(old, newest string) {
+		require.NoError(t, os.WriteFile(dats[0], []byte(old), 0o640))
+		require.NoError(t, os.WriteFile(dats[1], []byte(newest), 0o640))
+	}
+	requireWarning := func() {
+		out := s.run(0, "verify -v -r TARGET")
+		require.NotContains(t, out, "all good")
+		require.Equal(t, 1, strings.Count(out, "were not verified"), out)
+	}
+	for _, harmed := range [][2]string{{"", newest}, {first + "\n", newest}, {old, newest[:len(newest)-10]}} {
+		write(harmed[0], harmed[1])
+		requireWarning()
+	}
+	write(old, newest)
+	require.NoError(t, os.Remove(dats[0]))
+	requireWarning()
+
+	write(rest, newest)
+	require.Contains(t, s.run(4, "repair --dry-run -r TARGET --from out"), ".dat")
 }
 
 func TestABackupWithASkippedBlobIsNotCalledGood(t *testing.T) {
@@ -102,4 +121,22 @@ func TestABackupWithASkippedBlobIsNotCalledGood(t *testing.T) {
 	}
 	s.run(0, "backup A -r repo --skip-missing-blobs")
 	require.Contains(t, s.run(0, "verify -v -r repo"), "undamaged, but incomplete")
+}
+
+// repozo would continue a .dat that lacks its delta with an overlapping one, and then recover a damaged file.
+func TestNoDatIsWrittenWithoutADeltaThatHasNoEntry(t *testing.T) {
+	s := newTwoChains(t)
+	dat := datsIn(t, "repo")[1]
+	good := s.read(dat)
+	for _, lost := range []string{dat, "repo/log/00001-0000000006", "repo/hints"} {
+		require.NoError(t, os.RemoveAll(lost))
+	}
+	for _, list := range s.stored(`\.blobs$`)[5:] {
+		require.NoError(t, os.Remove("repo/"+filepath.Base(list)))
+	}
+	require.Contains(t, s.run(4, "repair -r repo"), "zodbrepl backup")
+	require.NoFileExists(t, dat)
+	require.NotContains(t, s.run(0, "verify -r repo"), "zodbrepl repair")
+	s.run(0, "backup A -r repo")
+	require.Equal(t, good, s.read(dat))
 }

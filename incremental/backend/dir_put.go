@@ -128,8 +128,8 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
 	return Damaged(where.String(),
 		fault.New(fault.Gap, "%s does not have the %s, although it was backed up", where, id).Because(err).
-			Remedy("%s\nif the master still has the blob: %s, then ship", fault.FromCopy(where.String()),
-				fault.Run("backup", "--full", "--blobs", "DIR")))
+			Remedy("%s\notherwise, if the blob directory still has it, back up and ship on the master: %s",
+				fault.FromCopy(where.String()), fault.Run("backup", "--full", "--blobs", "DIR")))
 }
 
 // Extend implements Place. A process that dies leaves the first at bytes at the point "cut"; a power failure may leave

@@ -252,6 +252,10 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 		if inc.Kind == history.Full {
 			return nil
 		}
+		if inc.Entry == nil {
+			return fault.New(fault.Gap, "its full backup is unusable or missing, or has no line in %s",
+				DatName(c.Stamp))
+		}
 		return fault.New(fault.Gap, "its full backup is unusable or missing, or has no readable file in log/")
 	}
 	last := c.Last()

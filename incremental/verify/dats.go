@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -21,20 +22,37 @@ func (v *verifier) warnOfDat(ctx context.Context, c repository.Chain) {
 	if v.res.HasOmissions = true; v.Faulty != nil {
 		v.Faulty(name)
 	}
-	v.res.Warnings = append(v.res.Warnings, fmt.Sprintf("%s is %s: repozo needs it, although zodbrepl recovers "+
-		"without it; to write it again: %s", name, what, fault.Run("repair", "-r", v.repo.Source())))
+	advice := fmt.Sprintf("repozo needs it, although zodbrepl recovers without it; to write it again: %s",
+		fault.Run("repair", "-r", v.repo.Source()))
+	if heal.CheckUnlisted(ctx, v.repo, c.Stamp, c.Last().File) != nil {
+		advice = "the last backups of that chain are not in the log either, and were not verified; if it is the " +
+			"newest chain, the next backup corrects that"
+	}
+	v.res.Warnings = append(v.res.Warnings, fmt.Sprintf("%s is %s: %s", name, what, advice))
 }
 
-// warnOfUnlistedChains reports the full backups without an entry and a .dat. Every writer but repozo begins with the
-// .dat, so such a chain has probably lost it.
-func (v *verifier) warnOfUnlistedChains() {
-	for _, name := range v.res.Unpublished {
-		f, _ := repository.ParseFileName(name)
-		if dat := repository.DatName(f.Stamp); f.Kind == history.Full && heal.HasDats(v.repo.Source()) &&
-			!v.repo.Has(dat) {
-			v.res.HasOmissions = true
-			v.res.Warnings = append(v.res.Warnings, fmt.Sprintf("%s and its deltas were not verified, because %s "+
-				"with their checksums is missing; if you need these backups, restore that file from a copy", name, dat))
+// warnOfUnlisted reports the chains of repozo whose .dat has lost lines. Only the newest chain may have a delta that
+// is about to get its line.
+func (v *verifier) warnOfUnlisted(ctx context.Context) {
+	if !heal.HasDats(v.repo.Source()) {
+		return
+	}
+	unlisted, isNewest := "", true
+	for _, f := range slices.Backward(v.repo.Files()) {
+		if _, found := slices.BinarySearch(v.res.Unpublished, f.File); found {
+			unlisted = f.File
 		}
+		if f.Kind != history.Full {
+			continue
+		}
+		if unlisted != "" && !v.past.Mentions(f.File) {
+			if _, size, _ := v.repo.Dat(ctx, f.Stamp); !isNewest || unlisted == f.File || size < 0 {
+				v.res.HasOmissions = true
+				v.res.Warnings = append(v.res.Warnings, fmt.Sprintf("%s is missing or incomplete, so the backups of "+
+					"that chain from %s on were not verified; if you need them, restore the .dat from a copy",
+					repository.DatName(f.Stamp), unlisted))
+			}
+		}
+		unlisted, isNewest = "", false
 	}
 }

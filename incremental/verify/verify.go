@@ -193,7 +193,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	v.logged(past)
 	slices.Sort(res.Unpublished)
 	res.Unpublished = slices.Compact(res.Unpublished)
-	v.warnOfUnlistedChains()
+	v.warnOfUnlisted(ctx)
 	if errors.Is(v.first, fault.Gap) { // a delta whose full backup has lost its entry has no step of its own
 		v.firstStep = cmp.Or(v.firstStep, fault.FromCopy(src.String()))
 	}

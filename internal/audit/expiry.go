@@ -52,15 +52,15 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
 	switch {
 	case isNeeded:
 		return r.damage()
+	case r.of.WasEmptied(ctx): // what it has now may lie below a mount point
+		return fault.New(nil, "%s was empty: it is not mounted, or has lost its backups", r.Place).
+			Remedy("if a file system belongs there, mount it, and ship; then clear this warning: rm %s",
+				fault.Quote(r.of.HealingsPath()))
 	case err != nil && (e.IsRetained || len(r.doubts) > 0):
 		return fault.New(nil, "%s cannot be examined: %s", r.Place, fault.Line(err)).
 			Remedy("correct that, then on the master: %s", ship)
 	case err != nil:
 		r.Log.Info("a copy was not examined before a prune", "repository", r.Place, "err", err)
-	case slices.ContainsFunc(last.postponed, func(was evidence.Reach) bool { return e.Goes(was.Chain.Path()) }):
-		return fault.New(nil, "%s was empty, and has only the newest backups again", r.Place).
-			Remedy("if a file system belongs there, mount it; then let the next audit restore the others: rm %s",
-				fault.Quote(r.of.HealingsPath()))
 	case e.IsRetained && (last.Catalog == nil || last.Past.Head.Compare(e.Last) < 0):
 		return fault.New(nil, "%s has not received them yet", r.Place).Remedy("on the master: %s", ship)
 	}

@@ -172,19 +172,12 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 		}
 		if isTroubled || state != heal.DatFine {
 			whole, problems, err := s.Repo.Logged(ctx, chain)
-			if err == nil && len(problems) == 0 && heal.IsContiguous(whole) && !s.isContinued(whole) {
+			if err == nil && len(problems) == 0 && heal.IsContiguous(whole) {
 				err = h.Dats(ctx, s.Repo, whole)
 			}
 			r.hinder(err)
 		}
 	}
-}
-
-// isContinued reports whether a delta without an entry follows a chain. Only the .dat has its hash.
-func (s *survey) isContinued(chain []repository.Increment) bool {
-	files := s.Repo.Files()
-	i := slices.IndexFunc(files, func(f repository.Increment) bool { return f.Stamp > chain[len(chain)-1].Stamp })
-	return i >= 0 && files[i].Kind == history.Delta && !s.Past.Mentions(files[i].File)
 }
 
 // entriesInDoubt returns the entries around those that may be damaged or missing; none if nothing shows any. A lost

@@ -221,8 +221,8 @@ func usual(err error) string {
 		is   error
 		next string
 	}{
-		{fs.ErrPermission, "check the owner and the permissions of %s and its directory; run zodbrepl as that " +
-			"owner, or give the files to the user of ZEO with chown"},
+		{fs.ErrPermission, "check the owner and the permissions of %s and its directory; they should belong to " +
+			"the user that runs ZEO (chown), and zodbrepl should run as that user"},
 		{syscall.EROFS, "mount the file system of %s read-write"},
 		{syscall.ENOSPC, "free some space on the disk of %s"},
 		{syscall.EDQUOT, "free some space within the disk quota for %s\notherwise raise the quota"},

@@ -7,8 +7,10 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/fault"
 )
 
 // DatState says whether a .dat lists the chain that the log has. Only repozo depends on that.
@@ -98,12 +100,31 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 		if want = withUnlogged(want, lines); size >= 0 && slices.Equal(lines[:min(len(lines), len(want))], want) {
 			continue
 		}
+		if err := CheckUnlisted(ctx, repo, full.Stamp, want[len(want)-1].File); err != nil {
+			r.Left(err)
+			continue
+		}
 		name := repository.DatName(full.Stamp)
 		if err := r.write(ctx, name, want.Bytes()); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// CheckUnlisted returns an error if a delta without an entry follows the last known file of a chain. repozo would
+// continue a .dat without that delta with an overlapping one.
+func CheckUnlisted(ctx context.Context, repo *repository.Repository, chain repository.Stamp, last string) error {
+	files := repo.Files()
+	i := slices.IndexFunc(files, func(f repository.Increment) bool { return f.Stamp > repository.StampOf(last) })
+	if past, err := repo.Past(ctx); err != nil || i < 0 || files[i].Kind != history.Delta ||
+		past.Mentions(files[i].File) {
+		return err
+	}
+	return fault.New(fault.Corrupt, "%s cannot be written from the log, which does not list %s",
+		repository.DatName(chain), files[i].File).
+		Remedy("if that is the newest chain, a backup adds the file; on the master: %s\n"+
+			"otherwise restore the .dat from a copy", fault.Run("backup"))
 }
 
 // withUnlogged adds to the lines of a chain's entries the stored ones that continue them where the log has nothing.

@@ -101,7 +101,7 @@ func (c Copy) Evidence(now time.Time, withVerified bool) string {
 	}
 	ago := func(t time.Time) string { return units.Duration(max(now.Sub(t), 0)) + " ago" }
 	add(c.LastTID != 0 && (c.Problem != "" || !c.Since.IsZero()),
-		"reaches "+fault.Time(c.LastTID.Time().Truncate(time.Second)))
+		"ends at "+fault.Time(c.LastTID.Time().Truncate(time.Second)))
 	add(!c.Complete.IsZero(), "found complete "+ago(c.Complete))
 	add(c.Complete.IsZero() && c.examined != nil, "never found complete")
 	add(!c.Verified.IsZero() && withVerified, "verified "+ago(c.Verified))

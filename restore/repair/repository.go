@@ -115,9 +115,12 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 	if err := unstack(ctx, runs); err != nil {
 		return Result{}, err
 	}
-	if !o.DryRun {
-		checked, err := verify.Repository(ctx, o.Place,
-			verify.Options{Local: o.Local, Jobs: o.Jobs, Progress: o.Progress, Record: true, Log: o.Log})
+	if !o.DryRun || res.FileCount == 0 && res.left == 0 { // only a verification shows that nothing needs a repair
+		v := verify.Options{Jobs: o.Jobs, Progress: o.Progress, Log: o.Log}
+		if !o.DryRun {
+			v.Local, v.Record = o.Local, true
+		}
+		checked, err := verify.Repository(ctx, o.Place, v)
 		if err != nil && (checked.Repository == "" || !heal.IsLost(err)) {
 			return Result{}, err
 		}

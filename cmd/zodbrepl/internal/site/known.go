@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport/encrypted"
@@ -90,6 +91,9 @@ func (d Database) search(k Known) Known {
 	}
 	if st.Blobs != nil {
 		k.Blobs = cmp.Or(k.Blobs, st.Blobs.Directory)
+	}
+	if k.Data != "" && k.Blobs == "" {
+		k.Blobs = evidence.Used{Data: k.Data}.BlobDirectory()
 	}
 	return k
 }
