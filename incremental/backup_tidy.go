@@ -165,7 +165,11 @@ func (t *tidying) disorder(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	if len(files) == 0 {
-		return t.lostFile(fmt.Sprintf("the chain is broken: %s is missing", t.last.File)), nil
+		lost := t.last.File
+		if t.listing.Has(lost) {
+			lost = "the full backup before " + lost
+		}
+		return t.lostFile(fmt.Sprintf("the chain is broken: %s is missing", lost)), nil
 	}
 	full := repository.StampOf(files[0])
 	for _, f := range files {

@@ -50,9 +50,9 @@ func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.
 	return timeout.Get(ctx, limit, func() (bool, error) { return f(evidence.Used{Data: writer.Path}, of), nil }, nil)
 }
 
-// noteUsed records that the target has backups. After a failure the next shipment does.
+// noteUsed records that the target gets regular shipments. After a failure the next one does.
 func (s *shipment) noteUsed(ctx context.Context) {
-	if s.from.Epochs[len(s.from.Epochs)-1].Host != s.host {
+	if s.All || s.from.Epochs[len(s.from.Epochs)-1].Host != s.host {
 		return
 	}
 	_, _ = s.withUsed(ctx, func(used evidence.Used, of evidence.Of) bool { used.NoteTarget(of); return true })
@@ -67,24 +67,26 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 		return nil
 	}
 	defer func() { s.isEmptyNoted = err == nil }()
-	if !s.hadBackups { // it is new, or the records of its chains are lost too
-		if had, err := s.withUsed(ctx, evidence.Used.Had); !had && err == nil {
-			return nil
-		}
+	isUsed, unknown := s.withUsed(ctx, evidence.Used.Had)
+	if isUsed = isUsed || unknown != nil; !isUsed && !s.hadBackups { // it is new
+		return nil
 	}
 	of, isAnew := s.evidence(), s.Anew || s.isBegunAnew
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}
-	if s.AfterBackup || !isAnew && !s.hasLostOnlyItsLog(ctx) {
+	switch {
+	case !s.AfterBackup && (isAnew || s.hasLostOnlyItsLog(ctx)):
+		err = cmp.Or(err, of.Forget(ctx))
+	case s.All && !isUsed:
+		err = of.NoteCopiedAgain(ctx)
+	default:
 		// Once it is filled, nothing else shows the loss. But a user who only ships need not write to the repository.
 		if err = cmp.Or(err, of.NoteEmptied(ctx)); err != nil && s.AfterBackup {
 			return fault.New(nil, "%s had backups and is empty, and that cannot be recorded", s.target).Because(err).
 				Remedy("make the repository writable; or check the target's mount, and fill it without the record: %s",
 					fault.Run("ship", "-r", s.Repository, "--all", "--target", s.where))
 		}
-	} else {
-		err = cmp.Or(err, of.Forget(ctx))
 	}
 	crashpoint.At(ctx, "target emptied")
 	if err != nil {

@@ -221,7 +221,7 @@ func (l commandLine) checkArguments(v *values) error {
 	for _, f := range v.flags {
 		if f, ok := f.(needed); ok && v.text(f.Name) == "" {
 			e := fault.New(fault.Usage, "%s: --%s is required", name, f.Name)
-			if o := v.options.shared(); o.storage == "" && (o.isDataTyped || o.isRepositoryTyped) &&
+			if o := v.options.shared(); o.storage == "" && (o.isDataTyped || o.isRepositoryTyped || o.from != "") &&
 				hasWord(l.command.settings, f.Name) && isRegularFile(cmp.Or(o.config, defaultConfig)) {
 				e.Remedy("give --%s, or add --storage NAME: a path alone turns the configuration off", f.Name)
 			}

@@ -57,7 +57,8 @@ If another program has removed a full backup or a delta, the deltas after it
 cannot be recovered. They are kept, because the file may be restored, until
 you run prune --orphans for that repository or target. --quarantine-age also
 removes the directories that ship --anew has made; it removes single files
-only on the host of the repository. Neither option needs a --keep option.
+only in a bucket or on the host of the repository. Neither option needs a
+--keep option.
 
 Run it after the backups, for instance once a day. If a run is killed, the
 next run continues its work.`,

@@ -1,15 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
@@ -87,6 +92,9 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 		YieldPromotion: o.yieldPromotion, Log: out.logger()}
 	r.Next = o.advisor().complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
 	res, err := rejoin.Run(ctx, r)
+	if errors.Is(err, fault.Refused) {
+		err = cmp.Or(o.promotionElsewhere(ctx, source, r.Log), err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -186,4 +194,31 @@ func printOnly(w io.Writer, r rejoin.Result) {
 	if more := o.Transactions - int64(len(r.Shown)); more > 0 {
 		plain.Fprintf(w, "and %d more\n", more)
 	}
+}
+
+// promotionElsewhere returns an error if a known copy that can be read has a later epoch than the source. A script
+// starts the server after a refusal.
+func (o *rejoinOptions) promotionElsewhere(ctx context.Context, source backend.Source, log *slog.Logger) error {
+	sight := func(src backend.Source) history.Sight {
+		return repository.ReadLog(src).Sight(ctx, history.Line{}, history.Hint{})
+	}
+	here, db := sight(source), o.db
+	db.Repository = db.From
+	to, _ := o.connect(log) // the source was opened with it
+	to.Timeout = shortPatience
+	for _, a := range db.OtherCopies(shortPatience) {
+		other, err := transport.OpenWith(a.String(), to)
+		if err != nil { // the refusal says how far it holds
+			continue
+		}
+		there := sight(other)
+		other.Close()
+		if n := len(there.Epochs); n > 0 && there.Lineage == here.Lineage &&
+			there.Line().At.Epoch > here.Line().At.Epoch {
+			return fault.New(fault.Gap, "%s is out of date: %s shows that %s was promoted", source, a.Name,
+				there.Epochs[n-1].Host).Keeping("nothing was changed").
+				Remedy("keep ZEO stopped, and rejoin from there: %s", fault.Run("rejoin", "--from", a))
+		}
+	}
+	return nil
 }

@@ -78,7 +78,10 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	for _, p := range places {
 		defer p.Close()
 	}
-	if err != nil {
+	if errors.Is(err, fault.Usage) && o.db.Repository.Key != "" && o.db.From.Key != "" && o.isKeyTyped {
+		return fault.New(nil, "").Because(err).Remedy("%s\n--key applies to both copies; if only one is encrypted, "+
+			"put the key into its URL instead: file:///PATH?key=/PATH/recovery.key", fault.Advice(err))
+	} else if err != nil {
 		return err
 	}
 	needsDats := sync.OnceValue(func() bool { return heal.NeedsDats(ctx, places[0]) })

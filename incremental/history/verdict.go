@@ -176,9 +176,10 @@ var sentences = map[Rule]sentence{
 		what: "{place} holds another history, written by {host}: two hosts have been the master at once",
 		kept: "nothing was written there, and nothing was applied",
 		next: advise("compare the two, and decide which host stays the master: %s\n"+
-			"then, on the host that you give up, stop ZEO and run, with its usual options: "+
-			"zodbrepl rejoin --yield-promotion\n"+
-			"if this host stays the master, replace the other history in its targets, which keep it in quarantine: %s",
+			"then, on the host that you give up, stop ZEO and run, with its usual options and a target of the other "+
+			"host as --from: zodbrepl rejoin --yield-promotion\n"+
+			"if this host stays the master, before that rejoin back up here without targets (give -f, --blobs and "+
+			"-r), and replace the other history in the targets, which keep it in quarantine: %s",
 			fault.Run("diff", "{place}", "DATA.FS"),
 			fault.Run("ship", "--anew"))},
 	WentBack: {kind: fault.Diverged,
@@ -232,7 +233,7 @@ var sentences = map[Rule]sentence{
 			"if that is this host: %s", fault.Run("promote", "--data", "DATA.FS", "--from", "{place}"))},
 	OfferOpen: {kind: fault.Refused, what: "a handover is pending: the role is offered to a standby in {place}",
 		kept: "nothing was written",
-		next: advise("run handover, which waits for the outcome or withdraws the offer: %s\n"+
+		next: advise("keep ZEO stopped, and run handover, which waits for the outcome or withdraws the offer: %s\n"+
 			"to withdraw the offer at once: %s\n"+
 			"if {place} is permanently lost, promote this host with its own repository: %s", fault.Run("handover"),
 			fault.Run("handover", "--cancel"), fault.Run("promote", "--data", "DATA.FS", "-r", "REPOSITORY"))},
@@ -251,7 +252,7 @@ var sentences = map[Rule]sentence{
 			"if the history in {place} was started anew: %s", fault.Run("rejoin"))},
 	Emptied: {kind: fault.Gap, what: "{place} has no backups, although this host has applied or made some",
 		kept: "Data.fs is unchanged",
-		next: advise("check that {place} is mounted\n" +
+		next: advise("check that {place} is mounted, and is the right path\n" +
 			"if it was emptied, run zodbrepl backup on the master, which fills it again")},
 	NotBegun: {kind: fault.Gap, what: "{place} has no backups by zodbrepl: cannot determine the master",
 		kept: "Data.fs is unchanged",

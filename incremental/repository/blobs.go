@@ -20,8 +20,9 @@ import (
 
 // lostListStep returns what to do when a blob list is damaged or missing.
 func lostListStep(where string) fault.Step {
-	return fault.Stepf("%s\nif Data.fs is lost too, recover it without blobs: %s", lostFileStep(where),
-		fault.Run("recover", "-r", where, "--no-blobs", "-o", "FILE"))
+	return fault.Stepf("%s\nif Data.fs is lost too, recover it with the blobs that can be found: %s",
+		lostFileStep(where),
+		fault.Run("recover", "-r", where, "--skip-missing-blobs", "--blobs", "EMPTY-DIR", "-o", "FILE"))
 }
 
 // Blobs yields the blobs that an increment lists, by oid and tid. One that repozo made has no list. Only after a loop

@@ -103,7 +103,7 @@ func (p *prune) spareLeftovers(r *removal, before removal) {
 
 func warnOfDamage(log *slog.Logger, place backend.Source, f finding.Finding) {
 	log.Warn("expired backups are kept, because they may have the last good copy of damaged data", "repository", place,
-		"kind", f.Kind, "err", f.Err(), "next", "repair the damage, and repeat the command that found it; to give "+
+		"kind", f.Kind, "err", f.Err(), "next", "follow the repair steps that zodbrepl status shows; to give "+
 			"up the damaged data, run prune with --ignore-damage")
 }
 

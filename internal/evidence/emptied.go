@@ -23,7 +23,19 @@ func (o Of) NoteEmptied(ctx context.Context) error {
 	return err
 }
 
+// NoteCopiedAgain is NoteEmptied for a copy that gets no regular shipments. No prune waits for it, and only a check
+// that has it as a target warns.
+func (o Of) NoteCopiedAgain(ctx context.Context) error {
+	now, err := clock.Now()
+	isNoted := slices.ContainsFunc(o.Healings(ctx, now), Healing.IsLoss)
+	if err = cmp.Or(err, o.ForgetChains(ctx), o.Forget(ctx)); err == nil && !isNoted {
+		_, err = o.AddHealing(ctx, Healing{At: now.UTC(), WasEmpty: true, IsWholeCopy: true}, now)
+	}
+	return err
+}
+
 // WasEmptied reports whether the warning of NoteEmptied stands.
 func (o Of) WasEmptied(ctx context.Context) bool {
-	return slices.ContainsFunc(o.Healings(ctx, time.Time{}), func(h Healing) bool { return h.WasEmpty })
+	return slices.ContainsFunc(o.Healings(ctx, time.Time{}),
+		func(h Healing) bool { return h.WasEmpty && !h.IsWholeCopy })
 }

@@ -76,6 +76,8 @@ type Healing struct {
 	First string    `json:"first_file"`
 	// WasEmpty: the whole copy was gone, and a backup has begun it anew. It may be below a mount point.
 	WasEmpty bool `json:"was_empty,omitempty"`
+	// IsWholeCopy, with WasEmpty: the copy has only ever been sent as a whole, as a script does for a tape.
+	IsWholeCopy bool `json:"is_whole_copy,omitempty"`
 	// Lost is the stamp of a chain that has vanished, wholly or from some entry on, and that no other copy had.
 	Lost string `json:"lost_chain,omitempty"`
 }

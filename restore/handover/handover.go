@@ -172,7 +172,7 @@ func Cancel(ctx context.Context, o Options) (Result, error) {
 	successor := h.offer.Offer.SuccessorHost
 	return Result{}, fault.New(fault.Refused, "%s has taken over already: the offer cannot be withdrawn", successor).
 		Keeping("nothing was changed").
-		Remedy("finish the handover: zodbrepl handover with the same options\n"+
+		Remedy("do not start ZEO here; to finish the handover, repeat this command without --cancel\n"+
 			"to get the role back afterwards, hand over from %s", successor)
 }
 

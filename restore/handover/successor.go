@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -27,7 +28,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 		return repository.StandbyStatus{}, err
 	}
 	var willing []repository.StandbyStatus
-	var others []string
+	var ready, others []string
 	for _, p := range problems {
 		others = append(others, p.Error())
 	}
@@ -48,8 +49,9 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			next = "on that standby, set accept-handover: true (or --accept-handover), and start watch anew"
 		case h.Standby != "" && a.Host != h.Standby && a.Host+":"+a.Data != h.Standby:
 			why = "is not the host given with --standby"
+			next = "to hand over to the ready standby, give --standby " + fault.Quote(history.Printable(a.Host))
 		default:
-			willing = append(willing, a)
+			willing, ready = append(willing, a), append(ready, a.Host+":"+a.Data)
 			continue
 		}
 		others = append(others, fmt.Sprintf("%s on %s %s", a.Data, a.Host, why))
@@ -59,7 +61,7 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 	}
 	if len(willing) > 1 {
 		return repository.StandbyStatus{}, fault.New(fault.Gap, "%d standbys at %s are ready to take over",
-			len(willing), h.Place).Keeping("nothing was handed over").
+			len(willing), h.Place).Because(errors.New(strings.Join(ready, ", "))).Keeping("nothing was handed over").
 			Remedy("choose one with --standby HOST, or HOST:DATA.FS")
 	}
 	e := fault.New(fault.Gap, "no standby at %s is ready to take over", h.Place).Keeping("nothing was handed over")

@@ -139,6 +139,8 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 				r.Source, fault.Run("backup"))
 	case v.Rule == history.NoMaster, v.Rule == history.OfferOpen:
 		err = fault.New(fault.Gap, "%s", v.Text()).Keeping("nothing was changed").Remedy("%s", v.NextStep())
+	case v.Rule == history.IsMaster && r.stateless && n.Lineage == "": // the log does not name this node
+		err = cmp.Or(r.mustHaveNewest(ctx, log.Epochs[len(log.Epochs)-1]), incremental.Refusal(v))
 	default:
 		err = incremental.Refusal(v)
 	}
@@ -158,6 +160,22 @@ func (r *rejoin) lags(ctx context.Context, head history.Ref) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// mustHaveNewest tells the master under another name from a Data.fs whose server must not start.
+func (r *rejoin) mustHaveNewest(ctx context.Context, e history.Epoch) error {
+	newest, found, err := r.log.NewestIncrement(ctx, e.Head)
+	has := !found
+	if found && r.file != nil {
+		has, err = repository.Boundary{Boundary: newest.Data.Boundary}.Holds(r.file)
+	}
+	if has || err != nil || e.Host == history.Unrecorded {
+		return err
+	}
+	return fault.New(fault.Diverged, "%s is not that of the master: %s has the backups of %s on %s, and they differ "+
+		"from this file", r.Data, r.Source, e.Path, e.Host).Keeping("nothing was changed").
+		Remedy("do not start ZEO here; to make this host a standby, move Data.fs and its blobs away, and run watch\n" +
+			"if this is that master, give its path and --node-name")
 }
 
 // master returns the node of a Data.fs without a state: a master that never was a standby, and so wrote epoch 1,

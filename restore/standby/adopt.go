@@ -129,7 +129,8 @@ func (s *follower) differs(chain repository.Chain, inc repository.Increment) err
 		fmt.Sprintf("it differs from the backups%s in %s (chain %s, between positions %d and %d)", whose, s.src,
 			chain.Stamp, inc.Start, inc.End),
 		fault.Stepf("if this host was the master, save its own transactions and make it a standby: %s\n"+
-			"if this Data.fs is an old copy, move it away: watch then builds a new one", s.rejoin("REPOSITORY")))
+			"if this Data.fs is an old copy or another database, move it away: watch then builds a new one",
+			s.rejoin("REPOSITORY")))
 }
 
 // adopted cuts off what Data.fs has of an increment that it does not have whole, and writes its state. A crash before

@@ -64,7 +64,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
 		"incremental/history incremental/hints incremental/repository"},
 	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
-		"incremental/codec incremental/hints incremental/history incremental/repository"},
+		"incremental/hints incremental/history incremental/repository"},
 	{"internal/layers", "incremental/backend"},
 	{"internal/evidence", "incremental/backend incremental/finding incremental/history incremental/repository " +
 		"internal/clock internal/crashpoint internal/dirlimit internal/durable internal/fault internal/nodename"},
