@@ -52,7 +52,7 @@ func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.
 
 // noteUsed records that the target gets regular shipments. After a failure the next one does.
 func (s *shipment) noteUsed(ctx context.Context) {
-	if s.All || s.from.Epochs[len(s.from.Epochs)-1].Host != s.host {
+	if s.All && !s.Configured || s.from.Epochs[len(s.from.Epochs)-1].Host != s.host {
 		return
 	}
 	_, _ = s.withUsed(ctx, func(used evidence.Used, of evidence.Of) bool { used.NoteTarget(of); return true })
@@ -78,7 +78,7 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 	switch {
 	case !s.AfterBackup && (isAnew || s.hasLostOnlyItsLog(ctx)):
 		err = cmp.Or(err, of.Forget(ctx))
-	case s.All && !isUsed:
+	case s.All && !s.Configured && !isUsed:
 		err = of.NoteCopiedAgain(ctx)
 	default:
 		// Once it is filled, nothing else shows the loss. But a user who only ships need not write to the repository.
@@ -94,7 +94,9 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 	}
 	if !isAnew && !s.All {
 		s.Log.Warn("the target had backups, and is empty now: copying the newest chain there", "target", s.where,
-			"next", "if it is not mounted, this copy goes to the local disk: mount it, and ship again")
+			"next", fault.Stepf("if it is not mounted, this copy is on the local disk: move it out of the mount "+
+				"point, mount the target, and run %s\nif it is mounted, find out what has emptied it",
+				fault.Run("ship")))
 	}
 	return nil
 }

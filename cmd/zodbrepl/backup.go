@@ -130,7 +130,7 @@ func (o *backupOptions) flags() []cli.Flag {
 				"back or edited"),
 		listFlag(&o.requireAddress, "require-address",
 			"refuse unless this host has the master's `ADDRESS`, an IP address or a name"),
-		listFlag(&o.targets, "target", "then send the increments to `TARGET`, as zodbrepl ship does"),
+		listFlag(&o.targets, "target", "after the backup, send the increments to `TARGET`, as zodbrepl ship does"),
 		patchesFlag(&o.patches),
 		boolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the retention "+
 			"policy comes from the configuration or the environment"),

@@ -27,7 +27,7 @@ func (o *httpOptions) httpFlags(address, usage string) []cli.Flag {
 		&cli.GenericFlag{Value: (*list)(&o.httpNames), Name: "http-name", Usage: "also accept requests for the host " +
 			"`NAME`; may be repeated. The IP addresses and name of this host, and localhost, are accepted"},
 		textFlag(&o.httpUsers, "http-users", "", "require a user and password from `FILE`, made with htpasswd -B; "+
-			"without them, /healthz and /role return only the status code"),
+			"without a login, /healthz and /role return only the status code"),
 		textFlag(&o.tlsCert, "tls-cert", "",
 			"use TLS with the certificate in `FILE` (PEM), which may be renewed at any time"),
 		textFlag(&o.tlsKey, "tls-key", "", "the `FILE` with the key of the certificate"),

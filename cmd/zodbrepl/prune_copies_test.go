@@ -145,13 +145,22 @@ func TestAPruneAfterABackupHealsTheTargetOfAnotherJob(t *testing.T) {
 }
 
 func TestNothingExpiresThatOnlyAnEmptyMountPointHasReceived(t *testing.T) {
+	for _, ship := range []string{"ship", "ship --all"} {
+		t.Run(ship, func(t *testing.T) { requireNoExpiryWhileUnmounted(t, ship) })
+	}
+}
+
+func requireNoExpiryWhileUnmounted(t *testing.T, ship string) {
 	s := newOffsite(t, "directory")
 	s.configure("targets: [TARGET]\nkeep-last: 1")
-	s.run(0, "backup")
+	s.run(0, "backup A -r repo")
+	s.run(0, ship)
 	require.NoError(t, errors.Join(os.Rename(s.dir, "unmounted"), os.Mkdir(s.dir, 0o750)))
 	s.upload(2, "more")
-	s.run(0, "backup")
-	s.run(0, "backup --full")
+	s.run(0, "backup A -r repo")
+	s.run(0, ship)
+	s.run(0, "backup A -r repo --full")
+	s.run(0, ship)
 	want := s.stored("fsz$")
 	require.Contains(t, s.run(0, "prune"), "was empty")
 

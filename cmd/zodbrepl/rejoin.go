@@ -1,12 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -18,6 +18,7 @@ import (
 	"zodbrepl/internal/audit"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/plain"
+	"zodbrepl/internal/timeout"
 	"zodbrepl/internal/units"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/transport"
@@ -93,7 +94,11 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 	r.Next = o.advisor().complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
 	res, err := rejoin.Run(ctx, r)
 	if errors.Is(err, fault.Refused) {
-		err = cmp.Or(o.promotionElsewhere(ctx, source, r.Log), err)
+		stale := timeout.Do(ctx, timeout.Limit{Where: source, After: otherCopiesLimit},
+			func() error { return o.promotionElsewhere(ctx, source, r.Log) })
+		if errors.Is(stale, fault.Gap) {
+			err = stale
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -196,17 +201,23 @@ func printOnly(w io.Writer, r rejoin.Result) {
 	}
 }
 
-// promotionElsewhere returns an error if a known copy that can be read has a later epoch than the source. A script
-// starts the server after a refusal.
+// otherCopiesLimit is half the time that keepalived gives its check, which runs rejoin.
+const otherCopiesLimit = 2 * time.Second
+
+// promotionElsewhere returns a Gap if the source is this host's own repository, and a target that can be read has a
+// later epoch. A script starts the server after a refusal.
 func (o *rejoinOptions) promotionElsewhere(ctx context.Context, source backend.Source, log *slog.Logger) error {
+	if dir := backend.Dir(o.db.From.Local()); dir == "" || !audit.BacksUpInto(dir) {
+		return nil
+	}
 	sight := func(src backend.Source) history.Sight {
 		return repository.ReadLog(src).Sight(ctx, history.Line{}, history.Hint{})
 	}
 	here, db := sight(source), o.db
 	db.Repository = db.From
 	to, _ := o.connect(log) // the source was opened with it
-	to.Timeout = shortPatience
-	for _, a := range db.OtherCopies(shortPatience) {
+	to.Timeout = otherCopiesLimit
+	for _, a := range db.OtherCopies(otherCopiesLimit) {
 		other, err := transport.OpenWith(a.String(), to)
 		if err != nil { // the refusal says how far it holds
 			continue
@@ -217,7 +228,8 @@ func (o *rejoinOptions) promotionElsewhere(ctx context.Context, source backend.S
 			there.Line().At.Epoch > here.Line().At.Epoch {
 			return fault.New(fault.Gap, "%s is out of date: %s shows that %s was promoted", source, a.Name,
 				there.Epochs[n-1].Host).Keeping("nothing was changed").
-				Remedy("keep ZEO stopped, and rejoin from there: %s", fault.Run("rejoin", "--from", a))
+				Remedy("keep ZEO stopped, and see what a rejoin from there would do: %s",
+					fault.Run("rejoin", "--dry-run", "--data", o.data, "--from", a))
 		}
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 type row struct {
 	label, text string
 	colour      colour // of the label
+	atTerminal  string // replaces a text that scripts may read; "": none
 }
 
 // colour is one of a terminal, as its commands name it.
@@ -63,6 +64,9 @@ func (t screen) text(rows []row) string {
 			label = fmt.Sprintf("\x1b[%sm%s\x1b[0m", r.colour, label)
 		}
 		text := plain.Line(r.text)
+		if t.file != nil && r.atTerminal != "" {
+			text = plain.Line(r.atTerminal)
+		}
 		// A command in a next step can be pasted only if the terminal has broken its line.
 		if width-labelWidth >= narrow && (r.label != "next" || t.isOccupied) {
 			text = strings.Join(wrap(text, width-labelWidth), "\n"+strings.Repeat(" ", labelWidth))

@@ -120,7 +120,8 @@ func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
 		return beginTargets(ctx, o.db.Targets, to, out)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...)}
+		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...),
+		Configured: slices.ContainsFunc(o.db.Targets, site.Settings{Targets: o.db.Configured.Targets}.Has)}
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err

@@ -125,7 +125,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 		if rows == nil {
 			return err
 		}
-		head := row{time.Now().Format("15:04:05"), fmt.Sprintf("every %s; Ctrl-C exits", o.interval), ""}
+		head := row{label: time.Now().Format("15:04:05"), text: fmt.Sprintf("every %s; Ctrl-C exits", o.interval)}
 		if t.replace(append([]row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {
 			return nil
 		}

@@ -29,13 +29,13 @@ func findingRows(all []checked) (rows []row) {
 				if len(all) > 1 {
 					text = r.label + ": " + text
 				}
-				rows = append(rows, row{level.String(), text, levelColours[level]})
+				rows = append(rows, row{label: level.String(), text: text, colour: levelColours[level]})
 				rows = append(rows, nextRows(f.Next)...)
 			}
 		}
 	}
 	if rows == nil {
-		rows = []row{{monitor.OK.String(), "there is nothing to do", levelColours[monitor.OK]}}
+		rows = []row{{label: monitor.OK.String(), text: "there is nothing to do", colour: levelColours[monitor.OK]}}
 	}
 	return append(rows, row{})
 }
@@ -63,7 +63,7 @@ func lineRows(name string, s monitor.Status, now time.Time) []row {
 	if runs := runsText(s, now); runs != "" {
 		text += "; " + runs
 	}
-	rows := []row{{name, text, bold}}
+	rows := []row{{label: name, text: text, colour: bold}}
 	for _, c := range s.Copies {
 		text := s.Describe(c, "for "+units.Duration(now.Sub(c.Since)), now)
 		if room := c.Space(now); room != "" {
@@ -165,7 +165,9 @@ func nodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []row) {
 	role := roleText(s)
 	if s.Data != "" {
 		add("data", "%s, %s", s.Data, units.Bytes(s.Size))
-		add("role", "%s", role)
+		if add("role", "%s", role); s.Condition.Name == node.ConditionSuperseded {
+			rows[len(rows)-1].atTerminal = "former master"
+		}
 	}
 	if s.Lineage != "" {
 		add("lineage", "%s, epoch %d", s.Lineage, s.Epoch)
@@ -232,7 +234,7 @@ func nodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []row) {
 		add("drill", "%s, of %s: failed", timeWithAge(d.Started, now), d.Repository)
 	}
 	for _, o := range s.Others {
-		text := fmt.Sprintf("%s: host %s, epoch %d", o.Relation, o.Host, o.Epoch)
+		text := fmt.Sprintf("host %s, epoch %d", o.Host, o.Epoch)
 		if o.CommonTID != 0 {
 			text += fmt.Sprintf("; common up to transaction %s (%s), position %d", o.CommonTID, tidClock(o.CommonTID),
 				o.CommonPosition)
@@ -240,7 +242,9 @@ func nodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []row) {
 		if o.OnlyHere != nil {
 			text += fmt.Sprintf("; %s only here", fault.Count(*o.OnlyHere, "transaction"))
 		}
-		add("other", "%s", text)
+		if add("other", "%s: %s", o.Relation, text); o.Relation == node.ConditionSuperseded {
+			rows[len(rows)-1].atTerminal = "the new master is " + text
+		}
 	}
 	if s.Data != "" && (role != "master" || s.Condition.Name != "none") {
 		rows = append(rows, conditionRows(s.Condition, hasProblems && !s.InOrder(), now)...)

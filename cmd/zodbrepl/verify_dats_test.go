@@ -1,11 +1,16 @@
 package main
 
 import (
+	"crypto/md5"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"zodbrepl/incremental/repository"
 
 	"github.com/stretchr/testify/require"
 )
@@ -139,4 +144,30 @@ func TestNoDatIsWrittenWithoutADeltaThatHasNoEntry(t *testing.T) {
 	require.NotContains(t, s.run(0, "verify -r repo"), "zodbrepl repair")
 	s.run(0, "backup A -r repo")
 	require.Equal(t, good, s.read(dat))
+}
+
+func TestAnEmptyDeltaOfRepozoKeepsItsLineAndNeedsNone(t *testing.T) {
+	s := newOffsite(t, "directory")
+	var empties []string
+	for _, option := range []string{"", "", "--full"} {
+		s.upload(2, "more")
+		s.later(time.Duration(1+len(empties)) * time.Minute)
+		s.run(0, "backup A -r repo "+option)
+		dats, _ := filepath.Glob("repo/*.dat")
+		lines := string(s.read(dats[len(dats)-1]))
+		last := strings.Fields(lines)
+		last = last[len(last)-4:]
+		name := repository.StampOf(last[0]).Time().Add(time.Second).Format("2006-01-02-15-04-05") + ".deltafs"
+		lines += fmt.Sprintf("%s %s %[2]s %x\n", name, last[2], md5.Sum(nil))
+		require.NoError(t, os.WriteFile("repo/"+name, nil, 0o640))
+		require.NoError(t, os.WriteFile(dats[len(dats)-1], []byte(lines), 0o640))
+		empties = append(empties, name)
+	}
+	require.NotContains(t, s.run(0, "repair -r repo --from out"), "restored")
+	require.NoError(t, os.Remove(datsIn(t, "repo")[0]))
+	require.Contains(t, s.run(0, "repair -r repo"), "restored")
+	require.NotContains(t, s.run(0, "verify -r repo"), "warning")
+
+	require.NoError(t, os.WriteFile("repo/"+empties[1], []byte("not empty"), 0o640))
+	require.Contains(t, s.run(0, "verify -r repo"), empties[1]+" on were not verified")
 }

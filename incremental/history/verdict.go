@@ -151,8 +151,8 @@ var sentences = map[Rule]sentence{
 	MayTake: {what: "the master offers its role with the entry before {entry} in {place}"},
 	Assumed: {what: "this host began epoch {epoch} in {place}"},
 	Blind: {what: "this host becomes the master without its repository {place}: the old master cannot be notified yet",
-		next: advise("stop the old master's ZEO server; the next backup or ship that reaches a repository delivers " +
-			"the promotion")},
+		next: advise("stop the old master's ZEO server now: its latest transactions may be missing here\n" +
+			"then mount or reconnect {place}, and back up to it, which records the promotion there")},
 	MayOffer: {what: "{host} accepts the role and has everything"},
 	HandedOver: {what: "{host} has taken over as master with {entry} in {place}",
 		next: advise("on this host, start %s\n"+

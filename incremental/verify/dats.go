@@ -31,7 +31,7 @@ func (v *verifier) warnOfDat(ctx context.Context, c repository.Chain) {
 	v.res.Warnings = append(v.res.Warnings, fmt.Sprintf("%s is %s: %s", name, what, advice))
 }
 
-// warnOfUnlisted reports the chains of repozo whose .dat has lost lines. Only the newest chain may have a delta that
+// warnOfUnlisted reports the backups of repozo that have lost their lines. Only the newest chain may have a delta that
 // is about to get its line.
 func (v *verifier) warnOfUnlisted(ctx context.Context) {
 	if !heal.HasDats(v.repo.Source()) {
@@ -39,13 +39,14 @@ func (v *verifier) warnOfUnlisted(ctx context.Context) {
 	}
 	unlisted, isNewest := "", true
 	for _, f := range slices.Backward(v.repo.Files()) {
-		if _, found := slices.BinarySearch(v.res.Unpublished, f.File); found {
+		if _, found := slices.BinarySearch(v.res.Unpublished, f.File); found &&
+			!heal.IsEmptyDelta(ctx, v.repo.Source(), f) {
 			unlisted = f.File
 		}
 		if f.Kind != history.Full {
 			continue
 		}
-		if unlisted != "" && !v.past.Mentions(f.File) {
+		if unlisted != "" && (!isNewest || !v.past.Mentions(f.File)) {
 			if _, size, _ := v.repo.Dat(ctx, f.Stamp); !isNewest || unlisted == f.File || size < 0 {
 				v.res.HasOmissions = true
 				v.res.Warnings = append(v.res.Warnings, fmt.Sprintf("%s is missing or incomplete, so the backups of "+

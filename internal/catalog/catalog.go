@@ -133,7 +133,8 @@ func (c *Catalog) Usable() error {
 	if why := slices.Concat(c.Others, c.LeftOut); len(why) > 0 {
 		return e.Because(why[0])
 	}
-	return e.Remedy("check the path of the repository, and whether it is mounted")
+	return e.Remedy("check the path of the repository, and whether it is mounted\n" +
+		"if the repository is new, make the first backup")
 }
 
 func (c *Catalog) twoDatabases() error {

@@ -2,6 +2,7 @@ package heal
 
 import (
 	"context"
+	"io"
 	"math"
 	"slices"
 
@@ -116,7 +117,9 @@ func (r *Run) Dats(ctx context.Context, repo *repository.Repository, incs []repo
 // continue a .dat without that delta with an overlapping one.
 func CheckUnlisted(ctx context.Context, repo *repository.Repository, chain repository.Stamp, last string) error {
 	files := repo.Files()
-	i := slices.IndexFunc(files, func(f repository.Increment) bool { return f.Stamp > repository.StampOf(last) })
+	i := slices.IndexFunc(files, func(f repository.Increment) bool {
+		return f.Stamp > repository.StampOf(last) && !IsEmptyDelta(ctx, repo.Source(), f)
+	})
 	if past, err := repo.Past(ctx); err != nil || i < 0 || files[i].Kind != history.Delta ||
 		past.Mentions(files[i].File) {
 		return err
@@ -127,22 +130,34 @@ func CheckUnlisted(ctx context.Context, repo *repository.Repository, chain repos
 			"otherwise restore the .dat from a copy", fault.Run("backup"))
 }
 
+// IsEmptyDelta reports whether a listed file is a delta of no bytes, as repozo writes during a commit.
+func IsEmptyDelta(ctx context.Context, src backend.Source, f repository.Increment) bool {
+	f.MD5 = "d41d8cd98f00b204e9800998ecf8427e" // of no bytes
+	return f.Kind == history.Delta && f.Copy(ctx, src, io.Discard, 1) == nil
+}
+
 // withUnlogged adds to the lines of a chain's entries the stored ones that continue them where the log has nothing.
 // Only those have the hashes of what repozo has added, and of an increment that has lost its entry.
 func withUnlogged(logged, stored repository.Dat) (all repository.Dat) {
+	byStart := map[int64]repository.Dat{}
+	for _, l := range stored {
+		byStart[l.Start] = append(byStart[l.Start], l)
+	}
 	for i, own := range logged {
 		all = append(all, own)
 		limit := int64(math.MaxInt64)
 		if i+1 < len(logged) {
 			limit = logged[i+1].Start
 		}
-		if own.End == limit {
-			continue
-		}
-		for _, l := range stored {
-			if last := all[len(all)-1]; l.Start == last.End && l.End <= limit && l.File > last.File {
-				all = append(all, l)
+		for {
+			last := all[len(all)-1]
+			next := slices.IndexFunc(byStart[last.End], func(l repository.DatLine) bool {
+				return l.End <= limit && l.File > last.File && (i+1 == len(logged) || l.File != logged[i+1].File)
+			})
+			if next < 0 {
+				break
 			}
+			all = append(all, byStart[last.End][next])
 		}
 	}
 	return all

@@ -72,7 +72,8 @@ func Diverged(data string, st State, how string) error {
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
-		Remedy("stop any ZEO server here, then save and list its own transactions, and make it a standby again: %s\n"+
+		Remedy("stop any ZEO server here, then rejoin, which saves and lists the transactions made here, and "+
+			"makes this host a standby again: %s\n"+
 			"if the master is lost, rejoin and then promote\n"+
 			"or promote it as it is, which keeps the commits made here and gives up the master's later ones: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),

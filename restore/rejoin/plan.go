@@ -165,17 +165,21 @@ func (r *rejoin) lags(ctx context.Context, head history.Ref) (bool, error) {
 // mustHaveNewest tells the master under another name from a Data.fs whose server must not start.
 func (r *rejoin) mustHaveNewest(ctx context.Context, e history.Epoch) error {
 	newest, found, err := r.log.NewestIncrement(ctx, e.Head)
-	has := !found
-	if found && r.file != nil {
-		has, err = repository.Boundary{Boundary: newest.Data.Boundary}.Holds(r.file)
-	}
-	if has || err != nil || e.Host == history.Unrecorded {
+	if !found || err != nil || e.Host == history.Unrecorded {
 		return err
+	}
+	for _, path := range []string{r.Data, r.Data + ".old"} { // it may have been packed since
+		if f, closer, err := filestorage.Open(path); err == nil {
+			has, err := repository.Boundary{Boundary: newest.Data.Boundary}.Holds(f)
+			if closer.Close(); has || err != nil {
+				return err
+			}
+		}
 	}
 	return fault.New(fault.Diverged, "%s is not that of the master: %s has the backups of %s on %s, and they differ "+
 		"from this file", r.Data, r.Source, e.Path, e.Host).Keeping("nothing was changed").
-		Remedy("do not start ZEO here; to make this host a standby, move Data.fs and its blobs away, and run watch\n" +
-			"if this is that master, give its path and --node-name")
+		Remedy("if this host is that master, give that path, and its name with --node-name\n" +
+			"otherwise do not start ZEO here; to become a standby, move Data.fs and its blobs away, and run watch")
 }
 
 // master returns the node of a Data.fs without a state: a master that never was a standby, and so wrote epoch 1,

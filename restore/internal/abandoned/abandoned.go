@@ -68,7 +68,8 @@ func Examine(ctx context.Context, data string, st node.State, src backend.Source
 		res.Finding = new(finding.New(finding.AbandonedTransactions, finding.Recent, data, fault.New(nil,
 			"this host was promoted without transactions of the old master after %s (%s), which were sent to %s: %s",
 			s.last, node.TimeText(s.last), src, where).
-			Remedy("save them: run zodbrepl rejoin on the old master, or see \"Transactions left in the repository\" "+
+			Remedy("they cannot be applied any more; to save them in a file, run zodbrepl rejoin on the old master, "+
+				"or see \"Transactions left in the repository\" "+
 				"in the manual\nthen clear this finding: rm -f %s %s.*", fault.Quote(data+markExt),
 				fault.Quote(data+".zodbrepl-findings/"+string(finding.AbandonedTransactions)))))
 	}
