@@ -165,7 +165,8 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 	if e.Tail != TailTorn && e.Tail != TailDamaged {
 		return nil
 	}
-	c.fault(c.file.TailRemedy(e), e.End, 0, "%d bytes after the last commit are not a transaction in progress: %s",
+	c.fault(c.file.TailRemedy(e), e.End, 0,
+		"the end of the file is incomplete or damaged, in the %d bytes after the last whole commit: %s",
 		e.InFlight, e.Reason)
 	return nil
 }
@@ -173,8 +174,9 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 // TailRemedy returns the next step for a file with the torn or damaged tail of e.
 func (f *File) TailRemedy(e Extent) string {
 	if e.Tail == TailTorn {
-		return "keep a copy of the file: a server that opens it for writing truncates these bytes; all transactions " +
-			"before them are complete, but if the file was cut short, first recover it from its backups"
+		return "keep a copy of the file: a server that opens it for writing truncates these bytes. A crash leaves " +
+			"such an end, but so does a file that was cut short. Before you start ZEO, see whether commits are " +
+			"lost: zodbrepl verify -f " + fault.Quote(f.name) + " -r REPOSITORY"
 	}
 	if e.Length > 0 {
 		var b strings.Builder

@@ -82,9 +82,13 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 			Remedy("to recover the database of this Data.fs, give its own repository\n" +
 				"to recover the other database, give another output path")
 	}
-	e := fault.New(fault.Diverged,
-		"%s has committed transactions that no increment of %s has: %d, from %s (%s) to %s (%s)",
-		r.Output, r.Source, len(own), first, node.TimeText(first), last, node.TimeText(last)).
+	which := fmt.Sprintf("%d, from %s (%s) to %s (%s)", len(own), first, node.TimeText(first), last,
+		node.TimeText(last))
+	if len(own) == 1 {
+		which = fmt.Sprintf("one, %s (%s)", first, node.TimeText(first))
+	}
+	e := fault.New(fault.Diverged, "%s has committed transactions that no increment of %s has: %s", r.Output,
+		r.Source, which).
 		Keeping("the output is unchanged")
 	if s.doubt != "" {
 		e.What += "; also, " + s.doubt

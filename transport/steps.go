@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/evidence"
@@ -158,6 +159,11 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	if err := evidence.ChangeBehind(ctx, v, s.target, s.Repository); err != nil {
 		return true, fault.New(nil, "").Because(err).Keeping("nothing was written there")
 	}
+	if v.Rule == history.WentBack && s.isSwapped(ctx) {
+		return true, fault.New(fault.Diverged, "%s is the master's repository, and has later backups than its "+
+			"target %s", s.target, s.Repository).Keeping("nothing was written there").
+			Remedy("swap -r and --target: %s", fault.Run("ship", "-r", s.where, "--target", s.Repository))
+	}
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
@@ -180,6 +186,14 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 		s.Log.Info(v.Text(), "target", s.where)
 	}
 	return true, err
+}
+
+// isSwapped reports whether the source gets its shipments from the target, and has nothing that the target lacks.
+func (s *shipment) isSwapped(ctx context.Context) bool {
+	head := s.from.Line().At
+	there, err := s.log.Read(ctx, head.Name)
+	return err == nil && there.Ref() == head &&
+		hints.Read(ctx, s.Repository, sourceNote).Told["repository"] == s.target.String()
 }
 
 // fork names the entry behind which the histories of the repository and of the target part.

@@ -100,7 +100,8 @@ func printDump(w io.Writer, r look.Dumped) {
 		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Files, "file"))
 	}
 	if r.SkippedCount > 0 {
-		plain.Fprintf(w, "left out %s without a known file or text:\n", fault.Count(r.SkippedCount, "item"))
+		plain.Fprintf(w, "left out %s in which dump found no file or rich text; to get another field, name it "+
+			"with --field:\n", fault.Count(r.SkippedCount, "item"))
 	}
 	for i, path := range r.Skipped {
 		if i == 10 {

@@ -30,7 +30,7 @@ func (o *hookOptions) notificationFlags(is trait) (flags []cli.Flag) {
 			textFlag(&o.webhook, "webhook", "",
 				"send JSON to `URL` when a problem begins, when it is resolved, and when the role changes"),
 			textFlag(&o.notify, "notify", "",
-				"run the shell `COMMAND` for the events of --notify-url, for instance to send mail"))
+				"run the shell `COMMAND` for the events of --webhook, for instance to send mail"))
 	}
 	if is.has(pings) {
 		flags = append(flags, textFlag(&o.ping, "ping", "",

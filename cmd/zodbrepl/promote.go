@@ -144,6 +144,9 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 			return
 		}
 		printPromotion(w, res)
+		if res.Undelivered != "" {
+			plain.Fprintf(w, "this host is the master now: start its ZEO server once the old one is stopped\n")
+		}
 		printNext(w, "", o.startBackups())
 	}))
 }

@@ -170,4 +170,5 @@ func TestAnEmptyDeltaOfRepozoKeepsItsLineAndNeedsNone(t *testing.T) {
 
 	require.NoError(t, os.WriteFile("repo/"+empties[1], []byte("not empty"), 0o640))
 	require.Contains(t, s.run(0, "verify -r repo"), empties[1]+" on were not verified")
+	require.Contains(t, s.run(0, "repair -r repo --from out"), "the repository is incomplete")
 }

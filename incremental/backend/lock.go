@@ -91,6 +91,8 @@ func lockFile(path, what string) (*Lock, error) {
 		func(l *Lock) { l.Close() })
 	if isOneOf(err, fs.ErrNotExist, unix.ENOTDIR) {
 		err = dir.explain(err)
+	} else if errors.Is(err, fs.ErrPermission) && unix.Access(string(dir), unix.W_OK) != nil {
+		err = dir.ExplainWrite(err)
 	}
 	return l, err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -261,8 +262,13 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 	last := c.Last()
 	switch {
 	case inc.Start > last.End && broken:
-		return fault.New(fault.Gap, "starts at %d, after the broken increment; the chain is complete up to %d",
-			inc.Start, last.End)
+		until := last.File
+		if last.Entry != nil {
+			until = fault.Time(last.Entry.Data.LastTID.Time().Truncate(time.Second))
+		}
+		return fault.New(fault.Gap, "starts at %d, after the broken increment; the chain is complete up to %d (%s), "+
+			"and this file is usable again once that increment is restored",
+			inc.Start, last.End, until)
 	case inc.Start > last.End:
 		return fault.New(fault.Gap, "starts at %d, but the chain ends at %d: %d bytes are missing in between",
 			inc.Start, last.End, inc.Start-last.End)

@@ -103,7 +103,7 @@ func (c Copy) Evidence(now time.Time, withVerified bool) string {
 	add(c.LastTID != 0 && (c.Problem != "" || !c.Since.IsZero()),
 		"ends at "+fault.Time(c.LastTID.Time().Truncate(time.Second)))
 	add(!c.Complete.IsZero(), "found complete "+ago(c.Complete))
-	add(c.Complete.IsZero() && c.examined != nil, "never found complete")
+	add(c.Complete.IsZero() && c.examined != nil, "no audit has passed yet")
 	add(!c.Verified.IsZero() && withVerified, "verified "+ago(c.Verified))
 	add(c.isNeverVerified(), "last verification: never") // a script may search for "verified"
 	add(!c.PartlyVerified.IsZero(), "read "+ago(c.PartlyVerified)+" except deltas and blobs, which need recovery.key")

@@ -127,6 +127,10 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		if err != nil && res.left == 0 {
 			res.leave(inNoCopy(err))
 		}
+		if checked.HasOmissions {
+			o.Log.Warn("the repository is incomplete, and repair cannot complete it", "repository", o.Place,
+				"next", fault.Stepf("see the warnings of %s", fault.Run("verify", "-r", o.Place)))
+		}
 	}
 	err = res.end()
 	return res, err

@@ -252,10 +252,9 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 		if _, err := os.Stat(p.Data); err != nil {
 			return false, fault.New(nil, "%s is not a standby", p.Data).Because(err).Keeping("nothing was changed")
 		}
-		return false, fault.New(nil, "%s is not a standby: there is no %s, so it is the master or a plain copy",
-			p.Data, node.StatePath(p.Data)).
+		return false, fault.New(nil, "%s is not a standby: it is the master's database, or a plain copy", p.Data).
 			Keeping("nothing was changed").
-			Remedy("run promote on the standby\nif this Data.fs was recovered to replace the master: %s",
+			Remedy("to fail over, run promote on the standby\nif this Data.fs was recovered to replace the master: %s",
 				fault.Run("promote", "--data", p.Data, "--from", "REPOSITORY"))
 	}
 	if repo == nil {
