@@ -166,7 +166,7 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 		return nil
 	}
 	c.fault(c.file.TailRemedy(e), e.End, 0,
-		"the end of the file is incomplete or damaged, in the %d bytes after the last whole commit: %s",
+		"%d bytes after the last commit, at the end of the file, are cut short or damaged: %s",
 		e.InFlight, e.Reason)
 	return nil
 }
@@ -176,7 +176,8 @@ func (f *File) TailRemedy(e Extent) string {
 	if e.Tail == TailTorn {
 		return "keep a copy of the file: a server that opens it for writing truncates these bytes. A crash leaves " +
 			"such an end, but so does a file that was cut short. Before you start ZEO, see whether commits are " +
-			"lost: zodbrepl verify -f " + fault.Quote(f.name) + " -r REPOSITORY"
+			"lost: zodbrepl verify -f " + fault.Quote(f.name) + " -r REPOSITORY\n" +
+			"for REPOSITORY, give the directory or URL of its backups"
 	}
 	if e.Length > 0 {
 		var b strings.Builder
@@ -294,7 +295,7 @@ func (c *fsck) pointer(rec Record, tid TID) error {
 // fault keeps the first fault at which reading continues, with the next step for the operator.
 func (c *fsck) fault(next string, pos int64, tid TID, format string, args ...any) {
 	if c.first == nil {
-		c.first = fault.New(nil, "").Because(c.file.corrupt(pos, tid, format, args...)).Remedy("%s", next)
+		c.first = fault.New(nil, "").Because(c.file.corrupt(pos, tid, format, args...)).Remedy("%s", fault.Text(next))
 	}
 }
 

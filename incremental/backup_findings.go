@@ -74,7 +74,7 @@ func (r *run) recordTail(ctx context.Context, data *filestorage.File, ext filest
 	case filestorage.TailTorn:
 		torn = fmt.Sprint(ext.End)
 		incomplete = fault.New(nil, "%s: the bytes after the last commit, from offset %d, are not a transaction: %s",
-			r.Data, ext.End, ext.Reason).Remedy("%s", data.TailRemedy(ext))
+			r.Data, ext.End, ext.Reason).Remedy("%s", fault.Text(data.TailRemedy(ext)))
 	}
 	r.dir.Found(ctx, finding.IncompleteEnd, finding.Recent, r.live, incomplete)
 	r.dir.Hint.Warn(r.Log, "tail", torn, "bytes after the last commit are not a transaction; FileStorage will "+

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"iter"
 	"log/slog"
@@ -93,7 +94,7 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 				"err", err)
 		} else if near != (fault.Step{}) {
 			nearest = fault.Stepf(
-				"\nor recover the nearest point with all blobs, which omits any later transactions%s", near)
+				"\nor give up any later transactions, and recover the nearest point with all blobs%s", near)
 		}
 	}
 	old, example := " (an old revision)", ""
@@ -178,6 +179,7 @@ func (r *recovery) wholeMoments(ctx context.Context) (none fault.Step, _ error) 
 			if last >= first {
 				if before = wholeAt(last); last != s.Last { // no transaction has that tid
 					before.at = "before:" + (last + 1).String()
+					before.time = fmt.Sprintf(" (the state before the commit of %s)", node.TimeText(last+1))
 				}
 			}
 		} else if i := slices.IndexFunc(chain, func(inc repository.Increment) bool {

@@ -82,14 +82,14 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 			Remedy("to recover the database of this Data.fs, give its own repository\n" +
 				"to recover the other database, give another output path")
 	}
-	which := fmt.Sprintf("%d, from %s (%s) to %s (%s)", len(own), first, node.TimeText(first), last,
-		node.TimeText(last))
-	if len(own) == 1 {
-		which = fmt.Sprintf("one, %s (%s)", first, node.TimeText(first))
-	}
-	e := fault.New(fault.Diverged, "%s has committed transactions that no increment of %s has: %s", r.Output,
-		r.Source, which).
+	e := fault.New(fault.Diverged,
+		"%s has committed transactions that no increment of %s has: %d, from %s (%s) to %s (%s)",
+		r.Output, r.Source, len(own), first, node.TimeText(first), last, node.TimeText(last)).
 		Keeping("the output is unchanged")
+	if len(own) == 1 {
+		e.What = fmt.Sprintf("%s has a committed transaction that is not backed up in %s: %s (%s)", r.Output,
+			r.Source, first, node.TimeText(first))
+	}
 	if s.doubt != "" {
 		e.What += "; also, " + s.doubt
 	}

@@ -67,7 +67,10 @@ func Wait(ctx context.Context, o WaitOptions) ([]repository.StandbyStatus, error
 			return nil, ctx.Err()
 		}
 		advice := "check that it is backed up and shipped, and the condition of the standbys"
-		if !w.hasSeenAny {
+		if w.behind != "" {
+			advice = "the standby " + w.behind + " has not applied it: see that watch runs there, and check the " +
+				"backups and shipments"
+		} else if !w.hasSeenAny {
 			advice = "no standby has reported to these copies: start watch on the standby, then check"
 		}
 		return nil, fault.New(fault.Gap, "timed out after %s: transaction %s has reached %d of %s", w.Timeout, w.TID,
@@ -84,7 +87,8 @@ type waiting struct {
 	again time.Time        // when to look for it again
 	later error            // of a status of a later format, whose standby does not count
 
-	hasSeenAny bool // a status, or a place that may have one and cannot be read
+	behind     string // the host of a standby that has not reached the transaction
+	hasSeenAny bool   // a status, or a place that may have one and cannot be read
 }
 
 // have returns the standbys that have the transaction. A place that cannot be read is an error if it is the only one:
@@ -92,6 +96,7 @@ type waiting struct {
 func (w *waiting) have(ctx context.Context, lineage string) ([]repository.StandbyStatus, error) {
 	have := []repository.StandbyStatus{}
 	var errs []error
+	behind := ""
 	for _, place := range w.Places {
 		all, problems, err := repository.ReadStandbyStatuses(ctx, place)
 		w.hasSeenAny = w.hasSeenAny || len(all)+len(problems) > 0 || err != nil && ctx.Err() == nil
@@ -104,7 +109,11 @@ func (w *waiting) have(ctx context.Context, lineage string) ([]repository.Standb
 			if slices.ContainsFunc(have, again) { // it was built anew
 				continue
 			}
-			if lineage == "" || s.Lineage != lineage || s.Role != "standby" || s.LastTID < w.TID {
+			if lineage == "" || s.Lineage != lineage || s.Role != "standby" {
+				continue
+			}
+			if s.LastTID < w.TID {
+				behind = history.Printable(s.Host)
 				continue
 			}
 			if holds, err := w.holds(ctx, place, s); err != nil {
@@ -117,6 +126,7 @@ func (w *waiting) have(ctx context.Context, lineage string) ([]repository.Standb
 	if len(errs) == len(w.Places) {
 		return nil, errors.Join(errs...)
 	}
+	w.behind = behind
 	return have, nil
 }
 

@@ -57,7 +57,8 @@ func TestWaitCountsOnlyStandbysThatHaveTheTransaction(t *testing.T) {
 			require.ErrorIs(t, err, fault.Gap)
 			require.EqualError(t, err, "timed out after 1s: transaction "+o.TID.String()+
 				" has reached 1 of 2 required standbys")
-			require.Equal(t, "check that it is backed up and shipped, and the condition of the standbys: "+
+			require.Equal(t, "the standby behind has not applied it: see that watch runs there, and check the "+
+				"backups and shipments: "+
 				"zodbrepl status --data DATA.FS --target "+
 				fault.Quote(m.repo.String())+"\nfor DATA.FS, give the path of the Data.fs", fault.Next(err))
 		})

@@ -122,7 +122,7 @@ func runList(ctx context.Context, o *listOptions, out *console) error {
 		verify := o.advisor().complete(fault.Run("verify", "-r", source))
 		printNext(out.resultWriter(), "", fault.Stepf("to see how to repair that: %s", verify).String())
 	case len(listing.Chains) == 0:
-		next := fault.Stepf("if there should be backups in %s, check its path and its mount", source)
+		next := fault.Stepf("%s has no backups at all; if it should, check its path and its mount", source)
 		if k := o.advisor().known(); k.IsStandby && !o.isRepositoryTyped && k.From.Name != "" {
 			next = fault.Stepf("this host is a standby; for the backups that it follows: %s",
 				o.advisor().complete(fault.Run("list", "-r", k.From.String())))

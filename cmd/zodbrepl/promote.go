@@ -133,8 +133,11 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 	if o.dryRun {
 		known = "this host has a known fault"
 	}
+	rescue, isForPerson := "", isTerminal(out.stdout) && !out.json && isUnusual(res)
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
-		if !f.Kind.IsWarning() {
+		if f.Kind == finding.AbandonedTransactions && isForPerson && res.Unapplied > 0 { // the report counts them
+			rescue = fault.Next(f.Err())
+		} else if !f.Kind.IsWarning() {
 			p.Log.Warn(known, "err", f.Err(), "next", fault.Next(f.Err()))
 		}
 	}
@@ -143,10 +146,11 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 			printPromotionPlan(w, res)
 			return
 		}
-		printPromotion(w, res)
-		if res.Undelivered != "" {
-			plain.Fprintf(w, "this host is the master now: start its ZEO server once the old one is stopped\n")
+		if isForPerson {
+			printUnusualPromotion(w, res, o.startBackups(), rescue)
+			return
 		}
+		printPromotion(w, res)
 		printNext(w, "", o.startBackups())
 	}))
 }

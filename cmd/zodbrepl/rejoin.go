@@ -109,7 +109,28 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 		r.Log.Warn("this is the repository of this host, and it has no transaction of the new master yet",
 			"repository", source, "next", "make the new master ship there, or give watch one of its targets as --from")
 	}
-	return res, out.report(res, func(w io.Writer) { printRejoin(w, res) })
+	return res, out.report(res, func(w io.Writer) {
+		isUsual := res.Way == rejoin.Deltas && !res.Only.Packed && (res.Only.Blobs == 0 || res.SavedBlobs != "")
+		if isTerminal(out.stdout) && isUsual && res.Only.Transactions > 0 && !res.DryRun {
+			printRejoinBriefly(w, res)
+		} else {
+			printRejoin(w, res)
+		}
+	})
+}
+
+// printRejoinBriefly tells a person of the transactions that were saved. Their list has the details.
+func printRejoinBriefly(w io.Writer, r rejoin.Result) {
+	plain.Fprintf(w, "%s is a standby of %s (epoch %d, written by %s, the new master)\n", r.Data, r.Source,
+		r.Epoch, r.Host)
+	plain.Fprintf(w, "removed from Data.fs: %s after %s, which %s never received\n",
+		fault.Count(r.Only.Transactions, "transaction"), tidClock(r.Common.LastTID), r.Host)
+	plain.Fprintf(w, "  saved in %s\n", r.Saved)
+	if r.SavedBlobs != "" {
+		plain.Fprintf(w, "  blobs saved in %s\n", r.SavedBlobs)
+	}
+	printNext(w, "", r.Next)
+	printNext(w, "", fmt.Sprintf("read the list in %s.txt, and redo on %s the changes that you need", r.Saved, r.Host))
 }
 
 func printRejoin(w io.Writer, r rejoin.Result) {

@@ -86,10 +86,10 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	}
 	needsDats := sync.OnceValue(func() bool { return heal.NeedsDats(ctx, places[0]) })
 	if o.data == "" && len(places) == 1 && !needsDats() {
-		return fault.New(fault.Usage, "repair: --data or --from is required: no other copy of %s is known", places[0]).
-			Remedy("to repair a Data.fs, give it with -f (--data)\n" +
-				"to repair the repository, give another copy of it with --from; without one, only a new chain " +
-				"helps: run backup --full on the master")
+		return fault.New(fault.Usage, "repair: no other copy of %s is known, so --from is required", places[0]).
+			Remedy("give a target or another copy with --from\n" +
+				"without a copy, the recovery points that need a damaged file stay lost: run backup --full on the " +
+				"master\nto repair a Data.fs instead, give it with -f")
 	}
 	var sources []backend.Source
 	for _, p := range places {

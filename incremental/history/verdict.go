@@ -243,9 +243,9 @@ var sentences = map[Rule]sentence{
 			"if the master is lost, promote this host: %s", fault.Run("promote"))},
 	IsMaster: {kind: fault.Refused, what: "this host is the master already (epoch {epoch}), as far as {place} shows",
 		kept: "nothing was changed",
-		next: advise("nothing is needed here: watch and promote are for a standby, and rejoin for a former master\n" +
-			"if a standby follows another copy, its promotion shows only there: before you start ZEO, repeat this " +
-			"with that copy as --from")},
+		next: advise("nothing is needed on the master: rejoin is for the former master, watch and promote for " +
+			"a standby\n" +
+			"only if another host was promoted since: keep ZEO stopped here, and give that host's target as --from")},
 	StaleSource: {kind: fault.Gap, what: "{place} is out of date: this host has applied later backups",
 		kept: "Data.fs is unchanged",
 		next: advise("if another repository has the later backups, ship from it to {place}, or follow it instead\n"+

@@ -151,7 +151,7 @@ func (r *Repository) chain(ctx context.Context, full Stamp, incs []Increment) (C
 		if first.Compare(hole.First) < 0 && hole.Last.Compare(last) < 0 && r.past.Timeline.Has(hole.First) {
 			c.Problems = append(c.Problems, Problem{hole.First.Path(),
 				fault.New(fault.Gap, "missing: no standby can follow the log from there").
-					Remedy("%s\notherwise, make a new full backup", fault.FromCopy(r.src.String()))})
+					Remedy("%s", lostFileStep(r.src.String()))})
 		}
 	}
 	c.build(ctx, r, append(incs, r.listed(listed)...))

@@ -53,6 +53,10 @@ type Age struct{ Years, Months, Days, Hours, Minutes int }
 func ParseAge(text string) (a Age, err error) {
 	age, err := units.ParseAge(text)
 	if err != nil {
+		if n, noNumber := strconv.Atoi(text); noNumber == nil && n > 0 {
+			return Age{}, fault.New(fault.Usage, "%q is not a valid age: it has no unit", text).
+				Remedy("for days, write %dd; other units are h, w, mo and y", n)
+		}
 		return Age{}, fault.New(fault.Usage, "%q is not a valid age", text).Remedy("%s", err.Error())
 	}
 	return Age(age), nil

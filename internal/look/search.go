@@ -170,10 +170,10 @@ func (s *search) notFound() error {
 		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
 			"if it was renamed or moved since, get its oid from show without --at, and give that as --oid")
 	case s.Repository == nil:
-		return e.Remedy("check the path: it begins above the site, as in /Plone/news\n" +
+		return e.Remedy("check the path: its spelling, and that it begins with the site, as in /Plone/news\n" +
 			"if it was removed before the last pack, read the backups with -r")
 	}
-	return e.Remedy("check the path: it begins above the site, as in /Plone/news\n" +
+	return e.Remedy("check the path: its spelling, and that it begins with the site, as in /Plone/news\n" +
 		"if it was removed, ls --deleted of its folder shows when")
 }
 

@@ -158,6 +158,7 @@ func (n *Notifier) finding(ctx context.Context, err error) error {
 
 func (n *Notifier) warnOf(ctx context.Context, finding error) {
 	if finding != nil && ctx.Err() == nil {
-		n.Hooks.Log.Warn("a finding is not cleared", "err", finding, "next", fault.Next(finding))
+		n.Hooks.Log.Warn("a finding is not cleared", "err", finding, "next", fault.Next(finding),
+			"reason", "a finding is reported until it is cleared, even if its fault has been repaired since")
 	}
 }

@@ -102,7 +102,7 @@ func (e *exporter) announce(line string) {
 }
 
 func (e *exporter) notFound(where string) error {
-	const check = "check the path: it begins above the site, as in /Plone/news"
+	const check = "check the path: its spelling, and that it begins with the site, as in /Plone/news"
 	next := fault.Text(check)
 	if e.path == nil {
 		next = fault.Text("check the oid: it is hexadecimal")

@@ -64,7 +64,12 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			len(willing), h.Place).Because(errors.New(strings.Join(ready, ", "))).Keeping("nothing was handed over").
 			Remedy("choose one with --standby HOST, or HOST:DATA.FS")
 	}
-	e := fault.New(fault.Gap, "no standby at %s is ready to take over", h.Place).Keeping("nothing was handed over")
+	which := ""
+	if h.Standby != "" {
+		which = fmt.Sprintf(" named %q", h.Standby)
+	}
+	e := fault.New(fault.Gap, "no standby%s at %s is ready to take over", which, h.Place).
+		Keeping("nothing was handed over")
 	if len(others) > 0 {
 		e = e.Because(errors.New(strings.Join(others, "; ")))
 	}

@@ -54,8 +54,8 @@ func LockRefusal(data string, err error) error {
 	e := fault.New(fault.Refused, "%s is in use by %s (a ZEO server, a watch or another run)", data, locked.Holder()).
 		Because(err).Keeping("nothing was changed")
 	if st, _, _ := ReadState(data); st.Role == Standby {
-		return e.Remedy("this host is a standby: stop that process, and try again (to identify it: %s); a standby "+
-			"needs only one watch, and no ZEO server", locked.Find())
+		return e.Remedy("identify the process: %s\nif it is ZEO, stop it: this host is a standby\n"+
+			"if it is watch, start no second one; to run another command, stop watch first", locked.Find())
 	}
 	return e.Remedy("unless this host is the current master, stop that process, and try again (to identify it: %s)",
 		locked.Find())

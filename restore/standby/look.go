@@ -39,7 +39,8 @@ func Refusal(v history.Verdict, st node.State) error {
 			backup += " --full"
 		}
 		return fault.New(fault.Gap, "%s has no full backup to start from", v.Place).
-			Keeping("nothing was changed").Remedy("run on the master: %s, then zodbrepl ship", backup)
+			Keeping("nothing was changed").Remedy("run on the master: %s, then zodbrepl ship\n"+
+			"if the master has shipped there already, check --from, and that it is mounted on this host", backup)
 	case v.Rule == history.NoMaster:
 		return node.NoMaster(v.Error())
 	case v.Rule == history.Unreadable && !errors.Is(v.Err, fault.Corrupt) && !errors.Is(v.Err, fault.Diverged):
