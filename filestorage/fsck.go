@@ -166,7 +166,7 @@ func (c *fsck) run(ctx context.Context, progress func(pos, size int64)) (err err
 		return nil
 	}
 	c.fault(c.file.TailRemedy(e), e.End, 0,
-		"%d bytes after the last commit, at the end of the file, are cut short or damaged: %s",
+		"the file ends with an incomplete or damaged transaction (%d bytes after the last commit): %s",
 		e.InFlight, e.Reason)
 	return nil
 }

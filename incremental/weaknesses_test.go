@@ -338,7 +338,7 @@ func TestWeakness_TruncatedGzip(t *testing.T) {
 			} else {
 				require.ErrorContains(t, err, fmt.Sprintf("truncated: the gzip stream ends after %d stored bytes", n))
 			}
-			require.Contains(t, fault.Next(err), "if another copy has the file, restore it from there")
+			require.Contains(t, fault.Next(err), "try to restore the file from another copy")
 			require.False(t, res.OK)
 			require.Empty(t, res.Chains[0].Increments[0].Problem)
 			require.NotEmpty(t, res.Chains[0].Increments[1].Problem)

@@ -77,7 +77,8 @@ func (r *recovery) refuseLacking(ctx context.Context, kept string) error {
 		remedy = fault.Stepf("%s\n", fault.FromCopy(r.Source.String()))
 		if r.scratch == "" {
 			remedy = fault.Stepf("%sif the master's blob directory has it, run backup there with --blobs, then "+
-				"recover again\n", remedy)
+				"recover again\nto see which documents are affected: %s\n", remedy,
+				fault.Run("verify", "-r", r.Source))
 		}
 	}
 	without := fault.Stepf("recover all transactions without them: %s", r.again(ctx, "--skip-missing-blobs"))

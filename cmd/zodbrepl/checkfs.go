@@ -137,7 +137,7 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	}
 	doc.Places = damaged.places(ctx, o.newProgress(out), data, nil)
 	return cmp.Or(err, out.report(doc, func(w io.Writer) {
-		printHealth(w, doc.FileReport)
+		printHealth(w, doc.FileReport, isTerminal(out.stdout))
 		printObjects(w, doc.ObjectCheck)
 		printPlaces(w, doc.Places)
 	}))
@@ -206,7 +206,7 @@ func revisionText(tid filestorage.TID) string {
 	return tid.String()
 }
 
-func printHealth(w io.Writer, h filestorage.FileReport) {
+func printHealth(w io.Writer, h filestorage.FileReport, isTerminal bool) {
 	good := "good"
 	if !h.OK {
 		good = "BAD"
@@ -220,7 +220,11 @@ func printHealth(w io.Writer, h filestorage.FileReport) {
 		plain.Fprintf(w, "from %s (%s)\nto   %s (%s)\n", h.FirstTID, timeText(h.FirstTID.Time()), h.LastTID,
 			timeText(h.LastTID.Time()))
 	}
-	printTail(w, h.End, h.InFlight, h.Tail, h.TailReason)
+	if isTerminal && h.Tail == filestorage.TailTorn.String() {
+		plain.Fprintf(w, "then %d more bytes, which a server truncates when it opens the file\n", h.InFlight)
+	} else {
+		printTail(w, h.End, h.InFlight, h.Tail, h.TailReason)
+	}
 	if h.Magic == "FS21" {
 		fmt.Fprintln(w, "warning: written by Python 2; ZODB 6 and later do not open it")
 	}

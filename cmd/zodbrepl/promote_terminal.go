@@ -35,8 +35,7 @@ func printUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 		lost += m.Transactions
 	}
 	if len(r.Missing) > 0 {
-		plain.Fprintf(w, "MISSING: later transactions of %s (%d known; zodbrepl status --json lists them)\n"+
-			"  because: %s\n", old, lost, r.Missing[0].Why)
+		plain.Fprintf(w, "MISSING: later transactions of %s (%d known)\n  because: %s\n", old, lost, r.Missing[0].Why)
 	}
 	printBlobs(w, r)
 	steps := []string{"stop ZEO on " + old + ", if it still runs",

@@ -183,8 +183,12 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		}
 		fmt.Fprintln(w)
 	default:
-		plain.Fprintf(w, "no increment ends within Data.fs (the new master was packed, or has made a full backup): "+
-			"watch rebuilds Data.fs from the full backup, which needs %s; %s are free\n",
+		why := "the new master was packed, or has made a full backup"
+		if r.Saved == "" && r.Common.LastTID == 0 {
+			why = "it is missing or empty"
+		}
+		plain.Fprintf(w, "no increment ends within Data.fs (%s): "+
+			"watch rebuilds Data.fs from the full backup, which needs %s; %s are free\n", why,
 			units.Bytes(r.Needed), units.Bytes(r.Free))
 		if r.Needed > r.Free {
 			fmt.Fprintln(w, "NOT ENOUGH FREE SPACE: free some space first")

@@ -182,6 +182,9 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // a next step is typed in another directory
 		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.data, o.db.Configured.Data), source)
 		v.Faulty = func(name string) { c.faulty = append(c.faulty, name) }
+		if checks.blocked = map[string]bool{}; isTerminal(out.stdout) && !out.json {
+			v.Blocked = func(problem string) { checks.blocked[problem] = true }
+		}
 		if o.blobs == "" {
 			v.Live = &c.blobs
 		}
@@ -197,6 +200,7 @@ type incrementChecks struct {
 	spool
 	json, verbose bool
 	count         int
+	blocked       map[string]bool // the problems that a terminal gets as one line
 }
 
 // take is verify.Options.Each.
@@ -234,7 +238,12 @@ func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 		}
 	}
 	for _, p := range r.Problems {
-		plain.Fprintf(w, "BAD  %s\n", p)
+		if !c.blocked[p] {
+			plain.Fprintf(w, "BAD  %s\n", p)
+		}
+	}
+	if n := len(c.blocked); n > 0 {
+		plain.Fprintf(w, "unusable and not verified until that is repaired: %s\n", fault.Count(n, "later backup"))
 	}
 	for _, p := range r.Warnings {
 		plain.Fprintf(w, "warning: %s\n", p)

@@ -3,6 +3,7 @@ package repository
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -213,7 +214,12 @@ func (c *Chain) add(ctx context.Context, r *Repository, inc Increment, broken bo
 		if inc.Entry != nil {
 			by, rest = "the log", fault.Stepf("%s", fault.Run("prune", "-r", r.src, "--orphans"))
 		}
-		return fault.New(fault.Gap, "missing, although %s refers to it (positions %d to %d)", by, inc.Start, inc.End).
+		effect := ""
+		if len(c.Increments) > 0 {
+			effect = "; without it, this chain can be recovered only up to " + c.until()
+		}
+		return fault.New(fault.Gap, "missing, although %s refers to it (positions %d to %d)%s", by, inc.Start, inc.End,
+			effect).
 			Remedy("%s\nif the file was removed on purpose, back up, then remove the rest of its chain: %s",
 				inc.NextStep(r.src.String()), rest)
 	}
@@ -247,6 +253,19 @@ func (r *Repository) CheckRegular(file string) error {
 		Remedy("replace it with the increment file itself")
 }
 
+var errBlocked = errors.New("an earlier increment of the chain is unusable")
+
+// IsBlocked reports whether a file is unusable only because of an earlier problem of its chain.
+func (p Problem) IsBlocked() bool { return errors.Is(p.Err, errBlocked) }
+
+// until names the end of the chain for a message.
+func (c *Chain) until() string {
+	if e := c.Last().Entry; e != nil {
+		return fault.Time(e.Data.LastTID.Time().Truncate(time.Second))
+	}
+	return c.Last().File
+}
+
 // follows returns nil when inc continues the chain, and else the reason why it does not.
 func (c *Chain) follows(inc Increment, broken bool) error {
 	if len(c.Increments) == 0 {
@@ -262,13 +281,8 @@ func (c *Chain) follows(inc Increment, broken bool) error {
 	last := c.Last()
 	switch {
 	case inc.Start > last.End && broken:
-		until := last.File
-		if last.Entry != nil {
-			until = fault.Time(last.Entry.Data.LastTID.Time().Truncate(time.Second))
-		}
-		return fault.New(fault.Gap, "starts at %d, after the broken increment; the chain is complete up to %d (%s), "+
-			"and this file is usable again once that increment is restored",
-			inc.Start, last.End, until)
+		return fault.New(errors.Join(fault.Gap, errBlocked),
+			"starts at %d, after the broken increment; the chain is complete up to %d", inc.Start, last.End)
 	case inc.Start > last.End:
 		return fault.New(fault.Gap, "starts at %d, but the chain ends at %d: %d bytes are missing in between",
 			inc.Start, last.End, inc.Start-last.End)

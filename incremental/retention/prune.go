@@ -231,7 +231,8 @@ func (p *prune) unlock() {
 // check returns an error of kind fault.Usage for options that do not go together.
 func (o Options) check() error {
 	if !o.removes() && len(o.DropNames) == 0 {
-		return fault.New(fault.Usage, "no retention policy is given").Keeping("nothing was removed").
+		return fault.New(fault.Usage, "no retention policy is given, or it is 0 and would keep nothing").
+			Keeping("nothing was removed").
 			Remedy("say what to keep, with a number above 0: --keep-daily 30 for prune, or keep: {daily: 30} in the " +
 				"configuration")
 	}

@@ -88,7 +88,10 @@ func (v *verifier) note(err error) {
 
 func (v *verifier) problems(ps []repository.Problem) {
 	for _, p := range ps {
-		v.fail(p.File, p)
+		if v.fail(p.File, p); p.IsBlocked() && v.Blocked != nil {
+			v.count--
+			v.Blocked(p.Error())
+		}
 		v.res.Problems = append(v.res.Problems, p.Error())
 	}
 }

@@ -57,6 +57,8 @@ type Options struct {
 	Log    *slog.Logger // for a finding that cannot be recorded; nil: discarded
 	// Faulty, unless it is nil, gets the names of the files in the repository that may have a fault.
 	Faulty func(name string)
+	// Blocked, unless it is nil, gets those of Result.Problems that only follow from an earlier one.
+	Blocked func(problem string)
 	// Damaged, unless it is nil, gets the object of each blob that is missing or damaged, also in Blobs.
 	Damaged func(filestorage.OID)
 	// Each, unless it is nil, gets the results of the increments of each chain, with its index in Result.Chains. The

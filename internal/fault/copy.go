@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-const ifInCopy = "if another copy has the file, restore it from there: "
+const ifInCopy = "try to restore the file from another copy: "
 
 // FurtherCopy is the step of a repair that has asked all the copies that it knows.
 const FurtherCopy = "if a further copy has the file, give that with --from"

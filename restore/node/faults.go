@@ -68,14 +68,14 @@ func Diverged(data string, st State, how string) error {
 	if _, err := os.Lstat(data); errors.Is(err, fs.ErrNotExist) {
 		e.Keeping("nothing was changed")
 		return e.Remedy("if the disk of Data.fs is not mounted, mount it, and try again\n"+
-			"if the file is lost, reset this standby with rejoin, and watch or promote will build it again: %s",
+			"if the file is lost, reset this standby with rejoin, then start watch, which builds it again: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")))
 	}
 	return e.
 		Remedy("stop any ZEO server here, then rejoin, which saves and lists the transactions made here, and "+
 			"makes this host a standby again: %s\n"+
 			"if the master is lost, rejoin and then promote\n"+
-			"or promote it as it is, which keeps the commits made here and gives up the master's later ones: %s",
+			"only if the master is lost, and you prefer the commits made here to its later ones: %s",
 			fault.Run("rejoin", "--data", data, "--from", cmp.Or(st.Source, "REPOSITORY")),
 			fault.Run("promote", "--no-drain", "--data", data))
 }

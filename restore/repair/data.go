@@ -158,7 +158,7 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 func (r *dataRepair) fromElsewhere() fault.Step {
 	return fault.Stepf("if a further copy of the repository has the good backup, give that with --from\n"+
 		"otherwise find the objects that cannot be loaded, and the recovery points that have them: %s\n"+
-		"to continue with the master's Data.fs as it is: %s",
+		"objects that still load may have wrong content; to accept that, and back up Data.fs as it is: %s",
 		fault.Run("check-fs", "-f", r.Path, "-r", r.Sources[0], "--objects"), fault.Run("backup", "--replaced"))
 }
 

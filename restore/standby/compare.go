@@ -45,7 +45,7 @@ func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 	at, next := c.state.Applied, c.state.Next
 	if c.file == nil {
 		if at.Position > 0 {
-			err = c.diverged(fmt.Sprintf("it is missing or empty, and should have %d bytes", at.Position))
+			err = c.diverged(fmt.Sprintf("Data.fs is missing or empty; watch had written %d bytes", at.Position))
 		}
 		return at, err
 	}
@@ -67,8 +67,8 @@ func (c comparison) sound(ctx context.Context) (at node.Applied, err error) {
 		return at, err
 	}
 	if next == nil || full {
-		return at, c.diverged(fmt.Sprintf("it has %d bytes after position %d, which zodbrepl did not apply: "+
-			"another program, such as a ZEO server, has written them", size-at.Position, at.Position))
+		return at, c.diverged(fmt.Sprintf("another program, such as a ZEO server, has written to this standby: "+
+			"it has %d bytes after position %d, which zodbrepl did not apply", size-at.Position, at.Position))
 	}
 	return at, c.foreignTail(ctx, size)
 }

@@ -119,9 +119,10 @@ func (p *place) inspect(ctx context.Context) (string, error) {
 	if where := p.inner.String(); path.IsAbs(where) {
 		asURL = ": " + fault.Quote((&url.URL{Scheme: "file", Path: where, RawQuery: "key=none"}).String())
 	}
-	return "", refusal("a key was given, but %s is not an encrypted target: it has %.80q and no %s", p.inner,
-		entries[i].Name(), markerName).
-		Remedy("to encrypt, ship to a new, empty target; to use this one as it is, put key=none in its URL%s\n"+
+	return "", refusal("a key was given, but %s is not an encrypted target: it has plain files, such as %.80q",
+		p.inner, entries[i].Name()).
+		Remedy("to encrypt, ship to a new, empty target\n"+
+			"to use this one unencrypted, omit --key; with a configured key, put key=none in its URL%s\n"+
 			"if the target was encrypted before, somebody has replaced it: do not use it", asURL)
 }
 

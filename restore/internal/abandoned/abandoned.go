@@ -70,7 +70,8 @@ func Examine(ctx context.Context, data string, st node.State, src backend.Source
 			s.last, node.TimeText(s.last), src, where).
 			Remedy("they cannot be applied any more; to save them in a file, run zodbrepl rejoin on the old master, "+
 				"or see \"Transactions left in the repository\" "+
-				"in failover.md\nthen clear this finding: rm -f %s %s.*", fault.Quote(data+markExt),
+				"in failover.md\nthis loss stays an alert until you acknowledge it: rm -f %s %s.*",
+				fault.Quote(data+markExt),
 				fault.Quote(data+".zodbrepl-findings/"+string(finding.AbandonedTransactions)))))
 	}
 	return res, nil

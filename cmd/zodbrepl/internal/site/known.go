@@ -27,7 +27,8 @@ type Known struct {
 	Shipper   Address
 	ShippedTo []Address
 
-	isUnused bool // Repository is the empty one of a standby
+	former   Settings // the paths that this host backed up before another one was promoted
+	isUnused bool     // Repository is the empty one of a standby
 }
 
 // Implied returns what a command gets from the selected database alone.
@@ -74,7 +75,8 @@ func (d Database) search(k Known) Known {
 		}
 	}
 	if a := cmp.Or(k.Repository, k.Read); a.Local() != "" {
-		s := d.remembered(a, k.Data)
+		var s Settings
+		s, k.former = d.remembered(a, k.Data)
 		if k.add(s); s.Targets != nil {
 			k.Shipper, k.ShippedTo = a, s.Targets
 		} else {
@@ -99,15 +101,17 @@ func (d Database) search(k Known) Known {
 }
 
 // remembered returns what the hints of a repository say about this host's backups and shipments. data may be "".
-func (d Database) remembered(a Address, data string) (s Settings) {
+func (d Database) remembered(a Address, data string) (s, former Settings) {
 	ctx, dir := context.Background(), backend.Dir(a.Local())
 	s.Targets = convert(ParseAll(hints.Targets(ctx, dir)), d.rekeyed)
 	if _, backsUp := hints.Backups.LastSuccess(dir); !backsUp {
-		return s
+		return s, former
 	}
 	s.Repository = a
 	h := hints.Own(ctx, dir)
-	for _, e := range repository.ReadLog(dir).Sight(ctx, history.Line{}, h.Log).Epochs { // the last one counts
+	log := repository.ReadLog(dir)
+	sight := log.Sight(ctx, history.Line{}, h.Log)
+	for _, e := range sight.Epochs { // the last one counts
 		if data != "" && s.Data != "" { // a former master keeps its blob directory
 			break
 		}
@@ -115,7 +119,12 @@ func (d Database) remembered(a Address, data string) (s Settings) {
 			s.Data, s.Blobs = e.Path, h.Look.Directory
 		}
 	}
-	return s
+	if s.Data == "" && len(sight.Epochs) > 1 {
+		if e, ok, _ := log.NewestIncrement(ctx, sight.Line().At); ok && e.Host == h.Host {
+			former = Settings{Data: e.Entry.Path, Blobs: h.Look.Directory}
+		}
+	}
+	return s, former
 }
 
 // shipperOf returns the repository from which this host ships to a directory, and all its targets. The repository
@@ -149,6 +158,9 @@ func (k Known) For(use Use) Settings {
 		s.Repository = k.From
 	default:
 		s.Repository = cmp.Or(k.Read, k.Repository, k.From)
+	}
+	if use.Has(Follows) && s.Data == "" {
+		s.Data, s.Blobs = k.former.Data, cmp.Or(s.Blobs, k.former.Blobs)
 	}
 	if !use.Has(Follows) && !k.IsStandby {
 		s.From = s.Repository
