@@ -15,7 +15,7 @@ func TestTheErrorOfAVerdictCarriesItsCommands(t *testing.T) {
 	for rule, want := range map[Rule]string{
 		Superseded: "stop the ZEO server on this host, then rejoin, which saves and lists the transactions that " +
 			"only this host has: zodbrepl rejoin --storage main",
-		Emptied: "check that /mnt/100% full is mounted\n" +
+		Emptied: "check that /mnt/100% full is mounted, and is the right path\n" +
 			"if it was emptied, run zodbrepl backup on the master, " +
 			"which fills it again",
 		RolledBack: "copy them back from a target: zodbrepl ship -r TARGET --all --target '/mnt/100% " +

@@ -37,9 +37,10 @@ func (v *verifier) warnOfUnlisted(ctx context.Context) {
 	if !heal.HasDats(v.repo.Source()) {
 		return
 	}
-	unlisted, isNewest := "", true
+	unlisted, isNewest, isLogged := "", true, false
 	for _, f := range slices.Backward(v.repo.Files()) {
-		if _, found := slices.BinarySearch(v.res.Unpublished, f.File); found &&
+		isLogged = isLogged || v.past.Mentions(f.File) // a stray file before a logged one is no part of the chain
+		if _, found := slices.BinarySearch(v.res.Unpublished, f.File); found && !isLogged &&
 			!heal.IsEmptyDelta(ctx, v.repo.Source(), f) {
 			unlisted = f.File
 		}
@@ -54,6 +55,6 @@ func (v *verifier) warnOfUnlisted(ctx context.Context) {
 					repository.DatName(f.Stamp), unlisted))
 			}
 		}
-		unlisted, isNewest = "", false
+		unlisted, isNewest, isLogged = "", false, false
 	}
 }

@@ -38,6 +38,8 @@ type verifier struct {
 	families    map[codec.Family]string   // the last file of each
 	sealedFiles []fs.DirEntry             // see listSealed
 
+	lacksEntries bool // also in an abridged chain, of which past does not know
+
 	mu    sync.Mutex // guards done
 	done  int64
 	total int64

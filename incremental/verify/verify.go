@@ -279,6 +279,7 @@ func (v *verifier) whole(ctx context.Context, chains []repository.Chain) iter.Se
 // outside notes what the repository, or the part of it with an abridged chain, has beside its chains.
 func (v *verifier) outside(ctx context.Context, part *catalog.Catalog) {
 	known := v.res.Problems
+	v.lacksEntries = v.lacksEntries || len(part.Past.Problems) > 0
 	v.problems(slices.DeleteFunc(slices.Clone(part.Others), func(p repository.Problem) bool {
 		return slices.Contains(known, p.Error())
 	}))
