@@ -31,20 +31,21 @@ type File struct {
 // ErrNotFileStorage when r begins with another magic or is empty.
 func NewFile(r Reader, name string) (*File, error) {
 	var magic [MagicSize]byte
-	n, err := readAt(r, magic[:], 0)
+	f := NewPart(r, name, MagicSize)
+	n, err := readAt(f.r, magic[:], 0)
 	if err != nil && err != io.ErrUnexpectedEOF {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if err := magicError(name, magic[:n]); err != nil {
 		return nil, err
 	}
-	return &File{r: r, name: name, pause: settlePause, first: MagicSize}, nil
+	return f, nil
 }
 
 // NewPart returns a File of the transactions of a Data.fs from the commit boundary first on. r takes positions of the
 // whole Data.fs, and may fail with ErrBeforePart for positions before first.
 func NewPart(r Reader, name string, first int64) *File {
-	return &File{r: r, name: name, pause: settlePause, first: first}
+	return &File{r: endChecked{r}, name: name, pause: settlePause, first: first}
 }
 
 // magicError returns nil if a file begins with the magic of FileStorage in Python 3 (FS30) or Python 2 (FS21).
