@@ -183,7 +183,8 @@ func TestARecordBeyondTheFileIsCorruption(t *testing.T) {
 		var corrupt *CorruptError
 		require.ErrorAs(t, scan(f, MagicSize).err, &corrupt, "%d bytes are left", left)
 		require.Equal(t, at+DataHeaderSize+int64(30-left), corrupt.Pos)
-		require.Contains(t, check(f.r.(endChecked).Reader.(memory), 0, 0, 0).err, fmt.Sprintf("%d bytes are left", left))
+		require.Contains(t, check(f.r.(endChecked).Reader.(memory), 0, 0, 0).err,
+			fmt.Sprintf("%d bytes are left", left))
 	}
 }
 

@@ -283,7 +283,10 @@ func (r *run) comparePacked(ctx context.Context, seen observation, c comparison)
 	var report *scrub.Report
 	if err = errors.New(missing); chain != nil {
 		r.Log.Info("comparing the records of Data.fs with their backups", "data", r.Data, "bytes", seen.tip.last.End)
-		report, err = scrub.CompareRecords(ctx, r.scrubOptions(c.File, r.Data, chain))
+		err = salvage.Confirm(r.Data, func() (err error) {
+			report, err = scrub.CompareRecords(ctx, r.scrubOptions(c.File, r.Data, chain))
+			return err
+		})
 	}
 	switch {
 	case err == nil && report.IsDamaged():

@@ -62,11 +62,7 @@ func (r *run) store(ctx context.Context, p plan, d *history.Data, blobs *reposit
 	if err = r.describe(ctx, p, d, check); err == nil && damage.Err != nil {
 		header, err = r.acceptDamage(ctx, p.source, d, p.earlier, damage.Err)
 	}
-	if err != nil {
-		return nil, err
-	}
-	d.EndHash, err = repository.HashEnd(p.File, d.Position)
-	return header, r.dir.Unreadable(p.File, err)
+	return header, err
 }
 
 // copy reads the bytes of an increment once, for check, the hashes and its durable temporary file.
@@ -91,7 +87,8 @@ func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestor
 	if p.codec == (codec.None{}) {
 		slabs = slabsStored
 	}
-	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc), sum, guard)
+	var end repository.EndHasher
+	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc, &end), sum, guard)
 	switch err = errors.Join(err, enc.Close()); {
 	case out.Err != nil:
 		return r.dir.Unwritable(out.Err)
@@ -101,6 +98,9 @@ func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestor
 		err = &filestorage.ShrunkError{File: p.Name(), Pos: d.Position, Size: d.Start + n}
 	case err == nil:
 		err = check.Close()
+	}
+	if err == nil {
+		d.EndHash, err = repository.ConfirmEnd(p.File, d.Position, end.Tail())
 	}
 	if err != nil {
 		return r.dir.Unreadable(p.File, err)

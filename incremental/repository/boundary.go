@@ -20,7 +20,7 @@ type Boundary struct {
 // Entry. It returns io.ErrUnexpectedEOF when r ends before position.
 func BoundaryOf(r io.ReaderAt, position int64, last filestorage.TID) (b Boundary, err error) {
 	b.Position, b.LastTID = position, last
-	b.EndHash, err = HashEnd(r, position)
+	b.EndHash, err = ConfirmEnd(r, position, nil)
 	return b, err
 }
 

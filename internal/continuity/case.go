@@ -81,7 +81,8 @@ func (c *Case) Decide(ctx context.Context) (Verdict, error) {
 			return v, ctx.Err()
 		}
 		c.Tried |= v.Needs
-		if err = c.fetch(ctx, v.Needs); salvage.IsDamage(err, c.File.Name()) {
+		err = salvage.Confirm(c.File.Name(), func() error { return c.fetch(ctx, v.Needs) })
+		if salvage.IsDamage(err, c.File.Name()) {
 			c.IsBroken, c.Damage = true, err
 			c.Newest.Is, err = c.seekPastDamage(ctx)
 		}

@@ -44,6 +44,15 @@ func IsDamage(err error, name string) bool {
 	return ok && corrupt.File == name
 }
 
+// Confirm calls read again if it finds a damaged header in the file with that name. One faulty read looks the same,
+// and must not mark a backup as damaged.
+func Confirm(name string, read func() error) error {
+	if err := read(); !IsDamage(err, name) {
+		return err
+	}
+	return read()
+}
+
 // Committed is File.Committed up to the last commit, also if that follows damage.
 func Committed(ctx context.Context, f *filestorage.File, from int64) (filestorage.Extent, error) {
 	all, err := f.Committed(ctx, from)

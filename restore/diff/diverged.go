@@ -159,7 +159,7 @@ func (c cutReader) ReadAt(p []byte, pos int64) (int, error) {
 // the same bytes, and takes another name otherwise. A crash leaves a temporary file, which the next run overwrites, or
 // the complete file. The caller fills d except for EndHash, Before, Bytes and SHA256. Data.fs is never changed.
 func KeepDiverged(ctx context.Context, f *filestorage.File, d Diverged, size int64) (path string, err error) {
-	if d.EndHash, err = repository.HashEnd(f, d.Position); err != nil {
+	if d.EndHash, err = repository.ConfirmEnd(f, d.Position, nil); err != nil {
 		return "", err
 	}
 	d.Before = min(d.Position, repository.EndHashSpan)

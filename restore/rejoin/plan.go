@@ -266,7 +266,7 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 		err = r.merge(ctx)
 	}
 	if err == nil && res.Common.EndHash == (history.Hash{}) {
-		res.Common.EndHash, err = repository.HashEnd(r.file, res.Common.Position)
+		res.Common.EndHash, err = repository.ConfirmEnd(r.file, res.Common.Position, nil)
 	}
 	if err != nil {
 		return 0, err

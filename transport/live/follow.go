@@ -215,13 +215,12 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	if err := errors.Join(check.Close(), m.mustHaveMagic(data)); err != nil {
 		return err
 	}
-	to, err := repository.BoundaryOf(data, end.Position, end.LastTID)
-	if err != nil {
+	if end.EndHash, err = repository.ConfirmEnd(data, end.Position, raw); err != nil {
 		return err
 	}
 	m.stream.add(journal.Frame{Start: m.at.Position, End: end.Position, Last: end.LastTID, Raw: raw, Blobs: blobs},
 		m.enc)
-	m.at = to.Boundary
+	m.at = end
 	if m.size += size; m.at.Position > m.brought.Position {
 		m.brought = m.at
 	}
