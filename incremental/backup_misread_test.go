@@ -41,6 +41,7 @@ func TestABackupThatSucceedsDespiteAFaultyReadIsWhole(t *testing.T) {
 		},
 	}
 	events := map[string]func(*world){
+		"many commits":               func(w *world) { w.growBy(700 << 10) },
 		"commits":                    func(*world) {},
 		"a pack":                     (*world).pack,
 		"a pack without Data.fs.old": func(w *world) { w.pack(); require.NoError(w.t, os.Remove(w.data+".old")) },

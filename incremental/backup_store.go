@@ -21,6 +21,7 @@ import (
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/gentle"
 	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
@@ -62,10 +63,14 @@ func (r *run) store(ctx context.Context, p plan, d *history.Data, blobs *reposit
 	if err = r.describe(ctx, p, d, check); err == nil && damage.Err != nil {
 		header, err = r.acceptDamage(ctx, p.source, d, p.earlier, damage.Err)
 	}
-	return header, err
+	if err != nil {
+		return nil, err
+	}
+	d.EndHash, err = repository.HashEnd(steady.Twice(p.File, p.Name()), d.Position)
+	return header, r.dir.Unreadable(p.File, err)
 }
 
-// copy reads the bytes of an increment once, for check, the hashes and its durable temporary file.
+// copy reads the bytes of an increment, for check, the hashes and its durable temporary file.
 func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestorage.Checker) error {
 	f, err := r.dir.Create(r.dir.Temporary(d.File))
 	if err != nil {
@@ -87,8 +92,7 @@ func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestor
 	if p.codec == (codec.None{}) {
 		slabs = slabsStored
 	}
-	var end repository.EndHasher
-	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc, &end), sum, guard)
+	n, err := streams.FanOut(in, slabs, io.MultiWriter(check, enc), sum, guard)
 	switch err = errors.Join(err, enc.Close()); {
 	case out.Err != nil:
 		return r.dir.Unwritable(out.Err)
@@ -98,9 +102,6 @@ func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestor
 		err = &filestorage.ShrunkError{File: p.Name(), Pos: d.Position, Size: d.Start + n}
 	case err == nil:
 		err = check.Close()
-	}
-	if err == nil {
-		d.EndHash, err = repository.ConfirmEnd(p.File, d.Position, end.Tail())
 	}
 	if err != nil {
 		return r.dir.Unreadable(p.File, err)
@@ -120,12 +121,13 @@ func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestor
 // saves nothing, since every byte is read for its hash.
 func (r *run) share(p plan, f *os.File, start, end int64) (raw io.ReadCloser, stored *gentle.Writer, err error) {
 	g := gentle.Open(f)
+	from := func(pos int64) io.Reader { return steady.SectionTwice(p.File, p.Name(), pos, end) }
 	if start != 0 || p.codec != (codec.None{}) || p.likeness == continuity.Altered {
-		return io.NopCloser(p.Section(start, end)), g.Writer(), nil
+		return io.NopCloser(from(start)), g.Writer(), nil
 	}
 	n := gentle.Clone(f, p.file, end)
 	if n == 0 {
-		return io.NopCloser(p.Section(0, end)), g.Writer(), f.Truncate(0)
+		return io.NopCloser(from(0)), g.Writer(), f.Truncate(0)
 	}
 	shared, err := durable.Open(f.Name(), os.O_RDONLY, 0)
 	if err != nil {
@@ -134,7 +136,7 @@ func (r *run) share(p plan, f *os.File, start, end int64) (raw io.ReadCloser, st
 	raw = struct {
 		io.Reader
 		io.Closer
-	}{io.MultiReader(io.NewSectionReader(gentle.Open(shared), 0, n), p.Section(n, end)), shared}
+	}{io.MultiReader(steady.SectionTwice(gentle.Open(shared), p.Name(), 0, n), from(n)), shared}
 	return raw, g.WriterAfter(n), nil
 }
 

@@ -25,6 +25,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/gentle"
 	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
@@ -304,12 +305,17 @@ var buffers = streams.Pool[[]byte]{Make: func() []byte { return make([]byte, 256
 // copy writes the content into the unfinished file, and sets size and hash.
 func (p *put) copy(ctx context.Context, a *arrival, in io.Reader) error {
 	source, local := in.(*os.File)
+	read := section
+	if local && a.State != Stored { // no list has its hash yet
+		read = func(r io.ReaderAt, from, to int64) io.Reader { return steady.SectionTwice(r, source.Name(), from, to) }
+		in = read(source, 0, math.MaxInt64)
+	}
 	if local && p.Link && p.link(source, a.temp) {
 		fi, err := source.Stat()
 		if err == nil && p.Unread && (a.State != Stored || fi.Size() == a.Size) {
 			return nil
 		}
-		return errors.Join(err, a.hash(ctx, source, io.Discard, p.Progress))
+		return errors.Join(err, a.hash(ctx, in, io.Discard, p.Progress))
 	}
 	f, err := durable.OpenAt(p.temp, a.temp, os.O_RDWR|os.O_CREATE|os.O_EXCL, p.fileMode())
 	if err != nil {
@@ -334,7 +340,7 @@ func (p *put) copy(ctx context.Context, a *arrival, in io.Reader) error {
 				}
 			}
 			// What is hashed is what is stored.
-			in = io.MultiReader(section(g, 0, n), section(gentle.Open(source), n, math.MaxInt64))
+			in = io.MultiReader(read(g, 0, n), read(gentle.Open(source), n, math.MaxInt64))
 			out = g.WriterAfter(n)
 		}
 	}

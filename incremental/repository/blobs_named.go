@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/idlist"
+	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
@@ -55,7 +56,7 @@ func (n *BlobNames) Read(ctx context.Context, data *filestorage.File, from, to i
 	n.Judge = data.BlobJudge()
 	check := filestorage.NewChecker(data.Name(), from)
 	check.OnRecord = n.Add
-	in := &streams.Meter{Ctx: ctx, R: data.Section(from, to)}
+	in := &streams.Meter{Ctx: ctx, R: steady.SectionTwice(data, data.Name(), from, to)}
 	if moved != nil {
 		in.Report = func(int64) { moved() }
 	}

@@ -1,12 +1,10 @@
 package repository
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"io"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/fault"
 )
 
 // EndHashSpan is the number of raw bytes before a position that its end hash covers; near the start of a file it
@@ -22,26 +20,6 @@ func HashEnd(r io.ReaderAt, position int64) (history.Hash, error) {
 		return history.Hash{}, err
 	}
 	return h.EndHash(), nil
-}
-
-// ConfirmEnd is HashEnd for a hash that is going to be stored: it fails unless two reads agree. copied are
-// the bytes up to position that the caller has read already, if any. They count as the first read.
-func ConfirmEnd(r io.ReaderAt, position int64, copied []byte) (history.Hash, error) {
-	var first, second EndHasher
-	if len(copied) < EndHashSpan {
-		if err := first.Seed(r, position-int64(len(copied))); err != nil {
-			return history.Hash{}, err
-		}
-	}
-	_, _ = first.Write(copied)
-	if err := second.Seed(r, position); err != nil {
-		return history.Hash{}, err
-	}
-	if !bytes.Equal(first.Tail(), second.Tail()) {
-		return history.Hash{}, fault.New(nil, "two reads of Data.fs differ before position %d", position).
-			Remedy("run the command again; if this recurs, check the disk and the memory of this host")
-	}
-	return second.EndHash(), nil
 }
 
 // EndHasher computes the end hash of a stream. It keeps the last EndHashSpan bytes that were written to it, and up to

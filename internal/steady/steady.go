@@ -4,6 +4,8 @@
 //	content, err := steady.New(f)
 //	err = blob.Check(ctx, blob.In(content), b)
 //	_, err = target.Put(ctx, name, content, content.Size(), nil) // sends the verified bytes, or fails
+//
+// Bytes that nothing can verify yet are read with [Twice].
 package steady
 
 import (
@@ -105,6 +107,7 @@ func (s *File) readBlocks(p []byte, off int64) error {
 }
 
 func (s *File) unsteady(off int64) *fault.Error {
-	return fault.New(nil, "%s changed while it was read, after position %d", s.Name(), off).
-		Remedy("run the command again; if this recurs, check the disk and the memory of this host")
+	return fault.New(nil, "%s changed while it was read, after position %d", s.Name(), off).Remedy(checkHost)
 }
+
+const checkHost = "run the command again; if this recurs, check the disk and the memory of this host"

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/steady"
 )
 
 // lookEvery is the pause between two looks at Data.fs while the file system reports its changes, and between two looks
@@ -205,7 +206,7 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 		return err
 	}
 	raw := make([]byte, size)
-	if _, err := io.ReadFull(data.Section(m.at.Position, end.Position), raw); err != nil {
+	if _, err := io.ReadFull(steady.SectionTwice(data, m.Data, m.at.Position, end.Position), raw); err != nil {
 		return err
 	}
 	check := filestorage.NewChecker(m.Data, m.at.Position) // a damaged header needs an increment, which reports it
@@ -215,12 +216,13 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	if err := errors.Join(check.Close(), m.mustHaveMagic(data)); err != nil {
 		return err
 	}
-	if end.EndHash, err = repository.ConfirmEnd(data, end.Position, raw); err != nil {
+	to, err := repository.BoundaryOf(data, end.Position, end.LastTID)
+	if err != nil {
 		return err
 	}
 	m.stream.add(journal.Frame{Start: m.at.Position, End: end.Position, Last: end.LastTID, Raw: raw, Blobs: blobs},
 		m.enc)
-	m.at = end
+	m.at = to.Boundary
 	if m.size += size; m.at.Position > m.brought.Position {
 		m.brought = m.at
 	}
