@@ -3,8 +3,10 @@
 import glob
 import os
 import random
+import shutil
 import traceback
 from collections import Counter
+from contextlib import closing
 from typing import Any
 
 import transaction
@@ -75,6 +77,7 @@ class History:
                 self.events["commit during a pack"] += 1
             return positions
 
+        absent = {(record.oid, record.tid) for record in self.records() if record.data is None}
         FileStoragePacker.copyToPacktime = interrupted
         try:
             self.db.pack(TimeStamp(bytes.fromhex(tid)).timeTime() + 1e-5)
@@ -85,6 +88,24 @@ class History:
             self.events["failed pack"] += 1
         finally:
             FileStoragePacker.copyToPacktime = original
+        self.supply_revived(absent)
+
+    def records(self) -> list[Any]:
+        with closing(self.storage.iterator()) as transactions:
+            return [record for committed in transactions for record in committed]
+
+    def supply_revived(self, absent: set[tuple[bytes, bytes]]) -> None:
+        """Gives a file to each revision that had no object before a pack, and has a blob now.
+
+        An undo of several transactions can write two records of one object. ZODB's pack redirects a pointer to the
+        second record to the first. The database then lacks a blob, which a backup rightly refuses.
+        """
+        path = self.storage.fshelper.getBlobFilename
+        for record in self.records():
+            revision = (record.oid, record.tid)
+            if revision in absent and self.storage.is_blob_record(record.data) and not os.path.exists(path(*revision)):
+                shutil.copy(path(record.oid, record.data_txn), path(*revision))
+                self.events["revived blob"] += 1
 
     def run(self, steps: int) -> None:
         for _ in range(steps):
